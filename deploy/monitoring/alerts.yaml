@@ -17,6 +17,14 @@ groups:
         annotations:
           summary: "LOCAL_QUORUM requests fail for part of keyspace {{ $labels.keyspace }} because too many replicas are down."
           description: "Start the nodes that `quorate admin status` shows as down."
+      - alert: QuorateLockStuck
+        expr: "max by (job, namespace, cluster) (quorate_transaction_lock_oldest_seconds) > 10"
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "A transaction's lock cannot be released, so requests to the locked partition fail. The transaction's primary partition, or the locked one, lacks a majority of its replicas."
+          description: "`quorate admin doctor` names both partitions. Start the nodes that are down; the lock is then released automatically."
       - alert: QuorateDiskFull
         expr: "quorate_disk_writes_refused == 1"
         for: 1m

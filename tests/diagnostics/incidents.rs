@@ -397,6 +397,7 @@ fn doctor_and_alerts_use_the_same_thresholds() {
         ("RepairOld", format!("({}", doctor::REPAIR_INTERVALS)),
         ("BackupOverdue", format!("> {}", doctor::BACKUP_INTERVALS)),
         ("ArchiveLagging", format!("> {}", doctor::ARCHIVE_LAG_SECS)),
+        ("LockStuck", format!("> {}", doctor::LOCK_AGE_SECS)),
         ("Refusing", format!("> {}", doctor::ERROR_SHARE)),
     ] {
         let when = ALERTS.iter().find(|alert| alert.name == name).unwrap().when;

@@ -11,4 +11,5 @@ mod incidents;
 mod logs;
 mod reports;
 mod slow_queries;
+mod transactions;
 mod virtual_tables;

@@ -22,6 +22,13 @@ tests:
       - expr: count by (keyspace) (ALERTS{alertname="QuorateNoQuorum",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{keyspace="bad"}', value: 1}]
+  - name: LockStuck
+    interval: 30m
+    input_series:
+      - {series: 'quorate_transaction_lock_oldest_seconds', values: 2x3 60x3}
+    promql_expr_test:
+      - {expr: &LockStuck 'count(ALERTS{alertname="QuorateLockStuck",alertstate="firing"})', eval_time: 3h, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: *LockStuck, eval_time: 1h, exp_samples: []}
   - name: Unwatched
     interval: 30m
     input_series:

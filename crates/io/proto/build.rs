@@ -26,6 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // These rare fields would otherwise enlarge every response.
         .boxed(".quorate.v1.Error.receipt")
         .boxed(".quorate.v1.Receipt.lagging_node")
+        .boxed(".quorate.v1.Receipt.transaction")
         .codec_path("crate::codec::Counting")
         .compile_fds(files)?;
     Ok(())

@@ -133,14 +133,11 @@ impl Batch {
         self.entries.is_empty()
     }
 
-    /// Returns whether the batch is safe to retry. Unless the options decide this, every statement must
-    /// be prepared and idempotent.
+    /// Returns whether every statement is prepared and idempotent.
     pub(crate) fn is_idempotent(&self) -> bool {
-        self.options.idempotent.unwrap_or_else(|| {
-            self.entries.iter().all(|entry| match &entry.statement {
-                EntryStatement::Text(_) => false,
-                EntryStatement::Prepared(statement) => statement.is_idempotent(),
-            })
+        self.entries.iter().all(|entry| match &entry.statement {
+            EntryStatement::Text(_) => false,
+            EntryStatement::Prepared(statement) => statement.is_idempotent(),
         })
     }
 }

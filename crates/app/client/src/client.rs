@@ -12,7 +12,7 @@ use crate::session::{SessionPosition, SharedSession};
 use crate::statement::{Form, Overrides};
 use crate::watch::Subscription;
 use crate::{
-    Batch, BoundStatement, ClientError, ClusterView, ColumnKind, Failure, Operation,
+    Batch, BoundStatement, ClientError, ClusterView, ColumnKind, ColumnSpec, Failure, Operation,
     PreparedStatement, Query, QueryResult, RequestOptions, Response, Row, Statement, Values,
     convert, proto, watch,
 };
@@ -226,13 +226,16 @@ impl Client {
         } = &*bound;
         let level = overrides.level(options);
         let partition = statement.keyspace().zip(statement.token(&values));
+        let is_transactional = self.writes_transactional_table(statement);
         let request = convert::execute_request(
             StatementKind::PreparedId(statement.inner.id.clone()),
             values,
             self.options(options, overrides, String::new(), !statement.reads()),
         );
         Job {
-            idempotent: options.idempotent.unwrap_or(statement.is_idempotent()),
+            idempotent: options
+                .idempotent
+                .unwrap_or(statement.is_idempotent() && !is_transactional),
             reads: statement.reads(),
             level,
             timeout: self.timeout(options),
@@ -240,9 +243,22 @@ impl Client {
             request: Request::Execute(request),
             partition,
             prefers_leader: statement.is_conditional()
+                || is_transactional
                 || level.is_some_and(ConsistencyLevel::is_serial),
             prepared: vec![statement],
         }
+    }
+
+    /// Returns whether a statement writes a transactional table, which may have got its mode after the statement was
+    /// prepared. Such a table ignores the driver's timestamp, so a repeated write could overwrite a later one.
+    fn writes_transactional_table(&self, statement: &PreparedStatement) -> bool {
+        if statement.reads() {
+            return false;
+        }
+        let view = &self.inner.routing.load().view;
+        let is_transactional =
+            |marker: &ColumnSpec| view.is_transactional(&marker.keyspace, &marker.table);
+        !view.transactional.is_empty() && statement.markers().iter().any(is_transactional)
     }
 
     /// Executes a batch, preferably on a replica of the first prepared statement whose partition key is
@@ -282,15 +298,21 @@ impl Client {
             statements,
             options: Some(self.options(options, &batch.overrides, self.keyspace_of(options), true)),
         };
+        let is_transactional = prepared
+            .iter()
+            .any(|statement| self.writes_transactional_table(statement));
         Ok(Job {
-            idempotent: batch.is_idempotent(),
+            idempotent: options
+                .idempotent
+                .unwrap_or_else(|| batch.is_idempotent() && !is_transactional),
             reads: false,
             level: batch.overrides.level(options),
             timeout: self.timeout(options),
             coordinator: options.coordinator,
             request: Request::Batch(request),
             partition,
-            prefers_leader: prepared.iter().any(|statement| statement.is_conditional()),
+            prefers_leader: is_transactional
+                || prepared.iter().any(|statement| statement.is_conditional()),
             prepared,
         })
     }

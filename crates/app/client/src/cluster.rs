@@ -39,6 +39,8 @@ pub struct ClusterView {
     /// Every keyspace, by name.
     pub keyspaces: BTreeMap<String, KeyspaceView>,
     pub(crate) placements: Placements,
+    /// The IDs of the transactional tables.
+    pub(crate) transactional: BTreeSet<Uuid>,
 }
 
 /// A node.
@@ -120,6 +122,14 @@ impl ClusterView {
         self.keyspaces.get(keyspace)?.tables.get(table)
     }
 
+    /// Returns whether a table has a `transactional_mode` other than `off`, or is being given one.
+    pub fn is_transactional(&self, keyspace: &str, table: &str) -> bool {
+        !self.transactional.is_empty()
+            && self
+                .table(keyspace, table)
+                .is_some_and(|table| self.transactional.contains(&table.id))
+    }
+
     /// Returns the node with this host ID, if it exists.
     pub fn node(&self, host_id: HostId) -> Option<&NodeView> {
         self.nodes.iter().find(|node| node.host_id == host_id)
@@ -156,6 +166,13 @@ impl ClusterView {
             });
         }
         nodes.sort_by_key(|node| node.host_id);
+        let transactional = snapshot
+            .keyspaces
+            .iter()
+            .flat_map(|keyspace| &keyspace.tables)
+            .filter(|table| table.transactional)
+            .filter_map(|table| Uuid::from_slice(&table.id).ok())
+            .collect();
         let keyspaces = snapshot.keyspaces.into_iter().map(keyspace);
         let keyspaces: BTreeMap<String, KeyspaceView> = keyspaces
             .map(|keyspace| (keyspace.name.clone(), keyspace))
@@ -168,6 +185,7 @@ impl ClusterView {
             placements: Placements::new(&nodes, &keyspaces),
             nodes,
             keyspaces,
+            transactional,
         }
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! * **RN1** A request is resent only if it was not applied or is safe to apply twice.
 //! * **RN2** All attempts of a request send the same values and the same timestamp.
-//! * **RN3** A counter update or LWT that may have been applied is resent only with its idempotency
+//! * **RN3** A counter update, LWT or transaction that may have been applied is resent only with its idempotency
 //!   key, and is marked as a retry.
 //! * **RN4** Once a retry with an idempotency key is sent, the responses to earlier attempts are ignored.
 
@@ -62,7 +62,7 @@ pub(crate) struct Inner {
 pub(crate) struct Job<'a> {
     pub(crate) request: Request,
     pub(crate) partition: Option<(&'a str, Token)>,
-    /// Whether the request should go to the partition's first replica, the LWT leader.
+    /// Whether the request runs in a Paxos round, and so should go to the partition's first replica, the LWT leader.
     pub(crate) prefers_leader: bool,
     pub(crate) level: Option<ConsistencyLevel>,
     pub(crate) idempotent: bool,
@@ -108,7 +108,7 @@ impl Job<'_> {
     }
 
     /// Returns whether a copy of the request is harmless even if it runs after the request has succeeded. A write that
-    /// gets its timestamp from the node, as an LWT or TRUNCATE does, would then overwrite later writes. The caller's
+    /// gets its timestamp from the node, as an LWT, a transaction or TRUNCATE does, would then overwrite later writes. The caller's
     /// idempotency flag does not rule that out, so the node must have described every statement.
     pub(crate) fn may_run_late(&self) -> bool {
         use proto::batch_request::statement::Statement as EntryKind;
@@ -123,7 +123,7 @@ impl Job<'_> {
             _ => !self.prepared.is_empty(),
         };
         let is_plain_write = |statement: &&PreparedStatement| {
-            statement.is_idempotent() && !statement.is_conditional() && is_dml(statement.cql())
+            statement.is_idempotent() && !self.prefers_leader && is_dml(statement.cql())
         };
         self.idempotent
             && (self.reads
@@ -229,12 +229,29 @@ impl Inner {
         // RN3: ignore the caller's idempotency flag, because every retry must be marked as one.
         job.idempotent &= !job.has_key();
         let mut unresolved = None;
+        // An error that states that the write is applied. No later error is more useful.
+        let mut applied = None;
         loop {
             let outcome = Dispatch::new(self, job, bytes, attempts).run(started).await;
             let (Err(error), Some(options)) = (&outcome, job.keyed_options()) else {
                 return outcome;
             };
+            if let ClientError::Request(RequestError::ConditionalTimeout {
+                is_applied: true,
+                block_for,
+                ..
+            }) = error
+            {
+                // No replica is missing. The rows of a transaction are lost, and a retry cannot bring them back.
+                if *block_for == 0 {
+                    return outcome;
+                }
+                applied = Some(error.clone());
+            }
             if !is_outcome_unknown(error, options.operation_repeated) {
+                if let Some(applied) = applied {
+                    return Err(applied);
+                }
                 // A rejected retry does not reveal the outcome of earlier attempts.
                 return match error {
                     ClientError::Timeout
@@ -248,7 +265,7 @@ impl Inner {
                 sleep(RETRY_DELAY.min(job.time_left(started))).await;
             }
             if job.time_left(started).is_zero() {
-                return Err(ClientError::Timeout);
+                return Err(applied.unwrap_or(ClientError::Timeout));
             }
             unresolved = unresolved.or(outcome.err());
             self.connector.counters.retries.increment();
@@ -262,7 +279,9 @@ impl Inner {
             return;
         }
         // Marker types and idempotence depend on the schema.
-        if view.keyspaces != current.view.keyspaces {
+        if view.keyspaces != current.view.keyspaces
+            || view.transactional != current.view.transactional
+        {
             self.statements.clear();
         }
         let has_old_node = view.nodes.iter().any(|node| is_old_build(&node.build));

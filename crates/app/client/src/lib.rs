@@ -64,9 +64,9 @@
 //!
 //! `SELECT`, `DESCRIBE`, `LIST` and `USE` count as idempotent. A prepared statement is idempotent if the server
 //! reports it as such. That includes an `INSERT` of plain values, because the driver assigns the write timestamp
-//! and reuses it for retries. [`Cql::idempotent`] overrides these defaults. To make a
-//! lightweight transaction or a counter update safe to retry, attach an idempotency key with
-//! [`Operation`].
+//! and reuses it for retries. Transactional tables ignore that timestamp, so writes to them are not idempotent.
+//! [`Cql::idempotent`] overrides these defaults. To make such a write, a transaction, a lightweight transaction or a
+//! counter update safe to retry, attach an idempotency key with [`Operation`].
 
 // To read the implementation, start with `cql.rs`, then `client.rs`, `executor.rs`, `dispatch.rs` and
 // `connection.rs`.
@@ -139,8 +139,8 @@ pub use prepared::PreparedStatement;
 pub use query::{Query, RequestOptions};
 pub use quorate_derive::{FromRow, Params, UserType};
 pub use receipt::{
-    Decision, DetailedReceipt, Flag, Guarantee, GuaranteeKind, Outcome, Receipt, ReplicaReceipt,
-    StepReceipt,
+    Decision, DetailedReceipt, Flag, Guarantee, GuaranteeKind, Outcome, PartitionReceipt,
+    PartitionRole, Receipt, ReplicaReceipt, StepReceipt, TransactionReceipt,
 };
 pub use response::{Failure, Response};
 pub use result::{ColumnIndex, ColumnSpec, QueryResult, Row, SchemaChange};

@@ -1,11 +1,11 @@
-//! Idempotency keys for counter updates and lightweight transactions (LWTs).
+//! Idempotency keys for counter updates, lightweight transactions (LWTs) and transactions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
 
-/// An idempotency key. A counter update or lightweight transaction that carries one is applied at most
-/// once, however often it is sent.
+/// An idempotency key. A counter update, a lightweight transaction, a transaction or a write to a transactional table
+/// that carries one is applied at most once, however often it is sent.
 ///
 /// Without a key, a lost response leaves the outcome unknown, and a retry may apply the request twice.
 /// With a key, the driver retries until it knows the outcome or the request times out. After that, the

@@ -64,7 +64,7 @@ impl PreparedStatement {
         self.inner.reads
     }
 
-    /// Returns whether the statement is a lightweight transaction.
+    /// Returns whether the statement is a lightweight transaction, a transaction, or a write to a transactional table.
     pub fn is_conditional(&self) -> bool {
         self.inner.conditional
     }

@@ -3,9 +3,11 @@
 mod detailed;
 mod guarantee;
 mod json;
+mod transaction;
 
 pub use detailed::DetailedReceipt;
 pub use guarantee::{Flag, Guarantee, GuaranteeKind, Outcome};
+pub use transaction::{PartitionReceipt, PartitionRole, TransactionReceipt};
 
 use quorate_types::{ConsistencyLevel, HostId};
 use std::fmt;

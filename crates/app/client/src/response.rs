@@ -14,6 +14,7 @@ use std::ops::Deref;
 #[derive(Debug, Clone)]
 pub struct Response {
     result: QueryResult,
+    transaction_applied: Option<bool>,
     /// One for each page.
     receipts: Vec<DetailedReceipt>,
 }
@@ -26,10 +27,12 @@ impl Response {
         let receipt = response.receipt.take();
         let receipt =
             receipt.map(|receipt| DetailedReceipt::from_proto(receipt, Outcome::Ok, position));
+        let transaction_applied = response.applied;
         let mut result = convert::query_result(response)?;
         result.receipt = receipt.as_ref().map(|receipt| receipt.basic.clone());
         Ok(Self {
             result,
+            transaction_applied,
             receipts: receipt.into_iter().collect(),
         })
     }
@@ -42,15 +45,24 @@ impl Response {
         self.receipts.extend(page.receipts);
     }
 
-    /// Returns false if the conditions of a lightweight transaction did not hold, and true otherwise. If it is false,
-    /// the rows contain the current values.
+    /// Returns false if the conditions of a lightweight transaction (LWT) or of a transaction did not hold, and true
+    /// otherwise. If it is false for an LWT, the rows contain the current values.
     pub fn applied(&self) -> bool {
+        if let Some(applied) = self.transaction_applied {
+            return applied;
+        }
         let is_conditional = self
             .columns
             .first()
             .is_some_and(|column| column.name == "[applied]");
         !is_conditional
             || self.first().and_then(|row| row.values().first()) == Some(&Value::Boolean(true))
+    }
+
+    /// For `BEGIN TRANSACTION`, returns whether its condition held, which is true if it has no `IF`. Returns `None` for
+    /// other statements. The rows of a transaction are those of its `SELECT`, from before its writes.
+    pub const fn transaction_applied(&self) -> Option<bool> {
+        self.transaction_applied
     }
 
     /// Converts all rows.

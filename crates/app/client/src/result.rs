@@ -68,7 +68,8 @@ impl QueryResult {
     /// current values that failed the conditions.
     ///
     /// # Errors
-    /// [`ClientError::InvalidArgument`] if the statement was not a lightweight transaction.
+    /// [`ClientError::InvalidArgument`] if the statement was not a lightweight transaction. For `BEGIN TRANSACTION`,
+    /// use [`Response::applied`](crate::Response::applied).
     pub fn was_applied(&self) -> Result<bool, ClientError> {
         let row = self.rows.first();
         let no_condition = || {

@@ -4,6 +4,7 @@ mod addresses;
 mod outcomes;
 mod paused;
 mod policies;
+mod transactions;
 mod typed;
 mod types;
 

@@ -39,8 +39,8 @@ pub use hint_delivery::{HeldHints, HintShare};
 pub use latency::LatencyTracker;
 pub use nearest::{NearestRead, NearestStep};
 pub use receipt::{
-    Answer, Coverage, Decision, DigestVerdict, Flags, Guarantee, Guarantees, Receipt,
-    ReplicaReceipt, RequestOutcome, Scope, Step,
+    Answer, Coverage, Decision, DigestVerdict, Flags, Guarantee, Guarantees, PartitionReceipt,
+    PartitionRole, Receipt, ReplicaReceipt, RequestOutcome, Scope, Step, TransactionReceipt,
 };
 pub use recovery::{Source, sources_cover_quorums, sources_suffice};
 pub use ring_pieces::{RingPieces, ring_pieces};

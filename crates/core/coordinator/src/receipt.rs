@@ -2,8 +2,10 @@
 
 mod guarantees;
 mod sentence;
+mod transaction;
 
 pub use guarantees::{Flags, Guarantee, Guarantees, Scope};
+pub use transaction::{PartitionReceipt, PartitionRole, TransactionReceipt};
 
 use quorate_cluster::Replica;
 use quorate_data::{ReplyTrailer, ScanCounts};
@@ -45,7 +47,9 @@ pub struct Receipt {
     pub parts: u32,
     /// The Paxos details of an LWT or serial read.
     pub decision: Option<Decision>,
-    /// The argument of `SETTLE`, if the outcome of an LWT is unknown.
+    /// The attempts and partitions of a transaction.
+    pub transaction: Option<Box<TransactionReceipt>>,
+    /// The argument of `SETTLE`, if the outcome of an LWT or a transaction is unknown.
     pub settle_ticket: Option<String>,
     /// The node whose unconfirmed writes keep a replica's lag above the staleness bound. It need not be a replica.
     pub lag_held_back_by: Option<Replica>,
@@ -248,6 +252,7 @@ impl Receipt {
             steps: Vec::new(),
             parts: 1,
             decision: None,
+            transaction: None,
             settle_ticket: None,
             lag_held_back_by: None,
             superseded: None,
@@ -301,6 +306,7 @@ impl Receipt {
                 .reduce(DigestVerdict::and),
             lag_held_back_by: weaker.lag_held_back_by.or(stronger.lag_held_back_by),
             superseded: superseded.max_by_key(|one| one.winner.saturating_sub(one.written)),
+            transaction: weaker.transaction.or(stronger.transaction),
             record: None,
             ..weaker
         }

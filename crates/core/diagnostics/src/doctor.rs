@@ -5,6 +5,7 @@
 //! key if the report has it, so keys must be hidden before the checks run.
 
 mod cluster;
+mod locks;
 mod maintenance;
 mod nodes;
 mod outages;
@@ -31,6 +32,8 @@ pub const BACKUP_INTERVALS: u64 = 2;
 pub const ARCHIVE_LAG_SECS: u64 = 300;
 /// The share of failed requests above which a node is reported, as in `Refusing`.
 pub const ERROR_SHARE: f64 = 0.01;
+/// The age from which a transaction's lock is reported, as in `LockStuck`.
+pub const LOCK_AGE_SECS: u64 = 10;
 /// The size from which a partition is reported.
 pub const LARGE_PARTITION_BYTES: u64 = 100 << 20;
 /// The number of tombstones from which a partition is reported.
@@ -86,6 +89,7 @@ pub fn examine(report: &Report) -> Vec<Finding> {
     outages::check(report, &mut findings);
     nodes::check(report, &mut findings);
     workload::check(report, &mut findings);
+    locks::check(report, &mut findings);
     maintenance::check(report, &mut findings);
     findings.finish()
 }

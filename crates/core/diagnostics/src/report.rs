@@ -7,6 +7,7 @@
 mod cluster;
 mod history;
 mod latency;
+mod lock;
 mod merge;
 mod node;
 mod partition;
@@ -21,6 +22,7 @@ pub use cluster::{
 };
 pub use history::{History, Series};
 pub use latency::Latency;
+pub use lock::{HeldPartition, LockReport};
 pub use node::{
     Activity, CertificateExpiry, ClientReport, HintBacklog, NodeLog, NodeLogFilter, NodeMetrics,
     NodeReport, NodeStats, ProcessStats, SILENT, StorageStats, Supervisor, WorkerStats,
@@ -70,6 +72,8 @@ pub struct Report {
     pub slow_queries: Vec<SlowQuery>,
     /// The requests in progress, oldest first.
     pub running_queries: Vec<RunningQuery>,
+    /// The partitions that transactions have locked, oldest first, followed by those that have only commit records.
+    pub locks: Vec<HeldPartition>,
     /// The client connections, busiest first.
     pub clients: Vec<ClientReport>,
     /// The background work, followed by the recently finished jobs.

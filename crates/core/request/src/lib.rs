@@ -162,6 +162,8 @@ pub struct Loaded {
 pub struct Response {
     /// The result.
     pub outcome: Outcome,
+    /// For `BEGIN TRANSACTION`, whether its condition held. A transaction without `IF` is always applied.
+    pub applied: Option<bool>,
     /// Warnings for the client.
     pub warnings: Vec<String>,
     /// The consistency receipt, if the client requested one.
@@ -181,6 +183,7 @@ impl From<Outcome> for Response {
     fn from(outcome: Outcome) -> Self {
         Self {
             outcome,
+            applied: None,
             warnings: Vec::new(),
             receipt: None,
             session_token: None,
@@ -300,7 +303,7 @@ pub struct PreparedStatement {
     pub is_idempotent: bool,
     /// Whether it is a SELECT.
     pub is_select: bool,
-    /// Whether it is a lightweight transaction.
+    /// Whether it is a lightweight transaction, a transaction, or a write to a transactional table.
     pub is_conditional: bool,
     /// The trace session id, if the client requested tracing.
     pub tracing_id: Option<Uuid>,

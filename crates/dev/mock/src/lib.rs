@@ -254,6 +254,7 @@ fn snapshot(addresses: &[SocketAddr]) -> proto::ClusterSnapshot {
             column("v", "int", "regular"),
         ],
         id: node_id(99),
+        transactional: false,
     };
     proto::ClusterSnapshot {
         epoch: 1,

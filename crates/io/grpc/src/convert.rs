@@ -167,6 +167,7 @@ pub(crate) fn response(
     let receipt = response.receipt.filter(|_| receipt_wanted);
     proto::ExecuteResponse {
         result: Some(result),
+        applied: response.applied,
         warnings: response.warnings,
         receipt: receipt.as_deref().map(crate::receipt::to_proto),
         session_token: response.session_token.unwrap_or_default(),

@@ -41,10 +41,16 @@ pub(crate) fn detail_with_receipt(failure: &Failure) -> proto::Error {
 /// Clears fields of the receipt, the least useful first, until the status fits. The outcome and the
 /// counts always remain.
 fn truncate_receipt(detail: &mut proto::Error) {
-    let cuts: [fn(&mut proto::Receipt); 4] = [
+    let cuts: [fn(&mut proto::Receipt); 5] = [
         // The error has the same ticket.
         |receipt| receipt.ticket.clear(),
         |receipt| receipt.steps.clear(),
+        |receipt| {
+            if let Some(transaction) = &mut receipt.transaction {
+                transaction.partitions.clear();
+                transaction.false_condition.clear();
+            }
+        },
         |receipt| receipt.replicas.clear(),
         |receipt| {
             receipt.guarantee.clear();
@@ -158,6 +164,30 @@ mod tests {
                 assert!(count > 9 || !receipt.truncated, "{count} replicas");
             }
         }
+    }
+
+    #[test]
+    fn partitions_of_a_large_transaction_are_truncated_before_its_replicas() {
+        let partition = proto::receipt::Partition {
+            table: "t".repeat(90),
+            ..Default::default()
+        };
+        let mut error = detail(&RequestError::Server("short".to_owned()));
+        error.receipt = Some(Box::new(proto::Receipt {
+            replicas: vec![proto::receipt::Replica::default(); 3],
+            transaction: Some(Box::new(proto::receipt::Transaction {
+                attempts: 2,
+                partitions: vec![partition; 100],
+                ..Default::default()
+            })),
+            ..Default::default()
+        }));
+        truncate_receipt(&mut error);
+        let receipt = error.receipt.unwrap();
+        assert!(receipt.truncated);
+        assert_eq!(receipt.replicas.len(), 3);
+        let transaction = receipt.transaction.unwrap();
+        assert_eq!((transaction.attempts, transaction.partitions.len()), (2, 0));
     }
 
     #[test]

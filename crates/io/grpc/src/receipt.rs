@@ -2,7 +2,7 @@
 
 use crate::proto;
 use bytes::Bytes;
-use quorate_coordinator::{Guarantee, Receipt, ReplicaReceipt, Scope};
+use quorate_coordinator::{Guarantee, Receipt, ReplicaReceipt, Scope, TransactionReceipt};
 use quorate_types::WriteTimestamp;
 use quorate_verify::RowRecord;
 
@@ -58,7 +58,29 @@ pub(crate) fn to_proto(receipt: &Receipt) -> proto::Receipt {
             })
         }),
         history: history.unwrap_or_default(),
+        transaction: receipt
+            .transaction
+            .as_deref()
+            .map(transaction)
+            .map(Box::new),
         truncated: false,
+    }
+}
+
+fn transaction(transaction: &TransactionReceipt) -> proto::receipt::Transaction {
+    let partitions = transaction
+        .partitions
+        .iter()
+        .map(|partition| proto::receipt::Partition {
+            table: partition.table.clone(),
+            token: partition.token.value(),
+            role: partition.role.name().to_owned(),
+            lock_wait_micros: partition.lock_wait.as_micros() as u64,
+        });
+    proto::receipt::Transaction {
+        attempts: transaction.attempts,
+        partitions: partitions.collect(),
+        false_condition: transaction.false_condition.clone().unwrap_or_default(),
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::convert::user_type;
 use crate::proto;
 use bytes::Bytes;
-use quorate_cluster::{Keyspace, TableSchema};
+use quorate_cluster::{Keyspace, Metadata, TableSchema, TransactionalMode};
 use quorate_request::Frontend;
 
 pub(crate) fn of<F: Frontend>(frontend: &F, build: &str) -> proto::ClusterSnapshot {
@@ -29,21 +29,21 @@ pub(crate) fn of<F: Frontend>(frontend: &F, build: &str) -> proto::ClusterSnapsh
         keyspaces: metadata
             .keyspaces
             .values()
-            .map(|keyspace| of_keyspace(keyspace))
+            .map(|keyspace| of_keyspace(&metadata, keyspace))
             .collect(),
         build: build.to_owned(),
         host_id: Bytes::copy_from_slice(frontend.host_id().0.as_bytes()),
     }
 }
 
-fn of_keyspace(keyspace: &Keyspace) -> proto::cluster_snapshot::Keyspace {
+fn of_keyspace(metadata: &Metadata, keyspace: &Keyspace) -> proto::cluster_snapshot::Keyspace {
     proto::cluster_snapshot::Keyspace {
         name: keyspace.name.clone(),
         replication: keyspace.replication.options().into_iter().collect(),
         tables: keyspace
             .tables
             .values()
-            .map(|table| of_table(table))
+            .map(|table| of_table(metadata, table))
             .collect(),
         user_types: keyspace
             .types_in_order()
@@ -53,7 +53,7 @@ fn of_keyspace(keyspace: &Keyspace) -> proto::cluster_snapshot::Keyspace {
     }
 }
 
-fn of_table(table: &TableSchema) -> proto::cluster_snapshot::Table {
+fn of_table(metadata: &Metadata, table: &TableSchema) -> proto::cluster_snapshot::Table {
     let columns = table
         .columns()
         .iter()
@@ -66,5 +66,10 @@ fn of_table(table: &TableSchema) -> proto::cluster_snapshot::Table {
         name: table.name.clone(),
         columns: columns.collect(),
         id: Bytes::copy_from_slice(table.id.0.as_bytes()),
+        // Drivers must stop repeating writes before the mode takes effect.
+        transactional: table.is_transactional()
+            || metadata
+                .pending_mode(table.id)
+                .is_some_and(|mode| mode != TransactionalMode::Off),
     }
 }

@@ -1,4 +1,4 @@
-//! The staleness bound, the session token and the trace context in the custom payload.
+//! The staleness bound, the session token, the trace context and the result of a condition in the custom payload.
 
 use crate::{operation, receipt};
 use bytes::Bytes;
@@ -11,6 +11,8 @@ use std::time::Duration;
 const MAX_STALENESS_KEY: &str = "quorate-max-staleness";
 /// Payload key of the session token, in requests and responses. An empty value starts a session.
 pub(crate) const SESSION_KEY: &str = "quorate-session";
+/// Payload key in the response to a transaction. The value is `true` or `false` in UTF-8: whether its condition held.
+pub(crate) const APPLIED_KEY: &str = "quorate-applied";
 
 /// Every payload key that a request may use.
 const KEYS: [&str; 5] = [

@@ -4,7 +4,9 @@
 //! `quorate admin verify --receipts` reads it.
 
 use bytes::Bytes;
-use quorate_coordinator::{Decision, Guarantee, Receipt, ReplicaReceipt, Scope};
+use quorate_coordinator::{
+    Decision, Guarantee, Receipt, ReplicaReceipt, Scope, TransactionReceipt,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -44,6 +46,7 @@ fn to_json(receipt: &Receipt) -> Value {
         "steps": steps.collect::<Vec<_>>(),
         "reads": receipt.parts,
         "decision": receipt.decision.as_ref().map(decision),
+        "transaction": receipt.transaction.as_deref().map(transaction),
         "outcome": receipt.outcome.name(),
         "guarantees": receipt.guarantees.iter().map(guarantee).collect::<Vec<_>>(),
         "flags": receipt.flags.names(),
@@ -63,6 +66,23 @@ fn decision(decision: &Decision) -> Value {
         "proposer": decision.ballot.proposer.0.to_string(),
         "round_trips": decision.round_trips,
         "contentions": decision.contentions,
+    })
+}
+
+fn transaction(transaction: &TransactionReceipt) -> Value {
+    let partitions = transaction.partitions.iter().map(|partition| {
+        json!({
+            "table": partition.table,
+            // Many JSON parsers round numbers of 64 bits.
+            "token": partition.token.value().to_string(),
+            "role": partition.role.name(),
+            "lock_wait_micros": partition.lock_wait.as_micros() as u64,
+        })
+    });
+    json!({
+        "attempts": transaction.attempts,
+        "partitions": partitions.collect::<Vec<_>>(),
+        "false_condition": transaction.false_condition,
     })
 }
 

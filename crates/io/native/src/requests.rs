@@ -2,7 +2,7 @@
 
 use crate::convert::{bound_value, error, prepared_of, schema_change, statement_id};
 use crate::login::log_in;
-use crate::payload::{PayloadOptions, SESSION_KEY};
+use crate::payload::{APPLIED_KEY, PayloadOptions, SESSION_KEY};
 use crate::receipt;
 use crate::session::Session;
 use bytes::Bytes;
@@ -276,6 +276,9 @@ impl<F: Frontend> RequestContext<F> {
         let mut custom_payload = receipt.as_deref().map(receipt::payload).unwrap_or_default();
         if let Some(token) = response.session_token {
             custom_payload.insert(SESSION_KEY.to_owned(), token);
+        }
+        if let Some(applied) = response.applied {
+            custom_payload.insert(APPLIED_KEY.to_owned(), applied.to_string().into());
         }
         let result = match response.outcome {
             Outcome::Rows(result) => {

@@ -1,6 +1,6 @@
 //! A receipt with the fields that [`Receipt`] cannot gain without breaking programs.
 
-use super::{Flag, Guarantee, GuaranteeKind, Outcome, Receipt, json};
+use super::{Flag, Guarantee, GuaranteeKind, Outcome, Receipt, TransactionReceipt, json};
 use crate::session::SessionPosition;
 use crate::{convert, proto};
 use quorate_types::{ConsistencyLevel, HostId};
@@ -21,6 +21,7 @@ pub struct DetailedReceipt {
     ticket: String,
     rows_scanned: Option<u32>,
     tombstones_scanned: Option<u32>,
+    transaction: Option<TransactionReceipt>,
     /// The node's host ID and address.
     pub(super) lagging_node: Option<(HostId, String)>,
     /// A JSON object for the offline checker, or empty.
@@ -38,8 +39,10 @@ impl DetailedReceipt {
         let guarantees = mem::take(&mut receipt.guarantees).into_iter();
         let flags = mem::take(&mut receipt.flags).into_iter();
         let lagging_node = receipt.lagging_node.take();
+        let transaction = receipt.transaction.take();
         Self {
             outcome,
+            transaction: transaction.map(|boxed| TransactionReceipt::from_proto(*boxed)),
             guarantees: guarantees.filter_map(Guarantee::from_proto).collect(),
             flags: flags.filter_map(|name| Flag::from_name(&name)).collect(),
             minimum_consistency: receipt.minimum_consistency().level(),
@@ -95,7 +98,12 @@ impl DetailedReceipt {
         self.minimum_consistency
     }
 
-    /// Returns the argument of `SETTLE` for an LWT with an indeterminate outcome.
+    /// Returns the attempts and partitions of a request that ran as a transaction.
+    pub const fn transaction(&self) -> Option<&TransactionReceipt> {
+        self.transaction.as_ref()
+    }
+
+    /// Returns the argument of `SETTLE` for an LWT or a transaction with an indeterminate outcome.
     pub fn ticket(&self) -> Option<&str> {
         (!self.ticket.is_empty()).then_some(self.ticket.as_str())
     }
@@ -148,6 +156,9 @@ impl fmt::Display for DetailedReceipt {
         }
         if !self.flags.is_empty() {
             write!(f, "\nflags        {}", list(&self.flags))?;
+        }
+        if let Some(transaction) = &self.transaction {
+            write!(f, "\n{transaction}")?;
         }
         if let Some(level) = self.minimum_consistency {
             write!(f, "\nminimum      {level}, required by the table")?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// The request succeeded. This includes an LWT whose condition did not hold.
+    /// The request succeeded. This includes an LWT or a transaction whose condition did not hold.
     Ok,
     /// The request had no effect, and never will.
     Failed,
@@ -93,6 +93,9 @@ pub enum GuaranteeKind {
     Hinted,
     /// Every part of the batch will be applied, but not in isolation.
     AtomicBatch,
+    /// The request took effect at one instant, in one real-time order with the transactions, LWTs and serial reads of
+    /// all transactional tables.
+    StrictlySerializable,
 }
 
 impl GuaranteeKind {
@@ -108,6 +111,7 @@ impl GuaranteeKind {
             Self::Eventual,
             Self::Hinted,
             Self::AtomicBatch,
+            Self::StrictlySerializable,
         ];
         every.into_iter().find(|known| known.name() == name)
     }
@@ -125,6 +129,7 @@ impl GuaranteeKind {
             Self::Eventual => "eventual",
             Self::Hinted => "hinted",
             Self::AtomicBatch => "atomic_batch",
+            Self::StrictlySerializable => "strictly_serializable",
         }
     }
 }

@@ -3,7 +3,10 @@
 //! The driver must not depend on `serde_json`. Its `PartialEq` impls for integers would break type
 //! inference in existing programs, as in `count == row.get("count")?`.
 
-use super::{Decision, DetailedReceipt, Guarantee, ReplicaReceipt, StepReceipt};
+use super::{
+    Decision, DetailedReceipt, Guarantee, PartitionReceipt, ReplicaReceipt, StepReceipt,
+    TransactionReceipt,
+};
 use crate::session::SessionPosition;
 use quorate_types::HostId;
 use std::fmt::{Display, Write};
@@ -29,6 +32,10 @@ pub(super) fn receipt(receipt: &DetailedReceipt) -> String {
         ("steps", array(&receipt.steps, step)),
         ("reads", receipt.reads.to_string()),
         ("decision", or_null(receipt.decision.as_ref().map(decision))),
+        (
+            "transaction",
+            or_null(receipt.transaction().map(transaction)),
+        ),
         ("ticket", or_null(receipt.ticket().map(string))),
         (
             "lagging_node",
@@ -86,6 +93,26 @@ fn decision(decision: &Decision) -> String {
         ("proposer", string(decision.proposer.0)),
         ("round_trips", decision.round_trips.to_string()),
         ("contentions", decision.contentions.to_string()),
+    ])
+}
+
+fn transaction(transaction: &TransactionReceipt) -> String {
+    object(&[
+        ("attempts", transaction.attempts().to_string()),
+        ("partitions", array(transaction.partitions(), partition)),
+        (
+            "false_condition",
+            or_null(transaction.false_condition().map(string)),
+        ),
+    ])
+}
+
+fn partition(partition: &PartitionReceipt) -> String {
+    object(&[
+        ("table", string(partition.table())),
+        ("token", string(partition.token().value())),
+        ("role", string(&partition.role)),
+        ("lock_wait_micros", partition.lock_wait_micros.to_string()),
     ])
 }
 

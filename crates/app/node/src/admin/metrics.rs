@@ -66,6 +66,7 @@ impl<W: World> MetricsReader<W> {
         self.read_cluster(samples);
         self.read_keyspaces(samples);
         self.read_backups(samples);
+        self.read_locks(samples);
         if let Some(lag) = context.lag.delivery_lag().lag {
             samples.put(&catalogue::REPLICA_LAG, &[], lag.as_secs_f64());
         }
@@ -94,6 +95,16 @@ impl<W: World> MetricsReader<W> {
             context.clock.unix_millis().saturating_sub(oldest)
         });
         samples.put(&catalogue::HINTS_OLDEST, &[], oldest as f64 / 1e3);
+    }
+
+    fn read_locks(&self, samples: &mut Samples) {
+        let mut locks = self.context.markers.open();
+        locks.retain(|marker| marker.lock.is_some());
+        samples.put(&catalogue::TRANSACTION_LOCKS, &[], locks.len() as f64);
+        let now = self.context.now();
+        let oldest = locks.iter().map(|marker| now.since(marker.since)).max();
+        let age = oldest.unwrap_or_default().as_secs_f64();
+        samples.put(&catalogue::TRANSACTION_LOCK_AGE, &[], age);
     }
 
     fn read_backups(&self, samples: &mut Samples) {

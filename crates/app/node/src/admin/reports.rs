@@ -29,13 +29,14 @@ use quorate_types::{HostId, RequestError};
 use std::sync::Arc;
 
 /// The sections that the health checks examine.
-const EXAMINED: [Section; 8] = [
+const EXAMINED: [Section; 9] = [
     Section::Cluster,
     Section::Nodes,
     Section::Tables,
     Section::HotPartitions,
     Section::LargePartitions,
     Section::Statements,
+    Section::Locks,
     Section::Tasks,
     Section::Settings,
 ];

@@ -143,7 +143,7 @@ catalogue! {
         REQUESTS: Counter "quorate_requests_total" ["operation", "level", "result"] "Client requests that this node coordinated, by consistency level and result. refused is a client error; overloaded and unavailable requests were not executed; not_serving means that the node was starting or stopping. Requests rejected before they are read are not counted.";
         GUARDRAILS: Counter "quorate_guardrails_total" ["name", "action"] "Client requests that violated a guardrail or a per-partition rate limit. The action is `warn` or `fail`.";
         REQUEST_DURATION: Histogram "quorate_request_duration_seconds" ["operation"] "Coordinator latency, from receiving the complete request to producing the response.";
-        TABLE_DURATION: Histogram "quorate_table_duration_seconds" ["keyspace", "table", "operation"] "Coordinator latency by table. Writes include LWTs. A batch is attributed to its first table.";
+        TABLE_DURATION: Histogram "quorate_table_duration_seconds" ["keyspace", "table", "operation"] "Coordinator latency by table. Writes include LWTs and transactions. A batch or a transaction is attributed to its first table.";
         IN_FLIGHT: Gauge "quorate_requests_in_flight" [] "Client requests in progress on this node.";
         CONNECTIONS: Gauge "quorate_connections" ["protocol"] "Open CQL driver connections and gRPC client sessions.";
     }
@@ -151,6 +151,10 @@ catalogue! {
         REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "Latency of reads and writes in this node's storage engine, whichever node coordinates them. One in 31 operations is sampled.";
         LOG_SYNC_DURATION: Histogram "quorate_log_sync_duration_seconds" [] "Time taken to sync the commit log to disk.";
         PEER_DURATION: Histogram "quorate_peer_duration_seconds" ["datacenter"] "Latency of reads that this node sent to other replicas. One in 31 responses is sampled.";
+        TRANSACTION_LOCKS: Gauge "quorate_transaction_locks" [] "Partitions that transactions have locked on this replica.";
+        TRANSACTION_LOCK_AGE: Gauge "quorate_transaction_lock_oldest_seconds" [] "Age of the oldest lock of a transaction on this replica, or 0 if there is none.";
+        TRANSACTION_RETRIES: Counter "quorate_transaction_retries_total" [] "Attempts after the first of the transactions that this node coordinated. Clients do not see these retries.";
+        TRANSACTION_RECOVERIES: Counter "quorate_transaction_recoveries_total" [] "Locks and commit records that this node resolved because the transaction's coordinator had failed or was too slow.";
         SPECULATIVE: Counter "quorate_speculative_reads_total" ["won"] "Speculative retries: reads sent to an extra replica because the first replicas were slow. won is true if the extra response was used.";
         DROPPED: Counter "quorate_dropped_total" ["reason"] "Dropped internode messages, by reason: too_late (arrived after its deadline), unanswered (the peer timed out), queue_full (the send queue was full) or disk_full (a write was rejected for lack of disk space).";
         CACHE: Counter "quorate_cache_total" ["result"] "Short local reads that were served from memory (hit, estimated from one in 31) or passed to a disk read thread (miss).";
@@ -216,6 +220,14 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "LOCAL_QUORUM requests fail for part of keyspace {{ $labels.keyspace }} because too many replicas are down.",
         cure: "Start the nodes that `quorate admin status` shows as down.",
+    },
+    Alert {
+        name: "LockStuck",
+        when: "max by (job, namespace, cluster) (quorate_transaction_lock_oldest_seconds) > 10",
+        lasting: "1m",
+        pages: true,
+        meaning: "A transaction's lock cannot be released, so requests to the locked partition fail. The transaction's primary partition, or the locked one, lacks a majority of its replicas.",
+        cure: "`quorate admin doctor` names both partitions. Start the nodes that are down; the lock is then released automatically.",
     },
     Alert {
         name: "DiskFull",

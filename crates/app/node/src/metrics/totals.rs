@@ -18,7 +18,7 @@ const ERRORS: [Outcome; 4] = [
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RequestLatencies {
     pub(crate) reads: Distribution,
-    /// Includes LWTs.
+    /// Includes LWTs and transactions.
     pub(crate) writes: Distribution,
 }
 
@@ -51,10 +51,9 @@ impl Metrics {
         };
         totals.latencies.reads = durations(Operation::Read);
         totals.latencies.writes = durations(Operation::Write);
-        totals
-            .latencies
-            .writes
-            .add(&durations(Operation::Conditional));
+        for operation in [Operation::Conditional, Operation::Transaction] {
+            totals.latencies.writes.add(&durations(operation));
+        }
         for outcome in [HintOutcome::Expired, HintOutcome::Refused] {
             totals.hints_lost += self.sum(|tally| tally.hints.get(outcome as usize)) as u64;
         }

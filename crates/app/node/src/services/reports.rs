@@ -9,6 +9,7 @@ pub(crate) mod blocking;
 mod cluster;
 mod history;
 pub(crate) mod keys;
+mod locks;
 mod logs;
 mod nodes;
 mod process;
@@ -173,6 +174,7 @@ impl<W: World> LocalReporter<W> {
                 Section::Statements => report.statements = monitor.statements(),
                 Section::SlowQueries => report.slow_queries = monitor.slow_queries(),
                 Section::RunningQueries => report.running_queries = monitor.running_queries(),
+                Section::Locks => report.locks = locks::held_partitions(self, query),
                 Section::Tasks => report.tasks = self.own_tasks(),
                 Section::Settings if query.node.is_some() => {
                     report.settings = self.context.live.setting_reports();

@@ -47,6 +47,9 @@ impl fmt::Display for Scope {
 /// one that wins over it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Guarantee {
+    /// The request took effect at one instant, in one real-time order with the transactions, LWTs and serial reads of
+    /// all transactional tables.
+    StrictlySerializable,
     /// The request is in one real-time order with the partition's LWTs and serial reads in this scope.
     Linearizable(Scope),
     /// A write quorum of this scope holds the write.
@@ -73,6 +76,7 @@ impl Guarantee {
     /// Returns the name in the client protocols.
     pub const fn name(&self) -> &'static str {
         match self {
+            Self::StrictlySerializable => "strictly_serializable",
             Self::Linearizable(_) => "linearizable",
             Self::QuorumCommitted(_) => "quorum_committed",
             Self::ReadAfterWrite(_) => "read_after_write",
@@ -199,7 +203,12 @@ impl Guarantees {
         let common = self.iter().filter(|one| other.contains(one)).cloned();
         common
             // The parts are separate snapshots, so the whole has no single place in the order.
-            .filter(|one| !matches!(one, Guarantee::Linearizable(_)))
+            .filter(|one| {
+                !matches!(
+                    one,
+                    Guarantee::StrictlySerializable | Guarantee::Linearizable(_)
+                )
+            })
             .chain(bounds.map(|(one, other)| Guarantee::BoundedStaleness(one.max(other))))
             .chain([weakest])
             .collect()

@@ -48,11 +48,22 @@ impl Receipt {
             }
             Some(_) => format!("durable on {replicas}"),
         }];
+        if let Some(transaction) = &self.transaction
+            && let Some(condition) = &transaction.false_condition
+        {
+            clauses.push(format!(
+                "nothing was written, because the condition {condition} did not hold"
+            ));
+        }
         let sees_every_write = self
             .guarantees
             .contains(&Guarantee::BoundedStaleness(Duration::ZERO));
-        let is_subsumed =
-            |one: &Guarantee| sees_every_write && matches!(one, Guarantee::ReadAfterWrite(_));
+        let is_serializable = self.guarantees.contains(&Guarantee::StrictlySerializable);
+        let is_subsumed = |guarantee: &Guarantee| match guarantee {
+            Guarantee::ReadAfterWrite(_) => sees_every_write,
+            Guarantee::Linearizable(_) => is_serializable,
+            _ => false,
+        };
         // The scopes of a guarantee are adjacent, and share one clause.
         for group in self
             .guarantees
@@ -84,6 +95,10 @@ impl Receipt {
     fn clause(&self, guarantee: &Guarantee, group: &[Guarantee]) -> String {
         let quorum = self.levels("QUORUM", group);
         match guarantee {
+            Guarantee::StrictlySerializable => {
+                "strictly serializable with the transactions, LWTs and serial reads of all transactional tables"
+                    .to_owned()
+            }
             Guarantee::Linearizable(_) => format!(
                 "linearizable with the partition's LWTs and reads at {}",
                 self.levels("SERIAL", group)

@@ -55,6 +55,38 @@ fn two_serial_snapshots_are_not_linearizable() {
 }
 
 #[test]
+fn two_transactions_are_not_one_but_keep_their_details() {
+    let plain = part(2, 3, &[Guarantee::StrictlySerializable]);
+    let mut detailed = plain.clone();
+    detailed.transaction = Some(Box::new(TransactionReceipt {
+        attempts: 2,
+        ..TransactionReceipt::default()
+    }));
+    for both in [plain.clone().and(detailed.clone()), detailed.and(plain)] {
+        assert_eq!(both.guarantees, Guarantees::eventual());
+        assert_eq!(both.transaction.unwrap().attempts, 2);
+    }
+}
+
+#[test]
+fn sentence_of_a_transaction_names_the_false_condition() {
+    let guarantees = [
+        Guarantee::Linearizable(Scope::Cluster),
+        Guarantee::StrictlySerializable,
+    ];
+    let mut receipt = part(2, 3, &guarantees);
+    receipt.transaction = Some(Box::new(TransactionReceipt {
+        false_condition: Some("a.balance >= 10".to_owned()),
+        ..TransactionReceipt::default()
+    }));
+    assert_eq!(
+        receipt.guarantee(),
+        "read from 2 of 3 replicas; nothing was written, because the condition a.balance >= 10 did not hold; \
+         strictly serializable with the transactions, LWTs and serial reads of all transactional tables"
+    );
+}
+
+#[test]
 fn one_hinted_part_makes_the_request_hinted() {
     let both = part(1, 3, &[Guarantee::Eventual]).and(part(0, 3, &[Guarantee::Hinted]));
     assert_eq!(both.guarantees.to_string(), "hinted");

@@ -35,6 +35,7 @@ fn healthy() -> Value {
         "tables": [{"keyspace": "shop", "table": "orders", "ranges": 48, "age_secs": 9 * DAY}],
         "hot_partitions": [{"partition": partition, "reads_per_second": 300.0, "samples": 150}],
         "large_partitions": [{"partition": partition, "bytes": 99 << 20}],
+        "locks": [{"partition": partition, "age_micros": 9_000_000, "lock": {"primary": partition}}],
         "statements": [{"filtering": true, "calls": {"count": 10}, "rows_scanned": 50_000}],
         "settings": [{"name": "tombstone_warn_threshold", "value": "1000"}],
         "tasks": [{"kind": "movement", "state": "running", "stalled_secs": 60}],
@@ -100,6 +101,7 @@ hot_partition      /hot_partitions/0/writes_per_second=900
 large_partition    /large_partitions/0/bytes=104857600
 large_partition    /large_partitions/0/tombstones=100000
 filtering_scan     /statements/0/rows_scanned=500000
+lock_stuck         /locks/0/age_micros=10000000
 "#;
 
 /// On each line, a situation that resembles a fault.
@@ -125,6 +127,7 @@ new_node           /tables/0/ranges_never_repaired=16 /nodes/0/stats/uptime_secs
 paused_movement    /tasks/0/stalled_secs=9000 /tasks/0/state="paused"
 ended_load         /nodes/0/stats/recent={} /nodes/1/stats/recent={} /nodes/2/stats/recent={}
 export             /statements/0/rows_scanned=500000 /statements/0/rows_returned=100000
+old_commit_record  /locks/0/age_micros=60000000 /locks/0/lock=null
 short_filters      /statements/0/rows_scanned=500000 /statements/0/calls/count=50000
 "#;
 
@@ -172,6 +175,19 @@ fn findings_are_bounded_and_the_critical_ones_come_first() {
     assert_eq!(findings.len(), 12);
     assert_eq!(findings[0].check, "quorum_lost");
     assert_eq!(findings[11].message, "The check node_down found 90 more.");
+}
+
+#[test]
+fn stuck_lock_names_its_table_and_its_primary() {
+    let findings = examine_with(
+        r#"/locks/0/age_micros=45000000 /locks/0/lock/primary={"keyspace":"shop","table":"stock","key":"id=7"}"#,
+    );
+    assert_eq!(findings[0].subject, "shop.orders");
+    assert_eq!(
+        findings[0].message,
+        "A transaction has locked a partition of shop.orders for 45 s, and requests that need it fail. \
+         The transaction is decided at its primary, the partition id=7 of shop.stock."
+    );
 }
 
 #[test]

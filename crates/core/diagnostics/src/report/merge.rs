@@ -1,8 +1,8 @@
 //! Combines the parts of a report, and limits the result.
 
 use super::{
-    History, LargePartition, NodeReport, Partition, Report, SILENT, Section, SettingValues,
-    TableReport,
+    HeldPartition, History, LargePartition, NodeReport, Partition, Report, SILENT, Section,
+    SettingValues, TableReport,
 };
 use crate::events;
 use crate::history::MILLISECONDS;
@@ -34,6 +34,7 @@ impl Report {
         self.statements.extend(other.statements);
         self.slow_queries.extend(other.slow_queries);
         self.running_queries.extend(other.running_queries);
+        self.locks.extend(other.locks);
         self.clients.extend(other.clients);
         self.tasks.extend(other.tasks);
         self.settings.extend(other.settings);
@@ -84,6 +85,11 @@ impl Report {
             &mut self.large_partitions,
             |a, b| compare(&a.partition, &b.partition),
             keep_larger,
+        );
+        combine(
+            &mut self.locks,
+            |a, b| compare(&a.partition, &b.partition),
+            HeldPartition::keep_older,
         );
         combine(
             &mut self.statements,
@@ -163,7 +169,7 @@ impl Report {
         }
     }
 
-    /// Ranks the partitions, statements, queries, clients and events, and keeps the first `limit` of each.
+    /// Ranks the partitions, locks, statements, queries, clients and events, and keeps the first `limit` of each.
     pub fn keep_top(&mut self, limit: usize) {
         self.hot_partitions
             .sort_by(|a, b| b.per_second().total_cmp(&a.per_second()));
@@ -176,6 +182,7 @@ impl Report {
             .sort_by_key(|one| Reverse(one.started_millis));
         self.running_queries
             .sort_by_key(|one| Reverse(one.running_micros));
+        self.locks.sort_by_key(|held| Reverse(held.rank()));
         self.clients.sort_by_key(|one| Reverse(one.requests));
         self.events.sort_by_key(|event| Reverse(event.time_millis));
         self.tasks.sort_by_key(|one| one.ended_millis.is_some());
@@ -191,6 +198,7 @@ impl Report {
                 Section::RunningQueries,
                 cut(&mut self.running_queries, limit),
             ),
+            (Section::Locks, cut(&mut self.locks, limit)),
             (Section::Clients, cut(&mut self.clients, limit)),
             (Section::Events, cut(&mut self.events, limit)),
             (Section::Tasks, cut(&mut self.tasks, TASKS_MAX)),
@@ -217,7 +225,11 @@ impl Report {
             .large_partitions
             .iter_mut()
             .map(|one| &mut one.partition);
-        for partition in hot.chain(large) {
+        let held = self.locks.iter_mut().flat_map(|held| {
+            let primary = held.lock.as_mut().map(|lock| &mut lock.primary);
+            std::iter::once(&mut held.partition).chain(primary)
+        });
+        for partition in hot.chain(large).chain(held) {
             if !is_visible(partition) {
                 (partition.key, partition.token) = (None, None);
             }
@@ -317,6 +329,34 @@ mod tests {
         );
         assert_eq!(report["hot_partitions"][1], Value::Null);
         assert_eq!(report["truncated"], json!(["hot_partitions"]));
+    }
+
+    #[test]
+    fn lock_is_listed_once_with_its_greatest_age() {
+        let part = |node, token, age| json!({"locks": [{"node": node, "partition": {"token": token}, "age_micros": age, "lock": {}}]});
+        let records = json!({"locks": [{"node": "d", "age_micros": 99, "commit_records": 1}]});
+        let parts = [
+            part("a", "1", 5),
+            part("b", "1", 9),
+            part("c", "2", 7),
+            records,
+        ];
+        let report = merged(&parts, 10);
+        let locks = report["locks"].as_array().unwrap();
+        let nodes: Vec<_> = locks.iter().map(|held| &held["node"]).collect();
+        assert_eq!(nodes, ["b", "c", "d"]);
+    }
+
+    #[test]
+    fn keys_of_a_lock_and_of_its_primary_are_hidden_separately() {
+        let partition = |table| json!({"table": table, "key": "k = 1", "token": "5"});
+        let part = json!({"locks": [{"partition": partition("open"), "lock": {"primary": partition("secret")}}]});
+        let mut report: Report = serde_json::from_value(part).unwrap();
+        report.hide_keys_unless(|partition| partition.table == "open");
+        let held = &report.locks[0];
+        assert_eq!(held.partition.key.as_deref(), Some("k = 1"));
+        let primary = &held.lock.as_ref().unwrap().primary;
+        assert_eq!((&primary.key, &primary.token), (&None, &None));
     }
 
     #[test]

@@ -52,6 +52,7 @@ sections! {
     Schema "schema"
     Events "events"
     TableHistory "table_history"
+    Locks "locks"
 }
 
 /// A request for a report.
@@ -66,7 +67,7 @@ pub struct ReportQuery {
     pub keyspace: Option<String>,
     /// Restricts them to one table of that keyspace.
     pub table: Option<String>,
-    /// The maximum number of partitions, statements, queries, clients or events.
+    /// The maximum number of partitions, locks, statements, queries, clients or events.
     pub limit: u32,
     /// Whether to hide all partition keys, whatever the viewer may see.
     pub hide_keys: bool,
@@ -231,6 +232,7 @@ impl ReportQuery {
                 | Section::HotPartitions
                 | Section::LargePartitions
                 | Section::TableHistory
+                | Section::Locks
         ) {
             query.keyspace.clone_from(&self.keyspace);
             query.table.clone_from(&self.table);

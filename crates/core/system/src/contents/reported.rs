@@ -30,6 +30,7 @@ const TABLES: &[(&str, &[Section], Fill)] = &[
     ("tasks", &[Section::Tasks], tasks::tasks),
     ("thread_pools", &[Section::Nodes, Section::Tables, Section::Tasks], statistics::thread_pools),
     ("tombstones_per_read", &[Section::Tables], statistics::local_reads),
+    ("transaction_locks", &[Section::Locks], requests::transaction_locks),
 ];
 
 /// Returns the sections that [`Snapshot::report`] must have for this table. Most tables need none.

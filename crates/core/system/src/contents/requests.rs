@@ -98,16 +98,17 @@ pub(super) fn statements(rows: &mut TableBuilder<'_>, report: &Report) {
     });
 }
 
+fn token(partition: &Partition) -> WireValue {
+    let text = partition.token.as_ref();
+    or_null(text.and_then(|text| text.parse::<i64>().ok()), bigint)
+}
+
 fn identity(partition: &Partition) -> Values {
-    let token = partition
-        .token
-        .as_ref()
-        .and_then(|it| it.parse::<i64>().ok());
     vec![
         ("keyspace_name", text(&partition.keyspace)),
         ("table_name", text(&partition.table)),
         ("partition_key", text_or_null(partition.key.as_ref())),
-        ("partition_token", or_null(token, bigint)),
+        ("partition_token", token(partition)),
     ]
 }
 
@@ -132,6 +133,28 @@ pub(super) fn large_partitions(rows: &mut TableBuilder<'_>, report: &Report) {
             ("tombstones", bigint(large.tombstones)),
             ("measured_at", bigint(large.measured_millis)),
         ]);
+        values
+    });
+}
+
+pub(super) fn transaction_locks(rows: &mut TableBuilder<'_>, report: &Report) {
+    ranked(rows, &report.node, &report.locks, |held| {
+        let mut values = identity(&held.partition);
+        values.extend([
+            ("age_ms", millis(held.age_micros)),
+            ("commit_records", bigint(held.commit_records)),
+        ]);
+        if let Some(lock) = &held.lock {
+            values.extend([
+                ("mode", text(&lock.mode)),
+                ("attempt", text(&lock.attempt)),
+                ("coordinator", text(&lock.coordinator)),
+                ("primary_keyspace", text(&lock.primary.keyspace)),
+                ("primary_table", text(&lock.primary.table)),
+                ("primary_key", text_or_null(lock.primary.key.as_ref())),
+                ("primary_token", token(&lock.primary)),
+            ]);
+        }
         values
     });
 }

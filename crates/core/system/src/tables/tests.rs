@@ -200,6 +200,10 @@ const COLUMNS: &[(&str, &str)] = &[
         "(node text), rank int; keyspace_name text, measured_at timestamp, partition_key text, partition_token bigint, rows bigint, size_bytes bigint, table_name text, tombstones bigint",
     ),
     (
+        "system_views.transaction_locks",
+        "(node text), rank int; age_ms double, attempt text, commit_records bigint, coordinator text, keyspace_name text, mode text, partition_key text, partition_token bigint, primary_key text, primary_keyspace text, primary_table text, primary_token bigint, table_name text",
+    ),
+    (
         "system_views.slow_queries",
         "(node text), rank int; client text, consistency text, duration_ms double, filtering boolean, keyspace_name text, outcome text, replicas frozen<list<text>>, role text, rows_returned bigint, rows_scanned bigint, started_at timestamp, statement text, steps frozen<list<text>>, table_name text, tombstones bigint, trace_id text",
     ),

@@ -20,7 +20,7 @@ const fn per_table(
     }
 }
 
-pub(super) const TABLES: [SystemTable; 29] = [
+pub(super) const TABLES: [SystemTable; 30] = [
     SystemTable {
         name: "caches",
         comment: "the block cache",
@@ -245,4 +245,14 @@ pub(super) const TABLES: [SystemTable; 29] = [
         "reads on this replica; see statement_statistics for tombstones",
         "count bigint; max double; p50th double; p99th double",
     ),
+    SystemTable {
+        name: "transaction_locks",
+        comment: "partitions that transactions hold on this replica, oldest lock first",
+        partition_key: "node text",
+        clustering: "rank int",
+        regular_columns: "age_ms double; attempt text; commit_records bigint; coordinator text; \
+            keyspace_name text; mode text; partition_key text; partition_token bigint; \
+            primary_key text; primary_keyspace text; primary_table text; primary_token bigint; \
+            table_name text",
+    },
 ];

@@ -17,7 +17,7 @@ pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout for the other parts, unless the peer is silent.
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The level of the first build that has events, the history of tables, and copies of its peers' history.
+/// The level of the first build that has events, locks, the history of tables, and copies of its peers' history.
 const NEW_SECTIONS: Level = Level(5);
 
 /// The reply of one node.
@@ -99,6 +99,8 @@ impl<W: World> ReportService<W> {
                     .into_iter()
                     .partition(|host| self.has_new_sections(*host));
             }
+            // An older release has no transactions, so nothing is missing without it.
+            Some(Section::Locks) => hosts.retain(|host| self.has_new_sections(*host)),
             _ => {}
         }
         // A reply has room for fewer entries in a larger cluster, and all nodes have nearly the same newest events.

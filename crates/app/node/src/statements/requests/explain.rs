@@ -9,9 +9,19 @@ use quorate_query::{ResultSet, explanation};
 use quorate_request::Outcome;
 use quorate_types::WriteTimestamp;
 
-/// Formats the outcome and receipt of an executed statement.
-pub(super) fn explained(outcome: &Outcome, receipt: Option<&Receipt>) -> ResultSet {
+/// Formats the outcome and receipt of an executed statement. `applied` is set for a transaction.
+pub(super) fn explained(
+    outcome: &Outcome,
+    receipt: Option<&Receipt>,
+    applied: Option<bool>,
+) -> ResultSet {
     let done = match outcome {
+        _ if applied == Some(false) => "a condition was not met: nothing was written".to_owned(),
+        Outcome::Rows(rows) if applied.is_some() => format!(
+            "the transaction was committed: {} rows, not shown",
+            rows.encoded_rows.count + rows.rows.len()
+        ),
+        _ if applied.is_some() => "the transaction was committed".to_owned(),
         Outcome::Rows(rows) if is_verdict(rows) => match rows.rows.as_slice() {
             [row] if row.first() == Some(&Some(Bytes::from_static(&[1]))) => {
                 "the conditions were met: the write was applied".to_owned()
@@ -78,6 +88,14 @@ fn lines_of(receipt: &Receipt) -> Vec<(&'static str, String)> {
     lines.extend((!steps.is_empty()).then(|| ("steps", steps.join(" · "))));
     let decision = receipt.decision.map(|decision| decision.to_string());
     lines.extend(decision.map(|decision| ("decision", decision)));
+    if let Some(transaction) = &receipt.transaction {
+        lines.push(("attempts", transaction.attempts.to_string()));
+        let partitions = transaction.partitions.iter();
+        lines.extend(partitions.map(|partition| ("partition", partition.to_string())));
+        if let Some(condition) = &transaction.false_condition {
+            lines.push(("condition", format!("{condition} did not hold")));
+        }
+    }
     let timestamp = receipt.timestamp.map(WriteTimestamp::micros);
     lines.extend(timestamp.map(|micros| ("timestamp", micros.to_string())));
     let (guarantees, flags) = (&receipt.guarantees, receipt.flags.names());

@@ -24,6 +24,10 @@ const REPORT: &str = r#"{
         {"partition": {"keyspace": "shop", "table": "orders"}, "reads_per_second": 2.5}
     ],
     "large_partitions": [{"bytes": 300, "rows": 20}],
+    "locks": [
+        {"age_micros": 2500, "lock": {"mode": "write", "primary": {"keyspace": "shop", "table": "stock", "token": "9"}}},
+        {"commit_records": 2}
+    ],
     "statements": [{"calls": {"count": 31}, "errors": 2}],
     "slow_queries": [{
         "steps": [{"name": "write", "micros": 811000}],
@@ -65,7 +69,10 @@ const EXPECTED: &str = "caches hit_count=3 hit_ratio=0.75
     thread_pools name='Native-Transport-Requests' active_tasks=2 completed_tasks=70
     thread_pools name='CompactionExecutor' active_tasks=1 pending_tasks=0
     thread_pools name='Worker-0' active_tasks=9 pending_tasks=1
-    tombstones_per_read count=11";
+    tombstones_per_read count=11
+    transaction_locks rank=1 age_ms=2.5
+    transaction_locks mode='write' primary_keyspace='shop' primary_table='stock' primary_token=9
+    transaction_locks commit_records=2";
 
 #[test]
 fn virtual_tables_show_the_values_of_the_report() {
