@@ -474,6 +474,17 @@ mod tests {
                 "BEGIN BATCH DELETE FROM carts WHERE user = 1; |",
                 "APPLY DELETE INSERT UPDATE",
             ),
+            ("BEGIN T|", "TRANSACTION"),
+            ("BEGIN TRANSACTION\n L|", "LET"),
+            ("BEGIN TRANSACTION LET a = (SELECT * FROM c|", "carts"),
+            (
+                "BEGIN TRANSACTION DELETE FROM carts WHERE user = 1;\n C|",
+                "COMMIT",
+            ),
+            (
+                "ALTER TABLE carts WITH transactional_mode = |",
+                "'full' 'mixed_reads' 'off'",
+            ),
             ("CREATE KEYSPACE |", ""),
             ("CREATE TABLE shop.|", ""),
             (

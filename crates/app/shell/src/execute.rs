@@ -6,7 +6,8 @@ use crate::format::{OutputFormat, escape_controls, printable, printer};
 use crate::session::Session;
 use crate::trace::write_trace;
 use quorate_client::{
-    Client, ClientError, DetailedReceipt, Outcome, Query, QueryResult, RequestError, RequestOptions,
+    Client, ClientError, ColumnSpec, DetailedReceipt, Outcome, Query, QueryResult, RequestError,
+    RequestOptions, Response, Row, Scalar,
 };
 use quorate_cql::{TokenKind, tokenize};
 use std::io::Write;
@@ -17,14 +18,14 @@ use std::time::Instant;
 const APPLIED: &str = "[applied]";
 
 impl Session {
-    /// Executes a statement and prints its result. A bare SETTLE uses the ticket of the last LWT with
-    /// an unknown outcome.
+    /// Executes a statement and prints its result. A bare SETTLE uses the ticket of the last LWT or
+    /// transaction with an unknown outcome.
     pub(crate) async fn run_statement(&mut self, cql: &str) -> Result<(), ShellError> {
         if is_only(cql, "SETTLE") {
             let last = self.last_unknown.clone();
             let (ticket, unknown) = last.ok_or_else(|| {
                 ShellError::command(
-                    "no LWT in this session has had an unknown outcome; use SETTLE ticket to check an LWT from another session",
+                    "no LWT in this session has had an unknown outcome, nor has a transaction; use SETTLE ticket to check one from another session",
                 )
             })?;
             self.output.message(&format!(
@@ -61,10 +62,12 @@ impl Session {
         options.receipt |= explains;
         let mut receipts = Vec::new();
         let outcome = match self.fetch_page(&client, cql, &options, &mut receipts).await {
-            Ok(result) if prints_lines => return self.print_explanation(&result, receipts),
-            Ok(result) => {
-                self.print_pages(&client, cql, options, result, &mut receipts)
+            Ok(response) if prints_lines => return self.print_explanation(&response, receipts),
+            Ok(response) => {
+                let applied = response.transaction_applied();
+                self.print_pages(&client, cql, options, response.into_result(), &mut receipts)
                     .await
+                    .and_then(|()| applied.map_or(Ok(()), |applied| self.print_applied(applied)))
             }
             Err(error) => Err(error),
         };
@@ -80,7 +83,7 @@ impl Session {
         cql: &str,
         options: &RequestOptions,
         receipts: &mut Vec<DetailedReceipt>,
-    ) -> Result<QueryResult, ShellError> {
+    ) -> Result<Response, ShellError> {
         let mut query = Query::new(cql).options(options.clone());
         if let Some(bound) = self.settings.max_staleness {
             query = query.max_staleness(bound);
@@ -101,7 +104,7 @@ impl Session {
                 receipts.push(receipt.clone());
             }
         }
-        Ok(outcome.map_err(ClientError::from)?.into_result())
+        Ok(outcome.map_err(ClientError::from)?)
     }
 
     /// Executes DESCRIBE and prints it as cqlsh does, or as rows in a machine-readable format.
@@ -178,10 +181,35 @@ impl Session {
                 }
             }
             options.paging_state = Some(state);
-            result = self.fetch_page(client, cql, &options, receipts).await?;
+            result = self
+                .fetch_page(client, cql, &options, receipts)
+                .await?
+                .into_result();
             self.print_warnings(&result)?;
         }
         Ok(printer.end(self.output.results(), is_count.then_some(rows))?)
+    }
+
+    /// Prints whether the condition of a transaction held. A machine-readable format gets it as the result of an LWT.
+    fn print_applied(&mut self, applied: bool) -> Result<(), ShellError> {
+        if !self.format().is_machine_readable() {
+            let line = if applied {
+                "Transaction applied."
+            } else {
+                "Transaction not applied: a condition did not hold."
+            };
+            return Ok(writeln!(self.output.results(), "{line}")?);
+        }
+        let columns = [ColumnSpec {
+            keyspace: String::new(),
+            table: String::new(),
+            name: APPLIED.to_owned(),
+            cql_type: Scalar::Boolean.into(),
+        }];
+        let row = Row::new(columns.clone().into(), vec![applied.into()]);
+        let mut printer = printer(self.format(), self.output.screen(false));
+        printer.page(self.output.results(), &columns, &[row])?;
+        Ok(printer.end(self.output.results(), None)?)
     }
 
     /// Prints the time that the last statement waited for the cluster, if TIMING is on.

@@ -126,10 +126,13 @@ pub(crate) fn sql_hint(before: &[&str], rest: &[&str]) -> Option<&'static str> {
         (_, "`") => "Quote names with double quotes.",
         (_, "‘" | "’" | "“" | "”") => "Replace typographic quotes with straight ones.",
         (_, "DATABASE") => "A database is called a keyspace. See HELP CREATE KEYSPACE.",
-        ("START" | "COMMIT" | "ROLLBACK", _) | ("BEGIN", "" | "TRANSACTION" | "WORK")
-            if before.len() < 2 =>
+        ("START" | "COMMIT" | "ROLLBACK", _) | ("BEGIN", "" | "WORK") if before.len() < 2 => {
+            "Each statement commits by itself. BEGIN TRANSACTION ... COMMIT TRANSACTION and BEGIN BATCH ... APPLY BATCH are single statements that group others. See HELP TRANSACTION."
+        }
+        ("BEGIN", _)
+            if had("TRANSACTION") && (follows("TRANSACTION COMMIT") || found == "ROLLBACK") =>
         {
-            "Each statement commits by itself. Group writes with BEGIN BATCH ... APPLY BATCH, or add a condition with IF."
+            "A transaction is one statement that ends with COMMIT TRANSACTION, and has no ROLLBACK. See HELP TRANSACTION."
         }
         ("SELECT", _) if has("JOIN") => {
             "CQL has no joins. Query each table, or store the data together in one."

@@ -5,7 +5,7 @@ mod examples;
 use crate::format::width;
 
 /// The topics and their texts. Shell commands come first, then CQL.
-const TOPICS: [(&str, &str); 56] = [
+const TOPICS: [(&str, &str); 57] = [
     (
         "CAPTURE",
         "CAPTURE 'file' | CAPTURE OFF | CAPTURE\n\
@@ -62,7 +62,7 @@ const TOPICS: [(&str, &str); 56] = [
     (
         "EXPLAIN",
         "EXPLAIN statement;\n\
-         Shows the plan of a SELECT, INSERT, UPDATE, DELETE or batch without executing it.\n\
+         Shows the plan of a SELECT, INSERT, UPDATE, DELETE, batch or transaction without executing it.\n\
          EXPLAIN CONSISTENCY statement;\n\
          Executes the statement and shows its receipt: the replicas contacted, their responses, the\n\
          timing of each step and the resulting guarantee. This is not a dry run: writes are applied.",
@@ -265,7 +265,21 @@ const TOPICS: [(&str, &str); 56] = [
          The ticket is in the LWT's error message; without one, SETTLE checks the last such LWT of\n\
          this session. It returns true if the LWT was applied, and false if it was not and never\n\
          will be. SETTLE requires the MODIFY permission and must be run within ten minutes of the\n\
-         LWT. If too few replicas are up, the outcome is still unknown: run SETTLE again later.",
+         LWT. If too few replicas are up, the outcome is still unknown: run SETTLE again later.\n\
+         SETTLE works in the same way for a transaction, and for a write to a transactional table.",
+    ),
+    (
+        "TRANSACTION",
+        "BEGIN TRANSACTION\n  \
+         [LET name = (SELECT … FROM table WHERE primary key); …]\n  \
+         [SELECT … FROM table WHERE partition key; | SELECT name.column, …;]\n  \
+         [IF condition [AND …] THEN] [INSERT …; | UPDATE …; | DELETE …;] … [END IF]\n\
+         COMMIT TRANSACTION;\n\
+         Reads and writes several partitions atomically and in isolation. Each table must have\n\
+         transactional_mode = 'full' or 'mixed_reads'. LET names one row. A condition compares\n\
+         name.column with a value, or tests it with IS [NOT] NULL. Reads see the state before the\n\
+         writes. The whole text is one statement, which the shell sends after COMMIT TRANSACTION.\n\
+         The shell then prints whether the condition held; RECEIPT ON names the one that did not.",
     ),
     ("TRUNCATE", "TRUNCATE [TABLE] name;"),
     (
@@ -350,6 +364,9 @@ fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
         "QUIT" => "EXIT",
         "MAX_STALENESS" => "STALENESS",
         "RECEIPTS" => "RECEIPT",
+        "TRANSACTIONS" | "BEGIN" | "BEGIN_TRANSACTION" | "COMMIT" | "COMMIT_TRANSACTION"
+        | "LET" | "TRANSACTIONAL_MODE" => "TRANSACTION",
+        "BEGIN_BATCH" => "BATCH",
         "DESC" => "DESCRIBE",
         "ALTER_ROLE" | "DROP_ROLE" | "ROLE" | "ROLES" | "USER" | "CREATE_USER" => "CREATE_ROLE",
         "REVOKE" | "PERMISSIONS" => "GRANT",
@@ -401,10 +418,11 @@ mod tests {
     }
 
     #[test]
-    fn views_and_functions_have_help() {
+    fn views_functions_and_transactions_have_help() {
         for (topic, syntax) in [
             ("CREATE_MATERIALIZED_VIEW", "CREATE MATERIALIZED VIEW"),
             ("FUNCTIONS", "LANGUAGE wasm"),
+            ("LET", "COMMIT TRANSACTION"),
             ("DROP_AGGREGATE", "DROP AGGREGATE"),
         ] {
             let page = help(&[topic.to_owned()]).unwrap();

@@ -129,7 +129,7 @@ pub(crate) async fn run(
             match first_word(command).0 {
                 "\\q" => break,
                 "\\c" | "\\r" => pending.clear(),
-                // A batch has semicolons inside, and so does not end at these by itself.
+                // A batch or a transaction has semicolons inside, and so does not end at these by itself.
                 "\\g" | "\\G" => pending.push(';'),
                 "\\watch" => {
                     watched_end = Some(statement.len());

@@ -229,6 +229,7 @@ mod tests {
     fn long_statement_or_command_is_not_parsed_again_for_each_line() {
         for (first, middle, last) in [
             ("BEGIN BATCH\n", "DELETE;\n", "APPLY BATCH;\n"),
+            ("BEGIN TRANSACTION\n", "DELETE;\n", "COMMIT TRANSACTION;\n"),
             ("SELECT '\n", ";\u{a0}''\n", "';\n"),
             ("SELECT $$\n", "';\n", "$$;\n"),
             ("/*\n", ";\n", "*/ HELP\n"),

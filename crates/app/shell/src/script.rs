@@ -141,7 +141,15 @@ pub(crate) fn is_complete(text: &str) -> bool {
 pub(crate) fn incomplete_statement(rest: &str) -> String {
     const MESSAGE: &str = "Incomplete statement at end of file";
     let Some(TokenKind::Unterminated(open)) = tokens(rest).last().map(|token| token.kind) else {
-        return MESSAGE.to_owned();
+        let is_open = next_statement(rest, 0).is_some_and(|last| last.ending == Ending::OpenBatch);
+        let is_transaction = tokens_from(rest, 0)
+            .take(4)
+            .any(|token| is_among(slice(rest, &token), "TRANSACTION"));
+        return if is_open && is_transaction {
+            format!("{MESSAGE}: the transaction must end with COMMIT TRANSACTION;")
+        } else {
+            MESSAGE.to_owned()
+        };
     };
     let opening = match open {
         Unterminated::Comment => "a comment (/*)",
@@ -298,6 +306,18 @@ mod tests {
         assert!(!is_complete("/* half"));
         assert!(is_complete("-- a comment"));
         assert!(is_complete(""));
+    }
+
+    #[test]
+    fn transaction_is_one_statement_until_its_commit() {
+        let open = "BEGIN TRANSACTION\nLET a = (SELECT * FROM t WHERE k = 1);\nSELECT a.v;\n";
+        assert!(!is_complete(open));
+        assert!(incomplete_statement(open).ends_with("must end with COMMIT TRANSACTION;"));
+        let whole = format!("{open}COMMIT TRANSACTION");
+        assert_eq!(
+            cut(&format!("{whole};\nHELP")),
+            [format!("S:{whole}"), "C:HELP".to_owned()]
+        );
     }
 
     #[test]

@@ -41,6 +41,14 @@ fn answer_text(request: &Request) -> Result<Response, RequestError> {
             }
             explained
         }
+        "held" => proto::ExecuteResponse {
+            applied: Some(true),
+            ..Default::default()
+        },
+        "refuted" => proto::ExecuteResponse {
+            applied: Some(false),
+            ..rows(vec![vec![int(1), text("tea"), int(2)]], "")
+        },
         "bad" => return Err(invalid("no such thing")),
         "lost" => {
             return Err(RequestError::ConditionalUnknown {
@@ -94,6 +102,31 @@ async fn all_pages_of_a_script_are_one_table() {
          {\"k\": 1, \"item\": \"tea\", \"v\": 2}\n\
          {\"k\": 22, \"item\": null, \"v\": 3}\n"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_format_shows_whether_a_transaction_was_applied() {
+    let node = MockNode::start(answer_text);
+    for (format, held, refuted) in [
+        (
+            "table",
+            "Transaction applied.\n",
+            "(1 rows)\nTransaction not applied: a condition did not hold.\n",
+        ),
+        (
+            "json",
+            "{\"[applied]\": true}\n",
+            "\"v\": 2}\n{\"[applied]\": false}\n",
+        ),
+        ("csv", "[applied]\ntrue\n", "1,tea,2\n[applied]\nfalse\n"),
+    ] {
+        let (mut session, sink) = node.session(&["--format", format]);
+        run(&mut session, "held;").await.unwrap();
+        assert_eq!(sink.take(), held);
+        run(&mut session, "refuted;").await.unwrap();
+        let output = sink.take();
+        assert!(output.ends_with(refuted), "{output}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

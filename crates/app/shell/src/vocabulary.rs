@@ -20,7 +20,7 @@ pub(crate) const KEYSPACE_OPTIONS: &str = "durable_writes replication";
 pub(crate) const TABLE_OPTIONS: &str = "additional_write_policy allow_auto_snapshot bloom_filter_fp_chance caching cdc \
     comment compaction compression consistency crc_check_chance default_time_to_live extensions gc_grace_seconds \
     incremental_backups max_index_interval memtable memtable_flush_period_in_ms min_index_interval \
-    per_partition_rate_limit read_repair speculative_retry";
+    per_partition_rate_limit read_repair speculative_retry transactional_mode";
 
 /// Keywords that are never suggested: old synonyms, rare literals, and features that Quorate parses only to reject.
 const OBSCURE_KEYWORDS: &str =
@@ -72,6 +72,7 @@ pub(crate) fn string_values(option: &str, key: Option<&str>) -> &'static str {
             "DeflateCompressor LZ4Compressor SnappyCompressor ZstdCompressor"
         }
         ("caching", Some(_)) => "ALL NONE",
+        ("transactional_mode", None) => "full mixed_reads off",
         ("read_repair", None) => "BLOCKING NONE",
         ("speculative_retry" | "additional_write_policy", None) => "99p ALWAYS NEVER",
         (_, Some("min_read_level" | "min_write_level")) => {

@@ -4,7 +4,7 @@
 //! alone and without a timestamp, and a row with an unknown outcome goes to the error file.
 
 use super::column::Column;
-use super::load::{Loader, WriteResult};
+use super::load::{Loader, WriteOrder, WriteResult};
 use super::open::warning;
 use super::options::CopyOptions;
 use super::outcome::Outcome;
@@ -13,7 +13,7 @@ use super::reader::{Event, Events, Reader};
 use super::rejects::{self, Rejects};
 use super::resume::{Checkpoint, CheckpointFile, Prefix};
 use super::source::Source;
-use super::table::{Writes, columns_of};
+use super::table::{Destination, Writes, columns_of};
 use super::{CopyCommand, qualified};
 use crate::errors::ShellError;
 use crate::format::escape_controls;
@@ -44,6 +44,11 @@ impl Session {
         let table = qualified(keyspace, &command.table);
         let options = command.options.clone();
         let known = columns_of(client, keyspace, &command.table).await?;
+        let destination = Destination {
+            table: &table,
+            ttl_secs: options.ttl_secs,
+            is_transactional: client.cluster().is_transactional(keyspace, &command.table),
+        };
         if command.file.is_none() && io::stdin().is_terminal() {
             self.output
                 .message("[Use \\. on a line by itself to end input]")?;
@@ -71,7 +76,7 @@ impl Session {
         let opened = opening.await.map_err(|error| task_failed(&error))?;
         let opened = opened.map_err(|reason| ShellError::Command(unreadable(&reason)))?;
         let writes = self
-            .prepare_writes(client, &table, &opened.converter.columns, &options)
+            .prepare_writes(client, destination, &opened.converter.columns, &options)
             .await?;
         for message in &opened.messages {
             self.output.note(&escape_controls(message))?;
@@ -133,7 +138,7 @@ impl Session {
     async fn prepare_writes(
         &mut self,
         client: &Client,
-        table: &str,
+        destination: Destination<'_>,
         columns: &[Column],
         options: &CopyOptions,
     ) -> Result<Writes, ShellError> {
@@ -142,10 +147,11 @@ impl Session {
                 "RESUME cannot be used with counters, because some rows would be counted twice",
             ));
         }
-        let writes = Writes::prepare(client, table, columns, options.ttl_secs).await?;
+        let writes = Writes::prepare(client, destination, columns).await?;
         let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
         self.output.message(&format!(
-            "\nStarting copy of {table} with columns [{}].",
+            "\nStarting copy of {} with columns [{}].",
+            destination.table,
             names.join(", ")
         ))?;
         Ok(writes)
@@ -246,6 +252,7 @@ async fn load(
 ) -> Result<Outcome, ShellError> {
     let requests_max = options.requests_max();
     let mut requests: JoinSet<(OwnedSemaphorePermit, WriteResult)> = JoinSet::new();
+    let mut order = WriteOrder::default();
     let mut is_read = false;
     let mut checkpoints = every(CHECKPOINT_INTERVAL);
     let mut updates = every(PROGRESS_INTERVAL);
@@ -261,7 +268,8 @@ async fn load(
             event = events.recv(), if has_capacity && !is_read => match event {
                 Some((Event::Rows(rows), permit)) => {
                     let loader = Arc::clone(&loader);
-                    requests.spawn(async move { (permit, loader.write(rows).await) });
+                    let position = order.enqueue(&rows);
+                    requests.spawn(async move { (permit, loader.write(rows, position).await) });
                 }
                 Some((Event::Invalid { index, raw, reason }, _permit)) => {
                     outcome.add_invalid(index, &raw, &reason)?;

@@ -4,14 +4,20 @@
 //!
 //! * **CL1** Each row has exactly one result: written, or failed with a reason.
 //! * **CL2** A row that the server rejects does not fail the other rows of its group.
-//! * **CL3** A request that may have been applied is retried only if it is idempotent.
+//! * **CL3** A request that may have been applied is retried only if it is idempotent or has an idempotency key.
+//! * **CL4** Rows with the same conflict key are written one after another, in the order of the file.
 
 use super::reader::ImportRow;
 use super::retry::{backoff, is_transient, was_not_applied};
 use super::table::Writes;
 use crate::errors::describe;
-use quorate_client::{Batch, Client, ClientError, RequestOptions};
+use quorate_client::{Batch, Client, ClientError, Operation, RequestOptions};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::oneshot;
+
+/// The number of queues over which conflict keys are spread. Unrelated rows that share one only lose concurrency.
+const QUEUES: u64 = 4_096;
 
 /// Writes the rows of one COPY.
 pub(super) struct Loader {
@@ -30,9 +36,45 @@ pub(super) struct WriteResult {
     pub(super) failed: Vec<(ImportRow, String)>,
 }
 
+/// Orders the rows of a transactional table, where the order of writing decides between equal keys (**CL4**).
+#[derive(Default)]
+pub(super) struct WriteOrder {
+    /// For each queue, a channel that closes when its last row has a result.
+    last: HashMap<u64, oneshot::Receiver<()>>,
+}
+
+/// A row's place in its queue. Dropping it lets the next row proceed.
+pub(super) struct QueuePosition {
+    previous: Option<oneshot::Receiver<()>>,
+    _done: oneshot::Sender<()>,
+}
+
+impl WriteOrder {
+    /// Queues a group, unless its rows can be written in any order.
+    pub(super) fn enqueue(&mut self, rows: &[ImportRow]) -> Option<QueuePosition> {
+        let queue = rows.first()?.conflict_key? % QUEUES;
+        let (done, is_done) = oneshot::channel();
+        Some(QueuePosition {
+            previous: self.last.insert(queue, is_done),
+            _done: done,
+        })
+    }
+}
+
 impl Loader {
-    /// Writes the rows of a group.
-    pub(super) async fn write(&self, rows: Vec<ImportRow>) -> WriteResult {
+    /// Writes the rows of a group, after those that precede it in its queue.
+    pub(super) async fn write(
+        &self,
+        rows: Vec<ImportRow>,
+        mut position: Option<QueuePosition>,
+    ) -> WriteResult {
+        if let Some(previous) = position
+            .as_mut()
+            .and_then(|position| position.previous.take())
+        {
+            // Nothing is sent: the channel closes.
+            let _ = previous.await;
+        }
         let mut result = WriteResult::default();
         match self.try_write(&rows).await {
             Ok(()) => result.written.extend(rows.iter().map(|row| row.index)),
@@ -56,14 +98,20 @@ impl Loader {
     }
 
     async fn try_write(&self, rows: &[ImportRow]) -> Result<(), ClientError> {
+        // Without a key, an attempt with an unknown outcome could take effect after the next row of its queue.
+        let has_key = rows.iter().any(|row| row.conflict_key.is_some());
+        let options = RequestOptions {
+            operation: has_key.then(Operation::new),
+            ..self.options.clone()
+        };
         let mut attempt = 0;
         loop {
-            let error = match self.request(rows).await {
+            let error = match self.request(rows, options.clone()).await {
                 Ok(()) => return Ok(()),
                 Err(error) => error,
             };
             attempt += 1;
-            let can_retry = if self.writes.get(false).statement.is_idempotent() {
+            let can_retry = if has_key || self.writes.get(false).statement.is_idempotent() {
                 is_transient(&error)
             } else {
                 was_not_applied(&error)
@@ -77,8 +125,11 @@ impl Loader {
         }
     }
 
-    async fn request(&self, rows: &[ImportRow]) -> Result<(), ClientError> {
-        let options = self.options.clone();
+    async fn request(
+        &self,
+        rows: &[ImportRow],
+        options: RequestOptions,
+    ) -> Result<(), ClientError> {
         if let [row] = rows {
             let values = row.values.clone();
             let sent = self.client.execute_prepared(

@@ -3,6 +3,7 @@
 //! Nearby rows of one partition are written as one unlogged batch, which costs the cluster one
 //! write. Each row gets its own write timestamp, so the last row with a given key wins in any order
 //! of writing, and a retry is idempotent. Counter rows have no timestamp and are sent alone.
+//! So are the rows of a transactional table, which the loader orders by their conflict keys.
 //!
 //! # Invariants
 //!
@@ -44,6 +45,8 @@ pub(super) struct ImportRow {
     /// The size of the text or of the values, whichever is greater.
     bytes: usize,
     pub(super) is_static_only: bool,
+    /// For a transactional table, a hash that is equal for rows that can overwrite each other.
+    pub(super) conflict_key: Option<u64>,
 }
 
 /// A message from the reader.
@@ -191,6 +194,9 @@ impl Reader {
             position: record.position(),
             bytes: row.bytes.max(record.raw.len()),
             raw: record.raw,
+            conflict_key: self
+                .writes
+                .conflict_key(&self.converter.columns, &row.values),
             values: Values::Positional(write.bind(row.values, timestamp)),
             is_static_only: row.is_static_only,
         };
@@ -222,7 +228,7 @@ impl Groups {
         statement: &PreparedStatement,
         most: usize,
     ) -> Option<Vec<ImportRow>> {
-        let token = if most > 1 && statement.is_idempotent() {
+        let token = if most > 1 && statement.is_idempotent() && row.conflict_key.is_none() {
             statement.token(&row.values)
         } else {
             None

@@ -5,6 +5,7 @@ use super::qualified;
 use crate::errors::ShellError;
 use quorate_client::{Client, ColumnKind, PreparedStatement, Value};
 use quorate_cql::quote_identifier;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 const COLUMN_KINDS: &str = "SELECT column_name, kind FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?";
 
@@ -40,6 +41,16 @@ pub(super) async fn columns_of(
     Ok(columns)
 }
 
+/// The table of a load, and the options of its writes.
+#[derive(Clone, Copy)]
+pub(super) struct Destination<'a> {
+    /// The qualified name, quoted for CQL.
+    pub(super) table: &'a str,
+    pub(super) ttl_secs: Option<u32>,
+    /// Whether the table is transactional, and so refuses write timestamps.
+    pub(super) is_transactional: bool,
+}
+
 /// A prepared write.
 #[derive(Clone)]
 pub(super) struct Write {
@@ -52,25 +63,24 @@ impl Write {
     /// Prepares a write of the `selected` columns, for rows that have a value for each of `all`.
     async fn prepare(
         client: &Client,
-        table: &str,
+        destination: Destination<'_>,
         all: &[Column],
         selected: &[&Column],
-        ttl_secs: Option<u32>,
     ) -> Result<Self, ShellError> {
         let (counters, keys): (Vec<&Column>, Vec<&Column>) = selected
             .iter()
             .copied()
             .partition(|column| column.is_counter());
         let cql = if counters.is_empty() {
-            insert(table, &keys, ttl_secs)
+            insert(destination, &keys)
         } else {
-            increment(table, &counters, &keys)
+            increment(destination.table, &counters, &keys)
         };
         let bound = counters.iter().chain(&keys);
         let mut sources: Vec<Option<usize>> = bound
             .map(|bound| all.iter().position(|column| column == *bound))
             .collect();
-        if counters.is_empty() {
+        if counters.is_empty() && !destination.is_transactional {
             sources.push(None);
         }
         Ok(Self {
@@ -97,27 +107,55 @@ pub(super) struct Writes {
     row: Write,
     /// Writes a partition that has static values but no rows.
     static_only: Option<Write>,
+    /// For a transactional table, the indexes of the columns in which two rows agree if one can overwrite the other.
+    conflict_columns: Option<Vec<usize>>,
 }
 
 impl Writes {
     pub(super) async fn prepare(
         client: &Client,
-        table: &str,
+        destination: Destination<'_>,
         columns: &[Column],
-        ttl_secs: Option<u32>,
     ) -> Result<Self, ShellError> {
         let mut selected: Vec<&Column> = columns.iter().collect();
-        let row = Write::prepare(client, table, columns, &selected, ttl_secs).await?;
+        let row = Write::prepare(client, destination, columns, &selected).await?;
         selected.retain(|column| column.is_per_partition());
         let static_only = if selected
             .iter()
             .any(|column| column.kind == ColumnKind::Static)
         {
-            Some(Write::prepare(client, table, columns, &selected, ttl_secs).await?)
+            Some(Write::prepare(client, destination, columns, &selected).await?)
         } else {
             None
         };
-        Ok(Self { row, static_only })
+        let conflict_columns = destination.is_transactional.then(|| {
+            let identifies = |column: &Column| match column.kind {
+                ColumnKind::PartitionKey => true,
+                // All rows of a partition write its static columns.
+                ColumnKind::Clustering => static_only.is_none(),
+                ColumnKind::Static | ColumnKind::Regular => false,
+            };
+            let indexes = columns.iter().enumerate();
+            indexes
+                .filter_map(|(index, column)| identifies(column).then_some(index))
+                .collect()
+        });
+        Ok(Self {
+            row,
+            static_only,
+            conflict_columns,
+        })
+    }
+
+    /// For a transactional table, returns a hash that is equal for rows that must be written in the order of the file.
+    pub(super) fn conflict_key(&self, columns: &[Column], values: &[Value]) -> Option<u64> {
+        let mut hasher = DefaultHasher::new();
+        for index in self.conflict_columns.as_ref()? {
+            let wire = values.get(*index)?.to_wire(&columns.get(*index)?.cql_type);
+            // The server rejects a row with an invalid key, so its order does not matter.
+            wire.ok().hash(&mut hasher);
+        }
+        Some(hasher.finish())
     }
 
     pub(super) fn get(&self, is_static_only: bool) -> &Write {
@@ -135,11 +173,17 @@ fn quoted_names(columns: &[&Column]) -> Vec<String> {
         .collect()
 }
 
-fn insert(table: &str, columns: &[&Column], ttl_secs: Option<u32>) -> String {
+fn insert(destination: Destination<'_>, columns: &[&Column]) -> String {
     let markers = vec!["?"; columns.len()];
-    let ttl = ttl_secs.map_or_else(String::new, |secs| format!(" AND TTL {secs}"));
+    let using = match (destination.is_transactional, destination.ttl_secs) {
+        (false, None) => " USING TIMESTAMP ?".to_owned(),
+        (false, Some(secs)) => format!(" USING TIMESTAMP ? AND TTL {secs}"),
+        (true, None) => String::new(),
+        (true, Some(secs)) => format!(" USING TTL {secs}"),
+    };
     format!(
-        "INSERT INTO {table} ({}) VALUES ({}) USING TIMESTAMP ?{ttl}",
+        "INSERT INTO {} ({}) VALUES ({}){using}",
+        destination.table,
         quoted_names(columns).join(", "),
         markers.join(", ")
     )
@@ -175,13 +219,24 @@ mod tests {
     }
 
     #[test]
-    fn insert_binds_a_write_timestamp() {
+    fn insert_binds_a_write_timestamp_unless_the_table_is_transactional() {
         let columns = [&column("k"), &column("Item")];
-        assert_eq!(
-            insert("ks.t", &columns, None),
-            "INSERT INTO ks.t (k, \"Item\") VALUES (?, ?) USING TIMESTAMP ?"
-        );
-        assert!(insert("ks.t", &columns, Some(60)).ends_with("USING TIMESTAMP ? AND TTL 60"));
+        for (is_transactional, ttl_secs, using) in [
+            (false, None, " USING TIMESTAMP ?"),
+            (false, Some(60), " USING TIMESTAMP ? AND TTL 60"),
+            (true, None, ""),
+            (true, Some(60), " USING TTL 60"),
+        ] {
+            let destination = Destination {
+                table: "ks.t",
+                ttl_secs,
+                is_transactional,
+            };
+            assert_eq!(
+                insert(destination, &columns),
+                format!("INSERT INTO ks.t (k, \"Item\") VALUES (?, ?){using}")
+            );
+        }
     }
 
     #[test]

@@ -54,6 +54,8 @@ fn common_mistakes_get_a_hint() {
         ("INSERT INTO t (a) VALUES (1), (2)", "one row"),
         ("SELECT now()", "system.local"),
         ("BEGIN", "BEGIN BATCH"),
+        ("ROLLBACK", "HELP TRANSACTION"),
+        ("BEGIN TRANSACTION; SELECT a.v; COMMIT", "one statement"),
         ("DELETE FROM t", "TRUNCATE"),
     ] {
         let text = explained(cql);

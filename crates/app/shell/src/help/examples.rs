@@ -18,6 +18,13 @@ pub(super) fn examples(topic: &str) -> &'static [&'static str] {
             "BEGIN BATCH\n    DELETE FROM shop.carts WHERE user = 'ada' AND item = 'tea';\n    \
              INSERT INTO shop.carts (user, item, quantity) VALUES ('ada', 'jam', 1);\n  APPLY BATCH;",
         ],
+        "TRANSACTION" => &[
+            "ALTER TABLE shop.accounts WITH transactional_mode = 'full';",
+            "BEGIN TRANSACTION\n    LET ada = (SELECT * FROM shop.accounts WHERE user = 'ada');\n    \
+             LET bob = (SELECT * FROM shop.accounts WHERE user = 'bob');\n    \
+             IF ada.balance >= 10 AND bob.balance IS NOT NULL THEN\n      UPDATE shop.accounts SET balance -= 10 WHERE user = 'ada';\n      \
+             UPDATE shop.accounts SET balance += 10 WHERE user = 'bob';\n    END IF\n  COMMIT TRANSACTION;",
+        ],
         "CREATE_TABLE" => &[
             "CREATE TABLE shop.carts (user text, item text, quantity int, PRIMARY KEY (user, item));",
         ],
