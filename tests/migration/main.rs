@@ -15,4 +15,5 @@ mod schema;
 mod sources;
 mod support;
 mod to_backup;
+mod transactional;
 mod verify;

@@ -44,6 +44,7 @@ pub(crate) async fn read(
         table.has_element_times = has_element_times;
         table.has_frozen_times = has_frozen_times;
     }
+    review_descriptions(source, &mut schema).await?;
     if args.roles {
         let wanted = system_tables::source_roles(source)
             .await
@@ -57,6 +58,37 @@ pub(crate) async fn read(
         schema.add_roles(&wanted, &existing, args.role_options());
     }
     Ok(schema)
+}
+
+/// Adds the findings that only DESCRIBE reveals. A source without that statement has no transactions or constraints.
+async fn review_descriptions(source: &Session, schema: &mut ImportPlan) -> anyhow::Result<()> {
+    for table in &schema.tables {
+        let name = table.cql_name();
+        let page = match source.query(&format!("DESCRIBE TABLE {name}")).await {
+            // The check reports a missing permission, and a later step reports a dropped table.
+            Err(error) if matches!(error.kind, ErrorKind::Invalid | ErrorKind::Unauthorized) => {
+                continue;
+            }
+            result => result.with_context(|| format!("cannot describe {name} in the source"))?,
+        };
+        // The rows after the first describe indexes and views.
+        if let Some(row) = page.named_rows().next()
+            && let Some(statement) = row.text("create_statement")
+        {
+            schema.findings.review_description(table, statement);
+        }
+    }
+    Ok(())
+}
+
+/// Adds a blocker for each table that is transactional in the target, which refuses to load rows into it.
+pub(crate) fn block_transactional_tables(schema: &mut ImportPlan, target: &Client) {
+    let view = target.cluster();
+    for table in &schema.tables {
+        if view.is_transactional(&table.schema.keyspace, &table.schema.name) {
+            schema.findings.block_transactional_target(table);
+        }
+    }
 }
 
 async fn read_source(source: &Session, args: &SchemaArgs) -> anyhow::Result<Vec<Catalog>> {

@@ -65,7 +65,11 @@ async fn run_mode(
         Destination::Cluster(client, access) => Some((client, &**access)),
         Destination::Backup(_) => None,
     };
-    let schema = schema::read(&source, target.map(|(client, _)| client), &args.schema).await?;
+    let mut schema = schema::read(&source, target.map(|(client, _)| client), &args.schema).await?;
+    let loads_rows = !args.mode.verify || args.mode.fix;
+    if loads_rows && let Some((client, _)) = target {
+        schema::block_transactional_tables(&mut schema, client);
+    }
     // The check uses the target only for its disk space, which must not prevent a verification.
     let report = check::run(
         &source,

@@ -10,6 +10,7 @@
 mod access;
 mod catalog;
 mod ddl;
+mod description;
 mod existing;
 mod findings;
 mod model;

@@ -251,6 +251,8 @@ fn options(row: &Row, losses: &mut Vec<String>) -> BTreeMap<String, Property> {
             options.insert(name.to_owned(), value);
         }
     }
+    // Rows cannot be loaded into a transactional table.
+    options.remove("transactional_mode");
     if defaults.with(&options).is_ok() {
         return options;
     }

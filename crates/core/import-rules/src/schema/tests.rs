@@ -103,6 +103,31 @@ fn unsupported_options_and_masks_fall_back_to_defaults() {
 }
 
 #[test]
+fn transactional_mode_and_constraints_are_reported_but_not_imported() {
+    let attributes = r#""flags": ["compound"], "transactional_mode": "full""#;
+    let plan = planned(with_table(attributes, &[VALUE]));
+    let table = &plan.tables[0];
+    assert!(!table.schema.is_transactional());
+    let review = |columns: &str, options: &str| {
+        let mut findings = Findings::default();
+        let statement = format!("CREATE TABLE ks.t (k int PRIMARY KEY, {columns}) WITH {options};");
+        findings.review_description(table, &statement);
+        findings
+    };
+    let findings = review("v int CHECK v > 0", "transactional_mode = 'mixed_reads'");
+    assert_findings(
+        &findings.approximations,
+        &[
+            "run: ALTER TABLE ks.t WITH transactional_mode = 'mixed_reads'",
+            "CHECK constraints",
+        ],
+    );
+    assert_findings(&findings.write_pauses, &["transactions"]);
+    let options = "comment = 'CHECK transactional_mode = ''full'' ' AND transactional_mode = 'off'";
+    assert_eq!(review("check int", options), Findings::default());
+}
+
+#[test]
 fn unsupported_objects_block_until_they_are_excluded() {
     let mut catalog = with_table(REGULAR, &[VALUE]);
     for (system_table, json) in [
