@@ -18,7 +18,8 @@
 //!
 //! ```text
 //!   Statement ─┬─ RowStatement ─┬─ Select ── Selection, Relation*, Ordering*    (select.rs)
-//!              │                └─ Insert, Update, Delete, Batch                (modify.rs)
+//!              │                ├─ Insert, Update, Delete, Batch                (modify.rs)
+//!              │                └─ Transaction ── Let*, Modification*      (transaction.rs)
 //!              ├─ SchemaStatement ── CreateTable, AlterTable, … DropIndex       (schema.rs)
 //!              ├─ RoleStatement ── CreateRole, Grant, …                         (access.rs)
 //!              ├─ MetadataQuery ── Describe, ListRoles, …                            (here)
@@ -33,6 +34,7 @@ mod expression;
 mod modify;
 mod schema;
 mod select;
+mod transaction;
 mod types;
 
 pub use access::*;
@@ -40,6 +42,7 @@ pub use expression::*;
 pub use modify::*;
 pub use schema::*;
 pub use select::*;
+pub use transaction::*;
 pub use types::*;
 
 /// A name with an optional keyspace before it: a table, view, index, user type or function.
@@ -111,6 +114,8 @@ pub enum RowStatement {
     Delete(Box<Delete>),
     /// `BEGIN … BATCH … APPLY BATCH`
     Batch(Box<Batch>),
+    /// `BEGIN TRANSACTION … COMMIT TRANSACTION`
+    Transaction(Box<Transaction>),
 }
 
 /// A statement that changes the schema (DDL).
@@ -290,6 +295,7 @@ impl RowStatement {
             Self::Update(_) => "UPDATE",
             Self::Delete(_) => "DELETE",
             Self::Batch(_) => "BATCH",
+            Self::Transaction(_) => "TRANSACTION",
         }
     }
 }

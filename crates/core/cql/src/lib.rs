@@ -6,8 +6,8 @@
 //! ```
 //!
 //! The parser accepts all of CQL 3.4.7, including statements that Quorate does not execute, so that
-//! those can be rejected by [`name`](ast::Statement::name). `EXPLAIN [CONSISTENCY] statement` and
-//! `SETTLE ticket` are Quorate extensions.
+//! those can be rejected by [`name`](ast::Statement::name), and the transactions of Cassandra 6.
+//! `EXPLAIN [CONSISTENCY] statement` and `SETTLE ticket` are Quorate extensions.
 //!
 //! ```
 //! use quorate_cql::ast::Statement;

@@ -2,8 +2,8 @@
 
 use crate::ast::{
     Assignment, Batch, BindMarker, ConditionTest, Delete, Expression, IfClause, InValues, Insert,
-    InsertSource, JsonValue, Modification, Relation, RowStatement, Select, Selection, Statement,
-    Target, Update, Using,
+    InsertSource, JsonValue, Modification, Relation, Returning, RowStatement, Select, Selection,
+    Statement, Target, Transaction, TransactionCondition, Update, Using,
 };
 
 impl Statement {
@@ -54,6 +54,7 @@ impl MarkerCollector {
             RowStatement::Update(update) => self.update(update),
             RowStatement::Delete(delete) => self.delete(delete),
             RowStatement::Batch(batch) => self.batch(batch),
+            RowStatement::Transaction(transaction) => self.transaction(transaction),
         }
     }
 
@@ -123,6 +124,28 @@ impl MarkerCollector {
         }
     }
 
+    fn transaction(&mut self, transaction: &Transaction) {
+        for named in &transaction.lets {
+            self.select(&named.select);
+        }
+        match &transaction.returning {
+            None => {}
+            Some(Returning::Rows(select)) => self.select(select),
+            Some(Returning::References(references)) => self.expressions(references),
+        }
+        for condition in &transaction.conditions {
+            match condition {
+                TransactionCondition::IsNull { of, .. } => self.expression(of),
+                TransactionCondition::Compare { left, right, .. } => {
+                    self.expressions([left, right]);
+                }
+            }
+        }
+        for statement in &transaction.statements {
+            self.modification(statement);
+        }
+    }
+
     fn modification(&mut self, modification: &Modification) {
         match modification {
             Modification::Insert(insert) => self.insert(insert),
@@ -188,6 +211,7 @@ impl MarkerCollector {
     fn expression(&mut self, expression: &Expression) {
         match expression {
             Expression::Column(_)
+            | Expression::Reference { .. }
             | Expression::Literal(_)
             | Expression::Null
             | Expression::CountRows => {}

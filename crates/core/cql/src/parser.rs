@@ -26,6 +26,7 @@ mod schema;
 mod select;
 mod statement;
 mod table;
+mod transaction;
 mod types;
 
 pub use expected::{Expected, expected_after};
@@ -121,6 +122,10 @@ struct Parser<'a> {
     operators: u32,
     /// Whether bare names mean columns in the expression that is being read.
     reads_columns: bool,
+    /// Whether a transaction is being read.
+    in_transaction: bool,
+    /// Whether `row.column` is a reference in the expression that is being read.
+    reads_references: bool,
     markers: usize,
     /// The continuations at the end of the text. Only [`expected_after`] records them.
     expected: Option<Box<RefCell<Vec<Expected>>>>,
@@ -138,6 +143,8 @@ impl<'a> Parser<'a> {
             depth,
             operators,
             reads_columns: false,
+            in_transaction: false,
+            reads_references: false,
             markers,
             expected: None,
         }

@@ -16,6 +16,7 @@ mod modify;
 mod schema;
 mod select;
 mod statement;
+mod transaction;
 
 use crate::ast::QualifiedName;
 use crate::quote::quote_identifier;

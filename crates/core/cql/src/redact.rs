@@ -9,7 +9,7 @@
 //! * **RDC1** The result contains no literal, except the name of a user and the booleans of a role.
 //! * **RDC2** The result is one line of at most [`REDACTED_BYTES_MAX`] bytes, without control characters.
 
-use crate::ast::{RoleStatement, Statement};
+use crate::ast::{RoleStatement, Statement, TransactionCondition};
 use crate::lexer::{TokenKind, tokens};
 use crate::parse_statement;
 
@@ -25,7 +25,7 @@ pub fn redact(text: &str) -> Option<String> {
 
 impl Statement {
     /// Returns the statement with `?` in place of each literal. Consecutive equal items of an `IN` list, a
-    /// collection or a batch appear once, so that the text does not depend on their number.
+    /// collection, a batch or a transaction appear once, so that the text does not depend on their number.
     pub fn redacted(&self) -> String {
         let redactor = Redactor {
             keeps_booleans: matches!(self, Self::Roles(_)),
@@ -40,6 +40,13 @@ impl Statement {
             ..Redactor::default()
         };
         redactor.run(&self.to_string())
+    }
+}
+
+impl TransactionCondition {
+    /// Returns the condition with `?` in place of each literal.
+    pub fn redacted(&self) -> String {
+        Redactor::default().run(&self.to_string())
     }
 }
 

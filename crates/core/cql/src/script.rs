@@ -1,5 +1,5 @@
 //! Splits a script into statements without parsing them, for the shell. A semicolon inside a
-//! string, a `$$` body, a comment or a batch does not end a statement.
+//! string, a `$$` body, a comment, a batch or a transaction does not end a statement.
 
 use crate::lexer::{Token, TokenKind, Unterminated, tokens};
 use std::ops::Range;
@@ -22,7 +22,7 @@ pub enum Ending {
     Semicolon,
     /// At the end of the script, without a semicolon; more text could continue it.
     Open,
-    /// At the end of the script, inside a batch that has no APPLY BATCH yet.
+    /// At the end of the script, inside a batch or a transaction whose closing words are missing.
     OpenBatch,
     /// At the end of the script, inside a string, quoted name or comment.
     Inside(Unterminated),
@@ -75,6 +75,8 @@ pub fn abbreviate(lines: &str) -> String {
         BatchState::Kind => "BEGIN UNLOGGED",
         BatchState::Inside => "BEGIN BATCH",
         BatchState::Apply => "BEGIN BATCH APPLY",
+        BatchState::Transaction => "BEGIN TRANSACTION",
+        BatchState::Commit => "BEGIN TRANSACTION COMMIT",
         BatchState::Done => "SELECT",
     };
     let opening = match scanner.open {
@@ -96,7 +98,7 @@ struct StatementScanner {
     open: Option<Unterminated>,
 }
 
-/// The position of the scanner within `BEGIN … BATCH … APPLY BATCH`.
+/// The position of the scanner within `BEGIN … BATCH … APPLY BATCH` or `BEGIN TRANSACTION … COMMIT TRANSACTION`.
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
 enum BatchState {
     #[default]
@@ -105,13 +107,18 @@ enum BatchState {
     Kind,
     Inside,
     Apply,
-    /// After APPLY BATCH, or in a statement that is not a batch.
+    Transaction,
+    Commit,
+    /// After the closing words, or in any other statement.
     Done,
 }
 
 impl StatementScanner {
     fn in_batch(&self) -> bool {
-        matches!(self.batch, BatchState::Inside | BatchState::Apply)
+        matches!(
+            self.batch,
+            BatchState::Inside | BatchState::Apply | BatchState::Transaction | BatchState::Commit
+        )
     }
 
     fn take(&mut self, token: &Token, word: &str) {
@@ -139,6 +146,12 @@ impl StatementScanner {
             BatchState::Inside | BatchState::Apply if is("APPLY") => BatchState::Apply,
             BatchState::Apply if is("BATCH") => BatchState::Done,
             BatchState::Inside | BatchState::Apply => BatchState::Inside,
+            BatchState::Begin if is("TRANSACTION") => BatchState::Transaction,
+            BatchState::Transaction | BatchState::Commit if is("COMMIT") || is("APPLY") => {
+                BatchState::Commit
+            }
+            BatchState::Commit if is("TRANSACTION") => BatchState::Done,
+            BatchState::Transaction | BatchState::Commit => BatchState::Transaction,
             BatchState::Start | BatchState::Begin | BatchState::Kind | BatchState::Done => {
                 BatchState::Done
             }

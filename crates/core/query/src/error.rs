@@ -30,6 +30,7 @@ pub fn refused(refused: Refused) -> RequestError {
         Refused::Syntax(message) => RequestError::Syntax(message),
         Refused::Unauthorized(message) => RequestError::Unauthorized(message),
         Refused::SyntaxUnknownProperty(_) => RequestError::Syntax(refused.to_string()),
+        Refused::NeedsDrain(_) => RequestError::Invalid(refused.to_string()),
         Refused::Invalid(message) | Refused::Node(message) => RequestError::Invalid(message),
     }
 }

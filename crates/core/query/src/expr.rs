@@ -4,9 +4,11 @@
 //! module evaluates them against a `Scope` (bound values and time) and a row. A term is an expression that
 //! reads no column.
 
+mod overflow;
 mod slots;
 mod times;
 
+pub(crate) use overflow::{can_overflow, check_overflow};
 pub(crate) use slots::Slots;
 pub(crate) use times::{CellTimes, TimeKind, TimePart, Times, TimesOf};
 
@@ -63,6 +65,9 @@ pub(crate) enum Expr {
     Marker(usize),
     /// The value that INSERT JSON gives for the column at this position.
     Json(usize),
+    /// The value with this slot among those that a transaction reads with LET. They follow the markers of the
+    /// [`Scope`], in reverse order, because the number of markers is not known while terms are compiled.
+    Reference(usize),
     /// A collection, tuple, vector or user-defined type (UDT) value built from its parts.
     Composite {
         cql_type: CqlType,
@@ -74,6 +79,8 @@ pub(crate) enum Expr {
     Component(Box<Typed>, usize),
     /// The value of a map key, or a set element if it is present.
     Element(Box<Typed>, Box<Self>),
+    /// The list element at an index, if it is present.
+    At(Box<Typed>, Box<Self>),
     /// The elements of a set or map from the first bound to the last, both included.
     Slice {
         of: Box<Typed>,
@@ -97,6 +104,8 @@ pub(crate) enum Expr {
         op: ArithmeticOp,
         left: Box<Typed>,
         right: Box<Typed>,
+        /// Whether an integer overflow is an error. Otherwise the result wraps around.
+        is_checked: bool,
     },
     /// The result of the aggregate with this index.
     Aggregate(usize),
@@ -212,6 +221,10 @@ impl Expr {
             Self::Json(column) => {
                 return Ok(scope.json.get(*column).cloned().unwrap_or(Bound::Null));
             }
+            Self::Reference(slot) => {
+                let value = scope.markers.iter().nth_back(*slot);
+                return Ok(value.cloned().unwrap_or(Bound::Null));
+            }
             Self::Column(slot) => return Ok(row.value(*slot).cloned().into()),
             Self::Times(times) => times.evaluate(scope, row)?,
             Self::Call {
@@ -233,7 +246,12 @@ impl Expr {
                 }
                 None => None,
             },
-            Self::Binary { op, left, right } => {
+            Self::Binary {
+                op,
+                left,
+                right,
+                is_checked,
+            } => {
                 let a = left.operand(scope, row, aggregates)?;
                 let b = right.operand(scope, row, aggregates)?;
                 match (a, b) {
@@ -241,8 +259,13 @@ impl Expr {
                         budget.arithmetic(&left.cql_type)?;
                         budget.arithmetic(&right.cql_type)?;
                         budget.charge(a.len() + b.len())?;
-                        let result = arithmetic(*op, (left.scalar()?, &a), (right.scalar()?, &b));
-                        Some(result.map_err(|error| failed(*op, left, right, &error))?)
+                        let (a, b) = ((left.scalar()?, &a[..]), (right.scalar()?, &b[..]));
+                        let result = arithmetic(*op, a, b)
+                            .map_err(|error| failed(*op, left, right, &error))?;
+                        if *is_checked {
+                            check_overflow(*op, a, b, &result)?;
+                        }
+                        Some(result)
                     }
                     _ => None,
                 }
@@ -282,6 +305,7 @@ impl Expr {
                     _ => None,
                 }
             }
+            Self::At(of, index) => Self::element_at(of, index, scope, row)?,
             Self::Slice { of, bounds } => Self::slice_of(of, bounds, scope, row, aggregates)?,
             Self::Aggregate(index) => return Ok(aggregates.get(*index).cloned().flatten().into()),
         };
@@ -323,6 +347,26 @@ impl Expr {
             }
             native => native.call(name, &arguments, scope.now_millis, scope.ids, scope.budget),
         }
+    }
+
+    /// Evaluates the element of the list `of` at `index`.
+    fn element_at(
+        of: &Typed,
+        index: &Self,
+        scope: &mut Scope<'_>,
+        row: &RowValues,
+    ) -> Result<Option<Bytes>, RequestError> {
+        let whole = of.expr.value(scope, row, &[])?;
+        let index = index.value(scope, row, &[])?;
+        let index = index.and_then(|index| index[..].try_into().ok().map(i32::from_be_bytes));
+        let (Some(whole), Some(index)) = (whole, index) else {
+            return Ok(None);
+        };
+        let position =
+            usize::try_from(index).map_err(|_| invalid("Invalid negative list index"))?;
+        scope.budget.work(whole.len())?;
+        let mut parts = iter_parts(&of.cql_type, &whole).map_err(of_value)?;
+        copy_part(parts.nth(position).and_then(|(_, part)| part), scope.budget)
     }
 
     /// Evaluates a slice of the collection `of`. A missing bound leaves that end open.
@@ -382,11 +426,11 @@ impl Expr {
         }
     }
 
-    /// Returns whether the expression reads a column outside an aggregate.
+    /// Returns whether the expression reads a column outside an aggregate. A reference reads one.
     pub(crate) fn reads_row(&self) -> bool {
         let any = |parts: &[Self]| parts.iter().any(Self::reads_row);
         match self {
-            Self::Column(_) | Self::Times(_) => true,
+            Self::Column(_) | Self::Times(_) | Self::Reference(_) => true,
             Self::Constant(_)
             | Self::Marker(_)
             | Self::Json(_)
@@ -397,7 +441,7 @@ impl Expr {
             Self::Component(of, _) | Self::Cast { of, .. } | Self::Negate(of) => {
                 of.expr.reads_row()
             }
-            Self::Element(of, key) => of.expr.reads_row() || key.reads_row(),
+            Self::Element(of, key) | Self::At(of, key) => of.expr.reads_row() || key.reads_row(),
             Self::Slice { of, .. } => of.expr.reads_row(),
             Self::Binary { left, right, .. } => left.expr.reads_row() || right.expr.reads_row(),
         }
@@ -412,6 +456,7 @@ impl Expr {
             | Self::Elements(..)
             | Self::Column(_)
             | Self::Aggregate(_) => true,
+            Self::Reference(_) => false,
             Self::Call {
                 function,
                 arguments,
@@ -419,7 +464,7 @@ impl Expr {
             } => function.is_pure() && arguments.iter().all(Self::is_pure),
             Self::Times(times) => times.is_pure(),
             Self::Composite { parts, .. } => parts.iter().all(Self::is_pure),
-            Self::Element(of, key) => of.expr.is_pure() && key.is_pure(),
+            Self::Element(of, key) | Self::At(of, key) => of.expr.is_pure() && key.is_pure(),
             Self::Slice { of, bounds } => {
                 let mut bounds = [&bounds.0, &bounds.1].into_iter().flatten();
                 of.expr.is_pure() && bounds.all(Self::is_pure)

@@ -10,6 +10,7 @@
 //!
 //! ```text
 //!   text ──prepare──▶ Plan ─┬─ Rows ─┬─ ModifyPlan, BatchPlan ──bind──▶ mutations
+//!                           │        ├─ TransactionPlan ──bind──▶ Transaction: reads / replies ─▶ mutations, ResultSet
 //!                           │        └─ SelectPlan ──bind──▶ SelectExecution ⇄ reads / replies ─▶ ResultSet
 //!                           ├─ Schema, Roles ──transformation──▶ an entry of the metadata log
 //!                           └─ MetadataQuery ──execute──▶ ResultSet
@@ -27,7 +28,7 @@
 //! | `typing` | compiles syntax trees into typed expressions |
 //! | `restrict` | compiles WHERE into keys, slices and filters |
 //! | `read` | SELECT |
-//! | `write` | INSERT, UPDATE, DELETE, BATCH and bulk loads; IF is evaluated on rows as SELECT returns them |
+//! | `write` | INSERT, UPDATE, DELETE, BATCH, transactions and bulk loads; IF is evaluated on rows as SELECT returns them |
 //! | `schema` | statements that change or describe the schema and roles |
 //!
 //! In addition, [`view`] maps base table rows to their entries in materialized views.
@@ -81,6 +82,6 @@ pub use spec::ColumnSpec;
 pub use term::{BoundValue, Context, TimestampLimits};
 pub use write::{
     BatchPlan, Conditional, Found, LOAD_ROWS_MAX, LoadCell, LoadClock, LoadElement, LoadMarker,
-    LoadPlan, LoadRow, ModifyPlan, RejectedRow, StatementWithValues, Writes, batch, batch_reads,
-    cassandra_size, verdict,
+    LoadPlan, LoadRow, ModifyPlan, RejectedRow, StatementWithValues, Transaction,
+    TransactionPartition, TransactionPlan, Writes, batch, batch_reads, cassandra_size, verdict,
 };

@@ -4,8 +4,10 @@
 //! the same text then has a different plan and id in each keyspace.
 
 mod length;
+mod references;
 
 pub(crate) use length::{check_name, check_new_names};
+pub(crate) use references::{Referenced, References};
 
 use crate::budget::Budget;
 use crate::calls::Calls;
@@ -26,6 +28,10 @@ pub(crate) struct Names<'a> {
     used_session: Cell<bool>,
     /// The user-defined functions that the statement calls.
     pub(crate) calls: RefCell<Calls>,
+    /// Whether the statement is BEGIN TRANSACTION.
+    pub(crate) in_transaction: Cell<bool>,
+    /// The rows that the transaction has named.
+    pub(crate) references: RefCell<References>,
     /// Charged for the parts of a plan that can be much larger than their text.
     pub(crate) budget: &'a Budget<'a>,
 }
@@ -43,6 +49,8 @@ impl<'a> Names<'a> {
             session,
             used_session: Cell::new(false),
             calls: RefCell::default(),
+            in_transaction: Cell::new(false),
+            references: RefCell::default(),
         }
     }
 

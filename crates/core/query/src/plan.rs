@@ -14,7 +14,7 @@ use crate::names::{Names, check_name, check_new_names};
 use crate::read::SelectPlan;
 use crate::schema::{MetadataQueryPlan, RolePlan, SchemaPlan};
 use crate::spec::{ColumnSpec, Markers};
-use crate::write::{BatchPlan, LoadElement, LoadRow, ModifyPlan, applied};
+use crate::write::{BatchPlan, LoadElement, LoadRow, ModifyPlan, TransactionPlan, applied};
 use crate::{explanation, schema, write};
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_cql::ast::{QualifiedName, RowStatement, Statement};
@@ -46,6 +46,7 @@ pub struct Prepared {
     /// names, the same keyspace.
     pub id: [u8; 16],
     /// Whether executing the statement twice with the same values and timestamp has the same effect as once.
+    /// That never holds for a write to a transactional table, because each execution gets a new timestamp.
     pub is_idempotent: bool,
     /// The user functions that it calls, if any.
     pub(crate) calls: Option<Arc<Calls>>,
@@ -129,6 +130,8 @@ pub enum RowPlan {
     Modify(Box<ModifyPlan>),
     /// BEGIN BATCH … APPLY BATCH.
     Batch(BatchPlan),
+    /// BEGIN TRANSACTION … COMMIT TRANSACTION.
+    Transaction(Box<TransactionPlan>),
 }
 
 /// Plans a statement given as text. Names without a keyspace are looked up in `keyspace`.
@@ -188,6 +191,12 @@ pub fn prepare_load(
         keyspace: Some(keyspace.to_owned()),
         name: table.to_owned(),
     })?;
+    if table.is_transactional() || metadata.pending_mode(table.id).is_some() {
+        return Err(invalid(format!(
+            "Cannot load rows into the transactional table {}: load them while its transactional_mode is 'off', or use INSERT",
+            table.full_name()
+        )));
+    }
     let text: Arc<str> = format!("LOAD {}", table.full_name()).into();
     let prepared = Prepared {
         plan: Plan::Load {
@@ -366,6 +375,10 @@ impl RowPlan {
                 return crate::read::select(names, &table, select).map(Self::Select);
             }
             RowStatement::Batch(batch) => return BatchPlan::new(batch, names).map(Self::Batch),
+            RowStatement::Transaction(transaction) => {
+                let plan = TransactionPlan::new(transaction, names)?;
+                return Ok(Self::Transaction(Box::new(plan)));
+            }
             RowStatement::Insert(insert) => {
                 write::insert(names, &names.table(&insert.table)?, insert, &mut markers)?
             }
@@ -440,7 +453,7 @@ impl Summary {
                 markers: Arc::clone(&modify.markers),
                 partition_key_markers: modify.partition_key_markers(),
                 epoch: modify.table().epoch,
-                is_idempotent: modify.is_pure(),
+                is_idempotent: modify.is_pure() && !plan.runs_as_transaction(),
                 ..Self::default()
             },
             RowPlan::Batch(batch) => Self {
@@ -451,8 +464,19 @@ impl Summary {
                     .map(|table| table.epoch)
                     .max()
                     .unwrap_or_default(),
-                is_idempotent: batch.is_pure(),
+                is_idempotent: batch.is_pure() && !plan.runs_as_transaction(),
                 ..Self::default()
+            },
+            RowPlan::Transaction(transaction) => Self {
+                markers: Arc::clone(&transaction.markers),
+                columns: transaction.result_columns(),
+                partition_key_markers: transaction.partition_key_markers(),
+                epoch: transaction
+                    .tables()
+                    .map(|table| table.epoch)
+                    .max()
+                    .unwrap_or_default(),
+                is_idempotent: !transaction.writes(),
             },
         }
     }

@@ -16,11 +16,13 @@ mod planner;
 mod projection;
 mod pushdown;
 mod rows;
+mod transaction;
 
 pub use execution::SelectExecution;
 pub use message_limit::MessageLimit;
 pub use nearest::Filters;
 pub(crate) use planner::select;
+pub(crate) use transaction::PartitionRead;
 
 use crate::authorize::of_table;
 use crate::error::invalid;

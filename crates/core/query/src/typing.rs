@@ -9,6 +9,7 @@ mod call;
 mod composite;
 mod generic;
 mod inference;
+mod reference;
 mod user;
 
 pub(crate) use inference::InferredExpr;
@@ -242,6 +243,7 @@ impl<'a> Compiler<'a> {
                 })
             }
             (Expression::Column(name), _) => self.column(name),
+            (Expression::Reference { row, column }, _) => self.reference(row, column.as_deref()),
             (Expression::CountRows, _) => self.count_rows(),
             (Expression::Function { name, .. }, arguments) => self.call(name, arguments, receiver),
             (Expression::CellMetadata { kind, .. }, [of]) => self.cell_metadata(*kind, of),
@@ -254,6 +256,11 @@ impl<'a> Compiler<'a> {
                     expr: Expr::Component(Box::new(of_type), index),
                     cql_type,
                 })
+            }
+            (Expression::Element { .. }, [of, key])
+                if matches!(of.written, Expression::Reference { .. }) =>
+            {
+                self.referenced_element(node, of, key)
             }
             (Expression::Element { .. }, [of, key]) => {
                 let of = self.typed(of, None)?;
@@ -291,7 +298,7 @@ impl<'a> Compiler<'a> {
                     return Err(no_signature("_negate", "\"_negate\"", forms));
                 }
                 Ok(Typed {
-                    expr: Expr::Negate(Box::new(of)),
+                    expr: self.negated(of),
                     cql_type,
                 })
             }
@@ -491,8 +498,14 @@ impl<'a> Compiler<'a> {
         };
         let (left, right) = (operand(left, 0, of_left)?, operand(right, 1, of_right)?);
         let returns = arithmetic_type(op, of_left, of_right);
+        let is_checked = self.is_checked(&left) || self.is_checked(&right);
         Ok(Typed {
-            expr: Expr::Binary { op, left, right },
+            expr: Expr::Binary {
+                op,
+                left,
+                right,
+                is_checked,
+            },
             cql_type: returns.unwrap_or(of_left).into(),
         })
     }

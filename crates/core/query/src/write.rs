@@ -17,9 +17,11 @@ mod insert;
 mod json;
 mod load;
 mod prefetch;
+mod preview;
 mod restamp;
 mod rows;
 mod template;
+mod transaction;
 mod update;
 
 pub use batch::{BatchPlan, Writes, batch, batch_reads};
@@ -32,6 +34,7 @@ pub use load::{
     LOAD_ROWS_MAX, LoadCell, LoadClock, LoadElement, LoadMarker, LoadPlan, LoadRow, RejectedRow,
 };
 pub use prefetch::Found;
+pub use transaction::{Transaction, TransactionPartition, TransactionPlan};
 pub(crate) use update::update;
 
 use crate::error::invalid;

@@ -11,6 +11,14 @@ use super::{NativeType, QualifiedName, TypeName};
 pub enum Expression {
     /// A column.
     Column(String),
+    /// `a.v` in a transaction: a column of the row that a LET has named. A field or an element of it is an
+    /// [`Expression::Field`] or [`Expression::Element`], in terms too.
+    Reference {
+        /// The name of the LET.
+        row: String,
+        /// The column, or `None` for the row itself. That occurs only as a whole operand or selector.
+        column: Option<String>,
+    },
     /// A constant.
     Literal(Literal),
     /// `null`
@@ -91,6 +99,19 @@ pub enum Expression {
         /// Right operand.
         right: Box<Expression>,
     },
+}
+
+impl Expression {
+    /// Returns whether the outermost operator is `+` or `-`.
+    pub(crate) const fn is_sum(&self) -> bool {
+        matches!(
+            self,
+            Self::Binary {
+                operator: ArithmeticOperator::Add | ArithmeticOperator::Subtract,
+                ..
+            }
+        )
+    }
 }
 
 /// A constant: its kind and its text.

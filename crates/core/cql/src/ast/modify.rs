@@ -233,7 +233,7 @@ pub enum BatchKind {
     Counter,
 }
 
-/// A statement that is allowed in a batch.
+/// A statement that is allowed in a batch or a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Modification {
     /// `INSERT INTO …`

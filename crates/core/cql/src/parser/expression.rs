@@ -153,6 +153,9 @@ impl Parser<'_> {
             let arguments = self.enclosed("(", ")", Self::subexpression)?;
             return Ok(Expression::Function { name, arguments });
         }
+        if self.at_reference(0) {
+            return self.reference();
+        }
         self.note(0, || Expected::Term);
         if self.reads_columns {
             self.column().map(Expression::Column)
@@ -227,10 +230,10 @@ impl Parser<'_> {
         Ok((Expression::Column(field), self.subexpression()?))
     }
 
-    /// Whether the token at lookahead `ahead` is a column reference rather than a function call.
+    /// Whether the token at lookahead `ahead` is a column rather than a function call or the row of a LET.
     pub(super) fn at_column_reference(&self, ahead: usize) -> bool {
         let cast = self.at_ahead(ahead, "CAST") && self.at_ahead(ahead + 1, "(");
-        self.at_column(ahead) && !cast && self.at_call(ahead).is_none()
+        self.at_column(ahead) && !cast && self.at_call(ahead).is_none() && !self.at_reference(ahead)
     }
 
     /// One of `operators`, when one comes next.

@@ -16,7 +16,7 @@ impl Parser<'_> {
         } else {
             let columns = self.parenthesised(Self::column)?;
             self.expect("VALUES")?;
-            let values = self.parenthesised(Self::term)?;
+            let values = self.with_references(|parser| parser.parenthesised(Self::term))?;
             InsertSource::Values { columns, values }
         };
         let if_not_exists = self.if_not_exists()?;
@@ -83,7 +83,7 @@ impl Parser<'_> {
         let using = self.using(true)?;
         self.expect("SET")?;
         let start = self.position;
-        let assignments = self.list(Self::assignment)?;
+        let assignments = self.with_references(|parser| parser.list(Self::assignment))?;
         if let Some(column) = incompatible(&assignments) {
             let message = format!("Multiple incompatible setting of column {column}");
             return Err(Self::reject_at(start, message));
@@ -156,6 +156,11 @@ impl Parser<'_> {
             return self.no_viable();
         }
         let value = self.term()?;
+        // The term is subtracted as a whole, so `v = v - 1 - 2` would add 1.
+        if self.in_transaction && !adds && value.is_sum() {
+            let message = "X = X - a - b and X = X - a + b are ambiguous: write X -= <value>, or put the value in parentheses";
+            return Err(Self::reject_at(start, message));
+        }
         match (same, adds) {
             (true, true) => Ok(Assignment::Add { column, value }),
             (true, false) => Ok(Assignment::Subtract { column, value }),
@@ -261,7 +266,7 @@ impl Parser<'_> {
         }))
     }
 
-    fn modification(&mut self) -> Parsed<Modification> {
+    pub(super) fn modification(&mut self) -> Parsed<Modification> {
         if self.at("INSERT") {
             self.insert().map(Modification::Insert)
         } else if self.at("UPDATE") {

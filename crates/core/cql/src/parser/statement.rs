@@ -42,6 +42,9 @@ impl Parser<'_> {
             "INSERT" => self.rows(Self::insert, RowStatement::Insert),
             "UPDATE" => self.rows(Self::update, RowStatement::Update),
             "DELETE" => self.rows(Self::delete, RowStatement::Delete),
+            "BEGIN" if self.at_all(&["BEGIN", "TRANSACTION"]) => {
+                self.rows(Self::transaction, RowStatement::Transaction)
+            }
             "BEGIN" => self.rows(Self::batch, RowStatement::Batch),
             "TRUNCATE" => {
                 self.expect("TRUNCATE")?;

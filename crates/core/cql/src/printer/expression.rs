@@ -87,6 +87,10 @@ impl Display for Expression {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Column(column) => write!(f, "{}", Name(column)),
+            Self::Reference { row, column } => match column {
+                Some(column) => write!(f, "{}.{}", Name(row), Name(column)),
+                None => write!(f, "{}", Name(row)),
+            },
             Self::Literal(literal) => write!(f, "{literal}"),
             Self::Null => f.write_str("NULL"),
             Self::Marker(marker) => write!(f, "{marker}"),

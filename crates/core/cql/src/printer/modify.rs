@@ -91,6 +91,7 @@ impl Display for Assignment {
         match self {
             Self::Set { value, .. } => write!(f, "{column} = {value}"),
             Self::Add { value, .. } => write!(f, "{column} = {column} + {value}"),
+            Self::Subtract { value, .. } if value.is_sum() => write!(f, "{column} -= {value}"),
             Self::Subtract { value, .. } => write!(f, "{column} = {column} - {value}"),
             Self::Prepend { value, .. } => write!(f, "{column} = {value} + {column}"),
             Self::Element { key, value, .. } => write!(f, "{column}[{key}] = {value}"),

@@ -38,6 +38,7 @@ impl Display for RowStatement {
             Self::Update(node) => node.fmt(f),
             Self::Delete(node) => node.fmt(f),
             Self::Batch(node) => node.fmt(f),
+            Self::Transaction(node) => node.fmt(f),
         }
     }
 }

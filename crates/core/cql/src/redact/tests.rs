@@ -21,6 +21,7 @@ fn literals_signs_and_comments_are_removed() {
          INSERT INTO t JSON $$secret$$ USING TTL 5 => INSERT INTO t JSON ? USING TTL ?
          UPDATE t SET n = n - 1, m['a'] = null WHERE k = :key => UPDATE t SET n = n - ?, m[?] = NULL WHERE k = :key
          DELETE FROM t WHERE k = a50e8400-e29b-41d4-a716-446655440000 => DELETE FROM t WHERE k = ?
+         BEGIN TRANSACTION LET a = (SELECT v FROM t WHERE k = 1); IF a.m['x'] > -1 THEN UPDATE t SET v += 2 WHERE k = 3; END IF COMMIT TRANSACTION => BEGIN TRANSACTION LET a = (SELECT v FROM t WHERE k = ?); IF a.m[?] > ? THEN UPDATE t SET v = v + ? WHERE k = ?; END IF COMMIT TRANSACTION
          SETTLE 0xcafe => SETTLE ?",
     );
 }

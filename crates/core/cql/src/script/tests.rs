@@ -64,6 +64,25 @@ fn a_batch_is_one_statement() {
 }
 
 #[test]
+fn a_transaction_is_one_statement() {
+    let text = "begin transaction select commit from transaction; apply batch; commit transaction";
+    assert_eq!(
+        split(&format!("explain {text}; use a;")),
+        format!("<explain {text}> <use a>")
+    );
+    assert_eq!(
+        split("begin transaction a;"),
+        "<begin transaction a;> batch"
+    );
+    for (lines, rest) in [
+        ("begin transaction a;", "b; commit transaction; c;"),
+        ("begin transaction a; commit", "transaction; c;"),
+    ] {
+        assert_eq!(split_statements(&(abbreviate(lines) + rest)).len(), 2);
+    }
+}
+
+#[test]
 fn unterminated_token_is_reported() {
     assert_eq!(split("a; b 'x;"), "<a> <b 'x;> in String");
     assert_eq!(split("a $$x;"), "<a $$x;> in DollarString");

@@ -3,7 +3,7 @@
 use super::RowPlan;
 use crate::explanation::Description;
 use crate::term::{Bound, Context, bind_markers};
-use crate::write::Conditional;
+use crate::write::{Conditional, Transaction};
 use quorate_cluster::Metadata;
 use quorate_data::read::ReplicaFilter;
 use quorate_types::RequestError;
@@ -44,19 +44,26 @@ impl ExplainPlan {
     ) -> Result<Description, RequestError> {
         let markers = self.markers(context)?;
         let markers = markers.as_deref();
+        let statement = (&self.rows, context.values, context.names);
+        let mut transaction = None;
         if markers.is_some() && self.rows.is_conditional() {
             // Refuse statements that cannot form one lightweight transaction.
-            let statement = (&self.rows, context.values, context.names);
             Conditional::bind(
                 &[statement],
                 matches!(self.rows, RowPlan::Batch(_)),
                 context,
             )?;
+        } else if markers.is_some() && self.rows.runs_as_transaction() {
+            let seed = (context.time_uuids)();
+            transaction = Some(Transaction::bind(&[statement], seed, metadata, context)?);
         }
         match &self.rows {
             RowPlan::Select(select) => select.describe(metadata, markers, context, choice),
             RowPlan::Modify(modify) => modify.describe(metadata, markers, context),
             RowPlan::Batch(batch) => batch.describe(metadata, markers, context),
+            RowPlan::Transaction(plan) => {
+                Ok(plan.describe(transaction.as_ref().map(Transaction::partitions)))
+            }
         }
     }
 
@@ -66,6 +73,7 @@ impl ExplainPlan {
             RowPlan::Select(select) => select.markers(),
             RowPlan::Modify(modify) => &modify.markers,
             RowPlan::Batch(batch) => &batch.markers,
+            RowPlan::Transaction(transaction) => &transaction.markers,
         };
         if self.has_computed_values || context.values.is_empty() && !markers.is_empty() {
             return Ok(None);

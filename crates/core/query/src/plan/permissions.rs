@@ -2,6 +2,8 @@
 
 use super::{Plan, RowPlan};
 use crate::authorize::{of_table, require};
+use crate::read::SelectPlan;
+use crate::write::TransactionPlan;
 use quorate_cluster::{Metadata, Resource, TableSchema};
 use quorate_types::{Permission, RequestError};
 use quorate_value::quoted_name;
@@ -17,6 +19,13 @@ impl Plan {
         match self {
             Self::Roles(plan) => return plan.authorize(metadata, actor),
             Self::Schema(plan) if plan.is_dry_run(metadata, actor) => return Ok(()),
+            // The ticket of a transaction names its primary partition, which it may only have read.
+            Self::Settle { table, .. }
+                if table.is_transactional()
+                    && require(metadata, actor, Permission::Select, &of_table(table)).is_ok() =>
+            {
+                return Ok(());
+            }
             _ => {}
         }
         let needed = self.required_permissions();
@@ -40,6 +49,9 @@ impl Plan {
             Some(plan @ RowPlan::Batch(batch)) if plan.is_conditional() => batch
                 .tables()
                 .try_for_each(|table| authorize_condition(metadata, actor, table)),
+            Some(RowPlan::Transaction(transaction)) => {
+                authorize_masked(metadata, actor, transaction)
+            }
             _ => Ok(()),
         }
     }
@@ -76,6 +88,32 @@ fn authorize_condition(
     })
 }
 
+/// Checks that `actor` may use masked columns other than in the result. Conditions, computed values and their errors
+/// all reveal the stored values.
+fn authorize_masked(
+    metadata: &Metadata,
+    actor: &str,
+    transaction: &TransactionPlan,
+) -> Result<(), RequestError> {
+    for select in transaction.selects() {
+        select.authorize_masked(metadata, actor)?;
+    }
+    let mut used = transaction.computed_from();
+    let denied = used.find(|(table, column)| {
+        column.mask.is_some()
+            && metadata
+                .authorize(actor, Permission::Unmask, &of_table(table))
+                .is_err()
+    });
+    denied.map_or(Ok(()), |(table, column)| {
+        Err(RequestError::Unauthorized(format!(
+            "User {actor} has no UNMASK permission on table {}, cannot use masked column {} in a condition or a computed value",
+            table.full_name(),
+            column.name
+        )))
+    })
+}
+
 impl RowPlan {
     fn required_permissions(&self) -> Vec<(Permission, Resource)> {
         match self {
@@ -85,6 +123,14 @@ impl RowPlan {
                 .tables()
                 .map(|table| (Permission::Modify, of_table(table)))
                 .collect(),
+            Self::Transaction(transaction) => {
+                let read = transaction.selects().map(SelectPlan::table);
+                let read = read.chain(transaction.computed_from().map(|(table, _)| table));
+                let written = transaction.written_tables();
+                let read = read.map(|table| (Permission::Select, of_table(table)));
+                read.chain(written.map(|table| (Permission::Modify, of_table(table))))
+                    .collect()
+            }
         }
     }
 }

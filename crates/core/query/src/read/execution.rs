@@ -24,7 +24,7 @@ use super::message_limit::{MessageBudget, MessageLimit};
 use super::nearest::{Filters, NearestCollector};
 use super::paging::PagingState;
 use super::rows::entries_of;
-use super::{Grouping, RowLimits, Shape, pushdown};
+use super::{Grouping, PartitionRead, RowLimits, Shape, pushdown};
 use crate::ResultSet;
 use crate::expr::{RowValues, Scope};
 use crate::function::{Runner, Sandbox};
@@ -298,6 +298,22 @@ impl SelectExecution {
                 ReadTarget::Partition(key) => Some(key),
                 _ => None,
             })
+    }
+
+    /// Returns the unfiltered rows that suffice for the whole result. Valid only before the first read.
+    pub(super) fn partition_read(self: Box<Self>) -> PartitionRead {
+        // Replicas would count rows that a filter rejects, or that are live only through dropped columns.
+        let rows = if !self.filters.is_empty() || !self.shape.table.dropped_columns.is_empty() {
+            u64::MAX
+        } else {
+            self.limits.total.min(self.rows_per_partition())
+        };
+        PartitionRead {
+            keys: self.partition_keys().cloned().collect(),
+            rows: u32::try_from(rows).unwrap_or(u32::MAX),
+            limit: Some(self.limits.total).filter(|total| *total != u64::MAX),
+            slices: self.reader.slices,
+        }
     }
 
     /// Returns the number of rows or clustering ranges that are read in each partition.

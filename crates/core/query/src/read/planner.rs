@@ -22,10 +22,24 @@ pub(crate) fn select(
     select: &ast::Select,
 ) -> Result<SelectPlan, RequestError> {
     let mut markers = Markers::default();
-    let (outputs, titles, mut selected) = outputs(names, table, select, &mut markers)?;
+    let mut shape = shape(names, table, select, &mut markers)?;
+    shape.markers = markers.finish();
+    Ok(SelectPlan {
+        shape: Arc::new(shape),
+    })
+}
+
+/// Compiles a SELECT without its marker list, which the statements of a transaction share.
+pub(super) fn shape(
+    names: &Names<'_>,
+    table: &Arc<TableSchema>,
+    select: &ast::Select,
+    markers: &mut Markers,
+) -> Result<Shape, RequestError> {
+    let (outputs, titles, mut selected) = outputs(names, table, select, markers)?;
     let only_statics =
         select.selection != Selection::All && reads_only_statics(table, &selected.slots);
-    let mut terms = Compiler::for_terms(names, table, &mut markers);
+    let mut terms = Compiler::for_terms(names, table, markers);
     // As in Cassandra, virtual tables may always be filtered.
     let is_virtual = table.keyspace == "system_views";
     let allow_filtering = select.allow_filtering || is_virtual;
@@ -81,7 +95,7 @@ pub(crate) fn select(
         .collect();
     let mut shape = Shape {
         table: Arc::clone(table),
-        markers: markers.finish(),
+        markers: Arc::default(),
         computed_markers: names.calls.borrow().computed(),
         columns,
         json_names,
@@ -107,9 +121,7 @@ pub(crate) fn select(
         projection: None,
     };
     shape.projection = shape.plan_projection();
-    Ok(SelectPlan {
-        shape: Arc::new(shape),
-    })
+    Ok(shape)
 }
 
 /// Returns the names of the masked columns whose values the query's conditions or order would reveal.

@@ -146,12 +146,30 @@ pub(super) fn operand_types(
     match suitable.as_slice() {
         [] => Err(OperandError::Unsupported),
         [only] => Ok(*only),
+        several if let Some(pair) = beside_reference(left, right, wanted, several) => Ok(pair),
         _ if is_marker(left) || is_marker(right) => Err(OperandError::Ambiguous),
         several => {
             let same = same.filter(|same| several.contains(same));
             same.ok_or(OperandError::Ambiguous)
         }
     }
+}
+
+/// Chooses among several pairs of operand types in a transaction. Beside a reference, a literal or a marker has the
+/// reference's type, or else the wanted one.
+fn beside_reference(
+    left: &InferredExpr<'_>,
+    right: &InferredExpr<'_>,
+    wanted: Option<&CqlType>,
+    pairs: &[(Scalar, Scalar)],
+) -> Option<(Scalar, Scalar)> {
+    let is_left = left.written.referenced_row().is_some();
+    let referring = if is_left { left } else { right };
+    referring.written.referenced_row()?;
+    let own = referring.own.cql_type()?.scalar()?;
+    let others = std::iter::once(own).chain(wanted.and_then(CqlType::scalar));
+    let mut candidates = others.map(|other| if is_left { (own, other) } else { (other, own) });
+    candidates.find(|pair| pairs.contains(pair))
 }
 
 /// Returns the overload that matches the arguments and the result type `wanted`. If there is no unique match,
@@ -227,6 +245,7 @@ impl<'a> InferredExpr<'a> {
             | Expression::Null
             | Expression::Marker(_)
             | Expression::Column(_)
+            | Expression::Reference { .. }
             | Expression::CountRows => Vec::new(),
             Expression::Function { arguments, .. } => arguments.iter().collect(),
             Expression::Tuple(parts) | Expression::List(parts) | Expression::Set(parts) => {
@@ -265,7 +284,10 @@ impl<'a> InferredExpr<'a> {
         };
         let own = own_type(written, &parts, table, names)?;
         let names_type = user_keyspace.is_some()
-            || matches!(written, Expression::Column(_) | Expression::TypeHint { .. });
+            || matches!(
+                written,
+                Expression::Column(_) | Expression::Reference { .. } | Expression::TypeHint { .. }
+            );
         if names_type && let InferredType::Resolved(cql_type) = &own {
             names.budget.charge(type_bytes(cql_type))?;
         }
@@ -328,6 +350,18 @@ impl<'a> InferredExpr<'a> {
         is_nested || !self.parts.iter().any(is_tuple)
     }
 
+    /// Returns the element type if this is a reference to a list. Other lists cannot be indexed.
+    pub(super) fn referenced_list_element(&self) -> Option<&CqlType> {
+        match (self.written, &self.own) {
+            (Expression::Reference { .. }, InferredType::Resolved(cql_type))
+                if let CqlType::List(element) = cql_type.unfrozen() =>
+            {
+                Some(element)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the expression without any enclosing parentheses.
     pub(crate) fn ungrouped(&self) -> &'a Expression {
         match (self.written, self.parts.as_slice()) {
@@ -382,6 +416,11 @@ fn own_type(
         (Expression::Column(name), _) => {
             resolved(table.column(name).map(|column| column.cql_type.clone()))
         }
+        (Expression::Reference { row, column }, _) => {
+            names.budget.work(table.columns().len())?;
+            let mut references = names.references.borrow_mut();
+            InferredType::Resolved(references.column_slot(row, column.as_deref())?.1)
+        }
         (Expression::CountRows, _) => InferredType::Resolved(Scalar::Bigint.into()),
         (Expression::Function { name, .. }, arguments) => {
             resolved(returned(name, arguments, table, names))
@@ -413,6 +452,11 @@ fn own_type(
             }))
         }
         (Expression::MapOrUserType(_), _) if is_user_type(written) => InferredType::Unresolved,
+        (Expression::Element { .. }, [of, _])
+            if let Some(element) = of.referenced_list_element() =>
+        {
+            InferredType::Resolved(element.clone())
+        }
         (Expression::Element { .. }, [of, _]) => {
             let of = of.own.cql_type();
             resolved(of.and_then(|of| Some(element_of(&of)?.1.clone())))

@@ -53,6 +53,12 @@ impl Compiler<'_> {
         if self.selection.is_some() {
             return Ok(call);
         }
+        if call.expr.reads_row() {
+            return Err(invalid(format!(
+                "The arguments of the user-defined function {} cannot contain references to a LET",
+                routine.full_name()
+            )));
+        }
         let marker = BindMarker {
             index: self.names.calls.borrow_mut().add_computed_marker(call.expr),
             name: None,

@@ -75,6 +75,12 @@ pub(super) fn using(
     compiler: &mut Compiler<'_>,
     using: &Using,
 ) -> Result<(Option<Expr>, Option<Expr>), RequestError> {
+    if using.timestamp.is_some() && compiler.table.is_transactional() {
+        return Err(invalid(format!(
+            "Cannot provide custom timestamp for the transactional table {}: its writes are ordered by their commits",
+            compiler.table.full_name()
+        )));
+    }
     let mut term = |term: &Option<Expression>, name, scalar: Scalar| match term {
         None => Ok(None),
         Some(term) => {

@@ -2,10 +2,12 @@
 
 use super::assignment::using;
 use super::change::ListOrder;
+use super::restamp::restamp;
 use super::{Found, ModifyPlan, PartialPlan, template};
 use crate::error::invalid;
 use crate::expr::{Expr, Scope};
 use crate::names::Names;
+use crate::restrict::StatementKind;
 use crate::spec::{ColumnSpec, Markers};
 use crate::term::{Bound, BoundValue, Context, bind_markers};
 use crate::typing::Compiler;
@@ -57,7 +59,7 @@ fn batch_timestamp(
     using(&mut compiler, &batch.using).map(|(timestamp, _)| timestamp)
 }
 
-fn compile_one(
+pub(super) fn compile_one(
     names: &Names<'_>,
     statement: &Modification,
     table: &Arc<TableSchema>,
@@ -70,7 +72,7 @@ fn compile_one(
     }
 }
 
-const fn own_timestamp(statement: &Modification) -> bool {
+pub(super) const fn own_timestamp(statement: &Modification) -> bool {
     let using = match statement {
         Modification::Insert(insert) => &insert.using,
         Modification::Update(update) => &update.using,
@@ -100,6 +102,23 @@ fn check_batch_kind<'t>(
             "Cannot include a counter statement in a logged batch",
         )),
         _ => Ok(()),
+    }
+}
+
+/// Checks that either all tables of a batch are transactional, or none is.
+pub(super) fn check_batch_modes<'t>(
+    mut tables: impl Iterator<Item = &'t Arc<TableSchema>>,
+) -> Result<(), RequestError> {
+    let Some(first) = tables.next() else {
+        return Ok(());
+    };
+    match tables.find(|table| table.is_transactional() != first.is_transactional()) {
+        None => Ok(()),
+        Some(other) => Err(invalid(format!(
+            "A batch cannot write both transactional and other tables, but only one of {} and {} has a transactional_mode",
+            first.full_name(),
+            other.full_name()
+        ))),
     }
 }
 
@@ -136,6 +155,7 @@ impl BatchPlan {
             ));
         }
         check_batch_kind(batch.kind, statements.iter().map(PartialPlan::table))?;
+        check_batch_modes(statements.iter().map(PartialPlan::table))?;
         let markers = markers.finish();
         let statements = statements
             .into_iter()
@@ -297,9 +317,20 @@ pub(super) struct Merged {
     warning: Option<String>,
     /// The list order for the next statement.
     list_order: ListOrder,
+    /// Whether deletions are dated just before the other writes, which they then do not delete.
+    deletes_first: bool,
 }
 
 impl Merged {
+    /// Starts the writes of one commit to transactional tables.
+    pub(super) fn of_commit(deletes_first: bool) -> Self {
+        Self {
+            list_order: ListOrder::Committed(0),
+            deletes_first,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn add(
         &mut self,
         plan: &ModifyPlan,
@@ -313,10 +344,14 @@ impl Merged {
             ListOrder::Statement(index) if !plan.appends_to_list() => {
                 ListOrder::Statement(index + 1)
             }
+            ListOrder::Committed(index) => ListOrder::Committed(index + 1),
             _ => ListOrder::Last,
         };
         self.warning = self.warning.take().or(warning);
-        for mutation in mutations {
+        for mut mutation in mutations {
+            if self.deletes_first && plan.kind == StatementKind::Delete {
+                restamp(&mut mutation, context.timestamp.micros())?;
+            }
             self.count(&mutation)?;
             if plan.is_increment() {
                 let increments =

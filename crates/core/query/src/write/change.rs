@@ -3,23 +3,27 @@
 //!
 //! The paths of list elements are time UUIDs. Appended elements get new UUIDs, and prepended elements get new
 //! UUIDs mirrored around 2010. A list that is written as a whole starts at 2010, with UUIDs derived from the
-//! write's timestamp, so that repeating the write changes nothing.
+//! write's timestamp, so that repeating the write changes nothing. On a transactional table, all paths are derived from the
+//! timestamp, so that the order of the elements is the order of the commits.
 
 use super::Stamp;
 use crate::budget::Budget;
 use crate::error::{invalid, of_value};
-use crate::expr::{Expr, Scope};
+use crate::expr::{Expr, Scope, check_overflow};
+use crate::function::is_valueless;
 use crate::sizes::{ELEMENT_BYTES, cells_bytes};
 use crate::term::Bound;
 use bytes::Bytes;
 use quorate_data::{CellState, ColumnId, Row, spelling};
 use quorate_types::RequestError;
 use quorate_value::ordered::{encode_component, may_lose_bytes, normal_form, try_encode_component};
-use quorate_value::{CqlType, Scalar, iter_parts, parts};
+use quorate_value::{ArithmeticOp, CqlType, Scalar, arithmetic, iter_parts, parts};
 use uuid::{Timestamp, Uuid};
 
-/// 2010-01-01, in the time of UUIDs: 100 ns since 1582.
-const MIRROR_TICKS: u64 = (1_262_304_000 + 12_219_292_800) * 10_000_000;
+/// 1970-01-01, in the time of UUIDs: 100 ns since 1582.
+const TICKS_TO_1970: u64 = 12_219_292_800 * 10_000_000;
+/// 2010-01-01, in the time of UUIDs.
+const MIRROR_TICKS: u64 = TICKS_TO_1970 + 1_262_304_000 * 10_000_000;
 
 /// The gap between the lists of two statements of a batch, in UUID ticks. It holds 16 million elements.
 const STATEMENT_TICKS: usize = 1_000;
@@ -32,6 +36,9 @@ pub(super) enum ListOrder {
     Statement(usize),
     /// After the elements that an earlier statement has appended.
     Last,
+    /// On a transactional table: like appended elements, after those of earlier commits and of this many earlier
+    /// statements.
+    Committed(usize),
 }
 
 impl Default for ListOrder {
@@ -69,6 +76,12 @@ pub(super) enum Change {
     Discarded(CqlType, Expr),
     /// Increments or decrements a counter.
     Counted { delta: Expr, is_less: bool },
+    /// Adds to or subtracts from the stored value, in a transaction.
+    Adjusted {
+        scalar: Scalar,
+        op: ArithmeticOp,
+        value: Expr,
+    },
 }
 
 impl Change {
@@ -97,7 +110,8 @@ impl Change {
             | Self::Prepended(..)
             | Self::At { .. }
             | Self::Discarded(..)
-            | Self::Counted { .. } => false,
+            | Self::Counted { .. }
+            | Self::Adjusted { .. } => false,
             Self::Deleted => true,
             Self::Value(value)
             | Self::Elements(_, value)
@@ -110,7 +124,28 @@ impl Change {
 
     /// Returns whether the change needs to read the existing row.
     pub(super) const fn needs_row(&self) -> bool {
-        matches!(self, Self::At { .. } | Self::Discarded(..))
+        matches!(
+            self,
+            Self::At { .. } | Self::Discarded(..) | Self::Adjusted { .. }
+        )
+    }
+
+    /// Returns the term that is written, added or removed.
+    pub(super) const fn value(&self) -> Option<&Expr> {
+        match self {
+            Self::Deleted => None,
+            Self::Value(value)
+            | Self::Elements(_, value)
+            | Self::Added(_, value)
+            | Self::Prepended(_, value)
+            | Self::Removed(_, value)
+            | Self::Element { value, .. }
+            | Self::Field(_, value)
+            | Self::At { value, .. }
+            | Self::Discarded(_, value)
+            | Self::Counted { delta: value, .. }
+            | Self::Adjusted { value, .. } => Some(value),
+        }
     }
 
     /// Writes the change into `row`. `before` is the existing row, for changes that need it.
@@ -154,10 +189,13 @@ impl Change {
                         .push((column, stamp.tombstone_of_older()));
                 }
                 if let Bound::Value(value) = value {
-                    let budget = scope.budget;
+                    let (budget, written) = (scope.budget, row.cells.len());
                     let paths = |count| match stamp.list_order {
                         ListOrder::Statement(index) if is_whole => {
                             first_paths(count, stamp.timestamp, index)
+                        }
+                        ListOrder::Committed(index) => {
+                            committed_paths(count, false, stamp.timestamp, (index, written))
                         }
                         _ => next_paths(count, false, scope),
                     };
@@ -168,7 +206,13 @@ impl Change {
                 if let Bound::Value(value) = value.term(scope)? {
                     scope.budget.charge(cells_bytes(cql_type, &value))?;
                     let values = parts(cql_type, &value).map_err(of_value)?;
-                    let paths = next_paths(values.len(), true, scope);
+                    let paths = match stamp.list_order {
+                        ListOrder::Committed(index) => {
+                            let place = (index, row.cells.len());
+                            committed_paths(values.len(), true, stamp.timestamp, place)
+                        }
+                        _ => next_paths(values.len(), true, scope),
+                    };
                     for (path, (_, element)) in paths.into_iter().zip(values) {
                         let element = element.map(|element| value.slice_ref(element));
                         row.cells.push(stamp.cell(column, Some(path), element));
@@ -208,6 +252,16 @@ impl Change {
                     row.cells.push(stamp.cell(column, None, Some(delta)));
                 }
             }
+            Self::Adjusted { scalar, op, value } => {
+                // As in Cassandra, a null operand changes nothing.
+                if let Bound::Value(operand) = value.term(scope)?
+                    && !is_valueless(&(*scalar).into(), &operand)
+                {
+                    let stored = before.and_then(|row| stored_value(column, row));
+                    let value = adjusted(*scalar, stored, *op, &operand, scope.budget)?;
+                    row.cells.push(stamp.cell(column, None, value));
+                }
+            }
             Self::At { index, value } => {
                 let value = value.term(scope)?;
                 if let Some((path, value)) = list_update(index.term(scope)?, value, column, before)?
@@ -234,6 +288,36 @@ impl Change {
         }
         Ok(())
     }
+}
+
+/// Returns the value of a column that has one cell.
+fn stored_value(column: ColumnId, row: &Row) -> Option<&Bytes> {
+    let first = row.cells.partition_point(|cell| cell.column < column);
+    let cell = row.cells.get(first).filter(|cell| cell.column == column)?;
+    match &cell.state {
+        CellState::Live(value) | CellState::Expiring(value, _) => Some(value),
+        CellState::Tombstone { .. } => None,
+    }
+}
+
+/// Returns `stored op operand`, which is null if the stored value is.
+fn adjusted(
+    scalar: Scalar,
+    stored: Option<&Bytes>,
+    op: ArithmeticOp,
+    operand: &[u8],
+    budget: &Budget<'_>,
+) -> Result<Option<Bytes>, RequestError> {
+    let cql_type = scalar.into();
+    let Some(stored) = stored.filter(|stored| !is_valueless(&cql_type, stored)) else {
+        return Ok(None);
+    };
+    budget.arithmetic(&cql_type)?;
+    budget.charge(stored.len() + operand.len())?;
+    let (a, b) = ((scalar, &stored[..]), (scalar, operand));
+    let result = arithmetic(op, a, b).map_err(|error| invalid(error.to_string()))?;
+    check_overflow(op, a, b, &result)?;
+    Ok(Some(result))
 }
 
 /// Returns the encoded amount to add to a counter, or `None` if it is unset.
@@ -481,6 +565,31 @@ fn next_paths(count: usize, is_in_front: bool, scope: &mut Scope<'_>) -> Vec<Byt
         ids = ids.into_iter().rev().map(mirrored).collect();
     }
     list_paths(ids, count)
+}
+
+/// Returns the paths for consecutive list elements of a commit. They all have its time, and are numbered in the node
+/// field by their statement, and by the cells that the statement has already written to the row.
+fn committed_paths(
+    count: usize,
+    is_in_front: bool,
+    timestamp: i64,
+    (statement, written): (usize, usize),
+) -> Vec<Bytes> {
+    /// The memory limit of a request allows fewer statements and fewer cells than this.
+    const NUMBERS: u64 = 1 << 24;
+    let mut ticks = TICKS_TO_1970.saturating_add_signed(timestamp.saturating_mul(TICKS as i64));
+    let mut first = statement as u64 * NUMBERS + written as u64;
+    if is_in_front {
+        ticks = (2 * MIRROR_TICKS).saturating_sub(ticks);
+        first = (NUMBERS * NUMBERS).saturating_sub(first + count as u64);
+    }
+    let time = Timestamp::from_gregorian_time(ticks, 0);
+    let ids = (first..first + count as u64).map(|number| {
+        let [_, _, node @ ..] = number.to_be_bytes();
+        // Time UUIDs sort by signed bytes.
+        Uuid::new_v1(time, &node.map(|byte| byte ^ 0x80))
+    });
+    ids.map(path_of_id).collect()
 }
 
 /// Returns the number of time UUIDs to generate for `count` elements. One serves many elements, so that a long

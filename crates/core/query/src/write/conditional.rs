@@ -5,7 +5,6 @@
 //! LWT leader binds them to evaluate the conditions and build the mutation, with a timestamp that only it
 //! knows.
 
-mod preview;
 mod result;
 
 use super::batch::{Merged, with_values};
@@ -81,7 +80,7 @@ impl RowPlan {
     #[inline]
     pub fn is_conditional(&self) -> bool {
         match self {
-            Self::Select(_) => false,
+            Self::Select(_) | Self::Transaction(_) => false,
             Self::Modify(plan) => plan.is_conditional(),
             Self::Batch(batch) => batch.statements().iter().any(ModifyPlan::is_conditional),
         }
@@ -113,7 +112,7 @@ impl<'p> Conditional<'p> {
             let mut own = with_values(context, values);
             own.names = *names;
             match plan {
-                RowPlan::Select(_) => {}
+                RowPlan::Select(_) | RowPlan::Transaction(_) => {}
                 RowPlan::Modify(plan) => {
                     let markers = bind_markers(&plan.markers, &own)?;
                     parts.push(Part::new(plan, MarkerValues::Own(markers), &mut own)?);
@@ -325,6 +324,15 @@ impl<'p> Conditional<'p> {
         execution.finish()
     }
 
+    /// Returns mutations that contain the values to be written, so that the coordinator can check their sizes. The
+    /// mutations must not be applied. A statement that cannot be evaluated is omitted, and the leader reports its error.
+    pub fn preview(&self, context: &mut Context<'_>) -> Vec<Mutation> {
+        let parts = self.parts.iter();
+        parts
+            .flat_map(|part| part.plan.preview(&part.markers, context))
+            .collect()
+    }
+
     /// Returns the mutation to apply if all conditions hold, with the context's timestamp. `rows` are the
     /// replies to [`Self::reads`].
     pub fn write(
@@ -336,7 +344,11 @@ impl<'p> Conditional<'p> {
         for (command, reply) in self.reads(context).iter().zip(rows) {
             found.add(command, reply)?;
         }
-        let mut merged = Merged::default();
+        let mut merged = if self.table.is_transactional() {
+            Merged::of_commit(false)
+        } else {
+            Merged::default()
+        };
         for part in &self.parts {
             // As in Cassandra, USING TIMESTAMP has no effect on a statement of a conditional batch.
             let untimed = part.plan.timestamp.is_some().then(|| ModifyPlan {

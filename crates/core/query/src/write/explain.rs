@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The number of a batch's statements that are listed.
-const STATEMENTS_SHOWN: usize = 20;
+pub(super) const STATEMENTS_SHOWN: usize = 20;
 /// The limit on the partition keys that a batch's statements name. Its mutations would be larger still.
 const KEYS_BYTES_MAX: usize = 32 << 20;
 /// The size that each key counts for in addition to its own.
@@ -42,11 +42,11 @@ impl ModifyPlan {
         Ok(description)
     }
 
-    fn title(&self) -> String {
+    pub(super) fn title(&self) -> String {
         format!("{} on {}", self.kind, self.table.full_name())
     }
 
-    fn effect(&self) -> &'static str {
+    pub(super) fn effect(&self) -> &'static str {
         if self.is_increment() {
             "counter increments"
         } else if self.kind != StatementKind::Delete {
@@ -152,7 +152,13 @@ fn describe_protocol(
         "no"
     };
     description.add("read first", read);
-    description.add("paxos", if is_conditional { "yes" } else { "no" });
+    let is_transaction = statements.iter().any(|one| one.table.is_transactional());
+    let paxos = match (is_conditional, is_transaction) {
+        (true, _) => "yes",
+        (false, true) => "yes: a write to a transactional table runs as a transaction",
+        (false, false) => "no",
+    };
+    description.add("paxos", paxos);
     let adding = statements
         .iter()
         .filter(|one| one.kind != StatementKind::Delete);
@@ -167,7 +173,7 @@ fn describe_protocol(
     let at_least: usize = counts().map(|count| count.unwrap_or(1)).sum();
     let is_uncertain = is_logged && counts().any(|count| count.is_none());
     let batch_log = match (is_uncertain, has_views) {
-        _ if is_conditional => "no",
+        _ if is_conditional || is_transaction => "no",
         _ if is_logged && at_least > 1 => "yes: the batch writes several partitions",
         (true, true) => "if the batch writes several partitions or adds view entries",
         (true, false) => "if the batch writes several partitions",

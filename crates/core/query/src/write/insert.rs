@@ -56,6 +56,11 @@ pub(crate) fn insert(
         let column = find(table, name)?;
         match column.kind {
             ColumnKind::PartitionKey(_) | ColumnKind::Clustering { .. } => {
+                if names.in_transaction.get() && value.referenced_row().is_some() {
+                    return Err(invalid(format!(
+                        "Value reference {value} cannot be used to insert PRIMARY KEY column {name}"
+                    )));
+                }
                 let receiver = Receiver {
                     name: &column.name,
                     cql_type: &column.cql_type,

@@ -16,7 +16,7 @@ use quorate_cluster::{Column, TableSchema};
 use quorate_cql::ast;
 use quorate_cql::ast::{Assignment, Expression};
 use quorate_types::RequestError;
-use quorate_value::{CqlType, Scalar};
+use quorate_value::{ArithmeticOp, CqlType, Scalar, arithmetic_type};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -46,6 +46,12 @@ pub(crate) fn update(
                 )));
             }
             Assignment::Set { value, .. } => assigned(&mut compiler, column, value)?,
+            Assignment::Add { value, .. } | Assignment::Subtract { value, .. }
+                if names.in_transaction.get()
+                    && let Some(scalar) = column.cql_type.scalar() =>
+            {
+                adjusted(&mut compiler, assignment, value, (column, scalar))?
+            }
             other => Assigned {
                 column: column.id,
                 change: of_elements(&mut compiler, other, column)?,
@@ -53,7 +59,8 @@ pub(crate) fn update(
         };
         // Several element operations on a column can be combined, but not with an assignment of the whole
         // value.
-        let is_whole = matches!(assignment, Assignment::Set { .. });
+        let is_whole = matches!(assignment, Assignment::Set { .. })
+            || matches!(value.change, Change::Adjusted { .. });
         let other_is_whole = seen.insert(column.id, is_whole);
         if other_is_whole.is_some_and(|other| other || is_whole) {
             return Err(invalid(format!(
@@ -96,6 +103,31 @@ pub(crate) fn update(
         regulars,
         json: None,
     }))
+}
+
+/// Compiles `+=` or `-=` on a number or a text, which only a transaction allows.
+fn adjusted(
+    compiler: &mut Compiler<'_>,
+    assignment: &Assignment,
+    value: &Expression,
+    (column, scalar): (&Column, Scalar),
+) -> Result<Assigned, RequestError> {
+    let (name, cql_type) = (&column.name, &column.cql_type);
+    let (op, unsuitable) = match assignment {
+        Assignment::Subtract { .. } => (ArithmeticOp::Subtract, "non-numeric"),
+        _ => (ArithmeticOp::Add, "non-numeric and non-text"),
+    };
+    if arithmetic_type(op, scalar, scalar) != Some(scalar) {
+        return Err(invalid(format!(
+            "Invalid operation ({}) for {unsuitable} type {name}",
+            operation(assignment, name)
+        )));
+    }
+    let value = compiler.term(value, Receiver { name, cql_type })?;
+    Ok(Assigned {
+        column: column.id,
+        change: Change::Adjusted { scalar, op, value },
+    })
 }
 
 /// Compiles an assignment that changes a counter, collection elements or a UDT field.

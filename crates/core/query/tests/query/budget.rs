@@ -126,6 +126,37 @@ fn assert_refused_early(db: &mut TestDb, statement: &str, values: &[BoundValue])
 }
 
 #[test]
+fn transactions_charge_their_reads_and_values() {
+    let mut db = db();
+    db.ok("CREATE TABLE x (k int, c int, b blob, l list<blob>, PRIMARY KEY (k, c)) WITH transactional_mode = 'full'");
+    db.run_with(
+        "INSERT INTO x (k, c, b) VALUES (1, 1, ?)",
+        &[blob(64 << 10)],
+    )
+    .unwrap();
+    let named = "LET a = (SELECT * FROM x WHERE k = 1 AND c = 1);";
+    for body in [
+        format!("{named} SELECT {};", list("a.b", 1_000)),
+        format!(
+            "{named} UPDATE x SET l = [{}] WHERE k = 1 AND c = 1;",
+            list("a.b", 1_000)
+        ),
+        format!(
+            "{named} UPDATE x SET b = a.b WHERE k = 1 AND c IN ({});",
+            list("#", 200)
+        ),
+        format!(
+            "DELETE FROM x WHERE k IN ({}) AND c IN ({});",
+            list("#", 100),
+            list("#", 1_000)
+        ),
+    ] {
+        let statement = format!("BEGIN TRANSACTION {body} COMMIT TRANSACTION");
+        assert_refused_early(&mut db, &statement, &[]);
+    }
+}
+
+#[test]
 fn nested_to_json_is_refused_in_every_clause() {
     let mut db = db();
     let nested = format!("{}'a'{}", "toJson(".repeat(40), ")".repeat(40));

@@ -32,6 +32,7 @@ mod select;
 mod spellings;
 mod support;
 mod templates;
+mod transactions;
 mod user_functions;
 mod user_types;
 mod views;

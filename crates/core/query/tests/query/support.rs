@@ -15,7 +15,7 @@ use quorate_data::reconcile::merge_fragments;
 use quorate_data::{DataReply, Mutation, ReadCommand, Row};
 use quorate_query::{
     BoundValue, Budget, Conditional, Context, Found, MessageLimit, Plan, Prepared, ResultSet,
-    RowPlan, SelectPlan, TimestampLimits, Writes, prepare_within, refused,
+    RowPlan, SelectPlan, TimestampLimits, Transaction, Writes, prepare_within, refused,
 };
 use quorate_types::{Endpoint, HostId, NowInSeconds, RequestError, TableId, WriteTimestamp};
 use quorate_value::text::format_text;
@@ -355,7 +355,11 @@ impl TestDb {
             let is_batch = matches!(plan, RowPlan::Batch(_));
             return self.decide(&[(plan, values)], is_batch).map(Some);
         }
+        if plan.runs_as_transaction() {
+            return self.transact(&[(plan, values)]);
+        }
         match plan {
+            RowPlan::Transaction(_) => unreachable!("it runs as a transaction"),
             RowPlan::Select(select) => self.select(select, values).map(Some),
             RowPlan::Modify(modify) => {
                 let reads = self.in_context(values, |context| modify.reads(context))?;
@@ -406,6 +410,46 @@ impl TestDb {
         self.in_context(&[], |context| {
             conditional.result(refused_by, &self.metadata, context)
         })
+    }
+
+    /// Runs a transaction. It is bound twice, as by the coordinator and by the leader, which has no role.
+    pub(crate) fn transact(
+        &mut self,
+        statements: &[(&RowPlan, &[BoundValue])],
+    ) -> Result<Option<ResultSet>, RequestError> {
+        let (names, metadata) = (self.names.as_deref(), &self.metadata);
+        let seed = self.in_context(&[], |context| (context.time_uuids)());
+        let given = statements.iter().map(|(plan, v)| (*plan, *v, names));
+        let given: Vec<_> = given.collect();
+        let ours = self.in_context(&[], |it| Transaction::bind(&given, seed, metadata, it))?;
+        let rows = self.replies(&ours);
+        self.in_context(&[], |context| ours.preview(context));
+        let values = ours.values();
+        let sent = given.iter().zip(&values);
+        let sent: Vec<_> = sent.map(|((plan, ..), v)| (*plan, &v[..], None)).collect();
+        let mutations = self.in_context(&[], |context| {
+            (context.actor, context.now_millis) = (None, context.now_millis + 86_400_000);
+            let theirs = Transaction::bind(&sent, seed, metadata, context)?;
+            assert_eq!(
+                format!("{:?}", theirs.partitions()),
+                format!("{:?}", ours.partitions())
+            );
+            theirs.evaluate(&rows, metadata, context)
+        })?;
+        let result = self.in_context(&[], |context| ours.result(&rows, metadata, context))?;
+        for mutation in mutations.iter().flatten() {
+            let mut written = ours.partitions().iter().filter(|one| one.is_written);
+            assert!(written.any(|one| (one.table.id, &one.key) == (mutation.table, &mutation.key)));
+        }
+        self.apply(&mutations.unwrap_or_default());
+        Ok(result)
+    }
+
+    pub(crate) fn replies(&self, transaction: &Transaction<'_>) -> Vec<Vec<DataReply>> {
+        let partitions = transaction.partitions().iter();
+        partitions
+            .map(|one| one.reads.iter().map(|read| self.reply(read)).collect())
+            .collect()
     }
 
     pub(crate) fn find(&self, reads: &[ReadCommand]) -> Found {

@@ -40,6 +40,10 @@ fn row_statement(named: bool) -> Generator<RowStatement> {
         update(named).prop_map(|node| RowStatement::Update(Box::new(node))),
         delete(named).prop_map(|node| RowStatement::Delete(Box::new(node))),
         batch(named).prop_map(|node| RowStatement::Batch(Box::new(node))),
+        // Building this generator is slow, so do it only when it is chosen.
+        Just(named)
+            .prop_flat_map(transaction)
+            .prop_map(|node| RowStatement::Transaction(Box::new(node))),
     ]
     .boxed()
 }
@@ -653,12 +657,17 @@ fn delete(named: bool) -> Generator<Delete> {
         .boxed()
 }
 
-fn batch(named: bool) -> Generator<Batch> {
-    let statement = prop_oneof![
+fn modification(named: bool) -> Generator<Modification> {
+    prop_oneof![
         insert(named).prop_map(|node| Modification::Insert(Box::new(node))),
         update(named).prop_map(|node| Modification::Update(Box::new(node))),
         delete(named).prop_map(|node| Modification::Delete(Box::new(node))),
-    ];
+    ]
+    .boxed()
+}
+
+fn batch(named: bool) -> Generator<Batch> {
+    let statement = modification(named);
     let kind = select(vec![
         BatchKind::Logged,
         BatchKind::Unlogged,
@@ -668,6 +677,121 @@ fn batch(named: bool) -> Generator<Batch> {
         .prop_map(|(kind, using, statements)| Batch {
             kind,
             using,
+            statements,
+        })
+        .boxed()
+}
+
+/// A column of a named row, or a field or an element of it.
+fn reference(named: bool) -> Generator<Expression> {
+    let whole = (name(), column()).prop_map(|(row, column)| {
+        Box::new(Expression::Reference {
+            row,
+            column: Some(column),
+        })
+    });
+    prop_oneof![
+        whole.clone().prop_map(|whole| *whole),
+        (whole.clone(), name()).prop_map(|(of, field)| Expression::Field { of, field }),
+        (whole, term(named).prop_map(Box::new))
+            .prop_map(|(of, key)| Expression::Element { of, key }),
+    ]
+    .boxed()
+}
+
+/// A term that contains a reference.
+fn computed(named: bool) -> Generator<Expression> {
+    (0..5, reference(named), operator(), term(named), qualified())
+        .prop_map(|(form, reference, operator, other, name)| {
+            let binary = |left, right| Expression::Binary {
+                left: factor(Box::new(left)),
+                operator,
+                right: factor(Box::new(right)),
+            };
+            match form {
+                0 => reference,
+                1 => binary(reference, other),
+                2 => binary(other, reference),
+                3 => Expression::List(vec![other, reference]),
+                _ => Expression::Function {
+                    name,
+                    arguments: vec![reference],
+                },
+            }
+        })
+        .boxed()
+}
+
+/// A write whose first value contains a reference.
+fn computed_modification(named: bool) -> Generator<Modification> {
+    (modification(named), computed(named))
+        .prop_map(|(mut statement, computed)| {
+            match &mut statement {
+                Modification::Insert(insert) => {
+                    if let InsertSource::Values { values, .. } = &mut insert.source {
+                        values[0] = computed;
+                    }
+                }
+                Modification::Update(update) => match &mut update.assignments[0] {
+                    Assignment::Set { value, .. }
+                    | Assignment::Add { value, .. }
+                    | Assignment::Subtract { value, .. }
+                    | Assignment::Prepend { value, .. }
+                    | Assignment::Element { value, .. }
+                    | Assignment::Field { value, .. } => *value = computed,
+                },
+                Modification::Delete(_) => {}
+            }
+            statement
+        })
+        .boxed()
+}
+
+fn transaction(named: bool) -> Generator<Transaction> {
+    let named_row =
+        (name(), select_statement(named), relation(named)).prop_map(|(name, select, relation)| {
+            Let {
+                name,
+                select: Select {
+                    json: false,
+                    distinct: false,
+                    where_clause: vec![relation],
+                    group_by: Vec::new(),
+                    order_by: Vec::new(),
+                    per_partition_limit: None,
+                    allow_filtering: false,
+                    max_staleness: None,
+                    ..select
+                },
+            }
+        });
+    let row = name().prop_map(|row| Expression::Reference { row, column: None });
+    let returning = prop_oneof![
+        select_statement(named).prop_map(|select| Returning::Rows(Box::new(select))),
+        vec(prop_oneof![row.clone(), reference(named)], 1..3).prop_map(Returning::References),
+    ];
+    let operand = prop_oneof![row, computed(named), term(named)].boxed();
+    let condition = prop_oneof![
+        (operand.clone(), any::<bool>())
+            .prop_map(|(of, is_negated)| TransactionCondition::IsNull { of, is_negated }),
+        (operand.clone(), comparison(), operand).prop_map(|(left, operator, right)| {
+            TransactionCondition::Compare {
+                left,
+                operator,
+                right,
+            }
+        }),
+    ];
+    (
+        vec(named_row, 0..2),
+        option::of(returning),
+        vec(condition, 0..3),
+        vec(computed_modification(named), 0..3),
+    )
+        .prop_map(|(lets, returning, conditions, statements)| Transaction {
+            lets,
+            returning,
+            conditions,
             statements,
         })
         .boxed()

@@ -18,6 +18,8 @@ use std::collections::VecDeque;
 
 /// The maximum number of partitions that are read concurrently.
 const CONCURRENT_PARTITIONS_MAX: u64 = 32;
+/// The same for a transactional table, which is as many as a transaction may have.
+const SNAPSHOT_PARTITIONS_MAX: u64 = 100;
 /// The same limit for vector searches, whose replies have no size limit.
 const CONCURRENT_SEARCHES_MAX: u64 = 4;
 /// The maximum total number of slices in concurrent reads. Each read has its own copy of the slices.
@@ -176,6 +178,8 @@ impl Reader {
             let with_slices = CONCURRENT_SLICES_MAX / self.slices.len().max(1) as u64;
             let most = match shape.search {
                 Some(_) => CONCURRENT_SEARCHES_MAX,
+                // The partitions that are read together share a snapshot.
+                None if shape.table.is_transactional() => SNAPSHOT_PARTITIONS_MAX,
                 None => CONCURRENT_PARTITIONS_MAX.min(rows),
             };
             let concurrency = most.min(with_slices).max(1) as usize;

@@ -29,6 +29,7 @@ macro_rules! constructors {
                 | Expression::Marker(_)
                 | Expression::CountRows
                 | Expression::Function { .. }
+                | Expression::Reference { .. }
                 | Expression::Cast { .. } => &[],
             }
         }
