@@ -1,11 +1,11 @@
-//! Runs the Cassandra node of the differential test until standard input ends. It prints the node's address when the
-//! node accepts connections.
+//! Runs the Cassandra node of a differential test until standard input ends. The arguments are its address and the test,
+//! `statements` or `transactions`. When the node accepts connections, it prints the Python interpreter for the test.
 
 use quorate_harness::cassandra::{Config, Node, Version};
+use quorate_harness::tools::cassandra_python;
 use std::io;
 use std::io::Write;
 
-const HOST: &str = "127.0.249.1";
 /// Options that save CPU time and startup delays.
 const JAVA_OPTIONS: [&str; 7] = [
     "-Xms1G",
@@ -18,16 +18,27 @@ const JAVA_OPTIONS: [&str; 7] = [
 ];
 
 fn main() -> anyhow::Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [host, test] = arguments.as_slice() else {
+        anyhow::bail!("usage: differential_cassandra ADDRESS statements|transactions");
+    };
+    let (version, settings, python) = if test == "transactions" {
+        let settings = include_str!("../differential/cassandra6.yaml");
+        (Version::V6_0, settings, cassandra_python()?)
+    } else {
+        let settings = include_str!("../differential/cassandra.yaml");
+        (Version::V5_0, settings, "python3".into())
+    };
     let mut node = Node::spawn(&Config {
-        version: Version::V5_0,
-        host: HOST,
-        seed: HOST,
-        settings: include_str!("../differential/cassandra.yaml"),
+        version,
+        host,
+        seed: host,
+        settings,
         java_options: &JAVA_OPTIONS,
         launcher: None,
     })?;
     node.wait_until_listening()?;
-    writeln!(io::stdout(), "{HOST}")?;
+    writeln!(io::stdout(), "{}", python.display())?;
     io::copy(&mut io::stdin(), &mut io::sink())?;
     Ok(())
 }

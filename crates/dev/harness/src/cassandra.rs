@@ -62,6 +62,8 @@ pub enum Version {
     V4_1,
     /// Cassandra 5.0, on the system's Java 17.
     V5_0,
+    /// Cassandra 6.0, which has transactions, on the system's Java 17.
+    V6_0,
 }
 
 impl Version {
@@ -71,6 +73,7 @@ impl Version {
             Self::V3_11 => "3.11.19",
             Self::V4_1 => "4.1.10",
             Self::V5_0 => "5.0.9",
+            Self::V6_0 => "6.0-alpha2",
         }
     }
 
@@ -78,7 +81,7 @@ impl Version {
     pub fn java(self, launcher: &[String], folder: &Path) -> anyhow::Result<Command> {
         let jars = self.jars()?.display().to_string();
         let mut words = launcher.to_vec();
-        if self == Self::V5_0 {
+        if matches!(self, Self::V5_0 | Self::V6_0) {
             words.push("java".to_owned());
             words.extend(OPENED.into_iter().flat_map(|package| {
                 ["opens", "exports"].map(|access| format!("--add-{access}={package}=ALL-UNNAMED"))
