@@ -25,7 +25,6 @@ use crate::outgoing::Outgoing;
 use crate::requests::{Answer, Caller, RequestContext};
 use crate::session::Session;
 use crate::shared::Shared;
-use crate::when_woken::when_woken;
 use crate::{convert, operation, payload, receipt};
 use bytes::Bytes;
 use futures_util::stream::unfold;
@@ -37,6 +36,7 @@ use quorate_frame::{
 };
 use quorate_net::{
     ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck, SendProgress, send,
+    when_woken,
 };
 use quorate_request::{
     Frontend, IN_FLIGHT_MAX, LoadShedder, Reservation, ResponseThrottle, SLOW_AFTER, SLOW_BYTES,

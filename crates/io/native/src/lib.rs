@@ -20,7 +20,6 @@ mod requests;
 mod server;
 mod session;
 mod shared;
-mod when_woken;
 
 pub use server::{Listener, serve};
 pub use shared::NativeConfig;

@@ -20,6 +20,7 @@ mod identity;
 mod incoming;
 mod limiter;
 mod socket;
+mod when_woken;
 
 #[cfg(test)]
 mod tests;
@@ -37,3 +38,4 @@ pub use limiter::{
     WeakConnectionPermit,
 };
 pub use socket::{SendProgress, part, send};
+pub use when_woken::when_woken;

@@ -14,7 +14,7 @@ use crate::shutdown::Shutdown;
 use bytes::BytesMut;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_net::{AcceptedConnection, SendProgress, send};
+use quorate_net::{AcceptedConnection, SendProgress, send, when_woken};
 use std::io;
 use std::pin::pin;
 use std::time::Instant;
@@ -84,7 +84,7 @@ async fn serve<H: Handler>(
     let (mut compressor, mut decompressor) = codec_if(accepted.is_compressed, Direction::Replies);
     let mut buffers = BufferRelease::default();
     let mut sending = SendProgress::default();
-    let mut shutdown = pin!(shutdown.grace());
+    let mut shutdown = pin!(when_woken(shutdown.grace()));
     let mut in_flight = FuturesUnordered::new();
     let mut cluster = handler.cluster();
     // The clock is read once for each group of requests or replies.

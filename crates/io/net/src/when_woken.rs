@@ -20,7 +20,7 @@ impl Wake for Signal {
 }
 
 /// Polls `future` only after its own waker has been used. It must stay in the task that polls it first.
-pub(crate) async fn when_woken<T>(future: impl Future<Output = T>) -> T {
+pub async fn when_woken<T>(future: impl Future<Output = T>) -> T {
     let task = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
     let signal = Arc::new(Signal {
         is_woken: AtomicBool::new(true),
