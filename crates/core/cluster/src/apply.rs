@@ -32,6 +32,7 @@ mod roles;
 mod routines;
 mod snapshots;
 mod timelines;
+mod transactions;
 mod truncate;
 mod types;
 mod views;
@@ -51,6 +52,19 @@ const STATE_BYTES_MAX: usize = 16 << 20;
 impl Metadata {
     /// Returns the state after `transformation` and a summary of the change, or the reason for refusing it.
     pub fn apply(&self, transformation: &Transformation) -> Result<(Self, Change), Refused> {
+        self.transform(transformation, true)
+    }
+
+    /// Like [`Self::apply`], but does not require a drain of transactions. It is for checks before a commit.
+    pub fn preview(&self, transformation: &Transformation) -> Result<(Self, Change), Refused> {
+        self.transform(transformation, false)
+    }
+
+    fn transform(
+        &self,
+        transformation: &Transformation,
+        requires_drain: bool,
+    ) -> Result<(Self, Change), Refused> {
         let bytes_max = match transformation {
             // A restore carries the schema and roles of its backup, which may be all that a cluster can hold.
             Transformation::Backup(BackupChange::StartJob { .. })
@@ -71,6 +85,10 @@ impl Metadata {
         next.snapshot_removed_rows(self, &change);
         next.follow_placement();
         next.note_new_tables(self, &change);
+        let undrained = next.follow_transactions(self);
+        if requires_drain && !undrained.is_empty() {
+            return Err(Refused::NeedsDrain(undrained));
+        }
         match change {
             Change::None => return Ok((self.clone(), Change::None)),
             // Node changes are exempt from the size limit. A report that completes no step needs no rebuild.
@@ -78,7 +96,7 @@ impl Metadata {
                 return Ok((next, change));
             }
             Change::Nodes => return Ok((next.rebuilt(), change)),
-            Change::Backups | Change::JobStarted(_) | Change::Settings => {
+            Change::Backups | Change::JobStarted(_) | Change::Settings | Change::Drain(_) => {
                 return Ok((next, change));
             }
             // These changes leave the schema version that drivers see unchanged.
@@ -125,6 +143,7 @@ impl Metadata {
             Transformation::Movement(change) => self.change_movement(change),
             Transformation::View(change) => self.change_views(change),
             Transformation::Backup(change) => self.change_backups(change),
+            Transformation::Drain(change) => self.change_drains(change),
             Transformation::ChangeSetting { name, value } => {
                 self.change_setting(name, value.as_ref())
             }

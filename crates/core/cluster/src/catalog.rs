@@ -25,6 +25,10 @@ impl Metadata {
         catalog.movement = None;
         catalog.waiting.clear();
         catalog.truncating.clear();
+        catalog.transactions = crate::TransactionMetadata {
+            periods: self.transactions.periods.clone(),
+            ..crate::TransactionMetadata::default()
+        };
         catalog.metadata_replicas.clear();
         catalog.nodes.retain(|_, node| node.state.owns_ranges());
         catalog
@@ -61,7 +65,11 @@ impl Metadata {
                 .retain(|resource, _| resource.keyspace().is_none() || catalog.exists(resource));
         }
         catalog.roles = roles;
-        catalog.rebuilt()
+        let mut catalog = catalog.rebuilt();
+        let mut periods = std::mem::take(&mut catalog.transactions.periods);
+        periods.retain(|id, _| catalog.table_by_id(*id).is_some());
+        catalog.transactions.periods = periods;
+        catalog
     }
 
     /// Returns the catalog of all tables that is stored in the commit log archive.

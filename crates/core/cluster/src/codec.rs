@@ -17,6 +17,7 @@ mod roles;
 mod routines;
 mod schema;
 mod timelines;
+mod transactions;
 mod transformation;
 mod types;
 mod views;
@@ -25,7 +26,8 @@ mod wire;
 use crate::{
     BackupChange, BackupState, ClusterSettings, ClusterValue, DroppedColumns, History, HistoryMark,
     LayoutEpochs, Level, Metadata, Movement, MovementStep, Node, NodeChange, NodePosition,
-    NodeState, PendingJoin, Refused, RoleChange, SchemaChange, TableSchema, Transformation,
+    NodeState, PendingJoin, Refused, RoleChange, SchemaChange, TableSchema, TransactionMetadata,
+    Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -63,7 +65,8 @@ impl Metadata {
     /// Encodes a snapshot. Equal states have equal encodings.
     pub fn encode(&self) -> Bytes {
         let mut out = self.encode_without_backups();
-        let has_lineage = self.lineage.head().is_some();
+        let has_transactions = self.transactions != TransactionMetadata::default();
+        let has_lineage = has_transactions || self.lineage.head().is_some();
         let has_history = has_lineage || self.history.head() != 0;
         let has_settings = has_history || self.settings != ClusterSettings::default();
         if has_settings || self.backups != BackupState::default() {
@@ -77,6 +80,9 @@ impl Metadata {
         }
         if has_lineage {
             self.lineage.write(&mut out);
+        }
+        if has_transactions {
+            self.transactions.write(&mut out);
         }
         out.into()
     }
@@ -166,6 +172,9 @@ impl Metadata {
         if level >= Level::TIMELINES && reader.peek().is_some() {
             metadata.lineage = Coded::read(reader)?;
         }
+        if level >= Level::TRANSACTIONS && reader.peek().is_some() {
+            metadata.transactions = Coded::read(reader)?;
+        }
         reader.finish()?;
         check(&metadata)?;
         Ok(metadata.rebuilt())
@@ -228,6 +237,7 @@ impl Transformation {
                 Level::TIMELINES
             }
             Self::Backup(_) => Level::BACKUPS,
+            Self::Drain(_) => Level::TRANSACTIONS,
             Self::ChangeSetting { .. } => Level::LIVE_SETTINGS,
             Self::Schema(
                 SchemaChange::PrepareTruncate { .. } | SchemaChange::FinishTruncate { .. },

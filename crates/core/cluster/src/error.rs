@@ -1,6 +1,8 @@
 //! The error returned for a refused transformation. A refusal leaves the metadata unchanged.
 
 use quorate_ring::InvalidReplication;
+use quorate_types::TableId;
+use std::collections::BTreeSet;
 
 /// The reason that a transformation was refused. Each variant maps to a CQL error code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +33,9 @@ pub enum Refused {
     /// A node or topology change conflicts with the cluster's metadata.
     #[error("{0}")]
     Node(String),
+    /// The transactions on these tables must be drained first.
+    #[error("transactions on the table did not pause in time; nothing was changed, so retry")]
+    NeedsDrain(BTreeSet<TableId>),
 }
 
 impl Refused {
@@ -38,7 +43,7 @@ impl Refused {
     pub const fn cql_code(&self) -> u32 {
         match self {
             Self::AlreadyExists { .. } => 0x2400,
-            Self::Invalid(_) | Self::Node(_) => 0x2200,
+            Self::Invalid(_) | Self::Node(_) | Self::NeedsDrain(_) => 0x2200,
             Self::Config(_) => 0x2300,
             Self::SyntaxUnknownProperty(_) | Self::Syntax(_) => 0x2000,
             Self::Unauthorized(_) => 0x2100,

@@ -37,11 +37,13 @@ mod routine;
 mod schema;
 mod schema_diff;
 mod settings;
+mod snapshot_copy;
 mod staging;
 mod system_tables;
 #[cfg(test)]
 mod testing;
 mod timeline;
+mod transactions;
 mod transformation;
 mod user_types;
 mod view;
@@ -77,7 +79,7 @@ pub use movement::{
 pub use node::{Node, NodeState};
 pub use options::{
     Property, RateLimit, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy, TableConsistency,
-    TableOptions, check_staleness_bound, staleness_bound,
+    TableOptions, TransactionalMode, check_staleness_bound, staleness_bound,
 };
 pub use quorate_ring::ReplicationStrategy;
 pub use quorum::QuorumPolicy;
@@ -92,8 +94,12 @@ pub use schema_diff::changed_tables;
 pub use settings::{
     ClusterSettings, ClusterValue, Guardrail, Setting, Violation, level_bit, units,
 };
-pub use system_tables::{BATCHES_VALUE, batches_table, batches_table_id, system_tables};
+pub use snapshot_copy::SnapshotCopy;
+pub use system_tables::{
+    BATCHES_VALUE, batches_table, batches_table_id, markers_table, markers_table_id, system_tables,
+};
 pub use timeline::{Lineage, Timeline, TimelineCause, TimelineId};
+pub use transactions::{Drain, DrainChange, DrainStep, Period, TransactionMetadata};
 pub use transformation::{
     Change, ColumnDefinition, KeyspaceProperties, MovementChange, NodeChange, RoleChange,
     SchemaChange, TableChange, TableDefinition, Transformation, TypeChange, keyspace_properties,

@@ -61,6 +61,8 @@ pub struct Metadata {
     pub history: History,
     /// The timelines, which tell the cluster from its copies in a backup repository.
     pub lineage: crate::Lineage,
+    /// The transactional tables and their drains.
+    pub transactions: crate::TransactionMetadata,
     derived: Arc<Derived>,
 }
 
@@ -125,6 +127,7 @@ impl PartialEq for Metadata {
             && self.settings == other.settings
             && self.history == other.history
             && self.lineage == other.lineage
+            && self.transactions == other.transactions
     }
 }
 
@@ -150,6 +153,7 @@ impl Metadata {
             settings: ClusterSettings::default(),
             history: History::default(),
             lineage: crate::Lineage::default(),
+            transactions: crate::TransactionMetadata::default(),
             derived: Arc::default(),
         }
     }

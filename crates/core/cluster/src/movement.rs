@@ -176,11 +176,16 @@ impl Metadata {
         range: impl FnOnce() -> TokenRange,
     ) -> bool {
         // The coordinator waits for the next epoch, and then plans the write again.
-        if access == Access::Write && self.truncating.contains_key(&table) {
+        if access == Access::Write
+            && (self.truncating.contains_key(&table) || self.transactions.is_frozen(table))
+        {
             return true;
         }
         if epoch >= self.epoch {
             return false;
+        }
+        if self.transactions.is_fenced(table, epoch) {
+            return true; // TD2
         }
         let Some(table) = self.table_by_id(table) else {
             return false;
@@ -220,6 +225,8 @@ impl Metadata {
         next.epoch == self.epoch.next()
             && next.layout == self.layout
             && next.truncating.get(&table) == self.truncating.get(&table)
+            && next.transactions.drain_step(table) == self.transactions.drain_step(table)
+            && !next.transactions.is_fenced(table, self.epoch)
             && (table == crate::batches_table_id()
                 || self
                     .table_by_id(table)

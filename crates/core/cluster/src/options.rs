@@ -8,11 +8,13 @@ mod maps;
 mod property;
 mod rate_limit;
 mod speculative_retry;
+mod transactional_mode;
 
 pub use consistency::{TableConsistency, check_staleness_bound, staleness_bound};
 pub use property::Property;
 pub use rate_limit::RateLimit;
 pub use speculative_retry::{SpeculativeRetry, SpeculativeRetryPolicy};
+pub use transactional_mode::TransactionalMode;
 
 use crate::Refused;
 use std::collections::BTreeMap;
@@ -86,6 +88,8 @@ pub struct TableOptions {
     pub read_repair: ReadRepair,
     /// When a read contacts a spare replica.
     pub speculative_retry: SpeculativeRetry,
+    /// Which statements run as transactions.
+    pub transactional_mode: TransactionalMode,
 }
 
 impl Default for TableOptions {
@@ -112,6 +116,7 @@ impl Default for TableOptions {
             per_partition_rate_limit: RateLimit::default(),
             read_repair: ReadRepair::Blocking,
             speculative_retry: SpeculativeRetry::default(),
+            transactional_mode: TransactionalMode::Off,
         }
     }
 }
@@ -200,6 +205,12 @@ impl TableOptions {
                 Property::Map(self.per_partition_rate_limit.to_map()),
             ));
         }
+        if self.transactional_mode != TransactionalMode::Off {
+            properties.push((
+                TransactionalMode::NAME,
+                Property::quoted(self.transactional_mode.name()),
+            ));
+        }
         properties
     }
 
@@ -238,6 +249,10 @@ impl TableOptions {
             "speculative_retry" => {
                 self.speculative_retry = SpeculativeRetry::parse(property.text(name)?)?;
             }
+            TransactionalMode::NAME => {
+                self.transactional_mode = TransactionalMode::parse(property.text(name)?)?;
+            }
+            _ if TransactionalMode::is_ignored(name, property) => {}
             _ if TableConsistency::KEYS.contains(&name) => {
                 return Err(Refused::Syntax(format!(
                     "Unknown property '{name}'. Use consistency = {{'{name}': ...}}"

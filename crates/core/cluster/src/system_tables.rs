@@ -1,6 +1,6 @@
 //! Node-local system tables, which exist in the storage engine but not in the metadata.
 
-use crate::{ColumnDefinition, Property, TableDefinition, TableSchema};
+use crate::{ColumnDefinition, Metadata, Property, TableDefinition, TableSchema};
 use quorate_data::ColumnId;
 use quorate_types::{Epoch, TableId};
 use quorate_value::Scalar;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The column of [`batches_table`] that holds the batch.
+/// The column of [`batches_table`] that holds the batch. The value of a marker has the same ID.
 pub const BATCHES_VALUE: ColumnId = ColumnId(1);
 
 /// The id of [`batches_table`]: the same on every node, since nodes write to each other's.
@@ -18,6 +18,21 @@ pub const fn batches_table_id() -> TableId {
 
 /// Returns the batch log table, which holds logged batches until their coordinators have finished them.
 pub fn batches_table() -> Arc<TableSchema> {
+    local_table(batches_table_id(), "batches")
+}
+
+/// The id of [`markers_table`].
+pub const fn markers_table_id() -> TableId {
+    TableId(Uuid::from_u128(0x5d3c_81e2_64b7_3f0a_9c41_7be0_2a96_d153))
+}
+
+/// Returns the table that lists this node's partitions with a lock or a commit record.
+pub fn markers_table() -> Arc<TableSchema> {
+    local_table(markers_table_id(), "transaction_markers")
+}
+
+/// Returns a table that maps blobs to blobs.
+fn local_table(id: TableId, name: &str) -> Arc<TableSchema> {
     let column = |name: &str| ColumnDefinition {
         name: name.to_owned(),
         cql_type: Scalar::Blob.into(),
@@ -26,9 +41,9 @@ pub fn batches_table() -> Arc<TableSchema> {
         constraints: Vec::new(),
     };
     let definition = TableDefinition {
-        id: batches_table_id(),
+        id,
         keyspace: "system".to_owned(),
-        name: "batches".to_owned(),
+        name: name.to_owned(),
         columns: vec![column("id"), column("value")],
         partition_key: vec!["id".to_owned()],
         clustering: Vec::new(),
@@ -41,9 +56,13 @@ pub fn batches_table() -> Arc<TableSchema> {
     Arc::new(table.expect("a fixed definition that a test builds"))
 }
 
-/// Returns all node-local system tables.
-pub fn system_tables() -> Vec<Arc<TableSchema>> {
-    vec![batches_table()]
+/// Returns the node-local system tables that a cluster needs.
+pub fn system_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
+    let mut tables = vec![batches_table()];
+    if metadata.transactions.is_used {
+        tables.push(markers_table());
+    }
+    tables
 }
 
 #[cfg(test)]

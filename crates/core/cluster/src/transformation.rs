@@ -2,9 +2,9 @@
 //! `apply` validates them.
 
 use crate::{
-    BackupChange, ClusterValue, Constraint, IndexDefinition, Level, Mask, MovementStep, Node,
-    NodePosition, Property, Refused, Resource, Routine, RoutineKind, RoutineName, SaltedHash,
-    ViewChange,
+    BackupChange, ClusterValue, Constraint, DrainChange, IndexDefinition, Level, Mask,
+    MovementStep, Node, NodePosition, Property, Refused, Resource, Routine, RoutineKind,
+    RoutineName, SaltedHash, ViewChange,
 };
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, Permission, TableId};
 use quorate_value::CqlType;
@@ -26,6 +26,8 @@ pub enum Transformation {
     View(ViewChange),
     /// Snapshots, backups and restores.
     Backup(BackupChange),
+    /// Pauses of the transactions on some tables.
+    Drain(DrainChange),
     /// Sets or resets a live setting for the whole cluster.
     ChangeSetting {
         /// The name of the setting.
@@ -487,6 +489,8 @@ pub enum Change {
     Roles,
     /// A live setting.
     Settings,
+    /// The drain with this ID started, advanced or was cancelled.
+    Drain(Epoch),
     /// A keyspace, by name.
     KeyspaceCreated(String),
     /// A keyspace's replication or durability, by name.

@@ -7,6 +7,14 @@ impl Metadata {
     /// a change of replication or quorum policy that is still pending.
     pub fn warnings(&self, change: &Change) -> Vec<String> {
         if let Change::TableAltered { keyspace, name, id } = change
+            && self.pending_mode(*id).is_some()
+        {
+            return vec![format!(
+                "Table {keyspace}.{name} is being repaired; transactions can use it when that finishes (see \
+                 `quorate admin movement`). Until then, its writes need at least QUORUM"
+            )];
+        }
+        if let Change::TableAltered { keyspace, name, id } = change
             && self
                 .movement
                 .as_ref()

@@ -314,6 +314,16 @@ fn conditional_timeout(
     contentions: u32,
     is_applied: bool,
 ) -> String {
+    // If no replica is missing, the cause lies in a transaction.
+    if block_for == 0 {
+        return if is_applied {
+            "The transaction is applied, but the rows of its SELECT are no longer available"
+        } else {
+            "The request timed out while it waited for a partition that a transaction has locked. Nothing was \
+             written, and the request will not be applied later. If this persists, run `quorate admin doctor`"
+        }
+        .to_owned();
+    }
     if is_applied {
         return format!(
             "The write is applied, but only {received} of the {block_for} required replicas acknowledged it in time"

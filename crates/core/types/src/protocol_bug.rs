@@ -69,6 +69,40 @@ pub enum ProtocolBug {
     JournalDropsEntry,
     /// A forwarder sends no copies, and the replicas that wait for them acknowledge the write.
     ForwarderLosesWrite,
+    /// A transaction does not keep the locks of the partitions that it only reads.
+    NoReadLocks,
+    /// A serial read does not wait for a lock that will write.
+    ReadPassesLock,
+    /// An LWT or a single-partition transaction does not wait for a lock.
+    LwtPassesLock,
+    /// Resolving an attempt does not raise the abort bound.
+    NoAbortBound,
+    /// The timestamp of a commit may precede the ballots of its locks.
+    StampIgnoresLocks,
+    /// Finish releases the lock of another attempt.
+    FinishAnyLock,
+    /// Finish writes under a lock that was granted after the commit.
+    FinishLateLock,
+    /// A transaction is acknowledged before its secondary partitions are written.
+    AnswerBeforeFinish,
+    /// A read-only transaction reads its partitions only once.
+    NoValidation,
+    /// Locks are released after an unanswered commit, without resolving it.
+    ReleaseOnUnknown,
+    /// A commit record is dropped although a secondary partition has not acknowledged its write.
+    ForgetBeforeFinish,
+    /// An attempt without a commit record is reported as not applied.
+    MissingRecordProvesAbort,
+    /// Tombstone GC purges Paxos state that has a lock or a commit record.
+    PurgeLocks,
+    /// A drain does not wait for locks and commit records.
+    SkipDrain,
+    /// A round re-proposes the rows of an undecided change without its lock and commit records.
+    ReproposalDropsTransactions,
+    /// A point-in-time restore does not apply the mutations in commit records.
+    ReplayIgnoresRecords,
+    /// A backup reads the live rows of transactional tables.
+    BackupReadsLiveTables,
 }
 
 impl ProtocolBug {

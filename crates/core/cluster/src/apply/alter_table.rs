@@ -8,7 +8,7 @@ use super::keyspaces::{check_modifiable, missing_table};
 use crate::schema::TableHead;
 use crate::{
     Change, Column, ColumnDefinition, ColumnKind, Constraint, DroppedColumn, Level, Metadata,
-    Movement, Property, Refused, TableChange, TableConsistency, TableSchema,
+    Movement, Property, Refused, TableChange, TableConsistency, TableSchema, TransactionalMode,
 };
 use quorate_data::ColumnId;
 use quorate_value::{CqlType, Scalar};
@@ -86,14 +86,11 @@ impl Metadata {
         }
         let mut altered = TableSchema::new(editor.head, editor.columns.into_values().collect());
         self.check_constraints(&altered)?;
-        let pending = match change {
-            TableChange::SetOptions(properties)
-                if properties.contains_key(TableConsistency::NAME) =>
-            {
-                self.check_consistency(&altered, properties)?;
-                self.defer_consistency(&old, &mut altered)?
-            }
-            _ => None,
+        let pending = if let TableChange::SetOptions(properties) = change {
+            self.defer_options(&old, &mut altered, properties)?
+        } else {
+            self.check_transactional_mode(&altered, &BTreeMap::new())?;
+            None
         };
         if altered == *old && pending.is_none() {
             return Ok(Change::None);
@@ -113,6 +110,32 @@ impl Metadata {
             })?;
         }
         Ok(altered_table)
+    }
+
+    /// Checks the options that may need a repair first. Returns the consistency option for which a movement must start.
+    fn defer_options(
+        &mut self,
+        old: &TableSchema,
+        altered: &mut TableSchema,
+        properties: &BTreeMap<String, Property>,
+    ) -> Result<Option<TableConsistency>, Refused> {
+        self.check_transactional_mode(altered, properties)?;
+        if !properties.contains_key(TableConsistency::NAME) {
+            if properties.contains_key(TransactionalMode::NAME) {
+                return self.defer_transactional_mode(old, altered);
+            }
+            return Ok(None);
+        }
+        if altered.is_transactional() && !old.is_transactional() {
+            return invalid(
+                "Set transactional_mode and consistency in separate statements, because each needs its own repair",
+            );
+        }
+        if self.pending_mode(old.id).is_some() {
+            self.check_no_movement()?;
+        }
+        self.check_consistency(altered, properties)?;
+        self.defer_consistency(old, altered)
     }
 }
 

@@ -67,6 +67,7 @@ impl Metadata {
         let mut table = TableSchema::from_definition(definition, self.epoch)?;
         self.check_rate_limit(&definition.options)?;
         self.check_consistency(&table, &definition.options)?;
+        self.check_transactional_mode(&table, &definition.options)?;
         if self.level >= crate::Level::BACKUPS && definition.options.contains_key("id") {
             table.truncated = self.epoch;
         }
@@ -96,7 +97,7 @@ impl Metadata {
 
     /// Rejects an ID that is in use, because two tables with one ID would share their rows.
     pub(super) fn check_id_is_free(&self, id: TableId) -> Result<(), Refused> {
-        let own = [system_tables(), self.staging_schemas()].concat();
+        let own = [system_tables(self), self.staging_schemas()].concat();
         let mut others = own.iter().chain(self.table_by_id(id));
         match others.find(|other| other.id == id) {
             None => Ok(()),

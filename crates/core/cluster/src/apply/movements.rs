@@ -243,7 +243,10 @@ impl Metadata {
             self.schema_epoch = self.epoch;
         }
         for (table, consistency) in &movement.consistency {
-            self.install_consistency(*table, consistency);
+            match self.pending_mode(*table) {
+                Some(mode) => self.install_transactional_mode(*table, mode),
+                None => self.install_consistency(*table, consistency),
+            }
         }
         for (name, replication) in movement.replication {
             if let Some(keyspace) = self.keyspaces.get_mut(&name) {

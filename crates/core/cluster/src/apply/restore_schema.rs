@@ -43,6 +43,7 @@ impl Metadata {
                 let table = self.restored_table(table, plan, attempt);
                 self.check_id_is_free(table.id)?;
                 self.check_constraints(&table)?;
+                self.check_transactional_mode(&table, &BTreeMap::new())?;
                 check_names_are_free(&keyspace, &table)?;
                 keyspace.tables.insert(table.name.clone(), Arc::new(table));
             }

@@ -294,6 +294,7 @@ impl Metadata {
                 | Change::ViewBuilt
                 | Change::Backups
                 | Change::Settings
+                | Change::Drain(_)
                 | Change::JobStarted(_)
                 | Change::Restored
                 | Change::TypeCreated { .. }

@@ -92,6 +92,7 @@ impl Metadata {
         check_conditions(definition, &base)?;
         let table = table_definition(definition, &base, &selected);
         let table = self.new_table(&table)?;
+        super::transactions::check_view_has_no_mode(&table)?;
         if definition.options.contains_key(TableConsistency::NAME) {
             check_inherited(&table, &base.options.consistency)?;
         }
@@ -157,6 +158,7 @@ impl Metadata {
         altered.options = view.options.with(options)?;
         self.check_rate_limit(options)?;
         self.check_consistency(&altered, options)?;
+        self.check_transactional_mode(&altered, options)?;
         check_inherited(&altered, &view.options.consistency)?;
         check_grace(&altered, "a materialized view")?;
         if altered.options.default_time_to_live > 0 {

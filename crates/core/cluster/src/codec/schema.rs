@@ -278,7 +278,7 @@ impl Coded for ColumnKind {
 
 coded_struct!(TableOptions {
     additional_write_policy,
-    allow_auto_snapshot,
+    allow_auto_snapshot + transactional_mode,
     bloom_filter_fp_chance,
     caching,
     cdc + per_partition_rate_limit,

@@ -90,7 +90,7 @@ impl<L: LivenessView> Planner<'_, L> {
         metadata: &Metadata,
         entry: Transformation,
     ) -> Result<PlannedChange, PlanError> {
-        let next = metadata.apply(&entry).map(|(next, _)| next);
+        let next = metadata.preview(&entry).map(|(next, _)| next);
         if let Ok(next) = &next {
             next.check_participants_are_up(|host| self.is_up(host))?;
         }
@@ -109,7 +109,7 @@ impl<L: LivenessView> Planner<'_, L> {
         };
         let num_tokens = self.num_tokens;
         let entry = Transformation::Nodes(NodeChange::Join { node, num_tokens });
-        match self.metadata.apply(&entry) {
+        match self.metadata.preview(&entry) {
             Ok((joined, _)) => self.apply(
                 &joined,
                 self.start(&joined, BTreeSet::new(), BTreeSet::new()),

@@ -495,7 +495,8 @@ impl Cluster {
             self.start(backup.clone(), 0, false),
             Err(Refused::NeedsDrain(tables.clone()))
         );
-        self.apply(&Transformation::Drain(DrainChange::Start { tables }));
+        let owner = quorate_types::HostId(uuid::Uuid::nil());
+        self.apply(&Transformation::Drain(DrainChange::Start { tables, owner }));
         self.apply(&Transformation::Drain(DrainChange::Advance {
             drain: self.0.epoch,
             step: DrainStep::Confirmed,

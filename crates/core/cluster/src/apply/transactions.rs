@@ -1,0 +1,214 @@
+//! Changes of the `transactional_mode` option, and the log entries of drains.
+
+use super::invalid;
+use crate::{
+    Change, Drain, DrainChange, DrainStep, Level, Metadata, Period, Property, Refused,
+    TableConsistency, TableSchema, TransactionalMode,
+};
+use quorate_types::{ConsistencyLevel, TableId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The number of periods that are remembered for one table.
+const PERIODS_MAX: usize = 64;
+
+impl Metadata {
+    /// Checks the mode of a table or view to which `properties` have been applied.
+    pub(super) fn check_transactional_mode(
+        &self,
+        table: &TableSchema,
+        properties: &BTreeMap<String, Property>,
+    ) -> Result<(), Refused> {
+        // Older builds refuse these properties, whatever their values are.
+        let is_new = |(name, property): (&String, &Property)| {
+            name == TransactionalMode::NAME || TransactionalMode::is_ignored(name, property)
+        };
+        if table.is_transactional() || properties.iter().any(is_new) {
+            self.require_level(Level::TRANSACTIONS, "The transactional_mode option")?;
+        }
+        if table.view.is_some() {
+            check_view_has_no_mode(table)?;
+        }
+        if table.is_counter() && (table.is_transactional() || self.pending_mode(table.id).is_some())
+        {
+            return invalid(format!(
+                "Counters are not supported in table {}, which has a transactional_mode; use a bigint column and += in a transaction",
+                table.full_name()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Keeps the mode of `altered` off if the statement enables it. Paxos reads majorities, so a movement must first
+    /// bring every acknowledged write there. Returns the option that requests satisfy during that movement.
+    pub(super) fn defer_transactional_mode(
+        &mut self,
+        old: &TableSchema,
+        altered: &mut TableSchema,
+    ) -> Result<Option<TableConsistency>, Refused> {
+        let wanted = altered.options.transactional_mode;
+        let pending = self.pending_mode(old.id);
+        if old.is_transactional() || pending.is_none() && !altered.is_transactional() {
+            return Ok(None);
+        }
+        altered.options.transactional_mode = TransactionalMode::Off;
+        if pending == Some(wanted) {
+            // The statement was repeated.
+            return Ok(None);
+        }
+        self.check_no_movement()?;
+        self.transactions.enabling.insert(old.id, wanted);
+        let mut consistency = altered.options.consistency;
+        if !matches!(
+            consistency.min_write_level,
+            Some(ConsistencyLevel::All | ConsistencyLevel::EachQuorum)
+        ) {
+            consistency.min_write_level = Some(ConsistencyLevel::Quorum);
+        }
+        Ok(Some(consistency))
+    }
+
+    /// Sets the mode of a table at the end of a movement.
+    pub(super) fn install_transactional_mode(&mut self, id: TableId, mode: TransactionalMode) {
+        if let Some(table) = self.table_by_id(id) {
+            let mut table = TableSchema::clone(table);
+            table.options.transactional_mode = mode;
+            table.epoch = self.epoch;
+            self.put_table(table);
+            self.schema_epoch = self.epoch;
+        }
+    }
+
+    pub(super) fn change_drains(&mut self, change: &DrainChange) -> Result<Change, Refused> {
+        self.require_level(Level::TRANSACTIONS, "A drain of transactions")?;
+        let transactions = &mut self.transactions;
+        match change {
+            DrainChange::Start { tables, owner } => {
+                for table in tables {
+                    if let Some(fence) = transactions.fences.get_mut(table) {
+                        *fence = self.epoch;
+                    }
+                }
+                let drain = Drain {
+                    tables: tables.clone(),
+                    owner: *owner,
+                    step: DrainStep::Resolving,
+                };
+                transactions.drains.insert(self.epoch, drain);
+                return Ok(Change::Drain(self.epoch));
+            }
+            DrainChange::Advance { drain: id, step } => {
+                if let Some(drain) = transactions.drains.get_mut(id)
+                    && drain.step < *step
+                {
+                    drain.step = *step;
+                    return Ok(Change::Drain(*id));
+                }
+            }
+            DrainChange::Cancel { drain } => {
+                if transactions.drains.remove(drain).is_some() {
+                    return Ok(Change::Drain(*drain));
+                }
+            }
+        }
+        Ok(Change::None)
+    }
+
+    /// Updates the transaction metadata after any entry. Returns the tables that the entry needed drained, but that
+    /// were not (**TD1**). The lookup of tables by ID is still that of `before`.
+    pub(super) fn follow_transactions(&mut self, before: &Self) -> BTreeSet<TableId> {
+        let has_tables = !self.transactions.periods.is_empty();
+        if !has_tables && !self.base_tables().any(|table| table.is_transactional()) {
+            self.end_enabling();
+            return BTreeSet::new();
+        }
+        let modes: BTreeMap<TableId, bool> = self
+            .base_tables()
+            .map(|table| (table.id, table.is_transactional()))
+            .collect();
+        let needed = self.tables_to_drain(before, &modes);
+        self.end_enabling();
+        let (epoch, transactions) = (self.epoch, &mut self.transactions);
+        transactions.is_used = true;
+        transactions.periods.retain(|id, _| modes.contains_key(id));
+        transactions.fences.retain(|id, _| modes.contains_key(id));
+        for (id, is_transactional) in &modes {
+            let last = transactions
+                .periods
+                .get_mut(id)
+                .and_then(|all| all.last_mut());
+            match last.filter(|period| period.until.is_none()) {
+                Some(period) if !is_transactional => period.until = Some(epoch),
+                None if *is_transactional => {
+                    let periods = transactions.periods.entry(*id).or_default();
+                    periods.drain(..periods.len().saturating_sub(PERIODS_MAX - 1));
+                    periods.push(Period {
+                        from: epoch,
+                        until: None,
+                    });
+                    // Plain writes that were planned earlier would bypass the locks.
+                    transactions.fences.insert(*id, epoch);
+                }
+                Some(_) | None => {}
+            }
+        }
+        for id in needed.iter().filter(|id| modes.contains_key(id)) {
+            transactions.fences.insert(*id, epoch);
+        }
+        // A prepared truncation was drained, and has blocked every round since.
+        let mut undrained = needed;
+        undrained.retain(|id| !before.truncating.contains_key(id));
+        let confirmed = transactions.drains.iter().find(|(_, drain)| {
+            drain.step == DrainStep::Confirmed && undrained.is_subset(&drain.tables)
+        });
+        if let Some((&id, _)) = confirmed
+            && !undrained.is_empty()
+        {
+            transactions.drains.remove(&id);
+            undrained.clear();
+        }
+        undrained
+    }
+
+    /// Forgets the pending mode of a table whose movement has ended, or that was dropped.
+    fn end_enabling(&mut self) {
+        let movement = self.movement.as_ref();
+        self.transactions
+            .enabling
+            .retain(|id, _| movement.is_some_and(|movement| movement.consistency.contains_key(id)));
+    }
+
+    /// Returns the transactional tables of `before` that this entry drops, truncates, saves or turns off. `modes` says
+    /// for each table whether it is transactional now.
+    fn tables_to_drain(&self, before: &Self, modes: &BTreeMap<TableId, bool>) -> BTreeSet<TableId> {
+        let snapshot = self.backups.snapshots.get(&self.epoch);
+        let saved: BTreeSet<TableId> = snapshot
+            .iter()
+            .flat_map(|snapshot| &snapshot.tables)
+            .map(|table| table.id)
+            .collect();
+        let is_affected = |old: &TableSchema| {
+            let new = self.table(&old.keyspace, &old.name);
+            modes.get(&old.id) != Some(&true)
+                || saved.contains(&old.id)
+                || self.truncating.get(&old.id) == Some(&self.epoch)
+                || new.is_ok_and(|new| new.truncated != old.truncated)
+        };
+        before
+            .base_tables()
+            .filter(|old| old.is_transactional() && is_affected(old))
+            .map(|old| old.id)
+            .collect()
+    }
+}
+
+pub(super) fn check_view_has_no_mode(view: &TableSchema) -> Result<(), Refused> {
+    if view.is_transactional() {
+        return invalid(
+            "A materialized view cannot have a transactional_mode: set it on the base table",
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

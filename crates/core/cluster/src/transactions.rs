@@ -1,0 +1,159 @@
+//! The cluster's state for transactions: which tables have the mode since when, and which are being drained.
+//!
+//! A lock or a commit record in one table can refer to another table. An entry that removes a table's rows, saves them
+//! in a snapshot or turns its mode off would therefore split transactions, and requires a *drain* first:
+//!
+//! ```text
+//!   Resolving ──majorities have no lock or record──▶ Frozen ──they still have none──▶ Confirmed ──▶ the entry
+//! ```
+//!
+//! A leader can complete an undecided proposal at any time, so only the check under the freeze is conclusive.
+//!
+//! # Invariants
+//!
+//! * **TD1** No lock or commit record of a table is chosen when an entry that needs its drain is applied.
+//! * **TD2** No request that was planned before a table's drain, or before such an entry, is served after it.
+
+use crate::{Metadata, TableSchema, TransactionalMode};
+use quorate_types::{Epoch, HostId, TableId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The part of the metadata that transactions use.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TransactionMetadata {
+    /// Whether any table has ever been transactional. Nodes keep a table of markers from then on.
+    pub is_used: bool,
+    /// The most recent periods in which each existing table was transactional, oldest first.
+    pub periods: BTreeMap<TableId, Vec<Period>>,
+    /// For each of those tables, the epoch before which plans are stale (**TD2**).
+    pub fences: BTreeMap<TableId, Epoch>,
+    /// The drains in progress, by the epoch at which each began.
+    pub drains: BTreeMap<Epoch, Drain>,
+    /// The mode that a table gets when the current movement finishes.
+    pub enabling: BTreeMap<TableId, TransactionalMode>,
+}
+
+/// The epochs in which a table was transactional.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Period {
+    /// The first epoch with the mode.
+    pub from: Epoch,
+    /// The first epoch without it, unless the table still has it.
+    pub until: Option<Epoch>,
+}
+
+/// A pause of the transactions on some tables.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Drain {
+    /// The tables.
+    pub tables: BTreeSet<TableId>,
+    /// The node that runs the drain.
+    pub owner: HostId,
+    /// The current step.
+    pub step: DrainStep,
+}
+
+/// A step of a drain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DrainStep {
+    /// No transaction across partitions locks or commits, and the unfinished ones are resolved.
+    Resolving,
+    /// Replicas take part in no Paxos round.
+    Frozen,
+    /// The tables are frozen and have no lock or commit record.
+    Confirmed,
+}
+
+/// A change to the drains.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DrainChange {
+    /// Starts a drain.
+    Start {
+        /// The tables.
+        tables: BTreeSet<TableId>,
+        /// The node that runs the drain.
+        owner: HostId,
+    },
+    /// Moves a drain to a later step. It has no effect if the drain has ended.
+    Advance {
+        /// The drain's ID.
+        drain: Epoch,
+        /// The new step.
+        step: DrainStep,
+    },
+    /// Ends a drain without the entry that needed it.
+    Cancel {
+        /// The drain's ID.
+        drain: Epoch,
+    },
+}
+
+impl TransactionMetadata {
+    /// Returns the furthest step of the drains of a table, if it has any.
+    #[inline]
+    pub fn drain_step(&self, table: TableId) -> Option<DrainStep> {
+        if self.drains.is_empty() {
+            return None;
+        }
+        let drains = self.drains.values();
+        drains
+            .filter(|drain| drain.tables.contains(&table))
+            .map(|drain| drain.step)
+            .max()
+    }
+
+    /// Returns whether replicas refuse the Paxos rounds of a table.
+    #[inline]
+    pub fn is_frozen(&self, table: TableId) -> bool {
+        self.drain_step(table) >= Some(DrainStep::Frozen)
+    }
+
+    /// Returns whether a plan or an attempt that began at `epoch` is too old for a table (**TD2**).
+    pub fn is_fenced(&self, table: TableId, epoch: Epoch) -> bool {
+        self.fences.get(&table).is_some_and(|fence| epoch < *fence)
+    }
+}
+
+impl TableSchema {
+    /// Returns whether the table can be used in transactions, so that all of its writes run through Paxos.
+    #[inline]
+    pub const fn is_transactional(&self) -> bool {
+        !matches!(self.options.transactional_mode, TransactionalMode::Off)
+    }
+}
+
+impl Metadata {
+    /// Returns the mode that a table gets when the current movement finishes.
+    pub fn pending_mode(&self, table: TableId) -> Option<TransactionalMode> {
+        self.transactions.enabling.get(&table).copied()
+    }
+
+    /// Returns the size of a majority and the number of replicas that satisfy `has`, for the first range of these
+    /// tables in which they are too few.
+    pub fn lacking_majority(
+        &self,
+        tables: &BTreeSet<TableId>,
+        has: impl Fn(HostId) -> bool,
+    ) -> Option<(u32, u32)> {
+        let names: BTreeSet<&String> = tables
+            .iter()
+            .filter_map(|id| Some(&self.table_by_id(*id)?.keyspace))
+            .collect();
+        names
+            .into_iter()
+            .filter_map(|name| self.keyspaces.get(name))
+            .flat_map(|keyspace| self.replica_ranges(keyspace))
+            .filter(|(_, replicas)| !replicas.natural.is_empty())
+            .map(|(_, replicas)| {
+                let having = replicas.natural.iter().filter(|one| has(one.host_id));
+                (replicas.natural.len() as u32 / 2 + 1, having.count() as u32)
+            })
+            .find(|(required, having)| having < required)
+    }
+
+    /// Returns whether a table was transactional at an epoch.
+    pub fn was_transactional(&self, table: TableId, epoch: Epoch) -> bool {
+        let mut periods = self.transactions.periods.get(&table).into_iter().flatten();
+        periods.any(|period| period.from <= epoch && period.until.is_none_or(|until| epoch < until))
+    }
+}
