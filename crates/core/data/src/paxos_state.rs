@@ -10,12 +10,17 @@
 //!
 //! * **RE1** Decided Paxos state is never stored without the rows that it refers to.
 
+mod field;
 mod message;
+mod step;
+mod transactions;
 
 pub use message::{
     Answer, CorruptMessage, LeaderRequest, MarkerValue, Message, PaxosInstance, Prepare, Promise,
     Propose, Reply, RequestKind, RoundReport, Statement,
 };
+pub use step::{Commit, CommittedWrite, Reads, Step, StepRequest, StepResult};
+pub use transactions::{ATTEMPT_AGE_MAX_MICROS, Lock, Record, TransactionState};
 
 use crate::fragment::reader::{ByteReader, DecodeError};
 use crate::key::paxos_state_suffix;
@@ -25,8 +30,8 @@ use crate::{
     Mutation, Row,
 };
 use bytes::Bytes;
-use message::Field;
-use quorate_types::Ballot;
+use field::Field;
+use quorate_types::{Ballot, ProtocolBug};
 use std::fmt;
 use uuid::Uuid;
 
@@ -89,6 +94,8 @@ pub struct Accepted {
     pub reproposed: LwtOutcomes,
     /// The entries that the proposal writes. Once it is decided, only the suffixes remain and the fragments are empty.
     pub entries: Vec<Entry>,
+    /// The transaction state after the proposal, if the table is or was transactional.
+    pub transactions: Option<TransactionState>,
 }
 
 impl Accepted {
@@ -109,6 +116,9 @@ impl Accepted {
         self.evaluated.put(&mut out);
         self.reproposed.put(&mut out);
         self.entries.put(&mut out);
+        if let Some(transactions) = &self.transactions {
+            transactions.put(&mut out);
+        }
         out.into()
     }
 
@@ -124,6 +134,11 @@ impl Accepted {
             evaluated: Field::take(input, value)?,
             reproposed: Field::take(input, value)?,
             entries: Field::take(input, value)?,
+            transactions: if input.is_at_end() {
+                None
+            } else {
+                Some(Field::take(input, value)?)
+            },
         };
         input.end()?;
         Ok(accepted)
@@ -179,16 +194,24 @@ impl PaxosState {
 }
 
 /// Returns whether stored Paxos state may be purged: all its ballots precede `before_secs`, and no proposal in it is
-/// undecided. Corrupt state is kept.
+/// undecided or has a lock or a commit record. Corrupt state is kept.
 pub fn is_purgeable(fragment: &[u8], before_secs: u32) -> bool {
+    let before = i64::from(before_secs) * 1_000_000;
     let is_finished = |cell: CellRef<'_>| {
         let CellStateRef::Live(value) = cell.state else {
             return false;
         };
-        cell.timestamp < i64::from(before_secs) * 1_000_000
+        let is_settled = |accepted: Accepted| match accepted.transactions {
+            Some(transactions) if !ProtocolBug::PurgeLocks.is_injected() => {
+                accepted.is_decided
+                    && !transactions.is_open()
+                    && cell.timestamp < before - ATTEMPT_AGE_MAX_MICROS as i64
+            }
+            _ => accepted.is_decided,
+        };
+        cell.timestamp < before
             && (cell.column == PROMISED
-                || Accepted::read(0, &Bytes::copy_from_slice(value))
-                    .is_ok_and(|accepted| accepted.is_decided))
+                || Accepted::read(0, &Bytes::copy_from_slice(value)).is_ok_and(is_settled))
     };
     before_secs > 0 && FragmentView::parse(fragment).is_ok_and(|view| view.cells().all(is_finished))
 }
@@ -227,6 +250,8 @@ pub struct Proposal {
     pub reproposed: LwtOutcomes,
     /// The rows to write, without the Paxos state.
     pub rows: Mutation,
+    /// The transaction state after the proposal, if the table is or was transactional.
+    pub transactions: Option<TransactionState>,
 }
 
 impl Proposal {
@@ -257,6 +282,7 @@ impl Proposal {
             evaluated: self.evaluated.clone(),
             reproposed: self.reproposed.clone(),
             entries,
+            transactions: self.transactions.clone(),
         };
         let row = row(
             ACCEPTED,
@@ -274,26 +300,28 @@ impl Proposal {
     }
 }
 
+/// Returns the proposals in a mutation's Paxos state: at most one for each Paxos instance.
+pub fn proposals_in(mutation: &Mutation) -> impl Iterator<Item = Accepted> + use<> {
+    let cells = match mutation.entries.last() {
+        Some(state) if mutation.has_paxos_state() => Row::decode_shared(&state.fragment)
+            .map(|row| row.cells)
+            .unwrap_or_default(),
+        _ => Vec::new(),
+    };
+    cells.into_iter().filter_map(|cell| match &cell.state {
+        CellState::Live(value) if cell.column == ACCEPTED => {
+            Accepted::read(u64::try_from(cell.timestamp).unwrap_or(0), value).ok()
+        }
+        _ => None,
+    })
+}
+
 /// Returns the outcomes that become final when the mutation is applied.
 pub fn outcomes_in(mutation: &Mutation) -> LwtOutcomes {
-    let Some(paxos_state) = mutation
-        .entries
-        .last()
-        .filter(|_| mutation.has_paxos_state())
-    else {
-        return Vec::new();
-    };
-    let cells = Row::decode_shared(&paxos_state.fragment).map(|row| row.cells);
-    let decided = cells.unwrap_or_default().into_iter().filter_map(|cell| {
-        let CellState::Live(value) = &cell.state else {
-            return None;
-        };
-        let accepted = (cell.column == ACCEPTED).then(|| Accepted::read(0, value).ok())??;
-        accepted.is_decided.then_some(accepted)
-    });
-    let outcomes =
-        decided.flat_map(|accepted| accepted.evaluated.into_iter().chain(accepted.reproposed));
-    outcomes.collect()
+    proposals_in(mutation)
+        .filter(|accepted| accepted.is_decided)
+        .flat_map(|accepted| accepted.evaluated.into_iter().chain(accepted.reproposed))
+        .collect()
 }
 
 #[cfg(test)]
@@ -338,7 +366,58 @@ mod tests {
             evaluated: vec![(id, LwtOutcome::Applied)],
             reproposed: Vec::new(),
             rows,
+            transactions: None,
         }
+    }
+
+    #[test]
+    fn transaction_state_round_trips_and_delays_purging() {
+        let with = |transactions: TransactionState| {
+            let proposal = Proposal {
+                transactions: Some(transactions.clone()),
+                ..proposal(50, None)
+            };
+            let mutation = proposal.decided();
+            let read = proposals_in(&mutation).next().unwrap();
+            assert_eq!(
+                (read.ballot, read.transactions),
+                (ballot(50), Some(transactions))
+            );
+            paxos_state(&mutation).clone()
+        };
+        assert!(is_purgeable(paxos_state(&proposal(50, None).decided()), 1));
+        let idle = with(TransactionState::NEW);
+        assert_eq!(
+            [600, 601].map(|secs| is_purgeable(&idle, secs)),
+            [false, true]
+        );
+        let attempt = TransactionState::NEW.abort_bound;
+        let locked = with(TransactionState {
+            lock: Some(Lock {
+                attempt,
+                is_write: true,
+                granted: 49,
+                epoch: Epoch(3),
+                coordinator: ballot(0).proposer,
+                primary: PaxosInstance {
+                    table: TableId(Uuid::from_u128(2)),
+                    key: Bytes::from_static(b"p"),
+                    datacenter: None,
+                },
+            }),
+            ..TransactionState::NEW
+        });
+        let committed = with(TransactionState {
+            records: vec![Record {
+                attempt,
+                request: attempt,
+                timestamp: 50,
+                epoch: Epoch(3),
+                mutations: vec![proposal(50, None).rows.encode()],
+            }],
+            ..TransactionState::NEW
+        });
+        assert!(!is_purgeable(&locked, u32::MAX) && !is_purgeable(&committed, u32::MAX));
     }
 
     #[test]

@@ -47,6 +47,15 @@ pub fn commit_level(write: Option<&LeaderRequest>) -> ConsistencyLevel {
     write.map_or(ConsistencyLevel::One, |write| write.level)
 }
 
+/// Returns the level at which a transactional table commits a write that asks for `level`. A later step may depend on
+/// the write, so it must survive the loss of a minority.
+pub const fn transactional_level(level: ConsistencyLevel) -> ConsistencyLevel {
+    match level {
+        ConsistencyLevel::All | ConsistencyLevel::EachQuorum => level,
+        _ => ConsistencyLevel::Quorum,
+    }
+}
+
 /// Returns the consistency level for a round's view entries. The client's datacenter may not be the leader's.
 pub fn view_entry_level(
     write: Option<&LeaderRequest>,
@@ -67,7 +76,7 @@ pub const fn vote_in(reply: &Reply) -> Option<ProposeReply> {
             promised: *promised,
             accepted: Ballot::NONE,
         }),
-        Reply::Answer(_) | Reply::Promise(_) => None,
+        Reply::Answer(_) | Reply::Promise(_) | Reply::Verdict(_) => None,
     }
 }
 

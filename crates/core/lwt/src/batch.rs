@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_data::ReadCommand;
-use quorate_data::paxos_state::{LeaderRequest, RequestKind};
+use quorate_data::paxos_state::{LeaderRequest, Reads};
 use quorate_types::{Epoch, RequestError};
 use std::collections::BTreeSet;
 
@@ -20,8 +20,7 @@ pub fn batch_len<'a>(queue: impl Iterator<Item = &'a LeaderRequest>) -> usize {
         let request = *request;
         let own = (request.level, &request.datacenter);
         // The writes of one round must have the same consistency level.
-        let has_same_level =
-            !matches!(request.kind, RequestKind::Write { .. }) || *level.get_or_insert(own) == own;
+        let has_same_level = !request.kind.has_commit_level() || *level.get_or_insert(own) == own;
         // The second copy of a request must see the outcome of the first.
         has_same_level && ids.insert(request.id)
     };
@@ -38,7 +37,7 @@ pub struct ReadSet {
 impl ReadSet {
     /// Returns whether further requests must wait for the next round.
     pub const fn is_full(&self) -> bool {
-        self.long_reads == LONG_READS_MAX
+        self.long_reads >= LONG_READS_MAX
     }
 
     /// Adds the reads of a request, and returns their indexes among those of the round.
@@ -59,6 +58,15 @@ impl ReadSet {
             .map_err(|corruption| RequestError::Protocol(corruption.to_string()))?;
         self.long_reads += usize::from(command.limits.rows > SHORT_ROWS_MAX);
         Ok(self.add(vec![command]))
+    }
+
+    /// Like [`Self::add_serial_read`], for the commands and then the probes of a step.
+    pub fn add_step_reads(&mut self, reads: &Reads) -> Result<Vec<usize>, RequestError> {
+        let mut indexes = Vec::with_capacity(reads.commands.len() + reads.probes.len());
+        for command in reads.commands.iter().chain(&reads.probes) {
+            indexes.extend(self.add_serial_read(command.clone())?);
+        }
+        Ok(indexes)
     }
 
     /// Returns the commands, with the epoch under which the round is planned.

@@ -2,14 +2,19 @@
 //!
 //! The caller passes the requests in order to [`Evaluation::begin`]. If an outcome depends on a request's CQL
 //! conditions, the caller evaluates them and passes the result to [`Evaluation::on_checked`]. Finally,
-//! [`Evaluation::finish`] returns the change to propose, if there is one.
+//! [`Evaluation::finish`] returns the change to propose, if there is one. The steps of transactions are in `transactions`.
+
+mod transactions;
+
+pub use transactions::{READ_LIMIT, TransactionGate};
 
 use crate::{Promises, RequestStatus, RoundError};
 use bytes::Bytes;
 use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
 use quorate_data::paxos_state::{
-    Answer, LeaderRequest, LwtOutcome, LwtOutcomes, RequestId, RequestKind,
+    Answer, LeaderRequest, LwtOutcome, LwtOutcomes, RequestId, RequestKind, StepResult,
+    TransactionState,
 };
 use quorate_data::read::MergedRead;
 use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadCommand, Row, partition};
@@ -42,6 +47,8 @@ pub enum RoundReply {
     Invalid(String),
     /// Nothing is written, because the evaluation failed.
     Failed(Box<RequestError>),
+    /// A step of a transaction has this result.
+    Step(Box<StepResult>),
     /// No reply yet: the request is retried in the next round.
     Deferred,
 }
@@ -55,6 +62,19 @@ pub enum Evaluated {
     Answer(Answer),
     /// The read was cut short. Count a restart, and retry it in the next round.
     Restart,
+    /// The partition is locked. Return the request to the queue.
+    Blocked,
+}
+
+/// The effect of a round's own requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// Their outcomes.
+    pub evaluated: LwtOutcomes,
+    /// Their writes.
+    pub rows: Mutation,
+    /// The transaction state after them.
+    pub transactions: Option<TransactionState>,
 }
 
 /// The next step in the evaluation of a request.
@@ -91,6 +111,8 @@ pub struct Snapshot<'r> {
     pub commands: &'r [ReadCommand],
     /// The merged reply to each read.
     pub merged: &'r [MergedRead],
+    /// The conditions for transactions on the partition's table.
+    pub gate: TransactionGate,
 }
 
 /// The evaluation of a round's requests in order. Each request sees the writes of those before it.
@@ -106,6 +128,10 @@ pub struct Evaluation<'r> {
     evaluated: LwtOutcomes,
     /// The writes of the applied requests.
     rows: Mutation,
+    /// The transaction state as the next request sees it. It is `None` if the table has never had one.
+    transactions: Option<TransactionState>,
+    /// Whether a step needs the proposal, even if it has no outcome.
+    has_steps: bool,
 }
 
 impl<'r> Evaluation<'r> {
@@ -125,6 +151,8 @@ impl<'r> Evaluation<'r> {
             table: MemoryTable::default(),
             evaluated: Vec::new(),
             rows: empty,
+            transactions: transactions::initial_state(snapshot, before),
+            has_steps: false,
         };
         for merged in write_reads.filter_map(|read| snapshot.merged.get(read)) {
             let partitions = merged.reply.partitions.iter();
@@ -166,6 +194,11 @@ impl<'r> Evaluation<'r> {
         candidate: Candidate<'_>,
     ) -> Result<EvaluationStep, RoundError> {
         let request = candidate.request;
+        if (self.transactions.is_some() || request.kind.step().is_some())
+            && let Some(evaluated) = self.begin_transactional(index, &candidate)?
+        {
+            return Ok(EvaluationStep::Done(evaluated));
+        }
         if matches!(request.kind, RequestKind::Read(_)) {
             return Ok(EvaluationStep::Done(self.serial_read(&candidate)));
         }
@@ -221,22 +254,43 @@ impl<'r> Evaluation<'r> {
         reads: &[usize],
         status: RequestStatus,
     ) -> Result<ConditionCheck, RoundError> {
-        let commands = reads
-            .iter()
-            .filter_map(|read| self.snapshot.commands.get(*read));
-        let rows: Vec<DataReply> = commands
-            .map(|command| partition::read(&self.table, command))
-            .collect::<Result<_, _>>()
-            .map_err(|error| RoundError::Failed(error.to_string()))?;
-        let micros = self.before + 1 + index as u64;
+        let (tested, rows) = if let Some(own) = transactions::reads_of(&request.kind) {
+            (DataReply::default(), self.current_rows(reads, own)?)
+        } else {
+            let rows = self.read_table(reads)?;
+            (rows.first().cloned().unwrap_or_default(), rows)
+        };
+        let micros = self.timestamp_at(index);
         Ok(ConditionCheck {
-            tested: rows.first().cloned().unwrap_or_default(),
+            tested,
             rows,
             timestamp: WriteTimestamp::saturating(i64::try_from(micros).unwrap_or(i64::MAX)),
             id: request.id,
             was_sent: request.was_sent,
             status,
         })
+    }
+
+    /// Returns the replies to some reads of the round, after the writes that it has evaluated so far.
+    fn read_table(&self, reads: &[usize]) -> Result<Vec<DataReply>, RoundError> {
+        reads
+            .iter()
+            .filter_map(|read| self.snapshot.commands.get(*read))
+            .map(|command| partition::read(&self.table, command))
+            .collect::<Result<_, _>>()
+            .map_err(|error| RoundError::Failed(error.to_string()))
+    }
+
+    /// Returns the timestamp of the request at position `index`, in microseconds.
+    const fn timestamp_at(&self, index: usize) -> u64 {
+        self.before + 1 + index as u64
+    }
+
+    /// Adds a write to the proposal, and makes it visible to the following requests.
+    fn write(&mut self, mutation: Mutation) {
+        self.table.apply(&mutation);
+        let empty = Mutation::new(self.rows.table, self.rows.epoch, self.rows.key.clone());
+        self.rows = std::mem::replace(&mut self.rows, empty).merge(mutation);
     }
 
     /// Completes the evaluation of a write. `written` is its mutation, or `None` if a condition does not hold.
@@ -250,6 +304,10 @@ impl<'r> Evaluation<'r> {
             Ok(None) => RoundReply::Rows(check.tested.encode()),
             Err(error) => RoundReply::Failed(Box::new(error)),
         };
+        self.without_write(check, reply)
+    }
+
+    fn without_write(&mut self, check: &ConditionCheck, reply: RoundReply) -> Evaluated {
         if check.was_sent {
             // Another leader may still hold a copy of the request, which must find the rejection.
             self.record_refusal(check.id, check.status);
@@ -265,9 +323,10 @@ impl<'r> Evaluation<'r> {
                     "CD1: {:?} gets two outcomes in one round",
                     check.id
                 );
-                self.table.apply(&mutation);
-                let empty = Mutation::new(mutation.table, mutation.epoch, mutation.key.clone());
-                self.rows = std::mem::replace(&mut self.rows, empty).merge(mutation);
+                if let Some(transactions) = &mut self.transactions {
+                    transactions.version = u64::try_from(check.timestamp.micros()).unwrap_or(0);
+                }
+                self.write(mutation);
                 self.evaluated.push((check.id, LwtOutcome::Applied));
                 Evaluated::Reply(RoundReply::Applied)
             }
@@ -295,15 +354,19 @@ impl<'r> Evaluation<'r> {
         }
     }
 
-    /// Returns the outcomes and rows to propose, or `None` if the `replies`, one for each request, may be sent
+    /// Returns the change to propose, or `None` if the `replies`, one for each request, may be sent
     /// without a proposal.
-    pub fn finish(self, replies: &[RoundReply]) -> Option<(LwtOutcomes, Mutation)> {
+    pub fn finish(self, replies: &[RoundReply]) -> Option<Change> {
         let (_, lacking) = self.snapshot.promises.open_changes();
         // A change that is reported as applied must be on a majority. Other requests have read, and so repaired,
         // the rows that they need.
         let reproposes_decided = replies.contains(&RoundReply::Applied) || replies.is_empty();
         let must_repropose = self.has_undecided || lacking.is_some() && reproposes_decided;
-        (must_repropose || !self.evaluated.is_empty()).then_some((self.evaluated, self.rows))
+        (must_repropose || self.has_steps || !self.evaluated.is_empty()).then_some(Change {
+            evaluated: self.evaluated,
+            rows: self.rows,
+            transactions: self.transactions,
+        })
     }
 }
 

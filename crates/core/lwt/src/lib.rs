@@ -7,10 +7,12 @@
 //!
 //! | Step | Decision | Module |
 //! |---|---|---|
+//! | | The order of the requests, and which of them wait for a lock | [`queue`] |
 //! | | Which requests share a round, and what it reads | [`batch`] |
 //! | | The ballot, the order of the replicas, and the reaction to a failed round | [`leader`] |
 //! | C4 | Which replicas to ask for a promise, and when to ask more | [`prepare`] |
 //! | C5 | The outcome of each request | [`evaluate`] |
+//! | C5 | The effect of the steps of transactions | [`steps`] |
 //! | C5 | Which earlier changes the round re-proposes | [`reproposal`] |
 //! | C6, C7 | Which replicas apply the proposal at once, and when it is chosen | [`accept`] |
 //! | C8 | The answer to a request, however its rounds end | [`RequestState`] |
@@ -23,8 +25,10 @@ pub mod leader;
 mod outcomes;
 pub mod prepare;
 mod promises;
+pub mod queue;
 pub mod reproposal;
 mod request;
+pub mod steps;
 #[cfg(test)]
 mod test_support;
 mod voters;

@@ -4,13 +4,13 @@
 use crate::RoundError;
 use bytes::Bytes;
 use quorate_data::paxos_state::{
-    Accepted, LwtOutcome, PaxosInstance, PaxosState, Promise, RequestId,
+    Accepted, LwtOutcome, PaxosInstance, PaxosState, Promise, RequestId, TransactionState,
 };
 use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{CorruptFragment, DataReply, Entry};
 use quorate_paxos::electorate::Electorate;
 use quorate_paxos::partition::{Entry as PaxosEntry, UnfinishedChanges};
-use quorate_types::{Ballot, HostId};
+use quorate_types::{Ballot, HostId, ProtocolBug};
 
 /// A replica's reply to a successful prepare.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,6 +115,15 @@ impl<'p> Promises<'p> {
         let entries: Vec<_> = entries.iter().map(Option::as_ref).collect();
         let UnfinishedChanges { undecided, lacking } = UnfinishedChanges::of(&entries);
         (undecided.copied(), lacking.copied())
+    }
+
+    /// Returns the current transaction state: that of the undecided change, or else of the last decided one.
+    pub fn transactions(self) -> Option<&'p TransactionState> {
+        let counts = |one: &&Accepted| {
+            one.is_decided || !ProtocolBug::ReproposalDropsTransactions.is_injected()
+        };
+        let accepted = self.accepted().flatten().filter(counts);
+        accepted.max_by_key(|one| one.ballot)?.transactions.as_ref()
     }
 
     /// Returns the rows of the decided change `last` that came with a promise, or `None` if the leader `me` must

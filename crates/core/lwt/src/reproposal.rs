@@ -1,9 +1,8 @@
 //! Collects the earlier changes that a round must re-propose: an undecided one that may have been chosen, and the last
 //! decided one if a replica lacks it.
 
-use quorate_data::paxos_state::{
-    Accepted, LwtOutcome, LwtOutcomes, PaxosInstance, Proposal, RequestId,
-};
+use crate::evaluate::Change;
+use quorate_data::paxos_state::{Accepted, LwtOutcome, PaxosInstance, Proposal, RequestId};
 use quorate_data::{Entry, Mutation};
 use quorate_types::{Ballot, Epoch};
 use std::collections::BTreeMap;
@@ -74,6 +73,7 @@ impl<'r> Reproposal<'r> {
                 evaluated: last.evaluated.clone(),
                 reproposed: last.reproposed.clone(),
                 rows,
+                transactions: last.transactions.clone(),
             };
             return Err(CatchUp(proposal.decided()));
         }
@@ -81,14 +81,20 @@ impl<'r> Reproposal<'r> {
         Ok(self)
     }
 
-    /// Returns the proposal of a round, from its own outcomes and rows and the re-proposed ones.
-    pub fn into_proposal(self, ballot: Ballot, evaluated: LwtOutcomes, rows: Mutation) -> Proposal {
+    /// Returns whether there is no row or outcome to re-propose.
+    pub fn is_empty(&self) -> bool {
+        self.outcomes.is_empty() && self.rows.entries.is_empty()
+    }
+
+    /// Returns the proposal of a round, from its own change and the re-proposed ones.
+    pub fn into_proposal(self, ballot: Ballot, change: Change) -> Proposal {
         Proposal {
             ballot,
             datacenter: self.instance.datacenter.clone(),
-            evaluated,
+            evaluated: change.evaluated,
             reproposed: self.outcomes.into_iter().collect(),
-            rows: rows.merge(self.rows),
+            rows: change.rows.merge(self.rows),
+            transactions: change.transactions,
         }
     }
 }
@@ -110,7 +116,12 @@ mod tests {
         let reproposed = reproposed
             .with_decided(&accepted(50, true, 40), row(1, 50).entries, 1 << 20)
             .unwrap();
-        let proposal = reproposed.into_proposal(ballot(70, 1), Vec::new(), row(3, 70));
+        let change = Change {
+            evaluated: Vec::new(),
+            rows: row(3, 70),
+            transactions: None,
+        };
+        let proposal = reproposed.into_proposal(ballot(70, 1), change);
         assert_eq!(
             proposal.reproposed,
             [40, 55].map(|micros| (id(micros), LwtOutcome::Applied))

@@ -9,7 +9,7 @@
 
 use crate::evaluate::{Candidate, RoundReply};
 use crate::{ReplicaPromise, replica_count};
-use quorate_data::paxos_state::{Answer, LeaderRequest, RoundReport};
+use quorate_data::paxos_state::{Answer, LeaderRequest, RoundReport, StepResult};
 use quorate_types::{Ballot, HostId, Monotonic, RequestError};
 use std::time::Duration;
 
@@ -37,6 +37,10 @@ enum Stage {
 /// The state machine of a request. A method that returns an [`Answer`] ends the request, and the caller must send
 /// that answer.
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts about one request"
+)]
 pub struct RequestState {
     stage: Stage,
     was_sent: bool,
@@ -51,6 +55,12 @@ pub struct RequestState {
     rejection: Option<String>,
     /// The number of times that the read was cut short.
     cuts: u32,
+    /// The result of a step whose proposal was chosen.
+    result: Option<Box<StepResult>>,
+    /// Whether the request has found the partition locked, and must return to the queue.
+    is_blocked: bool,
+    /// Whether it has waited for a lock at any time.
+    has_waited: bool,
 }
 
 impl RequestState {
@@ -66,6 +76,9 @@ impl RequestState {
             report: RoundReport::default(),
             rejection: None,
             cuts: 0,
+            result: None,
+            is_blocked: false,
+            has_waited: false,
         }
     }
 
@@ -119,6 +132,22 @@ impl RequestState {
         self.cuts += 1;
     }
 
+    /// Records that the request must wait for a lock.
+    pub const fn on_blocked(&mut self) {
+        self.is_blocked = true;
+        self.has_waited = true;
+    }
+
+    /// Records that the request stays in the queue because of a lock.
+    pub const fn on_waiting(&mut self) {
+        self.has_waited = true;
+    }
+
+    /// Returns whether [`Self::on_blocked`] was called since the last call.
+    pub fn take_blocked(&mut self) -> bool {
+        std::mem::take(&mut self.is_blocked)
+    }
+
     /// Counts a round that another proposer has preempted.
     pub const fn on_contention(&mut self) {
         self.report.contentions += 1;
@@ -157,8 +186,13 @@ impl RequestState {
 
     /// Records that the round's proposal was chosen. `reply` is the result of the request's evaluation.
     pub fn on_chosen(&mut self, reply: &RoundReply) {
-        if *reply == RoundReply::Applied {
-            self.stage = Stage::Decided;
+        match reply {
+            RoundReply::Applied => self.stage = Stage::Decided,
+            RoundReply::Step(result) if result.is_proposed() => {
+                self.stage = Stage::Decided;
+                self.result = Some(result.clone());
+            }
+            _ => {}
         }
     }
 
@@ -181,11 +215,20 @@ impl RequestState {
         answer
     }
 
+    fn finish_step(&mut self, result: Box<StepResult>) -> Answer {
+        let lock_wait = match self.report.steps.first() {
+            Some(prepared_after) if self.has_waited => *prepared_after,
+            _ => 0,
+        };
+        self.finish(|report| Answer::Step(result, report, lock_wait))
+    }
+
     /// Ends the request with the reply of a successful round, unless it needs another round.
     pub fn on_round_done(&mut self, reply: RoundReply) -> Option<Answer> {
         match reply {
             RoundReply::Applied => Some(self.finish(Answer::Applied)),
             RoundReply::Rows(rows) => Some(self.finish(|report| Answer::Rows(rows, report))),
+            RoundReply::Step(result) => Some(self.finish_step(result)),
             RoundReply::Invalid(message) => Some(self.finish(|_| Answer::Invalid(message))),
             RoundReply::Failed(error) => Some(self.finish(|report| answer_to(&error, report))),
             RoundReply::Deferred => None,
@@ -236,11 +279,11 @@ impl RequestState {
         holders.clone_into(&mut self.report.hosts);
         self.report.received = replica_count(self.report.hosts.len());
         self.report.block_for = block_for;
-        self.finish(if is_level_met {
-            Answer::Applied
-        } else {
-            Answer::AppliedLate
-        })
+        match self.result.take() {
+            _ if !is_level_met => self.finish(Answer::AppliedLate),
+            Some(result) => self.finish_step(result),
+            None => self.finish(Answer::Applied),
+        }
     }
 
     /// Rejects the request, or reports an unknown outcome if it may have been accepted.
@@ -306,7 +349,11 @@ impl RequestState {
         match self.stage {
             Stage::Queued => {
                 self.stage = Stage::Over; // CD2
-                Some(Answer::NotApplied(report))
+                Some(if self.has_waited {
+                    Answer::LockTimeout
+                } else {
+                    Answer::NotApplied(report)
+                })
             }
             Stage::Proposed => Some(Answer::Unknown(report)),
             Stage::Decided => Some(Answer::AppliedLate(report)),
@@ -345,6 +392,14 @@ mod tests {
         assert!(matches!(state.on_timeout(), Some(Answer::NotApplied(_))));
         assert!(!state.propose(), "CD2");
         assert_eq!(state.on_timeout(), None);
+    }
+
+    #[test]
+    fn timeout_behind_a_lock_names_that_cause() {
+        let mut state = queued();
+        state.on_waiting();
+        assert_eq!(state.on_timeout(), Some(Answer::LockTimeout));
+        assert!(!state.propose(), "CD2");
     }
 
     #[test]

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use quorate_cluster::Replica;
 use quorate_data::key::row_suffix;
 use quorate_data::paxos_state::{
-    Accepted, LeaderRequest, LwtOutcome, PaxosInstance, PaxosState, RequestId, RequestKind,
+    Accepted, LeaderRequest, Lock, LwtOutcome, PaxosInstance, PaxosState, Reads, RequestId,
+    RequestKind, Step, StepRequest,
 };
 use quorate_data::{
     Cell, CellState, ColumnId, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice,
@@ -68,6 +69,7 @@ pub(crate) fn accepted(micros: u64, is_decided: bool, request: u64) -> Accepted 
         evaluated: vec![(id(request), LwtOutcome::Applied)],
         reproposed: Vec::new(),
         entries: Vec::new(),
+        transactions: None,
     }
 }
 
@@ -110,6 +112,52 @@ pub(crate) fn serial_read(micros: u64) -> LeaderRequest {
         kind: RequestKind::Read(read_command(10).encode()),
         ..write(micros)
     }
+}
+
+pub(crate) fn step(micros: u64, step: Step) -> LeaderRequest {
+    LeaderRequest {
+        kind: RequestKind::Step(Box::new(StepRequest { after: 0, step })),
+        ..write(micros)
+    }
+}
+
+pub(crate) fn lock(attempt: u64, is_write: bool) -> Lock {
+    Lock {
+        attempt: id(attempt),
+        is_write,
+        granted: 0,
+        epoch: Epoch::NONE,
+        coordinator: host(1),
+        primary: instance(),
+    }
+}
+
+/// Returns the reads of a step that reads the first ten rows.
+pub(crate) fn step_reads() -> Reads {
+    Reads {
+        commands: vec![read_command(10).encode()],
+        ..Reads::default()
+    }
+}
+
+/// Returns the request for a write lock, with the ID of its attempt.
+pub(crate) fn lock_step(attempt: u64, waits: bool) -> LeaderRequest {
+    let lock = Step::Lock {
+        lock: lock(attempt, true),
+        waits,
+        reads: step_reads(),
+    };
+    step(attempt, lock)
+}
+
+/// Returns the request that releases an attempt's lock without a write.
+pub(crate) fn finish(micros: u64, attempt: u64) -> LeaderRequest {
+    let finish = Step::Finish {
+        attempt: id(attempt),
+        primary: instance(),
+        write: None,
+    };
+    step(micros, finish)
 }
 
 /// Returns a read of the first rows of the partition.

@@ -3,12 +3,12 @@
 //! A coordinator sends a request to the partition's LWT leader, which runs Paxos rounds by sending `Prepare` and
 //! `Propose` to the replicas. Each message is encoded as a version byte followed by its fields in order.
 
-use super::{LwtOutcome, RequestId};
+use super::field::{Field, fields, variants};
+use super::{LwtOutcome, RequestId, Step, StepRequest, StepResult};
 use crate::Entry;
-use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
+use crate::fragment::reader::{ByteReader, DecodeError};
 use bytes::Bytes;
 use quorate_types::{Ballot, ConsistencyLevel, Epoch, HostId, NowInSeconds, TableId};
-use uuid::Uuid;
 
 /// The error for bytes that are not a valid LWT message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -40,6 +40,17 @@ pub enum Message {
     Prepare(Prepare),
     /// Paxos phase 2, sent to a replica.
     Propose(Propose),
+    /// Asks a coordinator whether this attempt of a transaction still runs.
+    IsRunning(RequestId),
+    /// Asks a node whether it has no lock or commit record in these tables.
+    IsDrained {
+        /// The tables.
+        tables: Vec<TableId>,
+        /// The epoch that the node must have applied first.
+        epoch: Epoch,
+        /// The epoch of the asking node's replica placement. A node with another one replies `false`.
+        layout: Epoch,
+    },
 }
 
 /// The reply to an LWT message.
@@ -53,6 +64,8 @@ pub enum Reply {
     Preempted(Ballot),
     /// A successful reply to a propose: the proposal is durable, and applied if it was decided.
     Accepted,
+    /// The reply to [`Message::IsRunning`] or [`Message::IsDrained`].
+    Verdict(bool),
 }
 
 /// Asks a replica to reject lower ballots from now on, and to return its state.
@@ -139,10 +152,41 @@ pub enum RequestKind {
     },
     /// Resolves the outcome of the request. If it has not been applied, this ensures that it never will be.
     Settle,
+    /// A step of a transaction.
+    Step(Box<StepRequest>),
+}
+
+impl RequestKind {
+    /// Returns the step, if this is one.
+    pub fn step(&self) -> Option<&Step> {
+        match self {
+            Self::Step(request) => Some(&request.step),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the request only reads.
+    pub fn is_read(&self) -> bool {
+        matches!(self, Self::Read(_)) || matches!(self.step(), Some(Step::Read { .. }))
+    }
+
+    /// Returns whether the request's consistency level applies to the proposal of its round.
+    pub fn has_commit_level(&self) -> bool {
+        !self.is_read() && !matches!(self, Self::Settle)
+    }
+
+    /// Returns the statements that the leader must bind.
+    pub fn statements(&self) -> &[Statement] {
+        match (self, self.step()) {
+            (Self::Write { statements, .. }, _) => statements,
+            (_, Some(Step::Commit(commit))) => &commit.statements,
+            _ => &[],
+        }
+    }
 }
 
 /// A statement and its values.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Statement {
     /// The prepared statement ID, if any, under which the plan is cached.
     pub prepared: Option<[u8; 16]>,
@@ -155,7 +199,7 @@ pub struct Statement {
 }
 
 /// The value of a bind marker.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum MarkerValue {
     /// Not set.
     Unset,
@@ -220,28 +264,11 @@ pub enum Answer {
     Invalid(String),
     /// The leader failed. Nothing was done.
     Failed(String),
-}
-
-/// A value that can be encoded as a field of a message.
-pub(super) trait Field: Sized {
-    fn put(&self, out: &mut Vec<u8>);
-    /// Decodes the field. Byte values are slices of `whole`, which must be the input being read.
-    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError>;
-}
-
-/// Implements `Field` for structs, which are encoded as their fields in order.
-macro_rules! fields {
-    ($($name:ident { $($field:ident),* })*) => {$(
-        impl Field for $name {
-            fn put(&self, out: &mut Vec<u8>) {
-                $(self.$field.put(out);)*
-            }
-
-            fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
-                Ok(Self { $($field: Field::take(input, whole)?),* })
-            }
-        }
-    )*};
+    /// A step of a transaction has this result. Its proposal, if any, has reached the request's consistency level. The
+    /// number is the time for which it waited for locks, in microseconds.
+    Step(Box<StepResult>, RoundReport, u64),
+    /// The request has waited for a lock until its deadline. It was not applied and never will be.
+    LockTimeout,
 }
 
 fields! {
@@ -257,200 +284,26 @@ fields! {
     RoundReport { ballot, round_trips, contentions, received, block_for, hosts, steps }
 }
 
-impl Field for u64 {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(*self, out);
-    }
-
-    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
-        input.varint("a number")
-    }
-}
-
-impl Field for u32 {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(u64::from(*self), out);
-    }
-
-    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
-        input.varint_u32("a number")
-    }
-}
-
-impl Field for i64 {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.to_be_bytes());
-    }
-
-    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
-        input.array("a number").map(Self::from_be_bytes)
-    }
-}
-
-impl Field for bool {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(u8::from(*self));
-    }
-
-    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
-        let error = input.error("a boolean");
-        match input.byte("a boolean")? {
-            0 => Ok(false),
-            1 => Ok(true),
-            _ => Err(error),
-        }
-    }
-}
-
-impl Field for [u8; 16] {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self);
-    }
-
-    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
-        input.array("an id")
-    }
-}
-
-impl Field for Bytes {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_sized(self, out);
-    }
-
-    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
-        input.sized_shared(whole, "bytes")
-    }
-}
-
-impl Field for String {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_sized(self.as_bytes(), out);
-    }
-
-    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
-        let error = input.error("a text");
-        let bytes = input.sized("a text")?.to_vec();
-        Self::from_utf8(bytes).map_err(|_| error)
-    }
-}
-
-impl<T: Field> Field for Option<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.is_some().put(out);
-        if let Some(value) = self {
-            value.put(out);
-        }
-    }
-
-    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
-        let is_there = bool::take(input, whole)?;
-        is_there.then(|| T::take(input, whole)).transpose()
-    }
-}
-
-impl<T: Field> Field for Vec<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(self.len() as u64, out);
-        for each in self {
-            each.put(out);
-        }
-    }
-
-    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
-        let count = input.count("a count")?;
-        (0..count).map(|_| T::take(input, whole)).collect()
-    }
-}
-
-impl<A: Field, B: Field> Field for (A, B) {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.0.put(out);
-        self.1.put(out);
-    }
-
-    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
-        Ok((A::take(input, whole)?, B::take(input, whole)?))
-    }
-}
-
-/// Implements `Field` for a type by converting it to and from another field type.
-macro_rules! as_field {
-    ($($name:ty as $other:ty: $into:expr, $from:expr;)*) => {$(
-        impl Field for $name {
-            fn put(&self, out: &mut Vec<u8>) {
-                let into: fn(&Self) -> $other = $into;
-                into(self).put(out);
-            }
-
-            fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
-                let error = input.error(stringify!($name));
-                let from: fn($other) -> Option<Self> = $from;
-                from(Field::take(input, whole)?).ok_or(error)
-            }
-        }
-    )*};
-}
-
-as_field! {
-    Uuid as [u8; 16]: |id| id.into_bytes(), |bytes| Some(Self::from_bytes(bytes));
-    HostId as Uuid: |host| host.0, |id| Some(Self(id));
-    TableId as Uuid: |table| table.0, |id| Some(Self(id));
-    Epoch as u64: |epoch| epoch.0, |number| Some(Self(number));
-    NowInSeconds as u32: |now| now.0, |secs| Some(Self(secs));
-    LwtOutcome as bool: |outcome| *outcome == Self::Applied, |is_applied| {
-        Some(if is_applied { Self::Applied } else { Self::Refused })
-    };
-    ConsistencyLevel as u32: |level| u32::from(level.code()), |code| {
-        u16::try_from(code).ok().and_then(|code| Self::from_code(code).ok())
-    };
-}
-
-/// Implements `Field` for enums, which are encoded as a tag followed by the variant's fields. The label names
-/// the enum in decoding errors.
-macro_rules! variants {
-    ($($name:ident $label:literal { $($tag:literal $variant:ident $(($($held:ident),+))? $({$($field:ident),+})?,)* })*) => {$(
-        impl Field for $name {
-            fn put(&self, out: &mut Vec<u8>) {
-                match self {
-                    $(Self::$variant $(($($held),+))? $({$($field),+})? => {
-                        out.push($tag);
-                        $($($held.put(out);)+)?
-                        $($($field.put(out);)+)?
-                    })*
-                }
-            }
-
-            fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
-                let error = input.error($label);
-                match input.byte($label)? {
-                    $($tag => {
-                        $($(let $held = Field::take(input, whole)?;)+)?
-                        $($(let $field = Field::take(input, whole)?;)+)?
-                        Ok(Self::$variant $(($($held),+))? $({$($field),+})?)
-                    })*
-                    _ => Err(error),
-                }
-            }
-        }
-    )*};
-}
-
 variants! {
     Message "Message" {
         1 Request(request),
         2 Prepare(prepare),
         3 Propose(propose),
+        4 IsRunning(attempt),
+        5 IsDrained { tables, epoch, layout },
     }
     Reply "Reply" {
         1 Answer(answer),
         2 Promise(promise),
         3 Preempted(ballot),
         4 Accepted,
+        5 Verdict(verdict),
     }
     RequestKind "RequestKind" {
         1 Read(command),
         2 Write { now, now_millis, is_batch, statements },
         3 Settle,
+        4 Step(request),
     }
     MarkerValue "Given" {
         0 Unset,
@@ -470,6 +323,8 @@ variants! {
         10 Overloaded,
         11 Invalid(message),
         12 Failed(message),
+        13 Step(result, report, lock_wait),
+        14 LockTimeout,
     }
 }
 
@@ -546,6 +401,7 @@ impl PaxosInstance {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use uuid::Uuid;
 
     fn instance() -> PaxosInstance {
         PaxosInstance {
@@ -602,6 +458,11 @@ mod tests {
                 statements: vec![statement],
             }),
             ask(RequestKind::Settle),
+            ask(RequestKind::Step(Box::new(StepRequest {
+                after: 5,
+                step: Step::Resolve { attempt: id() },
+            }))),
+            Message::IsRunning(id()),
             Message::Prepare(Prepare {
                 instance: instance(),
                 epoch: Epoch(7),

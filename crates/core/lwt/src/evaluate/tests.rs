@@ -21,6 +21,7 @@ fn round(promises: &[ReplicaPromise], requests: &[LeaderRequest]) -> RoundResult
         promises: Promises(promises),
         commands: &commands,
         merged: &merged,
+        gate: TransactionGate::default(),
     };
     let empty = Mutation::new(instance.table, Epoch::NONE, instance.key);
     let mut evaluation = Evaluation::new(snapshot, 100, empty, std::iter::once(0));
@@ -44,13 +45,13 @@ fn round(promises: &[ReplicaPromise], requests: &[LeaderRequest]) -> RoundResult
         };
         replies.push(match &result {
             Evaluated::Reply(reply) => reply.clone(),
-            Evaluated::Answer(_) | Evaluated::Restart => RoundReply::Deferred,
+            Evaluated::Answer(_) | Evaluated::Restart | Evaluated::Blocked => RoundReply::Deferred,
         });
         results.push(result);
     }
     (
         results,
-        evaluation.finish(&replies).map(|(outcomes, _)| outcomes),
+        evaluation.finish(&replies).map(|change| change.evaluated),
     )
 }
 

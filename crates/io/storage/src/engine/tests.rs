@@ -115,6 +115,7 @@ fn accepted(micros: u64, is_decided: bool) -> EncodedMutation {
         datacenter: None,
         evaluated: Vec::new(),
         reproposed: Vec::new(),
+        transactions: None,
         rows,
     };
     if is_decided {

@@ -357,6 +357,7 @@ fn decided_paxos_state_is_purged_after_gc_grace() {
         datacenter: None,
         evaluated: Vec::new(),
         reproposed: Vec::new(),
+        transactions: None,
         rows: mutation(1, key),
     };
     let with_ttl = Proposal {
