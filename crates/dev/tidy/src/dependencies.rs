@@ -54,6 +54,10 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "quorate-transaction",
+        &["quorate-types", "quorate-data", "quorate-lwt"],
+    ),
+    (
         "quorate-repair",
         &[
             "quorate-types",
