@@ -30,7 +30,19 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 # The parts of scripts/test-release.sh that consist of Rust tests.
-PARTS = ["stress", "process", "console", "drivers", "latte", "migration", "processor", "s3", "upgrade", "wasm"]
+PARTS = [
+    "stress",
+    "process",
+    "porcupine",
+    "console",
+    "drivers",
+    "latte",
+    "migration",
+    "processor",
+    "s3",
+    "upgrade",
+    "wasm",
+]
 # This suite floods a node and checks that it still answers other clients in time.
 REAL_TIME_SUITE = "untrusted"
 # The tests of this program take minutes each, so each is a job of its own.

@@ -15,6 +15,7 @@
 #   drivers      the tests with the Go, Java and Node.js drivers
 #   latte        the load generator
 #   migration    the tests that import from three versions of Cassandra
+#   porcupine    the checker of transaction histories
 #   wasm         the WebAssembly examples
 #   processor    the tests on emulated processors
 #   s3           the tests with an S3 server and an Azure emulator
@@ -196,6 +197,7 @@ check() { # job
             need_program clang clang "compiles the C example"
             need_program wasm-ld lld "links the C example"
             ;;
+        porcupine) check go ;;
         processor) need_program qemu-x86_64 qemu-user "emulates older processors" ;;
         s3)
             check node

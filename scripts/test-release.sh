@@ -7,7 +7,7 @@
 # CONTRIBUTING.md describes the parts.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly all=(lint stress process storage console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget containers kubernetes install size demo cargo)
+readonly all=(lint stress process porcupine storage console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget containers kubernetes install size demo cargo)
 readonly binary_bytes_max=64000000
 
 rust_tests() { # arguments of run_tests.py
@@ -20,7 +20,7 @@ fresh_seeds() {
     export QUORATE_SEED=${QUORATE_SEED:-$SRANDOM}
     echo "to repeat this run: QUORATE_SEED=$QUORATE_SEED make test-release PARTS=seeds"
     rust_tests seeds::every_guarantee quorate_ query:: consistency::conditional consistency::counters \
-        durability::kill cql::bad_input cql::indexes cql::random_statements backup::model
+        consistency::transactions durability::kill cql::bad_input cql::indexes cql::random_statements backup::model
     rust_tests --part stress seeds::every_guarantee consistency::conditional
 }
 
@@ -67,11 +67,15 @@ run_part() {
     case $1 in
         lint) scripts/setup.sh test && make doc && tests/scripts/lint.sh ;;
         stress | process | console | upgrade) rust_tests --part "$1" ;;
-        drivers | migration | wasm | s3) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
+        drivers | migration | porcupine | wasm | s3) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
         storage) shipped_storage ;;
         processor) scripts/setup.sh processor && use_release_binary && rust_tests --part processor ;;
         latte) scripts/setup.sh build latte && scripts/latte.sh && rust_tests --part latte ;;
-        differential) scripts/setup.sh build java && scripts/env.sh tests/differential/run.sh --at-least 50000 --others-at-least 20000 ;;
+        differential)
+            scripts/setup.sh test java &&
+                scripts/env.sh tests/differential/run.sh --at-least 50000 --others-at-least 20000 &&
+                scripts/env.sh tests/differential/run.sh transactions
+            ;;
         seeds) fresh_seeds ;;
         driver-api) scripts/setup.sh test && scripts/env.sh scripts/driver-api.sh ;;
         fuzz | budget) make "$1" ;;

@@ -13,6 +13,7 @@ mod read_repair;
 mod receipts;
 mod repair;
 mod staleness;
+mod transactions;
 mod verify;
 mod views;
 

@@ -17,6 +17,7 @@ mod cluster;
 mod direct;
 mod errors;
 mod files;
+pub mod go;
 pub mod http;
 pub mod native;
 mod preload;

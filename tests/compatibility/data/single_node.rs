@@ -4,7 +4,8 @@ use super::fixture::Fixture;
 use super::transcript::TIMEOUT;
 use super::upgrade;
 use anyhow::ensure;
-use quorate_tests::{until, with_cluster};
+use quorate_tests::proto::Consistency;
+use quorate_tests::{fails_with, until, with_cluster};
 use std::fs;
 
 fn opens_and_upgrades(fixture: Fixture) -> anyhow::Result<()> {
@@ -39,6 +40,43 @@ fn level_3_data_opens_and_upgrades() -> anyhow::Result<()> {
 #[test]
 fn level_4_data_opens_and_upgrades() -> anyhow::Result<()> {
     opens_and_upgrades(Fixture::LEVEL_4)
+}
+
+#[test]
+fn level_4_table_accepts_transactions_only_after_finalizing() -> anyhow::Result<()> {
+    let fixture = Fixture::LEVEL_4;
+    with_cluster(Fixture::setup(), async |cluster| {
+        fixture.restore(cluster)?;
+        fixture.open(cluster).await?;
+        let node = cluster.direct(1)?;
+        let run = async |cql: &str| node.execute(cql, Vec::new(), Consistency::Quorum).await;
+        let create =
+            "CREATE TABLE shop.copies (k int PRIMARY KEY, v int) WITH transactional_mode = 'full'";
+        let alter = "ALTER TABLE shop.conditional WITH transactional_mode = 'full'";
+        for statement in [create, alter] {
+            fails_with(run(statement).await, "requires format level 5")?;
+        }
+
+        let finalize = async || cluster.admin(1, &["finalize"]).await;
+        until("the cluster is finalized", TIMEOUT, finalize).await?;
+        run(create).await?;
+        run(alter).await?;
+        // The old release wrote this row, and its Paxos state, with an LWT.
+        let copy = "BEGIN TRANSACTION LET old = (SELECT v FROM shop.conditional WHERE k = 1); \
+            UPDATE shop.conditional SET v += 1 WHERE k = 1; \
+            UPDATE shop.copies SET v = old.v WHERE k = 2; COMMIT TRANSACTION";
+        until("the mode takes effect", TIMEOUT, async || {
+            Ok(run(copy).await?)
+        })
+        .await?;
+        upgrade::expect(
+            cluster,
+            "SELECT v FROM shop.conditional WHERE k = 1",
+            &["3"],
+        )
+        .await?;
+        upgrade::expect(cluster, "SELECT v FROM shop.copies", &["2"]).await
+    })
 }
 
 /// The migration has one write: the converted metadata log goes to a temporary file, which is then renamed.

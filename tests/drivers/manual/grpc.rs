@@ -1,12 +1,11 @@
 //! Runs the manual's gRPC programs against a secured cluster, with stubs generated from all proto files.
 
 use super::blocks;
-use crate::go::go;
 use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use crate::python::grpc_python;
 use anyhow::{Context, ensure};
 use quorate_harness::tools::{run, with_cache_lock};
-use quorate_tests::{Setup, program};
+use quorate_tests::{Setup, go, program};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -84,7 +83,7 @@ fn go_grpc_sample_runs() -> anyhow::Result<()> {
     }
     let build = |arguments: &[&str]| {
         with_cache_lock("go-driver", |cache| {
-            run(go(cache, project)
+            run(go::command(cache, project)
                 .args(["build", "-trimpath", "-modcacherw"])
                 .args(arguments))
         })

@@ -1,0 +1,6 @@
+// The checker of transaction histories. The test in ../transactions/history.rs builds it.
+module quorate/tests/consistency/porcupine
+
+go 1.22
+
+require github.com/anishathalye/porcupine v1.3.1
