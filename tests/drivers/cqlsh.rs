@@ -212,6 +212,43 @@ fn cqlsh_connects_and_prints_rows() -> anyhow::Result<()> {
     })
 }
 
+/// This cqlsh takes every statement that begins with BEGIN for a batch, and reads on until it finds APPLY.
+#[test]
+fn cqlsh_sends_a_transaction_only_if_it_ends_with_apply() -> anyhow::Result<()> {
+    with_shell(1, async |shell, cluster| {
+        let host = host(cluster, 1)?;
+        let transfer = |end: &str| {
+            format!(
+                "BEGIN TRANSACTION
+                   LET payer = (SELECT balance FROM shop.accounts WHERE id = 1);
+                   SELECT payer.balance;
+                   IF payer.balance >= 30 THEN
+                     UPDATE shop.accounts SET balance -= 30 WHERE id = 1;
+                     UPDATE shop.accounts SET balance += 30 WHERE id = 2;
+                   END IF
+                 {end} TRANSACTION;"
+            )
+        };
+        let statements = format!(
+            "CREATE KEYSPACE shop WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': 1}};
+             CREATE TABLE shop.accounts (id int PRIMARY KEY, balance int) WITH transactional_mode = 'full';
+             UPDATE shop.accounts SET balance = 100 WHERE id IN (1, 2);
+             {}
+             SELECT id, balance FROM shop.accounts;",
+            transfer("APPLY")
+        );
+        let printed = shell.succeed(&host, &statements).await?;
+        lines(
+            &printed,
+            &["payer.balance", "100", "1 |      70", "2 |     130"],
+        )?;
+
+        let printed = shell.run(&host, &transfer("COMMIT")).await?;
+        ensure!(printed.err.contains("Incomplete statement"), "{printed:?}");
+        Ok(())
+    })
+}
+
 #[test]
 fn cqlsh_describe_output_recreates_the_same_schema() -> anyhow::Result<()> {
     let mut described = String::new();

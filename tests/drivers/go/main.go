@@ -47,6 +47,7 @@ func main() {
 	paging(session)
 	batches(session)
 	receipts(session)
+	transactions(session)
 	compression(host)
 	schemaEvents(session)
 	restart(session)

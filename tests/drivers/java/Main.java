@@ -41,6 +41,7 @@ public final class Main {
             paging(session);
             batches(session);
             Receipts.run(session);
+            Transactions.run(session);
             Changes.compression(arguments[0]);
             Changes.schemaEvents(session);
             Changes.restart(session);

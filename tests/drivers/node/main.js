@@ -11,6 +11,7 @@ const { load, restart, schemaEvents } = require('./change');
 const { HOSTS, PREPARED, connect, expect, until } = require('./common');
 const { composites } = require('./composites');
 const { receipts } = require('./receipts');
+const { transactions } = require('./transactions');
 const { scalarTypes } = require('./types');
 
 const ROUTED_KEYS = 30;
@@ -124,7 +125,9 @@ async function batches(client) {
 
 async function main(host) {
   const client = await contact(host);
-  const parts = [schema, routing, scalarTypes, composites, paging, batches, receipts, schemaEvents, restart, load];
+  const parts = [
+    schema, routing, scalarTypes, composites, paging, batches, receipts, transactions, schemaEvents, restart, load,
+  ];
   for (const part of parts) {
     await part(client);
   }

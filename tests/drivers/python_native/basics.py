@@ -17,6 +17,7 @@ from common import connected, expect, keyspace, say, until
 from composites import composites
 from receipts import receipts
 from scalars import scalars
+from transactions import transactions
 
 ROWS = 10_000
 PAGES = (7, 5_000)
@@ -254,6 +255,7 @@ def main():
         scalars(session)
         composites(session)
         receipts(session)
+        transactions(session)
     say("done")
 
 
