@@ -114,7 +114,7 @@ pub async fn run(label: &str, statement: Cql<'_, impl Params + Sync>) -> Result<
     Ok(result?)
 }
 
-/// Executes a lightweight transaction (LWT), and returns whether its conditions held.
+/// Executes a transaction or a lightweight transaction (LWT), and returns whether its conditions held.
 ///
 /// The idempotency key lets the driver retry after a lost response. Without it, the retry would find the
 /// effect of the first attempt and report that the conditions failed.

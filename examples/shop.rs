@@ -1,22 +1,26 @@
 //! A shop with carts, orders and payments. It never sells more than its stock, and charges each order once.
 //!
 //! Each step uses the cheapest consistency that keeps it correct. A cart has one writer, so a session at ONE is
-//! enough. Customers compete for stock, so an order needs a lightweight transaction (LWT).
+//! enough. Customers compete for stock, so an order and its stock change together in a transaction. A payment
+//! is a single row, so a lightweight transaction (LWT) is enough.
 //!
 //! The naive variant reads and then writes at QUORUM. No consistency level makes those two steps atomic.
 
 use anyhow::Result;
 use futures_util::future::try_join_all;
-use quorate_client::ConsistencyLevel::{One, Serial};
+use quorate_client::ConsistencyLevel::One;
 use quorate_examples::{Example, run, run_lwt};
 use std::process::ExitCode;
 
-const TABLES: [&str; 3] = [
+const TABLES: [&str; 4] = [
     "CREATE TABLE carts (customer int PRIMARY KEY, item text)",
-    // An LWT covers one partition, so an item's stock is stored with its orders.
-    "CREATE TABLE orders (item text, customer int, stock int static, PRIMARY KEY (item, customer))",
+    // Every table of a transaction needs a transactional mode.
+    "CREATE TABLE stock (item text PRIMARY KEY, units int) WITH transactional_mode = 'full'",
+    "CREATE TABLE orders (customer int, item text, PRIMARY KEY (customer, item)) \
+     WITH transactional_mode = 'full'",
     "CREATE TABLE payments (item text, customer int, PRIMARY KEY ((item, customer)))",
 ];
+const SET_STOCK: &str = "UPDATE stock SET units = ? WHERE item = ?";
 const STOCK: i32 = 2;
 const CUSTOMERS: i32 = 3;
 
@@ -32,32 +36,29 @@ async fn add_to_cart(shop: &Example, customer: i32, item: &str) -> Result<String
 }
 
 async fn read_stock(shop: &Example, item: &str) -> Result<i32> {
-    let query = shop.cql("SELECT stock FROM orders WHERE item = ? LIMIT 1");
-    let found = run("read stock", query.bind((item,)).consistency(Serial)).await?;
+    let query = shop.cql("SELECT units FROM stock WHERE item = ?");
+    let found = run("read stock", query.bind((item,))).await?;
     Ok(found.one::<(i32,)>()?.0)
 }
 
 /// Orders one unit, given the stock that the customer last saw. Returns false if it is sold out.
-async fn order(shop: &Example, item: &str, customer: i32, mut stock: i32) -> Result<bool> {
-    const INSERT: &str = "INSERT INTO orders (item, customer, stock) VALUES (?, ?, ?)";
-    const ORDER: &str = "BEGIN BATCH \
-        UPDATE orders SET stock = ? WHERE item = ? IF stock = ?; \
-        INSERT INTO orders (item, customer) VALUES (?, ?); \
-        APPLY BATCH";
+async fn order(shop: &Example, item: &str, customer: i32, shown: i32) -> Result<bool> {
+    // Concurrent orders wait for each other, so the application needs no retry loop.
+    const ORDER: &str = "BEGIN TRANSACTION \
+        LET available = (SELECT units FROM stock WHERE item = ?); \
+        IF available.units > 0 THEN \
+            UPDATE stock SET units -= 1 WHERE item = ?; \
+            INSERT INTO orders (customer, item) VALUES (?, ?); \
+        END IF \
+        COMMIT TRANSACTION";
     let label = format!("order of {customer}");
-    while stock > 0 {
-        if shop.is_naive {
-            run(&label, shop.cql(INSERT).bind((item, customer, stock - 1))).await?;
-            return Ok(true);
-        }
-        let values = (stock - 1, item, stock, item, customer);
-        if run_lwt(&label, shop.cql(ORDER).bind(values)).await? {
-            return Ok(true);
-        }
-        // Another customer was faster.
-        stock = read_stock(shop, item).await?;
+    if shop.is_naive {
+        run(&label, shop.cql(SET_STOCK).bind((shown - 1, item))).await?;
+        let insert = shop.cql("INSERT INTO orders (customer, item) VALUES (?, ?)");
+        run(&label, insert.bind((customer, item))).await?;
+        return Ok(true);
     }
-    Ok(false)
+    run_lwt(&label, shop.cql(ORDER).bind((item, item, customer, item))).await
 }
 
 /// Records the payment of an order. Returns whether this call counts as a new payment.
@@ -74,8 +75,7 @@ async fn pay(shop: &Example, item: &str, customer: i32) -> Result<bool> {
 
 /// Lets all customers buy an item at once, and returns the violations of the invariant.
 async fn sell(shop: &Example, item: &str) -> Result<Vec<String>> {
-    let restock = shop.cql("UPDATE orders SET stock = ? WHERE item = ? IF stock = null");
-    run_lwt("restock", restock.bind((STOCK, item))).await?;
+    run("restock", shop.cql(SET_STOCK).bind((STOCK, item))).await?;
     let shown = read_stock(shop, item).await?;
     let orders = (0..CUSTOMERS).map(async |customer| {
         let in_cart = add_to_cart(shop, customer, item).await?;
@@ -98,6 +98,10 @@ async fn sell(shop: &Example, item: &str) -> Result<Vec<String>> {
     if sold != STOCK {
         violations.push(format!("sold {sold} of {STOCK} units of {item}"));
     }
+    let left = read_stock(shop, item).await?;
+    if left + sold != STOCK {
+        violations.push(format!("the stock of {item} is {left} after {sold} orders"));
+    }
     Ok(violations)
 }
 
@@ -107,6 +111,6 @@ async fn main() -> Result<ExitCode> {
     let mut violations = sell(&shop, "tea").await?;
     shop.pause("Kill a node")?;
     violations.extend(sell(&shop, "coffee").await?);
-    let invariant = "the stock is never negative, and each order is paid once";
+    let invariant = "each order takes one unit from the stock, and is paid once";
     shop.finish(invariant, &violations).await
 }

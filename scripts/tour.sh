@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# A cluster of three at work: loads real data, loses a node half way, gets it back whole, grows, shrinks, replaces a node.
+# A cluster of three at work: loads real data, loses a node half way, gets it back whole, moves money
+# in transactions while a node is killed, grows, shrinks, replaces a node.
 # It ends by undoing a DROP TABLE, restoring a backup into a smaller cluster, and making a stale read safe.
 # Needs QUORATE_BIN (make tour sets it). Listens on 127.0.0.1 to 127.0.0.5 only; everything it
 # starts it stops, and its data goes when it ends.
@@ -124,6 +125,64 @@ if [ "$alone" != "$rows" ]; then
     exit 1
 fi
 
+# Moves money between random accounts through one node, until the bank closes. A transfer through a dead node fails.
+teller() { # number
+    local payer payee amount
+    until [ -e "$work/closed" ]; do
+        payer=$((RANDOM % 10))
+        payee=$(((payer + 1 + RANDOM % 9) % 10))
+        amount=$((1 + RANDOM % 50))
+        if quietly shell "$1" --consistency QUORUM -e "BEGIN TRANSACTION
+            LET payer = (SELECT balance FROM demo.accounts WHERE id = $payer);
+            IF payer.balance >= $amount THEN
+                UPDATE demo.accounts SET balance -= $amount WHERE id = $payer;
+                UPDATE demo.accounts SET balance += $amount WHERE id = $payee;
+            END IF
+            COMMIT TRANSACTION"; then
+            echo >>"$work/transfers"
+        else
+            sleep 0.2
+        fi
+    done
+}
+transfers() { wc -l <"$work/transfers"; }
+has_transfers() { (($(transfers) >= $1)); }
+accounts='0, 1, 2, 3, 4, 5, 6, 7, 8, 9'
+same_total() { # what, number: reads all balances in one transaction
+    local balances total
+    balances=$(shell "$2" --consistency QUORUM --request-timeout 20 --format csv \
+        -e "BEGIN TRANSACTION SELECT balance FROM demo.accounts WHERE id IN ($accounts); COMMIT TRANSACTION" |
+        grep -o '^-\?[0-9]\+' | paste -sd +)
+    total=$((balances))
+    printf '%-38s %s = %s\n' "$1" "$total" "$balances"
+    if [ "$total" != 1000 ]; then
+        echo "the total was 1000 at the start" >&2
+        exit 1
+    fi
+}
+
+say "transactions move money between ten accounts; node 3 is killed while it coordinates some of them"
+shell 1 --consistency QUORUM -e "
+CREATE TABLE demo.accounts (id int PRIMARY KEY, balance int) WITH transactional_mode = 'full';
+UPDATE demo.accounts SET balance = 100 WHERE id IN ($accounts);"
+same_total "total at the start:" 1
+: >"$work/transfers"
+tellers=()
+for number in 1 2 3 3; do
+    teller "$number" &
+    tellers+=($!)
+done
+until_true 120 has_transfers 100
+same_total "total during the transfers:" 2
+stop KILL 3
+until_true 120 has_transfers $(($(transfers) + 100))
+same_total "total while node 3 is dead:" 1
+start 3
+for number in 1 2 3; do until_true 60 up "$number" 3; done
+touch "$work/closed"
+wait "${tellers[@]}"
+same_total "total after $(transfers) transactions:" 3
+
 # Counts again and again while a command runs: each time it must be as many as were loaded.
 meanwhile() { # what, node to ask, command...
     local counted=0 failed=0 now working
@@ -208,6 +267,7 @@ for number in 1 2; do start "$number" --set hinted_handoff=false; done
 all_up 2 1 2
 admin 1 restore demo --replication "{'class': 'NetworkTopologyStrategy', 'dc1': 2}"
 same "rows counted at QUORUM, on node 2:" 2
+same_total "total of the restored accounts:" 2
 
 say "a stale read: the gate changes from A1 to B7 while node 2 is down, and this cluster stores no hints"
 shell 1 --consistency ALL -e "

@@ -15,48 +15,51 @@ const RUN_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[test]
 fn shop() -> anyhow::Result<()> {
-    check("shop", "read_your_writes", "sold 3 of 2 units")
+    let guarantees = ["read_your_writes", "strictly_serializable"];
+    check("shop", &guarantees, "sold 3 of 2 units")
 }
 
 #[test]
 fn files() -> anyhow::Result<()> {
-    check("files", "eventual", "b.txt is listed but incomplete")
+    check("files", &["eventual"], "b.txt is listed but incomplete")
 }
 
 #[test]
 fn compute() -> anyhow::Result<()> {
-    check("compute", "linearizable", "have wrong results")
+    check("compute", &["linearizable"], "have wrong results")
 }
 
 #[test]
 fn queue() -> anyhow::Result<()> {
-    check("queue", "linearizable", "job 0 was finished 0 times")
+    check("queue", &["linearizable"], "job 0 was finished 0 times")
 }
 
 #[test]
 fn cache() -> anyhow::Result<()> {
-    check("cache", "bounded_staleness", "returned a stale price")
+    check("cache", &["bounded_staleness"], "returned a stale price")
 }
 
 #[test]
 fn lock() -> anyhow::Result<()> {
-    check("lock", "linearizable", "the expired holder overwrote")
+    check("lock", &["linearizable"], "the expired holder overwrote")
 }
 
-/// Checks that an application prints a guarantee and succeeds, and that its naive variant reports a violation.
-fn check(name: &str, guarantee: &str, violation: &str) -> anyhow::Result<()> {
+/// Checks that an application prints its guarantees and succeeds, and that its naive variant reports a violation.
+fn check(name: &str, guarantees: &[&str], violation: &str) -> anyhow::Result<()> {
     // Without hints, the killed node is still stale after its restart.
     with_cluster(
         Setup::nodes(3).set("hinted_handoff=false"),
         async |cluster| {
-            for (flag, code, expected) in [(None, 0, guarantee), (Some("--naive"), 3, violation)] {
+            for (flag, code, expected) in
+                [(None, 0, guarantees), (Some("--naive"), 3, &[violation])]
+            {
                 wait_for_native_port(cluster, 3).await?;
                 let mut command = command_for(name, cluster)?;
                 command.arg("--pause").args(flag);
                 let (status, output) = timeout(RUN_TIMEOUT, run(cluster, command)).await??;
                 ensure!(
                     status == Some(code)
-                        && output.contains(expected)
+                        && expected.iter().all(|text| output.contains(text))
                         && output.contains("Kill a node"),
                     "{name} {flag:?} exited with {status:?}:\n{output}"
                 );
