@@ -21,6 +21,20 @@ impl Deployment {
         }
     }
 
+    /// Returns the native protocol addresses of all nodes.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        match self {
+            Self::Quorate(cluster) => (1_u8..)
+                .zip(cluster.nodes())
+                .map(|(number, _)| cluster.native_address(number))
+                .collect(),
+            Self::Cassandra(nodes) => (1_u8..)
+                .zip(nodes)
+                .map(|(number, _)| Cassandra::address_of(number))
+                .collect(),
+        }
+    }
+
     pub(crate) fn cpu(&self) -> anyhow::Result<Duration> {
         match self {
             Self::Quorate(cluster) => cluster.cpu(),

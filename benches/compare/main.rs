@@ -6,13 +6,15 @@
 //! seconds.
 //!
 //! The sections `application` and `replicated` ([`suites`]) start their own servers, give Cassandra its
-//! fastest storage settings, and use latte as the client. `QUORATE_BENCH_ROWS` sets their size.
+//! fastest storage settings, and use latte as the client. `QUORATE_BENCH_ROWS` sets their size. The
+//! [`transactions`] sections run on three nodes, and compare with Cassandra 6.
 
 mod charts;
 mod curves;
 mod deployment;
 mod runner;
 mod suites;
+mod transactions;
 mod workloads;
 
 use anyhow::Context;
@@ -91,6 +93,7 @@ fn main() -> anyhow::Result<()> {
     if run.wants("threads") {
         curves::threads(&runtime, time)?;
     }
+    transactions::measure(&run, &runtime, time)?;
     for suite in [
         suites::application(run.rows(3_000_000)?),
         suites::replicated(run.rows(1_000_000)?),

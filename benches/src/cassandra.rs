@@ -1,4 +1,5 @@
-//! Runs Apache Cassandra 5.0 with production JVM options, and controls it with nodetool.
+//! Runs Apache Cassandra with production JVM options, and controls it with nodetool. Transactions are measured on
+//! version 6.0, and everything else on 5.0.
 
 use anyhow::{Context, ensure};
 use quorate_harness::NATIVE_PORT;
@@ -46,6 +47,12 @@ const FAST_START: [&str; 2] = [
 /// The tokens of a node without peers.
 const RANDOM_TOKENS: &str = "num_tokens: 16\n";
 
+/// Returns the settings that give one of `count` nodes an equal share of the ring.
+fn even_token(number: u8, count: u8) -> String {
+    let token = (u64::MAX / u64::from(count) * u64::from(number)) as i64;
+    format!("num_tokens: 1\ninitial_token: '{token}'\nauto_bootstrap: false\n")
+}
+
 /// A Cassandra process and its temporary directory. Dropping it kills the process and removes the
 /// directory.
 #[derive(Debug)]
@@ -63,7 +70,7 @@ impl Cassandra {
     /// # Errors
     /// Java or Maven is missing, or Cassandra does not start.
     pub fn start(launcher: &[String]) -> anyhow::Result<Self> {
-        let mut node = Self::spawn(launcher, 1, RANDOM_TOKENS, &[])?;
+        let mut node = Self::spawn(Version::V5_0, launcher, 1, RANDOM_TOKENS, &[])?;
         node.wait_until_listening()?;
         Ok(node)
     }
@@ -79,13 +86,13 @@ impl Cassandra {
             let tokens = if count == 1 {
                 RANDOM_TOKENS.to_owned()
             } else {
-                let token = (u64::MAX / u64::from(count) * u64::from(number)) as i64;
-                format!("num_tokens: 1\ninitial_token: '{token}'\nauto_bootstrap: false\n")
+                even_token(number, count)
             };
             let port = TcpListener::bind((JMX_HOST, 0))?.local_addr()?.port();
             let jmx = format!("-Dcassandra.jmx.local.port={port}");
             let properties = [FAST_START.as_slice(), &[&jmx]].concat();
-            let mut node = Self::spawn(&[], number, &(tokens + FAST_STORAGE), &properties)?;
+            let settings = tokens + FAST_STORAGE;
+            let mut node = Self::spawn(Version::V5_0, &[], number, &settings, &properties)?;
             node.jmx_port = Some(port);
             nodes.push(node);
         }
@@ -98,15 +105,31 @@ impl Cassandra {
         Ok(nodes)
     }
 
+    /// Starts `count` nodes of Cassandra 6.0 with transactions enabled, and waits until each accepts connections.
+    ///
+    /// # Errors
+    /// Java or Maven is missing, or a node does not start.
+    pub fn start_transactional(count: u8) -> anyhow::Result<Vec<Self>> {
+        // The nodes start in turn, because each joins through the metadata log of the first.
+        let start = |number| {
+            let settings = even_token(number, count) + "accord:\n  enabled: true\n";
+            let mut node = Self::spawn(Version::V6_0, &[], number, &settings, &FAST_START)?;
+            node.wait_until_listening()?;
+            Ok(node)
+        };
+        (1..=count).map(start).collect()
+    }
+
     /// Starts a process with additional lines of `cassandra.yaml` and additional system properties.
     fn spawn(
+        version: Version,
         launcher: &[String],
         number: u8,
         settings: &str,
         properties: &[&str],
     ) -> anyhow::Result<Self> {
         let node = Node::spawn(&Config {
-            version: Version::V5_0,
+            version,
             host: &format!("{NETWORK}.{number}"),
             seed: &format!("{NETWORK}.1"),
             settings,
@@ -210,7 +233,12 @@ impl Cassandra {
 
     /// Returns the native protocol address of the first node.
     pub fn address() -> String {
-        format!("{NETWORK}.1:{NATIVE_PORT}")
+        Self::address_of(1)
+    }
+
+    /// Returns the native protocol address of a node, numbered from 1.
+    pub fn address_of(number: u8) -> String {
+        format!("{NETWORK}.{number}:{NATIVE_PORT}")
     }
 
     /// Returns the process ID.
