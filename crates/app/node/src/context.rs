@@ -21,6 +21,7 @@ mod latencies;
 pub(crate) mod live_settings;
 pub(crate) mod liveness;
 pub(crate) mod losses;
+pub(crate) mod markers;
 pub(crate) mod peer_calls;
 pub(crate) mod published;
 pub(crate) mod runs;
@@ -28,6 +29,7 @@ pub(crate) mod silence;
 pub(crate) mod sources;
 pub(crate) mod superseded_log;
 pub(crate) mod tasks;
+pub(crate) mod value_sizes;
 pub(crate) mod world;
 
 use crate::metrics::Metrics;
@@ -104,6 +106,8 @@ pub(crate) struct NodeContext<W: World> {
     pub(crate) loss_store: losses::LossStore,
     pub(crate) superseded_log: superseded_log::SupersededLog,
     pub(crate) tasks: tasks::TaskRegistry,
+    /// The partitions with a lock or a commit record of a transaction.
+    pub(crate) markers: markers::Markers,
     pub(crate) metrics: Metrics,
     leader_memory: Arc<Memory>,
     overflow_memory: Arc<Memory>,
@@ -141,6 +145,7 @@ impl<W: World> NodeContext<W> {
             lag: lag::Lag::new(&world, &cluster, &fence),
             forwarding: forwarding::Forwarding::new(&cluster.peek(), fence.incarnation),
             runs: runs::Runs::default(),
+            markers: markers::Markers::default(),
             loss_store: losses::LossStore::load(&world, &cluster.peek(), cluster.me()),
             superseded_log: superseded_log::SupersededLog::default(),
             tasks: tasks::TaskRegistry::new(cluster.me()),

@@ -14,8 +14,10 @@ mod diversion;
 pub(crate) mod journal;
 mod lag;
 mod load;
+pub(crate) mod markers;
 mod participation;
 pub(crate) mod queue_shares;
+mod snapshot_copies;
 pub(crate) mod storage_error;
 mod superseded;
 mod trailer;
@@ -26,6 +28,7 @@ use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::metrics::Dropped;
 use acceptor::Acceptor;
+use markers::MarkerUpdate;
 use queue_shares::{BUSY, BUSY_PAUSE};
 use quorate_cluster::{Access, batches_table_id};
 use quorate_data::counter::may_delete;
@@ -62,6 +65,7 @@ pub(crate) struct LocalReplica<W: World> {
     acceptor: Acceptor,
     repair_state: RepairState,
     pub(crate) journals: journal::Journals<W>,
+    pub(crate) snapshot_copies: snapshot_copies::SnapshotCopies<W>,
     counter_listener: Arc<dyn CounterListener<W>>,
     is_batch_log_closed: AtomicBool,
     diversion: diversion::Diversion,
@@ -85,6 +89,7 @@ impl<W: World> LocalReplica<W> {
             acceptor,
             repair_state,
             journals: journal::Journals::new(context),
+            snapshot_copies: snapshot_copies::SnapshotCopies::new(context),
             counter_listener,
             is_batch_log_closed: AtomicBool::new(false),
             diversion: diversion::Diversion::default(),
@@ -193,6 +198,9 @@ impl<W: World> LocalReplica<W> {
         origin: ReadOrigin,
         command: ReadCommand,
     ) -> Result<DataReply, PeerFailure> {
+        if self.snapshot_copies.includes(command.table) {
+            return Box::pin(self.snapshot_copies.read(origin, command)).await;
+        }
         let range = || command.target.tokens();
         let plan = (command.table, command.epoch);
         let admitted = self.admit_planned(Access::Read, plan, range);
@@ -309,7 +317,16 @@ impl<W: World> LocalReplica<W> {
         admission: DiskAdmission,
         on_complete: impl FnOnce(Result<(), EngineError>, Suspect) + Send + 'static,
     ) {
-        if let Err(full) = self.check_disk_space(&mutation, admission) {
+        let has_paxos_state = mutation.has_paxos_state();
+        let marker = if has_paxos_state {
+            MarkerUpdate::of(&self.context, &mutation)
+        } else {
+            None
+        };
+        let space = marker.as_ref().map_or(admission, |marker| {
+            marker.admission(&self.context, admission)
+        });
+        if let Err(full) = self.check_disk_space(&mutation, space) {
             return on_complete(Err(full), None);
         }
         if admission == DiskAdmission::Everything
@@ -321,17 +338,21 @@ impl<W: World> LocalReplica<W> {
                 Box::new(|stored| on_complete(stored, None)),
             );
         }
-        if mutation.has_paxos_state() {
+        if has_paxos_state {
             let (replica, outcomes) = (self.clone(), outcomes_in(&mutation));
-            return self
-                .context
-                .world
-                .apply_with_callback(mutation, move |applied, _| {
-                    if applied.is_ok() {
-                        replica.acceptor.note(&replica, outcomes);
-                    }
-                    on_complete(applied, None);
-                });
+            let on_applied = move |applied: Result<(), EngineError>| {
+                if applied.is_ok() {
+                    replica.acceptor.note(&replica, outcomes);
+                }
+                on_complete(applied, None);
+            };
+            return match marker {
+                Some(marker) => marker.apply(self, mutation, Box::new(on_applied)),
+                None => self
+                    .context
+                    .world
+                    .apply_with_callback(mutation, |applied, _| on_applied(applied)),
+            };
         }
         let has_no_counters = self.context.cluster.with_metadata(|metadata| {
             metadata

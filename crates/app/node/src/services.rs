@@ -13,5 +13,6 @@ pub(crate) mod repair;
 pub(crate) mod reports;
 pub(crate) mod request_monitor;
 pub(crate) mod tombstone_gc;
+pub(crate) mod transactions;
 pub(crate) mod verify;
 pub(crate) mod views;

@@ -50,6 +50,12 @@ impl<W: World> ConsistencyAdmin<W> {
         &self.verifier
     }
 
+    /// Returns the table and key of each partition that has a lock or a commit record on this node.
+    pub fn unfinished_partitions(&self) -> Vec<(TableId, Bytes)> {
+        let markers = self.context.markers.open().into_iter();
+        markers.map(|marker| (marker.table, marker.key)).collect()
+    }
+
     /// Returns the lag that this replica would report with a read of `token`, or `None` if it has no bound.
     pub fn replica_lag(&self, table: TableId, token: Token) -> Option<Duration> {
         self.context

@@ -130,7 +130,11 @@ impl fmt::Debug for InitialSuperuser {
 impl NodeConfig {
     /// Returns whether this node stores nothing for a snapshot with this cause.
     pub(crate) const fn skips_snapshot(&self, cause: SnapshotCause) -> bool {
-        !self.auto_snapshot && !matches!(cause, SnapshotCause::Manual | SnapshotCause::Replace)
+        !self.auto_snapshot
+            && !matches!(
+                cause,
+                SnapshotCause::Manual | SnapshotCause::Replace | SnapshotCause::Backup
+            )
     }
 
     /// Returns the value that a live setting has on this node unless the cluster overrides it.

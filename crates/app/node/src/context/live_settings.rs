@@ -244,5 +244,20 @@ impl<W: World> LiveSettings<W> {
     }
 }
 
+/// Returns the text of a warning or an error about a guardrail. `detail` describes the request.
+pub(crate) fn violation_message(
+    guardrail: Guardrail,
+    violation: Violation,
+    detail: &str,
+) -> String {
+    let Violation { setting, limit, .. } = violation;
+    format!(
+        "Guardrail {} violated: {detail}; {} is {}",
+        guardrail.name(),
+        setting.name(),
+        setting.format(limit)
+    )
+}
+
 #[cfg(test)]
 pub(crate) mod tests;

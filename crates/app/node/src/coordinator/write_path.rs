@@ -78,6 +78,15 @@ pub(crate) struct PlannedWrite {
     kind: WriteKind,
 }
 
+/// Returns the error for a request that was planned under another transactional mode. Drivers retry it.
+#[cold]
+pub(crate) fn mode_has_changed(table: &TableSchema) -> RequestError {
+    RequestError::Overloaded(format!(
+        "the transactional_mode of table {} changed during the request; retry",
+        table.full_name()
+    ))
+}
+
 /// Coordinates writes, including logged batches and the view entries that a write requires.
 pub(crate) struct Writer<W: World> {
     pub(super) context: Arc<NodeContext<W>>,
@@ -366,6 +375,10 @@ impl<W: World> Writer<W> {
             .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
         let requirement = match kind {
             WriteKind::Late => Requirement::Delivery,
+            // The mode was enabled after the statement was planned, and the write would bypass the locks.
+            _ if table.is_transactional() && !mutation.has_paxos_state() => {
+                return Err(mode_has_changed(table));
+            }
             _ => Requirement::Level(request.level),
         };
         let (token, datacenter) = (mutation.token(), &self.context.identity().datacenter);

@@ -14,6 +14,7 @@
 mod ancestry;
 mod apply_cache;
 mod describe;
+pub(crate) mod drain;
 mod errors;
 mod fetch;
 mod format;
@@ -96,6 +97,12 @@ pub enum CommitError {
         secs = RESTART_HOLD.as_secs()
     )]
     Unconfirmed(String),
+    /// The transactions on a table could not be drained. Nothing was changed.
+    #[error(
+        "the change must wait for the unfinished transactions on a table, which needs a majority of the replicas of \
+         their partitions; nothing was changed, so start the nodes that are down and retry ({0})"
+    )]
+    NotDrained(RequestError),
     /// The described fork prevents the change. Nothing was written.
     #[error("{0}")]
     Forked(String),
@@ -135,7 +142,9 @@ impl From<CommitError> for RequestError {
                 unknown @ Refused::SyntaxUnknownProperty(_) => Self::Syntax(unknown.to_string()),
                 Refused::Syntax(message) => Self::Syntax(message),
                 Refused::Unauthorized(message) => Self::Unauthorized(message),
+                undrained @ Refused::NeedsDrain(_) => Self::Overloaded(undrained.to_string()),
             },
+            CommitError::NotDrained(unavailable) => unavailable,
             other => Self::Server(other.to_string()),
         }
     }
@@ -184,15 +193,16 @@ pub fn recorded_metadata(
     recover(load_blob, "").map(|(metadata, _)| metadata)
 }
 
-/// Returns the tables that an engine holds: user tables, node-local system tables and staging tables.
+/// Returns the tables that an engine holds: user tables, node-local system tables, staging tables and snapshot copies.
 pub fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
     let users = metadata
         .keyspaces
         .values()
         .flat_map(|keyspace| keyspace.tables.values().cloned());
     users
-        .chain(system_tables())
+        .chain(system_tables(metadata))
         .chain(metadata.staging_schemas())
+        .chain(metadata.snapshot_copy_schemas())
         .collect()
 }
 
@@ -204,7 +214,10 @@ pub fn engine_snapshots(metadata: &Metadata) -> Vec<SnapshotRequest> {
         .iter()
         .map(|(epoch, snapshot)| SnapshotRequest {
             epoch: *epoch,
-            is_automatic: snapshot.cause != SnapshotCause::Manual,
+            is_automatic: !matches!(
+                snapshot.cause,
+                SnapshotCause::Manual | SnapshotCause::Backup
+            ),
             are_tables_dropped: snapshot
                 .tables
                 .iter()
@@ -734,7 +747,11 @@ impl<W: World> MetadataService<W> {
         }
         // A new attempt of a restore truncates its staging tables.
         let has_truncated = metadata.truncated() > known.truncated() || restarts_restore;
-        if metadata.schema_epoch != known.schema_epoch || has_truncated {
+        let changes_copies = !metadata
+            .backups
+            .jobs_with_snapshots()
+            .eq(known.backups.jobs_with_snapshots());
+        if metadata.schema_epoch != known.schema_epoch || has_truncated || changes_copies {
             self.context.metrics.keep_tables_of(&metadata);
             while !self.apply_schema_to_engine(&metadata).await {
                 if !has_truncated {

@@ -36,6 +36,7 @@ use crate::services::repair::session::RangeComparer;
 use crate::services::reports::LocalReporter;
 use crate::services::request_monitor::RequestMonitor;
 use crate::services::tombstone_gc::TombstoneGc;
+use crate::services::transactions::TransactionService;
 use crate::services::verify::Verifier;
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
@@ -81,6 +82,7 @@ pub(super) struct DataServices<W: World> {
     pub(super) hint_dispatcher: Arc<HintDispatcher<W>>,
     pub(super) batch_replayer: Arc<BatchReplayer<W>>,
     pub(super) lwt: Arc<LwtService<W>>,
+    pub(super) transactions: Arc<TransactionService<W>>,
     pub(super) reader: Arc<Reader<W>>,
     pub(super) counter_service: Arc<CounterService<W>>,
     pub(super) views: Arc<ViewService<W>>,
@@ -139,6 +141,7 @@ impl<W: World> Services<W> {
             &data.writer,
             &data.reader,
             &data.lwt,
+            &data.transactions,
             &data.counter_service,
             &data.views,
             &data.movements,
@@ -191,6 +194,7 @@ impl<W: World> Services<W> {
             readiness_probe: base.readiness_probe.clone(),
             hint_dispatcher: data.hint_dispatcher.clone(),
             batch_replayer: data.batch_replayer.clone(),
+            transactions: data.transactions.clone(),
             counter_service: data.counter_service.clone(),
             views: data.views.clone(),
             backups: data.backups.clone(),
@@ -327,6 +331,7 @@ impl<W: World> DataServices<W> {
         Self {
             backups: BackupService::new(context, &base.metadata_service, &comparer),
             barriers,
+            transactions: TransactionService::new(context, &writer, &lwt),
             writer,
             hint_dispatcher,
             batch_replayer,

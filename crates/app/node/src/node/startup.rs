@@ -22,6 +22,7 @@ use crate::coordinator::hint_dispatcher::HintDispatcher;
 use crate::membership::gossip::peer_progress::PeerProgress;
 use crate::membership::gossip::{GENERATION_BLOB, Gossiper, persist_generation};
 use crate::membership::metadata_log;
+use crate::membership::metadata_log::drain::cancel_abandoned_drains;
 use crate::membership::metadata_log::{CommitError, LoadError, MetadataService, TransferTimeout};
 use crate::membership::readiness::ReadinessProbe;
 use crate::replica::acceptor::Acceptor;
@@ -33,6 +34,7 @@ use crate::services::movement::MovementService;
 use crate::services::recovery::{Recovery, RecoveryService};
 use crate::services::repair::RepairService;
 use crate::services::tombstone_gc::TombstoneGc;
+use crate::services::transactions::TransactionService;
 use crate::services::verify::share_losses;
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
@@ -147,6 +149,7 @@ pub(crate) struct Startup<W: World> {
     pub(super) readiness_probe: Arc<ReadinessProbe<W>>,
     pub(super) hint_dispatcher: Arc<HintDispatcher<W>>,
     pub(super) batch_replayer: Arc<BatchReplayer<W>>,
+    pub(super) transactions: Arc<TransactionService<W>>,
     pub(super) counter_service: Arc<CounterService<W>>,
     pub(super) views: Arc<ViewService<W>>,
     pub(super) backups: Arc<BackupService<W>>,
@@ -313,6 +316,17 @@ impl<W: World> Startup<W> {
         context
             .jobs()
             .spawn("log archive", &self.backups, BackupService::archive_log);
+        let (jobs, transactions) = (context.jobs(), &self.transactions);
+        jobs.spawn(
+            "overdue locks",
+            transactions,
+            TransactionService::resolve_overdue_locks,
+        );
+        jobs.spawn(
+            "transaction markers",
+            transactions,
+            TransactionService::follow_markers,
+        );
         let mut heartbeats = HeartbeatWatch::new(context.now());
         if !context.current_metadata().nodes.contains_key(&context.me()) {
             self.join(&mut heartbeats).await?;
@@ -404,6 +418,11 @@ impl<W: World> Startup<W> {
             RepairService::keep_checkpoints,
         );
         jobs.spawn("barriers", &self.barriers, BarrierService::barrier_rounds);
+        jobs.spawn(
+            "abandoned drains",
+            &self.metadata_service,
+            cancel_abandoned_drains,
+        );
         jobs.spawn("loss records", &self.context, share_losses);
         jobs.spawn("view builds", &self.views, ViewService::build_views);
         jobs.spawn("view cleanup", &self.views, ViewService::clean_views);

@@ -49,6 +49,9 @@ impl<W: World> LocalReplica<W> {
         }
         // Node-local tables never move.
         let has_moved = metadata.layout.changed != layout && metadata.table_by_id(table).is_some();
-        !has_moved && !metadata.is_outdated(table, epoch)
+        // A drain may have been confirmed without this request's lock or record (TD1).
+        let transactions = &metadata.transactions;
+        let is_drained = transactions.is_fenced(table, epoch) || transactions.is_frozen(table);
+        !has_moved && !is_drained && !metadata.is_outdated(table, epoch)
     }
 }

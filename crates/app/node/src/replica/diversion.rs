@@ -79,7 +79,7 @@ impl<W: World> LocalReplica<W> {
                 .ranges_gained_by(self.context.me())
                 .into_keys()
                 .collect();
-            tables.retain(|id| has_no_indexes(metadata, *id));
+            tables.retain(|id| derives_nothing(metadata, *id));
             diversion
                 .bytes_left
                 .store(self.diverted_bytes_max(), Ordering::Relaxed);
@@ -107,7 +107,7 @@ impl<W: World> LocalReplica<W> {
             self.drain_diverted().await?;
         }
         let mut tables = lock(&self.diversion.tables);
-        if !has_no_indexes(&self.context.current_metadata(), table) {
+        if !derives_nothing(&self.context.current_metadata(), table) {
             tables.remove(&table);
         }
         Ok(tables.contains(&table))
@@ -161,10 +161,12 @@ impl<W: World> LocalReplica<W> {
     }
 }
 
-fn has_no_indexes(metadata: &Metadata, table: TableId) -> bool {
+/// Returns whether the table needs neither index entries nor markers, which ingested files would lack.
+fn derives_nothing(metadata: &Metadata, table: TableId) -> bool {
     metadata
         .table_by_id(table)
         .is_some_and(|table| table.indexes.is_empty())
+        && !metadata.transactions.periods.contains_key(&table)
 }
 
 #[cfg(test)]

@@ -21,12 +21,15 @@
 //! * **CD3** Every ballot is later than the request ids that it decides, so a replica that has forgotten an outcome
 //!   can detect that the outcome may be missing.
 
+mod attempts;
 mod forward;
 mod leader;
 mod peer_requests;
 mod receipt;
 mod request;
 mod round;
+
+pub(crate) use forward::StepReply;
 
 use crate::World;
 use crate::context::NodeContext;
@@ -36,6 +39,7 @@ use crate::coordinator::write_path::Writer;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use crate::services::prepared::{CachedStatement, PreparedStatements};
+use attempts::Attempts;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use leader::LeaderQueues;
@@ -50,9 +54,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum size of one snapshot in a serial read. A larger result is read as several snapshots.
-const ROUND_READ_BYTES: u32 = 4 << 20;
+pub(crate) const ROUND_READ_BYTES: u32 = 4 << 20;
 
-/// The parameters of an LWT or serial read.
+/// The parameters of an LWT, a serial read or a step of a transaction.
+#[derive(Clone)]
 pub(crate) struct SerialRequest {
     pub(crate) metadata: Arc<Metadata>,
     /// Identifies the Paxos state.
@@ -74,6 +79,16 @@ pub(crate) struct SerialRequest {
 pub(crate) struct ClientRequestId {
     pub(crate) id: RequestId,
     /// Whether the request may have been sent before.
+    pub(crate) was_sent: bool,
+}
+
+/// The ID under which a request is sent to its leaders.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RequestIdentity {
+    pub(crate) id: RequestId,
+    /// Whether the client chose the ID, so that it cannot be replaced.
+    pub(crate) is_clients: bool,
+    /// Whether a leader may have received the request without answering it.
     pub(crate) was_sent: bool,
 }
 
@@ -107,6 +122,7 @@ pub(crate) struct LwtService<W: World> {
     writer: Arc<Writer<W>>,
     leader_queues: LeaderQueues,
     prepared: Arc<PreparedStatements>,
+    pub(crate) attempts: Attempts,
 }
 
 impl<W: World> LwtService<W> {
@@ -124,6 +140,7 @@ impl<W: World> LwtService<W> {
             writer: writer.clone(),
             leader_queues: LeaderQueues::default(),
             prepared,
+            attempts: Attempts::default(),
         })
     }
 
@@ -136,10 +153,11 @@ impl<W: World> LwtService<W> {
         let ReadTarget::Partition(key) = &command.target else {
             return Err(one_partition_only());
         };
+        let serial_level = serial_level_for(&request.table, request.level);
         let serial = SerialRequest {
             metadata: request.metadata.clone(),
-            instance: self.instance_of(&request.table, key.clone(), request.level),
-            serial_level: request.level,
+            instance: self.instance_of(&request.table, key.clone(), serial_level),
+            serial_level,
             level: ConsistencyLevel::One,
             started: request.started,
             compiled_after: self.context.now().since(request.started),
@@ -198,6 +216,18 @@ impl<W: World> LwtService<W> {
     }
 }
 
+/// Promotes `LOCAL_SERIAL` on a transactional table, because a datacenter's Paxos instance would bypass the locks.
+pub(crate) const fn serial_level_for(
+    table: &TableSchema,
+    requested: ConsistencyLevel,
+) -> ConsistencyLevel {
+    if table.is_transactional() {
+        ConsistencyLevel::Serial
+    } else {
+        requested
+    }
+}
+
 fn datacenter_bytes(name: &str) -> Bytes {
     Bytes::copy_from_slice(name.as_bytes())
 }
@@ -218,6 +248,23 @@ fn shortfall(
         tally.count(replica);
     }
     (!tally.is_satisfied()).then(|| tally.numbers())
+}
+
+/// Decodes the replies to the reads of a transaction's partitions.
+pub(crate) fn decode_rows(encoded: &[Vec<Bytes>]) -> Result<Vec<Vec<DataReply>>, RequestError> {
+    let decode = |replies: &Vec<Bytes>| {
+        replies
+            .iter()
+            .cloned()
+            .map(DataReply::decode)
+            .collect::<Result<_, _>>()
+    };
+    let rows: Result<_, _> = encoded.iter().map(decode).collect();
+    rows.map_err(|corruption| {
+        RequestError::Server(format!(
+            "cannot decode the rows of a transaction: {corruption}"
+        ))
+    })
 }
 
 /// Converts statements to the form in which another node can bind them.

@@ -190,6 +190,7 @@ pub(crate) fn first_table(statement: &CachedStatement) -> Option<&Arc<TableSchem
         RowPlan::Select(select) => Some(select.table()),
         RowPlan::Modify(modify) => Some(modify.table()),
         RowPlan::Batch(batch) => batch.tables().next(),
+        RowPlan::Transaction(transaction) => transaction.tables().next(),
     }
 }
 

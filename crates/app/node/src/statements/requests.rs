@@ -5,6 +5,7 @@
 //!                                                  ├──▶ select, system tables     select.rs
 //!                                                  ├──▶ modify, batches           modify.rs
 //!                                                  ├──▶ with conditions, SETTLE   conditional.rs
+//!                                                  ├──▶ transactions              transaction.rs
 //!                                                  ├──▶ schema, truncate          change.rs, truncate.rs
 //!                                                  └──▶ roles                     access.rs
 //! ```
@@ -27,6 +28,7 @@ mod prepare;
 mod report;
 mod select;
 mod snapshot_check;
+mod transaction;
 mod truncate;
 
 use crate::context::NodeContext;
@@ -43,6 +45,7 @@ use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
 use crate::services::prepared::{CachedStatement, PreparedStatements};
 use crate::services::request_monitor::RequestMonitor;
+use crate::services::transactions::TransactionService;
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
 use crate::statements::functions::Functions;
@@ -68,6 +71,7 @@ use report::{RequestSummary, Subject};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
+use transaction::run_transaction;
 
 /// The state that all parts of one request share.
 struct Request<'a> {
@@ -113,6 +117,7 @@ pub(crate) struct Executor<W: World> {
     writer: Arc<Writer<W>>,
     reader: Arc<Reader<W>>,
     lwt: Arc<LwtService<W>>,
+    transactions: Arc<TransactionService<W>>,
     counter_service: Arc<CounterService<W>>,
     views: Arc<ViewService<W>>,
     movements: Arc<MovementService<W>>,
@@ -137,6 +142,7 @@ impl<W: World> Executor<W> {
         writer: &Arc<Writer<W>>,
         reader: &Arc<Reader<W>>,
         lwt: &Arc<LwtService<W>>,
+        transactions: &Arc<TransactionService<W>>,
         counter_service: &Arc<CounterService<W>>,
         views: &Arc<ViewService<W>>,
         movements: &Arc<MovementService<W>>,
@@ -154,6 +160,7 @@ impl<W: World> Executor<W> {
             writer: writer.clone(),
             reader: reader.clone(),
             lwt: lwt.clone(),
+            transactions: transactions.clone(),
             counter_service: counter_service.clone(),
             views: views.clone(),
             movements: movements.clone(),
@@ -261,14 +268,22 @@ impl<W: World> Executor<W> {
         });
         let statements = statements.collect::<Result<Vec<_>, _>>()?;
         summary.table = statements.first().map(|(plan, _)| plan.table().id);
-        if statements.iter().any(|(plan, _)| plan.is_conditional()) {
-            summary.operation = Operation::Conditional;
+        let is_conditional = statements.iter().any(|(plan, _)| plan.is_conditional());
+        if is_conditional
+            || statements
+                .iter()
+                .any(|(plan, _)| plan.table().is_transactional())
+        {
             let given: Vec<_> = prepared
                 .iter()
                 .map(|(cached, values)| (Arc::clone(cached), *values, None))
                 .collect();
-            let decided = Box::pin(self.run_conditional(&request, &given, true));
-            let mut response = decided.await?;
+            let mut response = if is_conditional {
+                summary.operation = Operation::Conditional;
+                Box::pin(self.run_conditional(&request, &given, true)).await?
+            } else {
+                Box::pin(run_transaction(self, &request, &given)).await?
+            };
             response.session_token = request.session.token();
             return Ok(response);
         }
@@ -493,7 +508,11 @@ impl<W: World> Executor<W> {
             Plan::ExplainConsistency(rows) => {
                 let response =
                     Box::pin(self.run_rows(request, cached, rows, values, names)).await?;
-                let rows = explained(&response.outcome, response.receipt.as_deref());
+                let rows = explained(
+                    &response.outcome,
+                    response.receipt.as_deref(),
+                    response.applied,
+                );
                 Ok(Response {
                     outcome: Outcome::Rows(rows),
                     held: Reservation::default(),
@@ -518,9 +537,15 @@ impl<W: World> Executor<W> {
                 Box::pin(self.run_conditional(request, &given, is_batch)).await
             }
             RowPlan::Select(select) => self.select(request, select, values, names).await,
-            RowPlan::Modify(modify) => self.modify(request, modify, values, names).await,
-            RowPlan::Batch(batch) => {
+            RowPlan::Modify(modify) if !plan.runs_as_transaction() => {
+                self.modify(request, modify, values, names).await
+            }
+            RowPlan::Batch(batch) if !plan.runs_as_transaction() => {
                 Box::pin(self.batch_statement(request, batch, values, names)).await
+            }
+            RowPlan::Transaction(_) | RowPlan::Modify(_) | RowPlan::Batch(_) => {
+                let given = [(Arc::clone(cached), values, names)];
+                Box::pin(run_transaction(self, request, &given)).await
             }
         }
     }

@@ -6,8 +6,8 @@ use super::MetadataService;
 use crate::World;
 use crate::membership::metadata_log::records::EntryHeader;
 use quorate_cluster::{
-    BackupChange, Change, JobOutcome, LegacyEntry, Metadata, MovementChange, NodeChange,
-    RoleChange, SchemaChange, Setting, Transformation,
+    BackupChange, Change, DrainChange, JobOutcome, LegacyEntry, Metadata, MovementChange,
+    NodeChange, RoleChange, SchemaChange, Setting, Transformation,
 };
 use quorate_diagnostics::events::Event;
 use std::collections::BTreeSet;
@@ -73,6 +73,7 @@ fn event_kind(request: Option<&Transformation>, change: &Change) -> Option<&'sta
             | Change::Backups
             | Change::JobStarted(_)
             | Change::ViewBuilt
+            | Change::Drain(_)
             | Change::TruncatePrepared(_)
             | Change::TruncateCancelled(_),
         ) => None,
@@ -128,6 +129,12 @@ fn describe(request: Option<&Transformation>, change: &Change) -> String {
                 (None, _) => format!("reset {name}"),
             }
         }
+        Some(Transformation::Drain(drain)) => match drain {
+            DrainChange::Start { .. } => "paused transactions before a change of their tables",
+            DrainChange::Advance { .. } => "continued a pause of transactions",
+            DrainChange::Cancel { .. } => "cancelled a pause of transactions",
+        }
+        .to_owned(),
         Some(Transformation::View(_)) => describe_change(change, "materialized view"),
         Some(
             Transformation::Schema(_) | Transformation::Backup(_) | Transformation::Authored { .. },
@@ -143,6 +150,7 @@ fn describe_change(change: &Change, table: &str) -> String {
         Change::Nodes => "changed the cluster's nodes".to_owned(),
         Change::Roles => "changed roles or permissions".to_owned(),
         Change::Settings => "changed a setting".to_owned(),
+        Change::Drain(_) => "paused or resumed transactions".to_owned(),
         Change::KeyspaceCreated(name) => format!("created keyspace {name}"),
         Change::KeyspaceAltered(name) => format!("altered keyspace {name}"),
         Change::KeyspaceDropped { name, .. } => format!("dropped keyspace {name}"),

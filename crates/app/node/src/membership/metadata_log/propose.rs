@@ -7,12 +7,15 @@
 //!      └──────────── pre-empted, too few, unknown ◀─┘
 //! ```
 
+use super::drain::commit_after_drain;
 use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
-use quorate_cluster::{Change, Metadata, NodeChange, SchemaChange, Transformation};
+use quorate_cluster::{
+    Change, DrainChange, Metadata, NodeChange, Refused, SchemaChange, Transformation,
+};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_paxos::{Action, Proposer, Reply, Request};
 use quorate_types::{Ballot, Deadline, Epoch, HostId};
@@ -53,7 +56,7 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Commits a transformation as the next entry of the log, and waits until the live nodes have it. A
-    /// transformation that changes nothing is not written.
+    /// transformation that changes nothing is not written. One that could split transactions drains them first.
     ///
     /// # Errors
     /// [`CommitError`].
@@ -62,14 +65,19 @@ impl<W: World> MetadataService<W> {
         transformation: Transformation,
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
         let service = self.clone();
-        let outcome = self
-            .context
-            .on_own_task(async move { service.propose_once_confirmed(transformation).await })
-            .await;
+        let work = async move {
+            match service.propose_once_confirmed(transformation.clone()).await {
+                Err(CommitError::Refused(Refused::NeedsDrain(tables))) => {
+                    Box::pin(commit_after_drain(&service, tables, transformation)).await
+                }
+                outcome => outcome,
+            }
+        };
+        let outcome = self.context.on_own_task(work).await;
         outcome.unwrap_or_else(|| Err(CommitError::Disk(LogWriteError::ShuttingDown)))
     }
 
-    async fn propose_once_confirmed(
+    pub(super) async fn propose_once_confirmed(
         self: &Arc<Self>,
         transformation: Transformation,
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
@@ -115,10 +123,11 @@ impl<W: World> MetadataService<W> {
         let pauses_writes = matches!(
             transformation,
             Transformation::Schema(SchemaChange::PrepareTruncate { .. })
+                | Transformation::Drain(DrainChange::Start { .. } | DrainChange::Advance { .. })
         );
         if !matches!(
             transformation,
-            Transformation::Schema(SchemaChange::FinishTruncate { .. })
+            Transformation::Schema(SchemaChange::FinishTruncate { .. }) | Transformation::Drain(_)
         ) {
             self.catch_up_with_responsive().await;
         }

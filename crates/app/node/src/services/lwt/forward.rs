@@ -1,20 +1,24 @@
 //! Forwards an LWT or serial read from its coordinator to the partition's leader (step C3), trying one leader after
 //! another, and converts the leader's answer to a result and a receipt (step C8).
 
-use super::receipt::{has_committed, record_times};
+use super::receipt::{has_committed, record_times, report_in};
 use super::{
-    ClientRequestId, LwtService, Outcome, SerialRequest, Statements, datacenter_bytes, shortfall,
+    ClientRequestId, LwtService, Outcome, RequestIdentity, SerialRequest, Statements,
+    datacenter_bytes, shortfall,
 };
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
+use bytes::Bytes;
 use quorate_coordinator::Receipt;
 use quorate_data::DataReply;
 use quorate_data::paxos_state::{
-    Answer, LeaderRequest, Message, Reply, RequestId, RequestKind, RoundReport,
+    Answer, LeaderRequest, Message, Reply, RequestId, RequestKind, RoundReport, Step, StepRequest,
+    StepResult,
 };
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::Voters;
+use quorate_transaction::Failure;
 use quorate_types::{Deadline, FailureReason, HostId, RequestError};
 use std::pin::pin;
 use std::sync::Arc;
@@ -33,6 +37,14 @@ const PROMPT_REDIRECTS: u32 = 4;
 /// A replica that has just restarted refuses the ids below its promise bound, which can still be a second ahead.
 const NEW_ID_PAUSE: Duration = Duration::from_millis(150);
 
+/// The result of one step of a transaction.
+pub(crate) struct StepReply {
+    pub(crate) reply: Result<quorate_transaction::Reply, Failure<RequestError>>,
+    pub(crate) receipt: Option<Box<Receipt>>,
+    /// The time for which the step waited for the locks of other transactions.
+    pub(crate) lock_wait: Duration,
+}
+
 impl<W: World> LwtService<W> {
     /// Sends a request to the partition's leader and returns the outcome. `statements` holds the request's plans and
     /// values, which are used if this node is the leader.
@@ -44,24 +56,13 @@ impl<W: World> LwtService<W> {
         statements: &Statements,
     ) -> Result<(Outcome, Option<Box<Receipt>>), RequestError> {
         self.context.clock.check_time_is_known()?;
-        let mut call = LwtCall {
-            lwt: self,
-            request,
-            is_read: matches!(kind, RequestKind::Read(_)),
-            id: client_id.map_or_else(|| self.new_request_id(), |client_id| client_id.id),
-            has_client_id: client_id.is_some(),
-            was_sent: client_id.is_some_and(|client_id| client_id.was_sent),
-            tried: Vec::new(),
-        };
+        let mut call = LwtCall::new(self, request, self.identity(client_id), &kind);
         let is_settle = matches!(kind, RequestKind::Settle);
         let (answer, sent_after) = call.try_leaders(kind, statements).await?;
-        let answer = match answer {
-            Answer::Applied(report)
-                if !is_settle && !call.tried.is_empty() && !has_committed(&report) =>
-            {
-                call.check_level(report)
-            }
-            answer => answer,
+        let answer = if is_settle {
+            answer
+        } else {
+            call.check_level(answer)
         };
         let receipt = request
             .wants_receipt
@@ -70,18 +71,101 @@ impl<W: World> LwtService<W> {
         match call.conclude(answer) {
             Ok(outcome) => Ok((outcome, receipt)),
             Err(error) => {
-                if let Some(mut receipt) = receipt {
-                    for entry in &mut receipt.replicas {
-                        entry.asked |= call.tried.contains(&entry.replica.host_id);
-                    }
-                    request.recorder.failed(|| *receipt);
-                }
+                call.record_failure(receipt);
                 Err(error)
             }
         }
     }
 
-    fn new_request_id(&self) -> RequestId {
+    /// Sends a step of a transaction to the partition's leader. `identity` is updated if the step gets a new ID.
+    pub(crate) async fn send_step(
+        self: &Arc<Self>,
+        request: &SerialRequest,
+        identity: &mut RequestIdentity,
+        step: StepRequest,
+        statements: &Statements,
+    ) -> StepReply {
+        let kind = RequestKind::Step(Box::new(step));
+        let mut call = LwtCall::new(self, request, *identity, &kind);
+        let (answer, sent_after) = match call.try_leaders(kind, statements).await {
+            Ok(answered) => answered,
+            Err(error) => {
+                let has_doubt = call.was_sent && !call.is_repeatable;
+                return StepReply {
+                    reply: Err(if has_doubt {
+                        Failure::Unknown(error)
+                    } else {
+                        Failure::Refused(error)
+                    }),
+                    receipt: None,
+                    lock_wait: Duration::ZERO,
+                };
+            }
+        };
+        identity.id = call.id;
+        let lock_wait = match answer {
+            Answer::Step(.., micros) => Duration::from_micros(micros),
+            Answer::LockTimeout => self
+                .context
+                .now()
+                .since(request.started)
+                .saturating_sub(sent_after),
+            _ => Duration::ZERO,
+        };
+        // Receipts and errors describe a step as the LWT or serial read that it resembles.
+        let (result, answer) = match call.check_level(answer) {
+            Answer::Step(result, report, _) if result.is_proposed() => {
+                (Some(*result), Answer::Applied(report))
+            }
+            Answer::Step(result, report, _) => (Some(*result), Answer::Rows(Bytes::new(), report)),
+            // An earlier round or attempt has committed the transaction.
+            applied @ Answer::Applied(_) => (
+                Some(StepResult::Committed {
+                    rows: None,
+                    record: None,
+                }),
+                applied,
+            ),
+            failed => (None, failed),
+        };
+        let receipt = request
+            .wants_receipt
+            .then(|| self.receipt(request, &answer, false, sent_after))
+            .flatten();
+        let report = report_in(&answer);
+        let ballot = report
+            .and_then(|report| report.ballot)
+            .map_or(0, |ballot| ballot.micros);
+        let reply = match result {
+            Some(result) => Ok(quorate_transaction::Reply { result, ballot }),
+            None => Err(match call.conclude(answer) {
+                Err(error @ RequestError::ConditionalUnknown { .. }) => Failure::Unknown(error),
+                Err(
+                    error @ RequestError::ConditionalTimeout {
+                        is_applied: true, ..
+                    },
+                ) => Failure::Late(error),
+                Err(error) => Failure::Refused(error),
+                Ok(_) => Failure::Unknown(unexpected_answer()),
+            }),
+        };
+        StepReply {
+            reply,
+            receipt,
+            lock_wait,
+        }
+    }
+
+    /// Returns the identity of a request: that of the client's idempotency key, or else a new one.
+    pub(crate) fn identity(&self, client_id: Option<ClientRequestId>) -> RequestIdentity {
+        RequestIdentity {
+            id: client_id.map_or_else(|| self.new_request_id(), |client_id| client_id.id),
+            is_clients: client_id.is_some(),
+            was_sent: client_id.is_some_and(|client_id| client_id.was_sent),
+        }
+    }
+
+    pub(crate) fn new_request_id(&self) -> RequestId {
         RequestId {
             micros: u64::try_from(self.context.clock.next_timestamp().micros()).unwrap_or(0),
             unique: Uuid::from_bytes(random_bytes(&self.context.world)),
@@ -89,11 +173,25 @@ impl<W: World> LwtService<W> {
     }
 }
 
+fn unexpected_answer() -> RequestError {
+    RequestError::Server(
+        "internal error: the LWT leader answered another kind of request".to_owned(),
+    )
+}
+
 /// The coordinator's state for one request while it tries leaders.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts about one request"
+)]
 struct LwtCall<'a, W: World> {
     lwt: &'a Arc<LwtService<W>>,
     request: &'a SerialRequest,
+    /// Whether the request may be repeated freely: a read, or any step but a Commit.
+    is_repeatable: bool,
     is_read: bool,
+    /// Whether the request is the Commit of an attempt, which must not go to a second leader (**TC1**).
+    is_sent_once: bool,
     id: RequestId,
     /// Whether the client chose the id, so that it cannot be replaced.
     has_client_id: bool,
@@ -102,7 +200,41 @@ struct LwtCall<'a, W: World> {
     tried: Vec<HostId>,
 }
 
-impl<W: World> LwtCall<'_, W> {
+impl<'a, W: World> LwtCall<'a, W> {
+    fn new(
+        lwt: &'a Arc<LwtService<W>>,
+        request: &'a SerialRequest,
+        identity: RequestIdentity,
+        kind: &RequestKind,
+    ) -> Self {
+        let (is_repeatable, is_sent_once) = match kind.step() {
+            Some(Step::Commit(commit)) => (false, commit.attempt.is_some()),
+            Some(_) => (true, false),
+            None => (kind.is_read(), false),
+        };
+        Self {
+            lwt,
+            request,
+            is_repeatable,
+            is_read: kind.is_read(),
+            is_sent_once,
+            id: identity.id,
+            has_client_id: identity.is_clients,
+            was_sent: identity.was_sent,
+            tried: Vec::new(),
+        }
+    }
+
+    /// Passes the receipt of a failed request to its recorder.
+    fn record_failure(&self, receipt: Option<Box<Receipt>>) {
+        if let Some(mut receipt) = receipt {
+            for entry in &mut receipt.replicas {
+                entry.asked |= self.tried.contains(&entry.replica.host_id);
+            }
+            self.request.recorder.failed(|| *receipt);
+        }
+    }
+
     /// Tries one leader after another. Returns the answer, and the time from the start until the last one was
     /// asked.
     async fn try_leaders(
@@ -111,7 +243,7 @@ impl<W: World> LwtCall<'_, W> {
         statements: &Statements,
     ) -> Result<(Answer, Duration), RequestError> {
         let (lwt, request) = (self.lwt, self.request);
-        let is_read = self.is_read;
+        let is_repeatable = self.is_repeatable;
         let (mut redirect, mut failed) = (None, None);
         for redirects in 0..REDIRECTS_MAX {
             let now = lwt.context.now();
@@ -135,7 +267,7 @@ impl<W: World> LwtCall<'_, W> {
             let leader_request = LeaderRequest {
                 instance: request.instance.clone(),
                 id: self.id,
-                was_sent: self.was_sent && !is_read,
+                was_sent: self.was_sent && !is_repeatable,
                 may_redirect: redirects < HANDOVERS_MAX,
                 epoch: request.metadata.epoch,
                 level: request.level,
@@ -175,15 +307,18 @@ impl<W: World> LwtCall<'_, W> {
                     return Ok((Answer::Unknown(RoundReport::default()), sent_after));
                 }
                 // CD2: this leader has done nothing, but another may have.
-                Answer::NotApplied(report) if self.was_sent && !is_read => {
+                Answer::NotApplied(report) if self.was_sent && !is_repeatable => {
                     return Ok((Answer::Unknown(report), sent_after));
                 }
-                Answer::Unavailable { .. } | Answer::Overloaded if self.was_sent && !is_read => {
+                Answer::Unavailable { .. } | Answer::Overloaded | Answer::LockTimeout
+                    if self.was_sent && !is_repeatable =>
+                {
                     return Ok((Answer::Unknown(RoundReport::default()), sent_after));
                 }
                 // The leader has given up early. Another can decide the request, as after a lost reply.
                 Answer::Unknown(_)
                     if redirects < HANDOVERS_MAX
+                        && !self.is_sent_once
                         && !request
                             .deadline
                             .remaining(lwt.context.now().after(REPLY_MARGIN))
@@ -202,7 +337,7 @@ impl<W: World> LwtCall<'_, W> {
         }
         let report = RoundReport::default();
         let answer = match failed {
-            _ if self.was_sent && !is_read => Answer::Unknown(report),
+            _ if self.was_sent && !is_repeatable => Answer::Unknown(report),
             Some(message) => Answer::Failed(message),
             None => Answer::NotApplied(report),
         };
@@ -243,11 +378,13 @@ impl<W: World> LwtCall<'_, W> {
         }
         self.tried.push(leader);
         self.was_sent = true;
-        None
+        self.is_sent_once
+            .then(|| Answer::Unknown(RoundReport::default()))
     }
 
     /// Returns the first live replica that was not tried yet, preferring those whose disk and clock are healthy,
-    /// then those that are not silent, and then those in this node's datacenter.
+    /// then those that are not silent, and then those in this node's datacenter. The waiters for a lock need one queue,
+    /// so a transactional table has the same leader for all datacenters.
     fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
         let lwt = self.lwt;
         let voters = Voters::of(&self.request.metadata, &self.request.instance)?;
@@ -258,11 +395,16 @@ impl<W: World> LwtCall<'_, W> {
             live.filter(|one| !self.tried.contains(&one.host_id))
         };
         let here = &lwt.context.identity().datacenter;
+        let table = self
+            .request
+            .metadata
+            .table_by_id(self.request.instance.table);
+        let prefers_local = !table.is_some_and(|table| table.is_transactional());
         let leader = live().min_by_key(|one| {
             (
                 lwt.context.health.is_impaired(one.host_id),
                 lwt.context.silence.contains(one.host_id),
-                one.datacenter != *here,
+                prefers_local && one.datacenter != *here,
             )
         });
         if leader.is_none() && !self.was_sent && self.tried.is_empty() {
@@ -277,10 +419,13 @@ impl<W: World> LwtCall<'_, W> {
         Ok(leader.map(|leader| leader.host_id))
     }
 
-    /// Returns the answer for a write that a leader which failed may have applied. The last leader cannot tell this
-    /// from a client's retry, and so has not checked the level.
-    #[cold]
-    fn check_level(&self, mut report: RoundReport) -> Answer {
+    /// Checks the level of a write that a leader which failed may have applied. The last leader cannot tell this from
+    /// a client's retry, and so has not checked it.
+    fn check_level(&self, answer: Answer) -> Answer {
+        let mut report = match answer {
+            Answer::Applied(report) if !self.tried.is_empty() && !has_committed(&report) => report,
+            answer => return answer,
+        };
         let (request, here) = (self.request, &self.lwt.context.identity().datacenter);
         let holders = &report.hosts;
         match shortfall(
@@ -303,7 +448,7 @@ impl<W: World> LwtCall<'_, W> {
         let serial_level = self.request.serial_level;
         // This answer rules out neither an earlier attempt nor one that an unresponsive leader still holds.
         if self.was_sent
-            && !self.is_read
+            && !self.is_repeatable
             && matches!(answer, Answer::Invalid(_) | Answer::Forgotten)
         {
             self.request.recorder.may_take_effect();
@@ -334,7 +479,7 @@ impl<W: World> LwtCall<'_, W> {
                 contentions: report.contentions,
                 is_applied: true,
             }),
-            Answer::NotApplied(report) | Answer::Unknown(report) if self.is_read => {
+            Answer::NotApplied(report) | Answer::Unknown(report) if self.is_repeatable => {
                 Err(RequestError::ReadTimeout {
                     level: serial_level,
                     received: report.received,
@@ -373,6 +518,20 @@ impl<W: World> LwtCall<'_, W> {
                 "the outcome of this LWT is no longer recorded; read the row to check its current state".to_owned(),
             )),
             Answer::Failed(message) => Err(RequestError::Server(message)),
+            Answer::Step(..) => Err(unexpected_answer()),
+            Answer::LockTimeout if self.is_read => Err(RequestError::ReadTimeout {
+                level: serial_level,
+                received: 0,
+                block_for: needed(&RoundReport::default()),
+                data_present: false,
+            }),
+            Answer::LockTimeout => Err(RequestError::ConditionalTimeout {
+                level: serial_level,
+                received: 0,
+                block_for: 0,
+                contentions: 0,
+                is_applied: false,
+            }),
             Answer::RetryWithNewId | Answer::NotLeader(_) => Err(RequestError::Server(
                 "no replica is available to lead LWTs for this partition; retry later".to_owned(),
             )),

@@ -10,43 +10,76 @@ use crate::services::prepared::CachedStatement;
 use futures_util::future::{Either, select};
 use quorate_cluster::Metadata;
 use quorate_data::paxos_state::{
-    Answer, LeaderRequest, MarkerValue, PaxosInstance, RequestKind, RoundReport, Statement,
+    Answer, LeaderRequest, Lock, MarkerValue, PaxosInstance, RequestId, RequestKind, RoundReport,
+    Statement,
 };
 use quorate_lwt::RequestState;
-use quorate_lwt::batch::batch_len;
+use quorate_lwt::queue::PartitionQueue;
 use quorate_query::BoundValue;
 use quorate_types::sync::lock;
-use quorate_types::{Monotonic, RequestError};
-use std::collections::{BTreeMap, VecDeque};
+use quorate_types::{Deadline, Monotonic, RequestError};
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use tokio::sync::oneshot;
 
-/// The maximum number of requests queued for one partition.
-const QUEUED_MAX: usize = 1_024;
+/// The wait behind one lock after which the leader asks whether its attempt still runs.
+const LOCK_CHECK_DELAY: Duration = Duration::from_millis(100);
+
+/// The requests of one partition.
+#[derive(Default)]
+struct Queue {
+    requests: PartitionQueue<Arc<QueuedRequest>>,
+    /// Wakes the partition's task while all its requests wait for a lock.
+    wake_tx: Option<oneshot::Sender<()>>,
+}
+
+/// The next task of a partition's leader.
+enum Next {
+    Serve(Vec<Arc<QueuedRequest>>),
+    /// All requests wait for this lock. The receiver completes when another one arrives.
+    Wait(Box<Lock>, oneshot::Receiver<()>),
+    End,
+}
 
 /// The queue of each partition that has requests.
 #[derive(Default)]
-pub(crate) struct LeaderQueues(Mutex<BTreeMap<PaxosInstance, VecDeque<Arc<QueuedRequest>>>>);
+pub(crate) struct LeaderQueues(Mutex<BTreeMap<PaxosInstance, Queue>>);
 
 impl LeaderQueues {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PaxosInstance, VecDeque<Arc<QueuedRequest>>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PaxosInstance, Queue>> {
         lock(&self.0)
     }
 
-    /// Takes the requests for the next round. If there are none, removes the queue.
-    fn next(&self, instance: &PaxosInstance, now: Monotonic) -> Vec<Arc<QueuedRequest>> {
+    /// Calls `update` with a partition's queue, and takes the requests for the next round. If none is left, removes
+    /// the queue.
+    fn next(
+        &self,
+        instance: &PaxosInstance,
+        now: Monotonic,
+        update: impl FnOnce(&mut PartitionQueue<Arc<QueuedRequest>>),
+    ) -> Next {
         let mut queues = self.lock();
         let Some(queue) = queues.get_mut(instance) else {
-            return Vec::new();
+            return Next::End;
         };
-        queue.retain(|one| one.is_open(now));
-        let count = batch_len(queue.iter().map(|one| &one.request));
-        let requests: Vec<_> = queue.drain(..count).collect();
-        if requests.is_empty() {
-            queues.remove(instance);
+        update(&mut queue.requests);
+        queue.requests.retain(|one| one.is_open(now));
+        for waiter in queue.requests.waiters() {
+            waiter.with_state(RequestState::on_waiting);
         }
-        requests
+        let requests = queue.requests.take_batch();
+        if !requests.is_empty() {
+            return Next::Serve(requests);
+        }
+        if let Some(held) = queue.requests.awaited_lock() {
+            let (wake_tx, wake_rx) = oneshot::channel();
+            queue.wake_tx = Some(wake_tx);
+            return Next::Wait(Box::new(held.clone()), wake_rx);
+        }
+        queues.remove(instance);
+        Next::End
     }
 }
 
@@ -79,7 +112,7 @@ impl<W: World> LwtService<W> {
             // is that this node's clock is behind, another leader may accept the request.
             return match request.kind {
                 RequestKind::Settle => Answer::Forgotten,
-                RequestKind::Read(_) | RequestKind::Write { .. } => {
+                RequestKind::Read(_) | RequestKind::Write { .. } | RequestKind::Step(_) => {
                     Answer::Failed("the LWT's request ID has a timestamp in the future; check that the clocks of the clients and nodes are synchronized".to_owned())
                 }
             };
@@ -91,10 +124,13 @@ impl<W: World> LwtService<W> {
             let mut queues = self.leader_queues.lock();
             let is_first = !queues.contains_key(&instance);
             let queue = queues.entry(instance.clone()).or_default();
-            if queue.len() >= QUEUED_MAX {
+            if !queue.requests.push(Arc::clone(&queued)) {
                 return Answer::Overloaded;
             }
-            queue.push_back(Arc::clone(&queued));
+            if let Some(wake_tx) = queue.wake_tx.take() {
+                // The task may have been woken by its timer.
+                let _ = wake_tx.send(());
+            }
             is_first
         };
         if is_first {
@@ -117,10 +153,8 @@ impl<W: World> LwtService<W> {
     /// Like [`Self::submit_locally`], for a request from a peer.
     pub(crate) async fn serve_as_leader(self: &Arc<Self>, request: LeaderRequest) -> Answer {
         let mut statements = Vec::new();
-        if let RequestKind::Write {
-            statements: given, ..
-        } = &request.kind
-        {
+        let given = request.kind.statements();
+        if !given.is_empty() {
             let metadata = self.context.current_metadata();
             for statement in given {
                 match self.plan_again(statement, &metadata) {
@@ -178,14 +212,43 @@ async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance)
         instance,
         has_ended: false,
     };
-    let mut rounds = Rounds::new(queue.lwt.clone(), queue.instance.clone());
+    let (lwt, instance) = (&queue.lwt, &queue.instance);
+    let (context, queues) = (&lwt.context, &lwt.leader_queues);
+    let mut rounds = Rounds::new(lwt.clone(), instance.clone());
+    // The attempt whose lock the requests wait for, and the time at which it is overdue.
+    let mut awaited: Option<(RequestId, Deadline)> = None;
+    let mut next = queues.next(instance, context.now(), |_| {});
     loop {
-        let leader_queues = &queue.lwt.leader_queues;
-        let requests = leader_queues.next(&queue.instance, queue.lwt.context.now());
-        if requests.is_empty() {
-            queue.has_ended = true;
-            return;
-        }
-        rounds.serve(requests).await;
+        next = match next {
+            Next::Serve(requests) => {
+                let (blocked, held) = rounds.serve(requests).await;
+                queues.next(instance, context.now(), |queue| {
+                    queue.on_served(blocked, held)
+                })
+            }
+            Next::Wait(held, wake_rx) => {
+                awaited.take_if(|(attempt, _)| *attempt != held.attempt);
+                let (_, due) = *awaited.get_or_insert_with(|| {
+                    (
+                        held.attempt,
+                        Deadline(context.now().after(LOCK_CHECK_DELAY)),
+                    )
+                });
+                select(
+                    wake_rx,
+                    Box::pin(context.world.sleep(due.remaining(context.now()))),
+                )
+                .await;
+                if due.has_passed(context.now()) {
+                    awaited = None;
+                    lwt.attempts.report_overdue(instance, &held);
+                    queues.next(instance, context.now(), PartitionQueue::probe)
+                } else {
+                    queues.next(instance, context.now(), |_| {})
+                }
+            }
+            Next::End => break,
+        };
     }
+    queue.has_ended = true;
 }

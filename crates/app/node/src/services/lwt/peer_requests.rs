@@ -3,6 +3,7 @@
 use super::LwtService;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
+use crate::membership::metadata_log::drain::is_drained;
 use crate::replica::acceptor::{Prepare, Refusal};
 use bytes::Bytes;
 use quorate_data::paxos_state::{Answer, Message, Promise, Reply};
@@ -29,6 +30,17 @@ impl<W: World> LwtService<W> {
                     return Ok(Reply::Answer(Answer::Failed(behind.message)));
                 }
                 return Ok(Reply::Answer(self.serve_as_leader(request).await));
+            }
+            Message::IsRunning(attempt) => Ok(Reply::Verdict(self.attempts.is_running(attempt))),
+            Message::IsDrained {
+                tables,
+                epoch,
+                layout,
+            } => {
+                self.metadata_service
+                    .wait_for_plan_epoch(from, epoch, None)
+                    .await?;
+                Ok(Reply::Verdict(is_drained(&self.context, &tables, layout)))
             }
             Message::Prepare(asked) => {
                 self.metadata_service

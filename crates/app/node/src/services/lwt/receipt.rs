@@ -134,7 +134,10 @@ pub(super) fn record_times(
         for (name, micros) in SLOW_QUERY_STEPS.into_iter().zip(&report.steps) {
             recorder.end_step(name, ended.min(sent_after + Duration::from_micros(*micros)));
         }
-        if !matches!(answer, Some(Answer::Applied(_) | Answer::Rows(..))) {
+        if !matches!(
+            answer,
+            Some(Answer::Applied(_) | Answer::Rows(..) | Answer::Step(..))
+        ) {
             last_step = "LWT unfinished round";
         }
     }
@@ -196,11 +199,12 @@ pub(super) fn has_committed(report: &RoundReport) -> bool {
     report.steps.len() == LEADER_STEPS.len()
 }
 
-const fn report_in(answer: &Answer) -> Option<&RoundReport> {
+pub(super) const fn report_in(answer: &Answer) -> Option<&RoundReport> {
     match answer {
         Answer::Applied(report)
         | Answer::AppliedLate(report)
         | Answer::Rows(_, report)
+        | Answer::Step(_, report, _)
         | Answer::NotApplied(report)
         | Answer::Unknown(report) => Some(report),
         _ => None,

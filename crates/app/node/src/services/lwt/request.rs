@@ -3,6 +3,7 @@
 use crate::services::prepared::CachedStatement;
 use quorate_data::paxos_state::{Answer, LeaderRequest};
 use quorate_lwt::RequestState;
+use quorate_lwt::queue::Queued;
 use quorate_query::{Account, BoundValue};
 use quorate_types::Monotonic;
 use quorate_types::sync::lock;
@@ -22,6 +23,12 @@ struct Shared {
     answer_tx: Option<oneshot::Sender<Answer>>,
     /// The reservation for the values of the latest evaluation.
     held: Option<Box<dyn Account>>,
+}
+
+impl Queued for QueuedRequest {
+    fn request(&self) -> &LeaderRequest {
+        &self.request
+    }
 }
 
 impl QueuedRequest {

@@ -15,12 +15,13 @@ use super::{LwtService, shortfall};
 use crate::World;
 use crate::replica::acceptor::Refusal;
 use quorate_cluster::{Metadata, Replica, TableSchema};
-use quorate_data::paxos_state::{Answer, PaxosInstance, RequestId, RequestKind};
+use quorate_data::paxos_state::{Answer, Lock, PaxosInstance, RequestId, RequestKind, RoundReport};
 use quorate_lwt::evaluate::{RoundReply, Snapshot};
 use quorate_lwt::leader::{Backoff, LeaderState, Proximity, Reaction};
 use quorate_lwt::prepare::merge_reads;
+use quorate_lwt::steps::ends_transactions;
 use quorate_lwt::{Promises, ReplicaPromise, RequestState, RoundError, Voters};
-use quorate_query::Conditional;
+use quorate_query::{Conditional, Transaction};
 use quorate_types::{Epoch, HostId, RequestError, Token};
 use std::sync::Arc;
 
@@ -39,13 +40,17 @@ pub(super) struct Rounds<W: World> {
     lwt: Arc<LwtService<W>>,
     instance: PaxosInstance,
     state: LeaderState,
+    /// The partition's lock according to the last evaluation.
+    held: Option<Lock>,
 }
 
 /// A request in a round.
 struct Item<'r> {
     queued: &'r Arc<QueuedRequest>,
-    /// The bound statements, if the request writes.
+    /// The bound statements, if the request is an LWT.
     conditional: Option<Conditional<'r>>,
+    /// The bound statements, if the request is a Commit.
+    transaction: Option<Box<Transaction<'r>>>,
     /// The indexes of its reads among those of the round.
     reads: Vec<usize>,
 }
@@ -67,17 +72,23 @@ impl<W: World> Rounds<W> {
             lwt,
             instance,
             state: LeaderState::default(),
+            held: None,
         }
     }
 
-    /// Runs rounds until every request is answered.
-    pub(super) async fn serve(&mut self, mut requests: Vec<Arc<QueuedRequest>>) {
-        let mut backoff = Backoff::default();
+    /// Runs rounds until every request is answered or must wait for a lock. Returns the latter, and the lock.
+    pub(super) async fn serve(
+        &mut self,
+        mut requests: Vec<Arc<QueuedRequest>>,
+    ) -> (Vec<Arc<QueuedRequest>>, Option<Lock>) {
+        let (mut backoff, mut blocked) = (Backoff::default(), Vec::new());
         loop {
             let begun = self.lwt.context.now();
             requests.retain(|one| one.is_open(begun));
+            blocked
+                .extend(requests.extract_if(.., |one| one.with_state(RequestState::take_blocked)));
             if requests.is_empty() {
-                return;
+                return (blocked, self.held.take());
             }
             let epoch = self.lwt.context.epoch();
             let Err(error) = self.round(&requests).await else {
@@ -204,7 +215,15 @@ impl<W: World> Rounds<W> {
         }
         let (writer, key) = (&self.lwt.writer, &self.instance.key);
         for one in requests {
-            if !matches!(one.request.kind, RequestKind::Write { .. }) {
+            let kind = &one.request.kind;
+            if ends_transactions(kind) {
+                continue;
+            }
+            if table.is_transactional() && self.instance.datacenter.is_some() {
+                // The mode was enabled after the request was planned.
+                one.refuse(Answer::NotApplied(RoundReport::default()));
+            }
+            if !kind.has_commit_level() {
                 continue;
             }
             let datacenter = Arc::from(String::from_utf8_lossy(&one.request.datacenter).as_ref());
@@ -228,11 +247,18 @@ impl<W: World> Rounds<W> {
         };
         self.check_available(&round_context, requests)?;
         let epoch = round_context.metadata.epoch;
-        let (items, commands) = self.bind(requests, epoch);
+        let (items, commands) = self.bind(requests, &round_context.metadata);
         if !self.state.needs_round(items.len()) {
             return Ok(());
         }
         let clock = u64::try_from(self.lwt.context.clock.next_timestamp().micros()).unwrap_or(0);
+        // TC4
+        let clock = items
+            .iter()
+            .fold(clock, |clock, item| match &item.queued.request.kind {
+                RequestKind::Step(request) => clock.max(request.after),
+                _ => clock,
+            });
         let ids: Vec<RequestId> = items.iter().map(|item| item.queued.request.id).collect();
         let round_ballot = self.state.ballot(self.lwt.context.me(), clock, &ids)?;
         let ballot = round_ballot.ballot;
@@ -253,11 +279,12 @@ impl<W: World> Rounds<W> {
             promises: Promises(&promises),
             commands: &commands,
             merged: &merged,
+            gate: self.gate(&round_context),
         };
         let (replies, change) =
             self.evaluate(&round_context, snapshot, &items, round_ballot.before)?;
         self.step_done(&items);
-        let Some((evaluated, rows)) = change else {
+        let Some(change) = change else {
             for (item, reply) in items.iter().zip(replies) {
                 item.reply(&round_context.metadata, &promises, reply);
             }
@@ -268,10 +295,11 @@ impl<W: World> Rounds<W> {
         let reproposal = self
             .reproposal(epoch, undecided, lacking, &promises)
             .await?;
-        let proposal = reproposal.into_proposal(ballot, evaluated, rows);
+        let reproposes = !reproposal.is_empty();
+        let proposal = reproposal.into_proposal(ballot, change);
 
         let commit = self
-            .decide(&round_context, proposal, &items, &replies)
+            .decide(&round_context, proposal, reproposes, &items, &replies)
             .await?;
         self.reply(&round_context.metadata, &promises, commit, &items, replies)
             .await;
@@ -289,7 +317,7 @@ impl<W: World> Rounds<W> {
 impl Item<'_> {
     /// Sends the request its reply from a successful round that commits nothing for it.
     fn reply(&self, metadata: &Metadata, promises: &[ReplicaPromise], reply: RoundReply) {
-        if reply == RoundReply::Applied && self.conditional.is_some() {
+        if reply == RoundReply::Applied && self.queued.request.kind.has_commit_level() {
             self.reply_applied_earlier(metadata, promises);
         } else {
             self.queued.answer(|state| state.on_round_done(reply));

@@ -78,15 +78,18 @@ impl<W: World> Rounds<W> {
     /// Gives every table one turn, and those with work further turns until the next round is due.
     async fn round(&mut self, next_round: Monotonic) {
         let context = self.service.context.clone();
-        let mut turns: VecDeque<Turn> = [context.tables("", ""), system_tables()]
-            .concat()
-            .into_iter()
-            .map(|table| Turn {
-                cutoffs: self.service.sweepable(&table),
-                table,
-                is_first: true,
-            })
-            .collect();
+        let mut turns: VecDeque<Turn> = [
+            context.tables("", ""),
+            system_tables(&context.current_metadata()),
+        ]
+        .concat()
+        .into_iter()
+        .map(|table| Turn {
+            cutoffs: self.service.sweepable(&table),
+            table,
+            is_first: true,
+        })
+        .collect();
         // This comes after reading the clock for the purge times, so that no jump can fall in between.
         let Some(now) = context.clock.purge_time() else {
             return;

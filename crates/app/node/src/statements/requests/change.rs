@@ -7,7 +7,8 @@ use crate::statements::access::authored;
 use futures_util::future::select;
 use quorate_cluster::SchemaChange::{AlterKeyspace, AlterTable};
 use quorate_cluster::{
-    Change, Metadata, RoutineKind, RoutineName, TableChange, TableConsistency, Transformation,
+    Change, Metadata, RoutineKind, RoutineName, TableChange, TableConsistency, TransactionalMode,
+    Transformation,
 };
 use quorate_query::SchemaPlan;
 use quorate_request::{Outcome, Response, SchemaChange, SchemaChangeKind, SchemaTarget};
@@ -30,7 +31,7 @@ impl<W: World> Executor<W> {
         {
             request
                 .metadata
-                .apply(&transformation)
+                .preview(&transformation)
                 .map_err(quorate_query::refused)?;
             return Ok(Outcome::Void.into());
         }
@@ -41,7 +42,9 @@ impl<W: World> Executor<W> {
                 table,
                 change: TableChange::SetOptions(options),
                 ..
-            }) if options.contains_key(TableConsistency::NAME) => {
+            }) if options.contains_key(TableConsistency::NAME)
+                || options.contains_key(TransactionalMode::NAME) =>
+            {
                 Some((keyspace.clone(), table.clone()))
             }
             _ => None,
@@ -124,7 +127,7 @@ impl<W: World> Executor<W> {
         let metadata = self.context.current_metadata();
         if metadata.layout.aborted == movement {
             return Err(RequestError::Invalid(
-                "The consistency option was not changed, because its movement was aborted; any other options of the statement were applied"
+                "The consistency or transactional_mode option was not changed, because its movement was aborted; any other options of the statement were applied"
                     .to_owned(),
             ));
         }
@@ -148,6 +151,8 @@ fn consistency_warnings(
         let pending = metadata
             .movement
             .as_ref()
+            // The option that applies while a mode is being enabled is not the user's.
+            .filter(|_| metadata.pending_mode(table.id).is_none())
             .and_then(|movement| movement.consistency.get(&table.id));
         Some(*pending.unwrap_or(&table.options.consistency))
     };
@@ -184,6 +189,7 @@ fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarge
         | Change::TruncateCancelled(_)
         | Change::Backups
         | Change::Settings
+        | Change::Drain(_)
         | Change::JobStarted(_)
         | Change::Restored
         | Change::ViewBuilt => {

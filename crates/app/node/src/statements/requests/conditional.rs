@@ -4,13 +4,15 @@ use super::{Executor, Request};
 use crate::World;
 use crate::replica::acceptor::unix_micros;
 use crate::services::lwt::{
-    ClientRequestId, Outcome as Decided, SerialRequest, Statements, to_wire_statements,
+    ClientRequestId, Outcome as Decided, SerialRequest, Statements, serial_level_for,
+    to_wire_statements,
 };
 use crate::services::prepared::CachedStatement;
 use quorate_cluster::{ReplicationStrategy, Setting, TableSchema};
 use quorate_coordinator::Receipt;
 use quorate_data::counter::operation::{InvalidOperationId, check_id};
 use quorate_data::paxos_state::{PaxosInstance, RequestId, RequestKind, request_uuid};
+use quorate_lwt::accept::transactional_level;
 use quorate_query::{BoundValue, Conditional, Plan, verdict};
 use quorate_request::{Outcome, Response};
 use quorate_types::{ConsistencyLevel, RequestError, Token};
@@ -67,9 +69,13 @@ impl<W: World> Executor<W> {
                 .lwt
                 .instance_of(table, conditional.key().clone(), serial_level),
             serial_level,
-            level: request
-                .session
-                .write_level(request.level, &request.metadata, table.id),
+            level: if table.is_transactional() {
+                transactional_level(request.level)
+            } else {
+                request
+                    .session
+                    .write_level(request.level, &request.metadata, table.id)
+            },
             started: request.started,
             compiled_after: self.context.now().since(request.started),
             deadline: request.deadline(self.context.live.duration(Setting::WriteTimeout)),
@@ -132,7 +138,7 @@ impl<W: World> Executor<W> {
 
     /// Returns the request id for the client's idempotency key, if any. The id also covers the statements, so
     /// a key that is reused for other statements does not return the first outcome.
-    fn client_request_id(
+    pub(super) fn client_request_id(
         &self,
         request: &Request<'_>,
         instance: &PaxosInstance,
@@ -187,10 +193,10 @@ impl<W: World> Executor<W> {
                 "consistency level {level} not compatible with replication strategy (org.apache.cassandra.locator.SimpleStrategy)"
             ));
         }
-        Ok(serial_level)
+        Ok(serial_level_for(table, serial_level))
     }
 
-    /// Determines the outcome of an LWT. If it has not been applied by now, it never will be.
+    /// Determines the outcome of an LWT or a transaction. If it has not been applied by now, it never will be.
     pub(super) async fn settle_request(
         &self,
         request: &Request<'_>,
@@ -219,6 +225,9 @@ impl<W: World> Executor<W> {
         let (decided, receipt) = settled.await?;
         let receipt = self.note_decision(request, instance, receipt);
         let is_applied = matches!(decided, Decided::Applied(_));
+        if is_applied && table.is_transactional() && instance.datacenter.is_none() {
+            self.transactions.finish_request(instance, id).await?;
+        }
         Ok(Response {
             receipt,
             ..Outcome::Rows(verdict(table, is_applied)).into()

@@ -8,10 +8,12 @@ mod schema;
 
 use super::{Executor, Request};
 use crate::World;
+use crate::context::live_settings::violation_message;
+use crate::context::value_sizes::largest_value;
 use bytes::Bytes;
 use quorate_cluster::{Guardrail, Setting, TableSchema, Violation, is_system_keyspace, level_bit};
-use quorate_data::{CellState, Mutation, Row};
-use quorate_query::{BatchKind, Conditional, SelectExecution, SelectPlan};
+use quorate_data::Mutation;
+use quorate_query::{BatchKind, Conditional, SelectExecution, SelectPlan, Transaction};
 use quorate_types::{ConsistencyLevel, RequestError, murmur3_h1};
 
 /// The checks of one request, which add to its warnings.
@@ -76,7 +78,7 @@ impl<W: World> Executor<W> {
                 "the query on {} scanned {tombstones} tombstones",
                 table.full_name()
             );
-            warnings.push(message(Guardrail::Tombstones, violation, &detail));
+            warnings.push(violation_message(Guardrail::Tombstones, violation, &detail));
         }
     }
 
@@ -143,14 +145,55 @@ impl<W: World> Executor<W> {
     }
 }
 
-fn message(guardrail: Guardrail, violation: Violation, detail: &str) -> String {
-    let Violation { setting, limit, .. } = violation;
-    format!(
-        "Guardrail {} violated: {detail}; {} is {}",
-        guardrail.name(),
-        setting.name(),
-        setting.format(limit)
-    )
+/// Checks a transaction before it locks anything, and returns its warnings. `is_batch` says that it is a plain batch.
+pub(super) fn guard_transaction<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    transaction: &Transaction<'_>,
+    is_batch: bool,
+) -> Result<Vec<String>, RequestError> {
+    let (live, partitions, mut warnings) =
+        (&executor.context.live, transaction.partitions(), Vec::new());
+    let mut checks = executor.checks(request, &mut warnings);
+    let has_batch_limits = is_batch && partitions.len() > 1;
+    if has_batch_limits || live.is_configured(Guardrail::ColumnValueSize) {
+        let mutations =
+            executor.with_context(request, &[], None, |context| transaction.preview(context));
+        if has_batch_limits {
+            checks.batch(BatchKind::Logged, &mutations)?;
+        }
+        checks.value_sizes(&mutations)?;
+    }
+    if live.has_guardrails() {
+        let writes = partitions.iter().any(|partition| partition.is_written);
+        checks.level(
+            if writes {
+                Guardrail::WriteLevels
+            } else {
+                Guardrail::ReadLevels
+            },
+            request.level,
+        )?;
+        for (query, keys) in transaction.queries() {
+            let of_table = partitions
+                .iter()
+                .filter(|partition| partition.table.id == query.table().id);
+            let slices = of_table
+                .flat_map(|partition| &partition.reads)
+                .map(|read| read.slices.len());
+            checks.filtering(query)?;
+            checks.key_counts(query.table(), keys, slices.max().unwrap_or(0))?;
+        }
+        for partition in partitions {
+            let access = if partition.is_written {
+                Access::Write
+            } else {
+                Access::Read
+            };
+            checks.rate(&partition.table, &partition.key, access)?;
+        }
+    }
+    Ok(warnings)
 }
 
 impl<W: World> Checks<'_, W> {
@@ -175,7 +218,7 @@ impl<W: World> Checks<'_, W> {
         violation: Violation,
         detail: &str,
     ) -> Result<(), RequestError> {
-        let mut message = message(guardrail, violation, detail);
+        let mut message = violation_message(guardrail, violation, detail);
         let login = self.request.options.login.as_ref();
         let is_rejected = violation.fails
             && !login.is_some_and(|login| self.request.metadata.is_superuser(&login.role));
@@ -207,11 +250,7 @@ impl<W: World> Checks<'_, W> {
     ) -> Result<(), RequestError> {
         let (table, options) = (plan.table(), self.request.options);
         self.level(Guardrail::ReadLevels, self.request.level)?;
-        if plan.filters_rows() {
-            self.check(Guardrail::AllowFiltering, 0, || {
-                format!("the query on {} needs ALLOW FILTERING", table.full_name())
-            })?;
-        }
+        self.filtering(plan)?;
         // The maximum page size disables paging.
         if let Some(rows) = options.page_size.filter(|rows| *rows != u32::MAX) {
             self.check(Guardrail::PageSize, rows.into(), || {
@@ -221,20 +260,11 @@ impl<W: World> Checks<'_, W> {
                 )
             })?;
         }
-        let keys = execution.partition_keys().count() as u64;
-        self.check(Guardrail::PartitionKeys, keys, || {
-            format!(
-                "the query on {} names {keys} partition keys",
-                table.full_name()
-            )
-        })?;
-        let product = keys.max(execution.slice_count() as u64);
-        self.check(Guardrail::CartesianProduct, product, || {
-            format!(
-                "the IN restrictions on {} combine to {product} keys",
-                table.full_name()
-            )
-        })?;
+        self.key_counts(
+            table,
+            execution.partition_keys().count(),
+            execution.slice_count(),
+        )?;
         // Later pages are not counted: each would be charged for all partitions of the query.
         if options.paging_state.as_deref().is_none_or(<[u8]>::is_empty) {
             for key in execution.partition_keys() {
@@ -242,6 +272,41 @@ impl<W: World> Checks<'_, W> {
             }
         }
         Ok(())
+    }
+
+    fn filtering(&mut self, plan: &SelectPlan) -> Result<(), RequestError> {
+        if !plan.filters_rows() {
+            return Ok(());
+        }
+        self.check(Guardrail::AllowFiltering, 0, || {
+            format!(
+                "the query on {} needs ALLOW FILTERING",
+                plan.table().full_name()
+            )
+        })
+    }
+
+    /// Checks the numbers of partitions and of clustering slices that a query names.
+    fn key_counts(
+        &mut self,
+        table: &TableSchema,
+        partitions: usize,
+        slices: usize,
+    ) -> Result<(), RequestError> {
+        let keys = partitions as u64;
+        self.check(Guardrail::PartitionKeys, keys, || {
+            format!(
+                "the query on {} names {keys} partition keys",
+                table.full_name()
+            )
+        })?;
+        let product = keys.max(slices as u64);
+        self.check(Guardrail::CartesianProduct, product, || {
+            format!(
+                "the IN restrictions on {} combine to {product} keys",
+                table.full_name()
+            )
+        })
     }
 
     #[inline(never)]
@@ -284,46 +349,16 @@ impl<W: World> Checks<'_, W> {
         self.rate(conditional.table(), conditional.key(), Access::Write)
     }
 
-    /// Checks the largest written value. Deletions are exempt, so that oversized data can be removed.
+    /// Checks the largest written value.
     fn value_sizes(&mut self, mutations: &[Mutation]) -> Result<(), RequestError> {
-        let (live, request) = (&self.executor.context.live, self.request);
-        let mut largest = None;
-        for mutation in mutations {
-            // Decode only the rows that are large enough to contain a violation.
-            let rows = mutation
-                .entries
-                .iter()
-                .filter(|entry| {
-                    live.violation(Guardrail::ColumnValueSize, entry.fragment.len() as u64)
-                        .is_some()
-                })
-                .filter_map(|entry| Row::decode_shared(&entry.fragment).ok());
-            for cell in rows.flat_map(|row| row.cells) {
-                if let CellState::Live(value) | CellState::Expiring(value, _) = &cell.state
-                    && cell.column != quorate_data::spelling::COLUMN
-                {
-                    // The path holds a set element or a map key.
-                    let bytes = value.len().max(cell.path.as_deref().map_or(0, <[u8]>::len));
-                    largest = largest.max(Some((bytes, mutation.table, cell.column)));
-                }
-            }
+        match largest_value(
+            &self.executor.context.live,
+            &self.request.metadata,
+            mutations,
+        ) {
+            Some((bytes, detail)) => self.check(Guardrail::ColumnValueSize, bytes, || detail),
+            None => Ok(()),
         }
-        let Some((bytes, table, column)) = largest else {
-            return Ok(());
-        };
-        self.check(Guardrail::ColumnValueSize, bytes as u64, || {
-            let name = request.metadata.table_by_id(table).and_then(|table| {
-                Some(format!(
-                    "{}.{:.256}",
-                    table.full_name(),
-                    table.column_by_id(column)?.name
-                ))
-            });
-            format!(
-                "a value of column {} has {bytes} bytes",
-                name.unwrap_or_default()
-            )
-        })
     }
 
     /// Counts a request against the rate limit of its partition.

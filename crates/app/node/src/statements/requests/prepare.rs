@@ -73,7 +73,8 @@ impl<W: World> Executor<W> {
             partition_key_markers: prepared.partition_key_markers.clone(),
             is_idempotent: prepared.is_idempotent,
             is_select: matches!(prepared.plan, Plan::Rows(RowPlan::Select(_))),
-            is_conditional: is_conditional(&prepared.plan),
+            is_conditional: is_conditional(&prepared.plan)
+                || matches!(&prepared.plan, Plan::Rows(rows) if rows.runs_as_transaction()),
         })
     }
 

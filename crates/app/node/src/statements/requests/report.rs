@@ -359,6 +359,7 @@ const fn replica_counts(error: &RequestError) -> (u32, u32) {
 fn operation_of(plan: &Plan) -> Operation {
     match plan {
         Plan::Rows(rows) if rows.is_conditional() => Operation::Conditional,
+        Plan::Rows(RowPlan::Transaction(_)) => Operation::Transaction,
         Plan::Rows(RowPlan::Select(_)) => Operation::Read,
         Plan::Rows(RowPlan::Modify(_) | RowPlan::Batch(_)) | Plan::Load { .. } => Operation::Write,
         _ => Operation::Other,
@@ -370,6 +371,7 @@ fn table_of(plan: &Plan) -> Option<TableId> {
         Plan::Rows(RowPlan::Select(select)) => Some(select.table().id),
         Plan::Rows(RowPlan::Modify(modify)) => Some(modify.table().id),
         Plan::Rows(RowPlan::Batch(batch)) => batch.tables().next().map(|table| table.id),
+        Plan::Rows(RowPlan::Transaction(plan)) => plan.tables().next().map(|table| table.id),
         Plan::Load { table, .. } => Some(table.id),
         _ => None,
     }

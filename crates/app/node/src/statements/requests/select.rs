@@ -1,5 +1,6 @@
 //! Executes `SELECT` on tables, views and system tables.
 
+use super::transaction::{read_snapshot, reads_serially};
 use super::{Executor, Request};
 use crate::World;
 use crate::context::history::Observation;
@@ -15,7 +16,7 @@ use quorate_data::{DataReply, ReadCommand};
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
 use quorate_request::{FREE_BYTES, Outcome, Reservation, Response, Share};
-use quorate_types::{Deadline, RequestError};
+use quorate_types::{ConsistencyLevel, Deadline, RequestError};
 use smallvec::SmallVec;
 use std::time::Duration;
 
@@ -45,6 +46,9 @@ impl<W: World> Executor<W> {
             system_table =
                 Box::pin(tables.report_table(plan.table(), &request.metadata, login)).await?;
         }
+        if reads_serially(request, plan, &execution) {
+            read.level = ConsistencyLevel::Serial;
+        }
         read.freshness = freshness(request, &read, &execution, system_table.is_some())?;
         let mut receipt: Option<Box<Receipt>> = None;
         let mut held = empty_reservation(request);
@@ -62,7 +66,8 @@ impl<W: World> Executor<W> {
             if commands.is_empty() {
                 break;
             }
-            if request.level.is_serial() && commands.len() > 1 {
+            let needs_snapshot = read.level.is_serial() && commands.len() > 1;
+            if needs_snapshot && !read.table.is_transactional() {
                 return Err(one_partition_only());
             }
             // Many applications mistake a short page for the last one, so a page grows while memory allows.
@@ -90,6 +95,8 @@ impl<W: World> Executor<W> {
             let read_one = |command| self.read_one(request, &read, command, is_single);
             let reads = if is_single {
                 vec![read_one(commands.swap_remove(0)).await]
+            } else if needs_snapshot {
+                Box::pin(snapshot_reads(self, request, &read, commands)).await
             } else {
                 Box::pin(join_all(commands.into_iter().map(read_one))).await
             };
@@ -170,7 +177,7 @@ impl<W: World> Executor<W> {
         read: &ReadRequest,
         command: ReadCommand,
         is_single: bool,
-    ) -> Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError> {
+    ) -> ReadResult {
         let nothing = || empty_reservation(request);
         let (reply, receipt) = if read.table.view.is_some() {
             Box::pin(self.views.read_view(read, command, &nothing)).await?
@@ -265,6 +272,28 @@ impl<W: World> Executor<W> {
             *table = filled.unwrap_or_default();
         }
     }
+}
+
+/// The reply to one read, with its receipt and the memory that is reserved for it.
+type ReadResult = Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError>;
+
+/// Reads several partitions of a transactional table on one snapshot.
+async fn snapshot_reads<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    read: &ReadRequest,
+    commands: Vec<ReadCommand>,
+) -> Vec<ReadResult> {
+    let (replies, mut receipt) = match read_snapshot(executor, request, read, commands).await {
+        Ok(read) => read,
+        Err(error) => return vec![Err(error)],
+    };
+    let reserve = |reply: DataReply| {
+        let mut held = empty_reservation(request);
+        held.resize(reply.bytes())?;
+        Ok((reply, receipt.take(), held))
+    };
+    replies.into_iter().map(reserve).collect()
 }
 
 fn entry_count(replies: &[DataReply]) -> usize {
@@ -384,6 +413,7 @@ fn response(mut rows: ResultSet, receipt: Option<Box<Receipt>>, held: Reservatio
         columns: None,
         tracing_id: None,
         session_token: None,
+        applied: None,
         held,
     }
 }

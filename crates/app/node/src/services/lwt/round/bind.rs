@@ -3,13 +3,16 @@
 use super::{Item, Rounds};
 use crate::World;
 use crate::services::lwt::request::QueuedRequest;
-use quorate_cluster::Setting;
+use quorate_cluster::{Metadata, Setting};
 use quorate_data::ReadCommand;
-use quorate_data::paxos_state::RequestKind;
+use quorate_data::paxos_state::{Commit, RequestKind, Step};
 use quorate_lwt::batch::ReadSet;
-use quorate_query::{BoundValue, Budget, Conditional, Context, Plan, TimestampLimits};
+use quorate_query::{
+    BoundValue, Budget, Conditional, Context, StatementWithValues, TimestampLimits, Transaction,
+    TransactionPartition,
+};
 use quorate_types::{
-    ConsistencyLevel, Deadline, Epoch, NowInSeconds, RequestError, WriteTimestamp, WriteType,
+    ConsistencyLevel, Deadline, NowInSeconds, RequestError, WriteTimestamp, WriteType,
 };
 use std::sync::{Arc, OnceLock};
 
@@ -18,7 +21,7 @@ impl<W: World> Rounds<W> {
     pub(super) fn bind<'r>(
         &self,
         requests: &'r [Arc<QueuedRequest>],
-        epoch: Epoch,
+        metadata: &Metadata,
     ) -> (Vec<Item<'r>>, Vec<ReadCommand>) {
         let (mut items, mut read_set) = (Vec::new(), ReadSet::default());
         let now = self.lwt.context.now();
@@ -28,25 +31,79 @@ impl<W: World> Rounds<W> {
             if read_set.is_full() {
                 break;
             }
-            let bound = match &queued.request.kind {
-                RequestKind::Settle => Ok((None, Vec::new())),
-                RequestKind::Read(command) => read_set
-                    .add_serial_read(command.clone())
-                    .map(|reads| (None, reads)),
-                RequestKind::Write { .. } => self
-                    .bind_write(queued, &deadline)
-                    .map(|(conditional, reads)| (Some(conditional), read_set.add(reads))),
-            };
-            match bound {
-                Ok((conditional, reads)) => items.push(Item {
-                    queued,
-                    conditional,
-                    reads,
-                }),
+            match self.bind_item(queued, metadata, &mut read_set, &deadline) {
+                Ok(item) => items.push(item),
                 Err(error) => queued.answer(|state| state.on_bind_failed(&error)),
             }
         }
-        (items, read_set.into_commands(epoch))
+        (items, read_set.into_commands(metadata.epoch))
+    }
+
+    fn bind_item<'r>(
+        &self,
+        queued: &'r Arc<QueuedRequest>,
+        metadata: &Metadata,
+        read_set: &mut ReadSet,
+        deadline: &OnceLock<Deadline>,
+    ) -> Result<Item<'r>, RequestError> {
+        let (mut conditional, mut transaction) = (None, None);
+        let reads = match &queued.request.kind {
+            RequestKind::Settle => Vec::new(),
+            RequestKind::Read(command) => read_set.add_serial_read(command.clone())?,
+            RequestKind::Write { .. } => {
+                let (bound, reads) = self.bind_write(queued, deadline)?;
+                conditional = Some(bound);
+                read_set.add(reads)
+            }
+            RequestKind::Step(request) => match &request.step {
+                Step::Read { reads, .. } | Step::Lock { reads, .. } => {
+                    read_set.add_step_reads(reads)?
+                }
+                Step::Commit(commit) => {
+                    transaction = Some(self.bind_commit(queued, commit, metadata, deadline)?);
+                    read_set.add_step_reads(&commit.reads)?
+                }
+                _ => Vec::new(),
+            },
+        };
+        Ok(Item {
+            queued,
+            conditional,
+            transaction,
+            reads,
+        })
+    }
+
+    /// Binds the statements of a transaction. This node may have planned them under a newer schema.
+    fn bind_commit<'r>(
+        &self,
+        queued: &'r QueuedRequest,
+        commit: &Commit,
+        metadata: &Metadata,
+        deadline: &OnceLock<Deadline>,
+    ) -> Result<Box<Transaction<'r>>, RequestError> {
+        let statements = plans_of(queued)?;
+        let transaction = self.with_context(queued, deadline, WriteTimestamp::MIN, |context| {
+            Transaction::bind(&statements, commit.seed, metadata, context)
+        })?;
+        let partitions = transaction.partitions();
+        let read_counts = commit
+            .locked_rows
+            .iter()
+            .map(Vec::len)
+            .chain([commit.reads.commands.len()]);
+        let is_primary = |last: &TransactionPartition| {
+            (last.table.id, &last.key) == (self.instance.table, &self.instance.key)
+        };
+        if !partitions.last().is_some_and(is_primary)
+            || !partitions.iter().map(|one| one.reads.len()).eq(read_counts)
+        {
+            return Err(RequestError::Invalid(
+                "The schema of a table changed during the transaction; nothing was written"
+                    .to_owned(),
+            ));
+        }
+        Ok(Box::new(transaction))
     }
 
     /// Binds the statements of a write, and returns the reads that they need.
@@ -59,15 +116,7 @@ impl<W: World> Rounds<W> {
             queued.request.kind,
             RequestKind::Write { is_batch: true, .. }
         );
-        let statements = queued.statements.iter().map(|(plan, values)| {
-            let (Plan::Rows(rows) | Plan::ExplainConsistency(rows)) = &plan.prepared.plan else {
-                return Err(RequestError::Invalid(
-                    "an LWT must be an INSERT, UPDATE or DELETE statement".to_owned(),
-                ));
-            };
-            Ok((rows, values.as_slice(), None))
-        });
-        let statements = statements.collect::<Result<Vec<_>, _>>()?;
+        let statements = plans_of(queued)?;
         self.with_context(queued, deadline, WriteTimestamp::MIN, |context| {
             let conditional = Conditional::bind(&statements, is_batch, context)?;
             let conditional = conditional.of_partition(self.instance.key.clone());
@@ -86,11 +135,16 @@ impl<W: World> Rounds<W> {
         timestamp: WriteTimestamp,
         act: impl FnOnce(&mut Context<'_>) -> T,
     ) -> T {
-        let (now, now_millis) = match queued.request.kind {
-            RequestKind::Write {
-                now, now_millis, ..
-            } => (now, now_millis),
-            RequestKind::Read(_) | RequestKind::Settle => (NowInSeconds(0), 0),
+        let kind = &queued.request.kind;
+        let (now, now_millis) = match (kind, kind.step()) {
+            (
+                RequestKind::Write {
+                    now, now_millis, ..
+                },
+                _,
+            ) => (*now, *now_millis),
+            (_, Some(Step::Commit(commit))) => (commit.now, commit.now_millis),
+            _ => (NowInSeconds(0), 0),
         };
         let world = &self.lwt.context.world;
         let mut uuids = || {
@@ -138,6 +192,17 @@ impl<W: World> Rounds<W> {
         }
         result
     }
+}
+
+/// Returns the plans and values of a request's statements.
+fn plans_of(queued: &QueuedRequest) -> Result<Vec<StatementWithValues<'_, '_>>, RequestError> {
+    let statements = queued.statements.iter().map(|(cached, values)| {
+        let rows = cached.prepared.plan.rows().ok_or_else(|| {
+            RequestError::Invalid("an LWT must be an INSERT, UPDATE or DELETE statement".to_owned())
+        })?;
+        Ok((rows, values.as_slice(), None))
+    });
+    statements.collect()
 }
 
 /// Returns the approximate size of a value in its request.

@@ -3,23 +3,50 @@
 
 use super::{Item, RoundContext, Rounds};
 use crate::World;
-use quorate_cluster::Metadata;
-use quorate_data::Mutation;
-use quorate_data::paxos_state::LwtOutcomes;
+use crate::context::live_settings::violation_message;
+use crate::context::value_sizes::largest_value;
+use crate::replica::acceptor::unix_micros;
+use crate::services::lwt::decode_rows;
+use quorate_cluster::{Guardrail, Metadata};
+use quorate_data::paxos_state::{Answer, Commit, Step};
+use quorate_data::{DataReply, Mutation};
 use quorate_lwt::evaluate::{
-    ConditionCheck, Evaluated, Evaluation, EvaluationStep, RoundReply, Snapshot,
+    Change, ConditionCheck, Evaluated, Evaluation, EvaluationStep, READ_LIMIT, RoundReply,
+    Snapshot, TransactionGate,
 };
 use quorate_lwt::{RequestState, RoundError};
-use quorate_types::{Deadline, RequestError};
+use quorate_query::{Plan, RowPlan, Transaction};
+use quorate_transaction::limits::{READ_BYTES_MAX, check_written, record_bytes_max};
+use quorate_types::{ConsistencyLevel, Deadline, RequestError};
 use std::sync::OnceLock;
 
-/// The reply to each request of a round, and the outcomes and rows to propose, if a proposal is needed.
-type RoundResult = (Vec<RoundReply>, Option<(LwtOutcomes, Mutation)>);
+/// How far ahead of the leader's clock the timestamp of a transaction across partitions may be, in microseconds.
+const TIMESTAMP_AHEAD_MAX_MICROS: u64 = 60_000_000;
+
+/// The reply to each request of a round, and the change to propose, if a proposal is needed.
+type RoundResult = (Vec<RoundReply>, Option<Change>);
 
 impl<W: World> Rounds<W> {
+    /// Returns the conditions for the steps of transactions in a round.
+    pub(super) fn gate(&self, round_context: &RoundContext) -> TransactionGate {
+        let (table, transactions) = (&round_context.table, &round_context.metadata.transactions);
+        let Some(fence) = transactions.fences.get(&table.id) else {
+            return TransactionGate::default();
+        };
+        let now_micros = unix_micros(&self.lwt.context);
+        TransactionGate {
+            is_transactional: table.is_transactional(),
+            is_draining: transactions.drain_step(table.id).is_some(),
+            fence: *fence,
+            timestamp_max: now_micros.saturating_add(TIMESTAMP_AHEAD_MAX_MICROS),
+            record_bytes_max: record_bytes_max(self.lwt.context.config.mutation_bytes_max),
+            now_micros,
+        }
+    }
+
     /// Evaluates all requests in order. Their write timestamps are later than `before`.
     pub(super) fn evaluate(
-        &self,
+        &mut self,
         round_context: &RoundContext,
         snapshot: Snapshot<'_>,
         items: &[Item<'_>],
@@ -31,7 +58,9 @@ impl<W: World> Rounds<W> {
             metadata.epoch,
             self.instance.key.clone(),
         );
-        let writes = items.iter().filter(|item| item.conditional.is_some());
+        let writes = items
+            .iter()
+            .filter(|item| !item.queued.request.kind.is_read());
         let write_reads = writes.flat_map(|item| &item.reads).copied();
         let mut evaluation = Evaluation::new(snapshot, before, empty, write_reads);
         let mut replies = Vec::with_capacity(items.len());
@@ -42,10 +71,41 @@ impl<W: World> Rounds<W> {
                 queued.with_state(|state| state.candidate(&queued.request, &item.reads));
             let evaluated = match evaluation.begin(index, candidate)? {
                 EvaluationStep::Done(evaluated) => evaluated,
-                EvaluationStep::Check(check) => evaluation.on_checked(
-                    &check,
-                    self.check_conditions(metadata, item, &check, &deadline),
-                ),
+                EvaluationStep::Check(check) => {
+                    match (queued.request.kind.step(), &item.transaction) {
+                        (Some(Step::Commit(commit)), Some(transaction)) => {
+                            let written = self.run_transaction(
+                                metadata,
+                                item,
+                                (commit, transaction),
+                                &check,
+                                &deadline,
+                            );
+                            match written {
+                                Err(RequestError::Unavailable {
+                                    level,
+                                    required,
+                                    alive,
+                                    ..
+                                }) => {
+                                    queued.refuse(Answer::Unavailable {
+                                        level,
+                                        required,
+                                        alive,
+                                    });
+                                    Evaluated::Reply(RoundReply::Deferred)
+                                }
+                                written => {
+                                    evaluation.on_commit_checked(&check, commit.attempt, written)
+                                }
+                            }
+                        }
+                        _ => evaluation.on_checked(
+                            &check,
+                            self.check_conditions(metadata, item, &check, &deadline),
+                        ),
+                    }
+                }
             };
             replies.push(match evaluated {
                 Evaluated::Reply(reply) => reply,
@@ -57,10 +117,93 @@ impl<W: World> Rounds<W> {
                     queued.with_state(RequestState::on_restart);
                     RoundReply::Deferred
                 }
+                Evaluated::Blocked => {
+                    queued.with_state(RequestState::on_blocked);
+                    RoundReply::Deferred
+                }
             });
         }
+        self.held = evaluation.lock().cloned();
         let change = evaluation.finish(&replies);
         Ok((replies, change))
+    }
+
+    /// Returns the mutations of a transaction for all its partitions. There are none if its condition does not hold.
+    fn run_transaction(
+        &self,
+        metadata: &Metadata,
+        item: &Item<'_>,
+        (commit, transaction): (&Commit, &Transaction<'_>),
+        check: &ConditionCheck,
+        deadline: &OnceLock<Deadline>,
+    ) -> Result<Vec<Mutation>, RequestError> {
+        let mut rows = decode_rows(&commit.locked_rows)?;
+        rows.push(check.rows.clone());
+        if rows.iter().flatten().map(DataReply::bytes).sum::<usize>() > READ_BYTES_MAX {
+            return Err(RequestError::Invalid(READ_LIMIT.to_owned()));
+        }
+        let mutations = self.with_context(item.queued, deadline, check.timestamp, |context| {
+            transaction.evaluate(&rows, metadata, context)
+        })?;
+        let mutations = mutations.unwrap_or_default();
+        // A plain write to one partition may be as large as on any table.
+        let is_explicit = |plan: &Plan| matches!(plan.rows(), Some(RowPlan::Transaction(_)));
+        if commit.attempt.is_some()
+            || item
+                .queued
+                .statements
+                .iter()
+                .any(|(cached, _)| is_explicit(&cached.prepared.plan))
+        {
+            let bytes = mutations.iter().map(Mutation::encoded_len).sum();
+            check_written(bytes, self.lwt.context.config.mutation_bytes_max)?;
+        }
+        // The coordinator has checked the values that do not depend on stored rows.
+        let live = &self.lwt.context.live;
+        if commit.is_guarded
+            && let Some((bytes, detail)) = largest_value(live, metadata, &mutations)
+            && let Some(violation) = live.violation(Guardrail::ColumnValueSize, bytes)
+            && violation.fails
+        {
+            live.count_violation(Guardrail::ColumnValueSize, true);
+            return Err(RequestError::Invalid(violation_message(
+                Guardrail::ColumnValueSize,
+                violation,
+                &detail,
+            )));
+        }
+        self.check_view_entries(metadata, &mutations)?;
+        Ok(mutations)
+    }
+
+    /// Checks that the views can store the entries for a transaction's writes, and that their replicas are up. A Finish
+    /// cannot be refused, and would keep its partition locked until it succeeds.
+    fn check_view_entries(
+        &self,
+        metadata: &Metadata,
+        mutations: &[Mutation],
+    ) -> Result<(), RequestError> {
+        if !metadata.has_views() {
+            return Ok(());
+        }
+        let (writer, mut all) = (&self.lwt.writer, mutations.to_vec());
+        writer.add_view_entries(metadata, &mut all)?;
+        for mutation in &all {
+            if let Some(table) = metadata
+                .table_by_id(mutation.table)
+                .filter(|table| table.view.is_some())
+            {
+                let datacenter = &self.lwt.context.identity().datacenter;
+                writer.plan_commit(
+                    metadata,
+                    table,
+                    &mutation.key,
+                    ConsistencyLevel::Quorum,
+                    datacenter,
+                )?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the mutation of a write, or `None` if one of its conditions does not hold.

@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_cluster::Metadata;
 use quorate_data::paxos_state::{
-    LeaderRequest, Message, Proposal, Propose, Reply, RequestId, RequestKind,
+    Answer, LeaderRequest, Message, Proposal, Propose, Reply, RequestId, RequestKind,
 };
 use quorate_data::{EncodedMutation, Mutation};
 use quorate_internode::{PeerReply, PeerRequest};
@@ -87,6 +87,7 @@ impl<W: World> Rounds<W> {
         &mut self,
         round_context: &RoundContext,
         proposal: Proposal,
+        reproposes: bool,
         items: &[Item<'_>],
         replies: &[RoundReply],
     ) -> Result<Commit<W>, RoundError> {
@@ -94,9 +95,11 @@ impl<W: World> Rounds<W> {
         let undecided = EncodedMutation::from(proposal.undecided());
         let decided = EncodedMutation::from(proposal.decided());
         let bytes = undecided.bytes().len().max(decided.bytes().len());
-        self.check_size(items, bytes, !proposal.reproposed.is_empty())?;
-        let write = items.iter().find(|item| item.conditional.is_some());
-        let write = write.map(|item| &item.queued.request);
+        self.check_size(items, bytes, reproposes)?;
+        let write = items
+            .iter()
+            .map(|item| &item.queued.request)
+            .find(|request| request.kind.has_commit_level());
         let are_views_written = self
             .write_view_entries(round_context, &proposal, write)
             .await?;
@@ -190,7 +193,12 @@ impl<W: World> Rounds<W> {
             return Ok(());
         };
         if let ([only], Some(reason)) = (items, oversized.rejection) {
-            only.queued.with_state(|state| state.forbid(reason));
+            if only.conditional.is_some() || only.transaction.is_some() {
+                only.queued.with_state(|state| state.forbid(reason));
+            } else {
+                // A Commit has checked the sizes, unless the nodes have different limits. Fail instead of looping.
+                only.queued.refuse(Answer::Failed(reason));
+            }
         }
         Err(RoundError::Changed)
     }
@@ -320,7 +328,7 @@ impl<W: World> Rounds<W> {
         if !commit.is_readable
             && replies
                 .iter()
-                .any(|reply| matches!(reply, RoundReply::Rows(_)))
+                .any(|reply| matches!(reply, RoundReply::Rows(_) | RoundReply::Step(_)))
         {
             // The rows may include the proposal, which a later read in the client's session must find on a replica.
             commit.running.done_locally().await;
@@ -329,6 +337,9 @@ impl<W: World> Rounds<W> {
         for (item, reply) in items.iter().zip(replies) {
             match reply {
                 RoundReply::Applied if commit.requests.contains(&item.queued.request.id) => {
+                    applied.push(Arc::clone(item.queued));
+                }
+                RoundReply::Step(result) if result.is_proposed() => {
                     applied.push(Arc::clone(item.queued));
                 }
                 other => item.reply(metadata, promises, other),

@@ -24,6 +24,7 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
             (RequestId { micros, unique }, LwtOutcome::Applied)
         };
         let last = Accepted {
+            transactions: None,
             ballot: Ballot {
                 micros: 10_000,
                 proposer: host(1),

@@ -3,12 +3,13 @@
 
 use super::super::{Executor, Request};
 use crate::World;
-use quorate_cluster::{ReplicaSet, TableSchema};
+use quorate_cluster::{ReplicaSet, TableSchema, TransactionalMode};
 use quorate_coordinator::{BlockFor, one_partition_only, ring_pieces};
 use quorate_engine::Engine;
+use quorate_lwt::accept::transactional_level;
 use quorate_query::{BoundValue, Description, ExplainPlan, RowPlan, Target, explanation};
 use quorate_request::{Outcome, Response};
-use quorate_types::{RequestError, Token, TokenRange};
+use quorate_types::{ConsistencyLevel, RequestError, Token, TokenRange};
 
 impl<W: World> Executor<W> {
     pub(in super::super) async fn explain(
@@ -27,10 +28,14 @@ impl<W: World> Executor<W> {
         let mut description = self.with_context(request, values, names, |context| {
             plan.describe(&request.metadata, context, choice.as_ref())
         })?;
-        let is_read = matches!(plan.rows(), RowPlan::Select(_));
+        let is_read = match plan.rows() {
+            RowPlan::Transaction(transaction) => !transaction.writes(),
+            rows => matches!(rows, RowPlan::Select(_)),
+        };
+        let is_transaction = plan.rows().runs_as_transaction();
         let targets = std::mem::take(&mut description.targets);
         for (table, target) in &targets {
-            let text = self.describe_target(request, table, target, is_read)?;
+            let text = self.describe_target(request, table, target, is_read, is_transaction)?;
             if targets.len() == 1 {
                 description.add("partitions", text);
                 self.add_replicas(request, table, target, &mut description);
@@ -49,8 +54,16 @@ impl<W: World> Executor<W> {
         table: &TableSchema,
         target: &Target,
         is_read: bool,
+        is_transaction: bool,
     ) -> Result<String, RequestError> {
-        let (metadata, level) = (&request.metadata, request.level);
+        let metadata = &request.metadata;
+        let is_full = table.options.transactional_mode == TransactionalMode::Full;
+        let level = match target {
+            _ if is_transaction && !is_read => transactional_level(request.level),
+            Target::Range(_) => request.level,
+            _ if is_transaction || is_full && is_read => ConsistencyLevel::Serial,
+            _ => request.level,
+        };
         let (extent, token) = match target {
             Target::Tokens(tokens) => match tokens.first() {
                 Some(first) => (tokens.len().to_string(), *first),
@@ -77,7 +90,10 @@ impl<W: World> Executor<W> {
         };
         let is_single = target.count() == Some(1);
         if is_read && level.is_serial() {
-            return if is_single || matches!(target, Target::Unknown { .. }) {
+            return if is_single
+                || matches!(target, Target::Unknown { .. })
+                || table.is_transactional() && matches!(target, Target::Tokens(_))
+            {
                 Ok(format!("{extent} (a Paxos read at {level})"))
             } else {
                 Err(one_partition_only())

@@ -1,0 +1,226 @@
+//! Drains the transactions on some tables before an entry that could split them. `quorate_cluster` has the steps.
+
+use super::{CommitError, MetadataService};
+use crate::World;
+use crate::context::NodeContext;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorate_cluster::{Change, DrainChange, DrainStep, Metadata, Refused, Transformation};
+use quorate_data::paxos_state::{Message, Reply};
+use quorate_internode::{PeerReply, PeerRequest};
+use quorate_types::{
+    ConsistencyLevel, Deadline, Epoch, HostId, ProtocolBug, RequestError, TableId,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest time for which an entry waits for its tables to be drained.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The time after which a drain is cancelled although its owner replies, because the owner has restarted.
+const ABANDONED: Duration = Duration::from_secs(10);
+/// The timeout of one round of questions, and the pause between rounds.
+const ROUND: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(20);
+
+type Committed = Result<(Change, Arc<Metadata>), CommitError>;
+
+/// Drains `tables`, and commits the transformation that has needed it.
+pub(super) async fn commit_after_drain<W: World>(
+    service: &Arc<MetadataService<W>>,
+    mut tables: BTreeSet<TableId>,
+    transformation: Transformation,
+) -> Committed {
+    let context = &service.context;
+    let deadline = Deadline(context.now().after(TIMEOUT));
+    loop {
+        // Without majorities, transactions would be paused in vain.
+        check_majorities(
+            &context.current_metadata(),
+            &tables,
+            context.liveness_check(),
+        )?;
+        let start = Transformation::Drain(DrainChange::Start {
+            tables: tables.clone(),
+            owner: context.me(),
+        });
+        let (Change::Drain(id), _) = service.propose_once_confirmed(start).await? else {
+            return Err(CommitError::Overtaken);
+        };
+        let drain = Drain {
+            service,
+            id,
+            tables: &tables,
+        };
+        let committed = match drain.confirm(deadline).await {
+            Ok(()) => service.propose_once_confirmed(transformation.clone()).await,
+            Err(error) => Err(error),
+        };
+        if context
+            .current_metadata()
+            .transactions
+            .drains
+            .contains_key(&id)
+        {
+            cancel(service, id).await;
+        }
+        match committed {
+            Err(CommitError::Refused(Refused::NeedsDrain(needed)))
+                if !deadline.has_passed(context.now()) =>
+            {
+                tables = needed;
+            }
+            Err(CommitError::NotDrained(_)) if !deadline.has_passed(context.now()) => {}
+            committed => return committed,
+        }
+    }
+}
+
+/// A drain that this node has started.
+struct Drain<'d, W: World> {
+    service: &'d Arc<MetadataService<W>>,
+    id: Epoch,
+    tables: &'d BTreeSet<TableId>,
+}
+
+impl<W: World> Drain<'_, W> {
+    /// Takes the drain to its last step (**TD1**).
+    async fn confirm(&self, deadline: Deadline) -> Result<(), CommitError> {
+        self.wait_until_clear(deadline).await?;
+        self.advance(DrainStep::Frozen).await?;
+        // A frozen table resolves nothing, so a marker that remains needs a new drain.
+        self.wait_until_clear(Deadline(self.service.context.now().after(ROUND)))
+            .await?;
+        self.advance(DrainStep::Confirmed).await
+    }
+
+    async fn advance(&self, step: DrainStep) -> Result<(), CommitError> {
+        let change = Transformation::Drain(DrainChange::Advance {
+            drain: self.id,
+            step,
+        });
+        self.service.propose_once_confirmed(change).await.map(drop)
+    }
+
+    /// Waits until a majority of every range's replicas has the current epoch, and no lock or commit record.
+    async fn wait_until_clear(&self, deadline: Deadline) -> Result<(), CommitError> {
+        let context = &self.service.context;
+        loop {
+            let metadata = context.current_metadata();
+            let (tables, layout) = (
+                Vec::from_iter(self.tables.iter().copied()),
+                metadata.layout.changed,
+            );
+            let mut clear =
+                BTreeSet::from_iter(is_drained(context, &tables, layout).then(|| context.me()));
+            let question = Message::IsDrained {
+                tables,
+                epoch: metadata.epoch,
+                layout,
+            };
+            let (question, until) = (question.encode(), Deadline(context.now().after(ROUND)));
+            let mut replies: FuturesUnordered<_> = metadata
+                .present_nodes()
+                .map(|node| node.host_id)
+                .filter(|host| *host != context.me() && context.is_peer_up(*host))
+                .map(|host| {
+                    let reply = context.ask_peer(host, PeerRequest::Lwt(question.clone()), until);
+                    async move { (host, reply.await) }
+                })
+                .collect();
+            let shortfall = loop {
+                let Err(shortfall) =
+                    check_majorities(&metadata, self.tables, |host| clear.contains(&host))
+                else {
+                    return Ok(());
+                };
+                match replies.next().await {
+                    Some((host, Ok(PeerReply::Lwt(reply))))
+                        if Reply::decode(&reply) == Ok(Reply::Verdict(true)) =>
+                    {
+                        clear.insert(host);
+                    }
+                    Some(_) => {}
+                    None => break shortfall,
+                }
+            };
+            if deadline.has_passed(context.now()) {
+                return Err(shortfall);
+            }
+            context.world.sleep(PAUSE).await;
+        }
+    }
+}
+
+fn check_majorities(
+    metadata: &Metadata,
+    tables: &BTreeSet<TableId>,
+    counts: impl Fn(HostId) -> bool,
+) -> Result<(), CommitError> {
+    match metadata.lacking_majority(tables, counts) {
+        None => Ok(()),
+        Some((required, alive)) => Err(CommitError::NotDrained(RequestError::Unavailable {
+            level: ConsistencyLevel::Serial,
+            required,
+            alive,
+            datacenter: None,
+        })),
+    }
+}
+
+/// Returns whether this node has no lock or commit record in these tables, under the placement of epoch `layout`.
+pub(crate) fn is_drained<W: World>(
+    context: &NodeContext<W>,
+    tables: &[TableId],
+    layout: Epoch,
+) -> bool {
+    let is_clear = context.markers.are_clear(tables) || ProtocolBug::SkipDrain.is_injected();
+    is_clear
+        && context.peek().layout.changed == layout
+        && !tables.iter().any(|table| context.fence.covers(*table))
+}
+
+async fn cancel<W: World>(service: &Arc<MetadataService<W>>, drain: Epoch) {
+    let change = Transformation::Drain(DrainChange::Cancel { drain });
+    if let Err(error) = service.propose_once_confirmed(change).await {
+        tracing::warn!(%drain, %error, "cannot end a pause of transactions yet; will retry");
+    }
+}
+
+/// Returns whether a node replies at all. A wrong guess only makes it start its drain again.
+async fn replies<W: World>(context: &NodeContext<W>, host: HostId) -> bool {
+    let question = Message::IsDrained {
+        tables: Vec::new(),
+        epoch: Epoch::NONE,
+        layout: Epoch::NONE,
+    };
+    let until = Deadline(context.now().after(ROUND));
+    host == context.me()
+        || context
+            .ask_peer(host, PeerRequest::Lwt(question.encode()), until)
+            .await
+            .is_ok()
+}
+
+/// Cancels the drains whose owners have failed. Runs forever.
+pub(crate) async fn cancel_abandoned_drains<W: World>(service: Arc<MetadataService<W>>) {
+    let context = &service.context;
+    let (mut seen, mut first_seen) = (0, BTreeMap::new());
+    loop {
+        let metadata = context.current_metadata();
+        let drains = &metadata.transactions.drains;
+        first_seen.retain(|id, _| drains.contains_key(id));
+        if drains.is_empty() {
+            seen = context.change_after(seen).await;
+            continue;
+        }
+        for (id, drain) in drains {
+            let since = *first_seen.entry(*id).or_insert_with(|| context.now());
+            let age = context.now().since(since);
+            if age >= ABANDONED || age >= ROUND && !replies(context, drain.owner).await {
+                cancel(&service, *id).await;
+            }
+        }
+        context.world.sleep(ROUND).await;
+    }
+}

@@ -1,0 +1,539 @@
+//! Coordinates transactions: sends the steps that [`quorate_transaction::Coordinator`] returns to the leaders of their
+//! partitions, and converts its outcome to a result. `recovery.rs` ends the transactions that others have abandoned.
+
+mod recovery;
+
+use super::lwt::{
+    ClientRequestId, LwtService, RequestIdentity, SerialRequest, Statements, StepReply,
+};
+use crate::World;
+use crate::context::NodeContext;
+use crate::coordinator::recorder::Recorder;
+use crate::coordinator::session::Session;
+use crate::coordinator::write_path::{Writer, mode_has_changed};
+use bytes::Bytes;
+use futures_util::future::{join_all, select};
+use futures_util::{StreamExt, stream};
+use quorate_cluster::{Metadata, Setting};
+use quorate_coordinator::{
+    Guarantee, PartitionReceipt, PartitionRole, Receipt, TransactionReceipt,
+};
+use quorate_data::paxos_state::{Commit, PaxosInstance, RequestId, Step, StepResult};
+use quorate_lwt::evaluate::READ_LIMIT;
+use quorate_lwt::leader::Backoff;
+use quorate_transaction::limits::READ_BYTES_MAX;
+use quorate_transaction::{Action, Call, Coordinator, Failure, Member, Outcome, Replies, Reply};
+use quorate_types::{ConsistencyLevel, Deadline, RequestError, Token};
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// The number of a transaction's reads that are in flight together. It bounds the rows that can arrive beyond the limit.
+const READS_AT_ONCE: usize = 32;
+/// The attempts that follow each other without a pause.
+const PROMPT_ATTEMPTS: u32 = 2;
+
+/// A transaction to run.
+pub(crate) struct TransactionRequest<'a> {
+    /// The parameters of its steps. The partition is the primary, and the level is that of its writes.
+    pub(crate) serial: SerialRequest,
+    pub(crate) members: Vec<Member>,
+    /// The statements of a transaction that may write, and their plans on this node.
+    pub(crate) commit: Option<(Commit, &'a Statements)>,
+    pub(crate) client_id: Option<ClientRequestId>,
+    pub(crate) session: &'a Session,
+}
+
+/// The result of a successful transaction.
+pub(crate) struct Completed {
+    /// The encoded rows of each partition, unless they were lost with the reply of the Commit.
+    pub(crate) rows: Option<Vec<Vec<Bytes>>>,
+    pub(crate) has_written: bool,
+    pub(crate) receipt: Option<Box<Receipt>>,
+}
+
+/// Coordinates transactions, and resolves abandoned ones.
+pub(crate) struct TransactionService<W: World> {
+    context: Arc<NodeContext<W>>,
+    writer: Arc<Writer<W>>,
+    lwt: Arc<LwtService<W>>,
+    /// The locks that this node is checking or resolving.
+    resolving: Mutex<BTreeSet<(PaxosInstance, RequestId)>>,
+    /// Whether the engine had lost writes at startup, and so perhaps markers.
+    has_lost_writes: bool,
+}
+
+impl<W: World> TransactionService<W> {
+    pub(crate) fn new(
+        context: &Arc<NodeContext<W>>,
+        writer: &Arc<Writer<W>>,
+        lwt: &Arc<LwtService<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            writer: writer.clone(),
+            lwt: lwt.clone(),
+            resolving: Mutex::default(),
+            has_lost_writes: quorate_engine::Engine::lost_writes(context.engine()).is_some(),
+        })
+    }
+
+    /// Runs a transaction. If the future is dropped, a resolver removes its locks.
+    pub(crate) async fn run(
+        self: &Arc<Self>,
+        request: TransactionRequest<'_>,
+    ) -> Result<Completed, RequestError> {
+        let context = &self.context;
+        context.clock.check_time_is_known()?;
+        let identity = self.lwt.identity(request.client_id);
+        let (commit, statements) = request.commit.unzip();
+        let mut run = Run {
+            service: self,
+            serial: request.serial,
+            statements,
+            session: request.session,
+            identity,
+            read_bytes: AtomicUsize::new(0),
+            waits: BTreeMap::new(),
+            receipt: None,
+        };
+        let mut coordinator =
+            Coordinator::new(context.me(), request.members, commit, identity.was_sent).ok_or_else(
+                || {
+                    RequestError::Server(
+                        "internal error: a transaction has no partition".to_owned(),
+                    )
+                },
+            )?;
+        let (mut backoff, mut running) = (Backoff::default(), None);
+        loop {
+            match coordinator.action() {
+                Action::Begin => {
+                    drop(running.take());
+                    if coordinator.attempts() >= PROMPT_ATTEMPTS {
+                        context
+                            .world
+                            .sleep(backoff.pause(Duration::ZERO, context.world.random()))
+                            .await;
+                    }
+                    match run.prepare_attempt(&coordinator).await {
+                        Ok(()) => {
+                            let attempt = self.lwt.new_request_id();
+                            running = Some(self.lwt.attempts.begin(attempt));
+                            coordinator.begin(attempt, run.serial.metadata.epoch);
+                        }
+                        Err(error) => coordinator.give_up(error),
+                    }
+                }
+                Action::Call(calls) => {
+                    run.identity.was_sent = coordinator.has_doubt();
+                    coordinator.on_replies(run.send_all(calls).await);
+                }
+                Action::Answer { outcome, cleanup } => {
+                    if !cleanup.is_empty() {
+                        let service = self.clone();
+                        context.world.spawn(Box::pin(async move {
+                            service.send_internal(cleanup).await;
+                        }));
+                    }
+                    return run.conclude(&coordinator, outcome);
+                }
+            }
+        }
+    }
+
+    /// Sends steps that no client waits for.
+    async fn send_internal(&self, calls: Vec<Call>) -> Replies<RequestError> {
+        let (context, started) = (&self.context, self.context.now());
+        let sent = calls.into_iter().map(|call| async move {
+            let serial = SerialRequest {
+                metadata: context.current_metadata(),
+                instance: call.partition.clone(),
+                serial_level: ConsistencyLevel::Serial,
+                level: ConsistencyLevel::Quorum,
+                started,
+                compiled_after: Duration::ZERO,
+                deadline: Deadline(started.after(context.live.duration(Setting::WriteTimeout))),
+                wants_receipt: false,
+                recorder: Recorder::default(),
+            };
+            self.send(&serial, &mut self.lwt.identity(None), call, &[])
+                .await
+                .reply
+        });
+        join_all(sent).await
+    }
+
+    /// Sends one step.
+    async fn send(
+        &self,
+        serial: &SerialRequest,
+        identity: &mut RequestIdentity,
+        call: Call,
+        statements: &Statements,
+    ) -> StepReply {
+        let metadata = &serial.metadata;
+        if metadata.epoch >= call.epoch && metadata.table_by_id(call.partition.table).is_none() {
+            // The table was drained before it was dropped, so it had no lock or record (TD1).
+            let result = StepResult::Done {
+                lock: None,
+                records: Vec::new(),
+            };
+            return StepReply {
+                reply: Ok(Reply { result, ballot: 0 }),
+                receipt: None,
+                lock_wait: Duration::ZERO,
+            };
+        }
+        Box::pin(
+            self.lwt
+                .send_step(serial, identity, call.request, statements),
+        )
+        .await
+    }
+}
+
+/// The state of one transaction on its coordinator, apart from the protocol's.
+struct Run<'a, W: World> {
+    service: &'a TransactionService<W>,
+    /// Has the metadata of the current attempt.
+    serial: SerialRequest,
+    /// The plans of a transaction that may write.
+    statements: Option<&'a Statements>,
+    session: &'a Session,
+    identity: RequestIdentity,
+    /// The size of the rows that the current attempt has received.
+    read_bytes: AtomicUsize,
+    /// The time for which all attempts have waited for locks at each partition.
+    waits: BTreeMap<PaxosInstance, Duration>,
+    /// The receipt of the step that has decided the transaction, or has failed.
+    receipt: Option<Box<Receipt>>,
+}
+
+impl<W: World> Run<'_, W> {
+    /// Waits for the drains of the transaction's tables, and checks that an attempt can succeed before it locks anything.
+    async fn prepare_attempt(
+        &mut self,
+        coordinator: &Coordinator<RequestError>,
+    ) -> Result<(), RequestError> {
+        let (context, members) = (&self.service.context, coordinator.members());
+        let is_paused = |metadata: &Metadata| {
+            let is_draining = |member: &Member| {
+                metadata
+                    .transactions
+                    .drain_step(member.instance.table)
+                    .is_some()
+            };
+            members.len() > 1 && members.iter().any(is_draining)
+        };
+        let mut seen = context.last_change();
+        let metadata = loop {
+            let (metadata, left) = (
+                context.current_metadata(),
+                self.serial.deadline.remaining(context.now()),
+            );
+            if left.is_zero() {
+                return Err(timeout(ConsistencyLevel::Serial, 0, 1, false));
+            }
+            if !is_paused(&metadata) {
+                break metadata;
+            }
+            select(
+                pin!(context.change_after(seen)),
+                pin!(context.world.sleep(left)),
+            )
+            .await;
+            seen = context.last_change();
+        };
+        for member in members {
+            let table = metadata
+                .table_by_id(member.instance.table)
+                .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
+            if !table.is_transactional() {
+                return Err(mode_has_changed(table));
+            }
+            if members.len() > 1 {
+                let level = if member.is_written {
+                    self.serial.level
+                } else {
+                    ConsistencyLevel::Quorum
+                };
+                let datacenter = &context.identity().datacenter;
+                self.service.writer.plan_commit(
+                    &metadata,
+                    table,
+                    &member.instance.key,
+                    level,
+                    datacenter,
+                )?;
+            }
+        }
+        if coordinator.attempts() > 0 {
+            context.metrics.transaction_retried();
+        }
+        self.serial.metadata = metadata;
+        self.read_bytes = AtomicUsize::new(0);
+        Ok(())
+    }
+
+    async fn send_all(&mut self, calls: Vec<Call>) -> Replies<RequestError> {
+        let returns_rows = |call: &Call| matches!(&call.request.step, Step::Read { reads, .. } | Step::Lock { reads, .. } if !reads.commands.is_empty());
+        let at_once = if calls.iter().any(returns_rows) {
+            READS_AT_ONCE
+        } else {
+            calls.len().max(1)
+        };
+        let sent: Vec<_> = calls.into_iter().map(|call| self.send(call)).collect();
+        let sent: Vec<_> = stream::iter(sent).buffered(at_once).collect().await;
+        let mut replies = Vec::with_capacity(sent.len());
+        for Sent {
+            partition,
+            is_evaluation,
+            commit_id,
+            step,
+        } in sent
+        {
+            self.identity.id = commit_id.unwrap_or(self.identity.id);
+            if let (Ok(_), Some(receipt)) = (&step.reply, &step.receipt) {
+                let token = Token::of_key(&partition.key);
+                self.session
+                    .decided(&self.service.context, partition.table, token, receipt);
+            }
+            if step.receipt.is_some()
+                && (step.reply.is_err() || is_evaluation && partition == self.serial.instance)
+            {
+                self.receipt = step.receipt;
+            }
+            if is_evaluation && self.serial.wants_receipt {
+                *self.waits.entry(partition).or_default() += step.lock_wait;
+            }
+            replies.push(step.reply);
+        }
+        replies
+    }
+
+    async fn send(&self, call: Call) -> Sent {
+        let service = self.service;
+        let mut serial = SerialRequest {
+            instance: call.partition.clone(),
+            ..self.serial.clone()
+        };
+        let (mut is_commit, mut is_limited, mut is_evaluation) = (false, false, true);
+        match &call.request.step {
+            Step::Commit(_) => is_commit = true,
+            Step::Read { reads, .. } | Step::Lock { reads, .. } => {
+                serial.level = ConsistencyLevel::Quorum;
+                is_limited = !reads.is_paged;
+            }
+            step => {
+                // These steps do not depend on the attempt's epoch, and its replicas may have changed.
+                serial.metadata = service.context.current_metadata();
+                is_evaluation = false;
+                if !matches!(step, Step::Finish { write: Some(_), .. }) {
+                    serial.level = ConsistencyLevel::Quorum;
+                }
+            }
+        }
+        let (mut identity, statements) = match self.statements {
+            Some(statements) if is_commit => (self.identity, statements),
+            _ => (service.lwt.identity(None), &[][..]),
+        };
+        let is_over_limit =
+            || is_limited && self.read_bytes.load(Ordering::Relaxed) > READ_BYTES_MAX;
+        let too_large = || {
+            Err(Failure::Refused(RequestError::Invalid(
+                READ_LIMIT.to_owned(),
+            )))
+        };
+        let partition = call.partition.clone();
+        let mut step = if is_over_limit() {
+            StepReply {
+                reply: too_large(),
+                receipt: None,
+                lock_wait: Duration::ZERO,
+            }
+        } else {
+            service.send(&serial, &mut identity, call, statements).await
+        };
+        if let Ok(Reply {
+            result: StepResult::Read { rows, .. } | StepResult::Locked(rows),
+            ..
+        }) = &step.reply
+        {
+            self.read_bytes
+                .fetch_add(rows.iter().map(Bytes::len).sum(), Ordering::Relaxed);
+            if is_over_limit() {
+                step.reply = too_large();
+            }
+        }
+        Sent {
+            partition,
+            is_evaluation,
+            commit_id: is_commit.then_some(identity.id),
+            step,
+        }
+    }
+
+    fn conclude(
+        mut self,
+        coordinator: &Coordinator<RequestError>,
+        outcome: Outcome<RequestError>,
+    ) -> Result<Completed, RequestError> {
+        let mut receipt = self.receipt.take();
+        if let Some(receipt) = &mut receipt {
+            receipt.transaction = Some(Box::new(self.describe(coordinator)));
+        }
+        let serial = &self.serial;
+        if !matches!(
+            outcome,
+            Outcome::Failed(_)
+                | Outcome::Evaluated {
+                    has_written: false,
+                    ..
+                }
+        ) {
+            serial.recorder.may_take_effect(); // OC1
+        }
+        let (rows, has_written) = match outcome {
+            Outcome::Evaluated { rows, has_written } => (Some(rows), has_written),
+            Outcome::Applied { was_resolved }
+                if !was_resolved || serial.level == ConsistencyLevel::Quorum =>
+            {
+                (None, true)
+            }
+            failed => {
+                if let Some(receipt) = receipt {
+                    serial.recorder.failed(|| *receipt);
+                }
+                return Err(self.error_for(failed));
+            }
+        };
+        if let Some(receipt) = &mut receipt {
+            receipt.guarantees.add(Guarantee::StrictlySerializable);
+        }
+        Ok(Completed {
+            rows,
+            has_written,
+            receipt,
+        })
+    }
+
+    /// Returns the client's error. The error of a step describes only that step, so its kind depends on the outcome.
+    fn error_for(&self, outcome: Outcome<RequestError>) -> RequestError {
+        let counts = |error: &RequestError| match *error {
+            RequestError::ConditionalTimeout {
+                level,
+                received,
+                block_for,
+                ..
+            }
+            | RequestError::ConditionalUnknown {
+                level,
+                received,
+                block_for,
+                ..
+            }
+            | RequestError::ReadTimeout {
+                level,
+                received,
+                block_for,
+                ..
+            } => Some((level, received, block_for)),
+            _ => None,
+        };
+        let unknown_counts = (ConsistencyLevel::Serial, 0, 1);
+        match outcome {
+            Outcome::Failed(error) => match counts(&error) {
+                Some((level, received, block_for)) if self.statements.is_some() => {
+                    timeout(level, received, block_for, false)
+                }
+                Some((level, received, block_for)) => RequestError::ReadTimeout {
+                    level,
+                    received,
+                    block_for: block_for.max(1),
+                    data_present: false,
+                },
+                None => error,
+            },
+            Outcome::Unknown(error) => {
+                let (_, received, block_for) = counts(&error).unwrap_or(unknown_counts);
+                RequestError::ConditionalUnknown {
+                    level: ConsistencyLevel::Serial,
+                    received,
+                    block_for,
+                    ticket: format!("0x{:x}", self.serial.instance.ticket(self.identity.id)),
+                }
+            }
+            Outcome::AppliedLate(error) => {
+                let (_, received, block_for) = counts(&error).unwrap_or(unknown_counts);
+                // The counts may be those of an earlier round trip of the step, which every replica answered.
+                let block_for = block_for.max(1);
+                let received = received.min(block_for - 1);
+                timeout(self.serial.level, received, block_for, true)
+            }
+            Outcome::Evaluated { .. } | Outcome::Applied { .. } => {
+                timeout(self.serial.level, 0, 1, true)
+            }
+        }
+    }
+
+    fn describe(&self, coordinator: &Coordinator<RequestError>) -> TransactionReceipt {
+        let partition = |member: &Member| PartitionReceipt {
+            table: self
+                .serial
+                .metadata
+                .table_by_id(member.instance.table)
+                .map(|table| table.full_name())
+                .unwrap_or_default(),
+            token: Token::of_key(&member.instance.key),
+            role: match member.is_written {
+                _ if coordinator.is_lock_free() => PartitionRole::Snapshot,
+                _ if member.instance == self.serial.instance => PartitionRole::Primary,
+                true => PartitionRole::WriteLock,
+                false => PartitionRole::ReadLock,
+            },
+            lock_wait: self
+                .waits
+                .get(&member.instance)
+                .copied()
+                .unwrap_or_default(),
+        };
+        TransactionReceipt {
+            attempts: coordinator.attempts(),
+            partitions: coordinator.members().iter().map(partition).collect(),
+            false_condition: None,
+        }
+    }
+}
+
+/// A step that has ended.
+struct Sent {
+    partition: PaxosInstance,
+    /// Whether it reads or evaluates rows, and so may have waited for a lock.
+    is_evaluation: bool,
+    /// The request ID of a Commit, which its leader may have replaced.
+    commit_id: Option<RequestId>,
+    step: StepReply,
+}
+
+const fn timeout(
+    level: ConsistencyLevel,
+    received: u32,
+    block_for: u32,
+    is_applied: bool,
+) -> RequestError {
+    RequestError::ConditionalTimeout {
+        level,
+        received,
+        block_for,
+        contentions: 0,
+        is_applied,
+    }
+}
+
+/// Returns the error for a transaction that is applied, but whose result was lost. No replica is missing.
+pub(crate) const fn applied_without_result(level: ConsistencyLevel) -> RequestError {
+    timeout(level, 0, 0, true)
+}

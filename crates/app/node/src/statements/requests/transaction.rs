@@ -1,0 +1,319 @@
+//! Executes `BEGIN TRANSACTION`, and the plain statements that run as transactions on a transactional table.
+
+use super::conditional::StatementInput;
+use super::guardrails::guard_transaction;
+use super::{Executor, Request};
+use crate::World;
+use crate::coordinator::read_path::ReadRequest;
+use crate::services::lwt::{
+    ClientRequestId, ROUND_READ_BYTES, SerialRequest, Statements, decode_rows, to_wire_statements,
+};
+use crate::services::transactions::{Completed, TransactionRequest, applied_without_result};
+use quorate_cluster::{Setting, TransactionalMode};
+use quorate_coordinator::Receipt;
+use quorate_data::paxos_state::{Commit, PaxosInstance, Reads};
+use quorate_data::{DataReply, ReadCommand, ReadTarget};
+use quorate_lwt::accept::transactional_level;
+use quorate_query::{RowPlan, SelectExecution, SelectPlan, Transaction, TransactionPartition};
+use quorate_request::{Outcome, Reservation, Response, Share};
+use quorate_transaction::Member;
+use quorate_transaction::limits::READ_BYTES_MAX;
+use quorate_types::{ConsistencyLevel, Deadline, RequestError, Token};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The total size of the replies in a snapshot of several partitions. A larger result is read as several snapshots.
+const SNAPSHOT_BYTES_MAX: usize = 100 << 20;
+
+/// Runs one statement, or the statements of a protocol-level batch, as a transaction.
+pub(super) async fn run_transaction<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    statements: &[StatementInput<'_>],
+) -> Result<Response, RequestError> {
+    let plans: Vec<_> = statements
+        .iter()
+        .filter_map(|(cached, values, names)| Some((cached.prepared.plan.rows()?, *values, *names)))
+        .collect();
+    let explicit = match plans.as_slice() {
+        [(RowPlan::Transaction(plan), ..)] => Some(plan),
+        _ => None,
+    };
+    let writes = explicit.is_none_or(|plan| plan.writes());
+    if let Some(share) = request.options.share.as_ref().filter(|_| writes) {
+        share.check_writable()?;
+    }
+    // A retry with the same idempotency key must generate the same IDs.
+    let operation = request.options.operation;
+    let seed = operation.map_or_else(
+        || executor.context.clock.time_uuid(),
+        |operation| operation.id,
+    );
+    let metadata = &request.metadata;
+    let transaction = executor.with_context(request, &[], None, |context| {
+        // The leader gets the text of each statement, although the client may have sent only its ID.
+        context.budget.charge(
+            statements
+                .iter()
+                .map(|(cached, ..)| 2 * cached.text.len())
+                .sum(),
+        )?;
+        Transaction::bind(&plans, seed, metadata, context)
+    })?;
+    let is_batch = explicit.is_none() && !matches!(plans.as_slice(), [(RowPlan::Modify(_), ..)]);
+    let mut warnings = guard_transaction(executor, request, &transaction, is_batch)?;
+    if request.sample_weight > 0 {
+        let partitions = transaction.partitions().iter();
+        executor.sample_partitions(
+            request,
+            writes,
+            partitions.map(|one| (one.table.id, &one.key)),
+        );
+    }
+
+    let tombstones_max = executor.context.live.get(Setting::TombstoneFail) as u32;
+    let members: Vec<Member> = transaction
+        .partitions()
+        .iter()
+        .map(|partition| member(partition, tombstones_max))
+        .collect();
+    let own: Vec<_> = statements
+        .iter()
+        .map(|(cached, ..)| Arc::clone(cached))
+        .zip(transaction.values())
+        .collect();
+    let completed = match members.last() {
+        Some(primary) if members.iter().any(|member| member.is_written) => {
+            let client_id = executor.client_request_id(request, &primary.instance, &own)?;
+            let commit = Commit {
+                attempt: None,
+                now: request.now,
+                now_millis: request.now_millis,
+                seed,
+                is_guarded: !request
+                    .options
+                    .login
+                    .as_ref()
+                    .is_some_and(|login| metadata.is_superuser(&login.role)),
+                statements: to_wire_statements(&own),
+                reads: Reads::default(),
+                locked_rows: Vec::new(),
+            };
+            let deadline = request.deadline(executor.context.live.duration(Setting::WriteTimeout));
+            run(
+                executor,
+                request,
+                members,
+                Some((commit, &own, client_id)),
+                deadline,
+            )
+            .await?
+        }
+        _ => {
+            let deadline = request.deadline(executor.context.live.duration(Setting::ReadTimeout));
+            run(executor, request, members, None, deadline).await?
+        }
+    };
+
+    let mut receipt = completed.receipt;
+    let Some(plan) = explicit else {
+        return Ok(Response {
+            warnings,
+            receipt,
+            ..Outcome::Void.into()
+        });
+    };
+    let (result, false_condition) = match completed.rows {
+        Some(rows) => executor.with_context(request, &[], None, |context| {
+            let rows = decode_rows(&rows)?;
+            let false_condition = if completed.has_written {
+                None
+            } else {
+                transaction.false_condition(&rows, metadata, context)?
+            };
+            Ok((
+                transaction.result(&rows, metadata, context)?,
+                false_condition,
+            ))
+        }),
+        None if plan.returns_rows() => {
+            Err(applied_without_result(transactional_level(request.level)))
+        }
+        None => Ok((None, None)),
+    }
+    .map_err(|error| after_commit(error, completed.has_written, request.level))?;
+    let applied = Some(false_condition.is_none());
+    if let Some(details) = receipt
+        .as_mut()
+        .and_then(|receipt| receipt.transaction.as_mut())
+    {
+        details.false_condition = false_condition;
+    }
+    let mut held = Reservation::default();
+    let outcome = match result {
+        Some(mut rows) => {
+            warnings.append(&mut rows.warnings);
+            held = request
+                .options
+                .share
+                .as_ref()
+                .map(Share::nothing)
+                .unwrap_or_default();
+            let bytes = rows
+                .rows
+                .iter()
+                .flatten()
+                .flatten()
+                .map(bytes::Bytes::len)
+                .sum();
+            held.resize(bytes).map_err(|error| {
+                after_commit(error.into(), completed.has_written, request.level)
+            })?;
+            Outcome::Rows(rows)
+        }
+        None => Outcome::Void,
+    };
+    Ok(Response {
+        warnings,
+        receipt,
+        applied,
+        held,
+        ..outcome.into()
+    })
+}
+
+/// Returns the error for a result that cannot be built. Once the transaction has written, no error may deny that, or
+/// invite a retry.
+fn after_commit(error: RequestError, has_written: bool, level: ConsistencyLevel) -> RequestError {
+    if has_written {
+        applied_without_result(transactional_level(level))
+    } else {
+        error
+    }
+}
+
+fn member(partition: &TransactionPartition, tombstones_max: u32) -> Member {
+    let encode = |command: &ReadCommand| {
+        let mut command = command.clone();
+        // Twice the limit, so that a reply that the writes of its round have enlarged is refused and not cut short.
+        command.limits.reply_bytes = 2 * READ_BYTES_MAX as u32;
+        command.limits.tombstones = tombstones_max;
+        command.encode()
+    };
+    Member {
+        instance: PaxosInstance {
+            table: partition.table.id,
+            key: partition.key.clone(),
+            datacenter: None,
+        },
+        reads: Reads {
+            commands: partition.reads.iter().map(encode).collect(),
+            probes: partition.probes.iter().map(encode).collect(),
+            is_paged: false,
+        },
+        is_written: partition.is_written,
+    }
+}
+
+/// Runs a transaction on `members`, of which there may be none.
+async fn run<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    members: Vec<Member>,
+    commit: Option<(Commit, &Statements, Option<ClientRequestId>)>,
+    deadline: Deadline,
+) -> Result<Completed, RequestError> {
+    let Some(primary) = members.last() else {
+        return Ok(Completed {
+            rows: Some(Vec::new()),
+            has_written: false,
+            receipt: None,
+        });
+    };
+    let serial = SerialRequest {
+        metadata: request.metadata.clone(),
+        instance: primary.instance.clone(),
+        serial_level: ConsistencyLevel::Serial,
+        level: transactional_level(request.level),
+        started: request.started,
+        compiled_after: executor.context.now().since(request.started),
+        deadline,
+        wants_receipt: request.wants_receipt || request.session.is_active(),
+        recorder: request.recorder.clone(),
+    };
+    let transaction = TransactionRequest {
+        serial,
+        members,
+        client_id: commit.as_ref().and_then(|(.., client_id)| *client_id),
+        commit: commit.map(|(commit, statements, _)| (commit, statements)),
+        session: &request.session,
+    };
+    let mut completed = executor.transactions.run(transaction).await?;
+    completed.receipt.take_if(|_| !request.wants_receipt);
+    Ok(completed)
+}
+
+/// Returns whether a SELECT reads through Paxos because of its table's mode. A staleness bound opts out of that.
+#[inline]
+pub(super) fn reads_serially(
+    request: &Request<'_>,
+    plan: &SelectPlan,
+    execution: &SelectExecution,
+) -> bool {
+    plan.table().options.transactional_mode == TransactionalMode::Full
+        && plan.names_partitions()
+        && request.level != ConsistencyLevel::Any
+        && execution.nearest_filters().is_none()
+        && execution
+            .max_staleness()
+            .or(request.options.max_staleness)
+            .is_none()
+}
+
+/// Runs the reads of several partitions of a transactional table on one snapshot.
+pub(super) async fn read_snapshot<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    read: &ReadRequest,
+    commands: Vec<ReadCommand>,
+) -> Result<(Vec<DataReply>, Option<Box<Receipt>>), RequestError> {
+    // For each partition in the order of locking, the positions of its commands and their encodings.
+    let mut partitions: BTreeMap<_, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+    let mut replies = vec![DataReply::default(); commands.len()];
+    let share = u32::try_from(SNAPSHOT_BYTES_MAX / commands.len().max(1)).unwrap_or(u32::MAX);
+    for (position, mut command) in commands.into_iter().enumerate() {
+        let ReadTarget::Partition(key) = command.target.clone() else {
+            return Err(quorate_coordinator::one_partition_only());
+        };
+        command.read_at_once(ROUND_READ_BYTES.min(share));
+        let (positions, encoded) = partitions.entry((Token::of_key(&key), key)).or_default();
+        positions.push(position);
+        encoded.push(command.encode());
+    }
+    let (mut members, mut positions) = (Vec::new(), Vec::new());
+    for ((_, key), (own_positions, commands)) in partitions {
+        positions.extend(own_positions);
+        members.push(Member {
+            instance: PaxosInstance {
+                table: read.table.id,
+                key,
+                datacenter: None,
+            },
+            reads: Reads {
+                commands,
+                probes: Vec::new(),
+                is_paged: true,
+            },
+            is_written: false,
+        });
+    }
+    let completed = run(executor, request, members, None, read.deadline).await?;
+    let rows = decode_rows(&completed.rows.unwrap_or_default())?;
+    for (position, reply) in positions.into_iter().zip(rows.into_iter().flatten()) {
+        request.recorder.add_scanned(reply.scanned_or_estimate());
+        if let Some(place) = replies.get_mut(position) {
+            *place = reply;
+        }
+    }
+    Ok((replies, completed.receipt))
+}
