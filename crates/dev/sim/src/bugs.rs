@@ -149,6 +149,32 @@ pub enum InjectedBug {
     RetrySupersedesItself,
     /// Post-streaming repair, LWT reads, backups and TRUNCATE use majorities instead of the table's quorum sizes.
     MajoritiesForQuorums,
+    /// A transaction does not keep the locks of the partitions that it only reads.
+    NoReadLocks,
+    /// A serial read does not wait for a lock that will write.
+    ReadPassesLock,
+    /// An LWT or a single-partition transaction does not wait for a lock.
+    LwtPassesLock,
+    /// Resolving an attempt does not raise the abort bound.
+    NoAbortBound,
+    /// A transaction is acknowledged before its secondary partitions are written.
+    AnswerBeforeFinish,
+    /// A read-only transaction reads its partitions only once.
+    NoValidation,
+    /// Locks are released after an unanswered commit, without resolving it.
+    ReleaseOnUnknown,
+    /// A commit record is dropped although a secondary partition has not acknowledged its write.
+    ForgetBeforeFinish,
+    /// Tombstone GC purges Paxos state that has a lock or a commit record.
+    PurgeLocks,
+    /// A drain does not wait for locks and commit records.
+    SkipTransactionDrain,
+    /// A round re-proposes the rows of an undecided change without its lock and commit records.
+    ReproposalDropsTransactions,
+    /// A point-in-time restore does not apply the mutations in commit records.
+    ReplayIgnoresRecords,
+    /// A backup reads the live rows of transactional tables.
+    BackupReadsLiveTables,
 }
 
 impl InjectedBug {
@@ -175,13 +201,38 @@ impl InjectedBug {
             Self::GapReportedDelivered => ProtocolBug::GapReportedDelivered,
             Self::RetrySupersedesItself => ProtocolBug::RetrySupersedesItself,
             Self::MajoritiesForQuorums => ProtocolBug::MajoritiesForQuorums,
+            _ => return self.in_transactions(),
+        })
+    }
+
+    const fn in_transactions(self) -> Option<ProtocolBug> {
+        Some(match self {
+            Self::NoReadLocks => ProtocolBug::NoReadLocks,
+            Self::ReadPassesLock => ProtocolBug::ReadPassesLock,
+            Self::LwtPassesLock => ProtocolBug::LwtPassesLock,
+            Self::NoAbortBound => ProtocolBug::NoAbortBound,
+            Self::AnswerBeforeFinish => ProtocolBug::AnswerBeforeFinish,
+            Self::NoValidation => ProtocolBug::NoValidation,
+            Self::ReleaseOnUnknown => ProtocolBug::ReleaseOnUnknown,
+            Self::ForgetBeforeFinish => ProtocolBug::ForgetBeforeFinish,
+            Self::PurgeLocks => ProtocolBug::PurgeLocks,
+            Self::SkipTransactionDrain => ProtocolBug::SkipDrain,
+            Self::ReproposalDropsTransactions => ProtocolBug::ReproposalDropsTransactions,
+            Self::ReplayIgnoresRecords => ProtocolBug::ReplayIgnoresRecords,
+            Self::BackupReadsLiveTables => ProtocolBug::BackupReadsLiveTables,
             _ => return None,
         })
     }
 
+    /// Returns whether only the transaction workloads can detect the bug.
+    pub(crate) const fn concerns_transactions(self) -> bool {
+        self.in_transactions().is_some()
+    }
+
     /// Returns whether the bug tests the receipt checker.
     pub(crate) const fn concerns_receipts(self) -> bool {
-        self.in_protocol().is_some() || matches!(self, Self::DropAcknowledgedWrite)
+        self.in_protocol().is_some() && !self.concerns_transactions()
+            || matches!(self, Self::DropAcknowledgedWrite)
     }
 
     /// Returns whether the bug keeps nodes from finding out that they have lost writes.

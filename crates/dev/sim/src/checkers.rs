@@ -24,6 +24,9 @@ pub mod receipts;
 pub mod replicas_equal_after_healing;
 pub mod restores_are_complete;
 pub mod stored_hints_arrive;
+pub mod strictly_serializable;
+pub mod transactions_are_whole;
+pub mod transactions_keep_invariants;
 pub mod truncations_are_final;
 pub mod views_follow_their_base;
 pub mod watermarks_hold;
@@ -53,6 +56,15 @@ impl fmt::Display for Violation {
     }
 }
 
+/// Returns the first few violations of a guarantee. One mistake usually shows in many later reads.
+fn violations(guarantee: &'static str, found: impl IntoIterator<Item = String>) -> Vec<Violation> {
+    found
+        .into_iter()
+        .take(3)
+        .map(|what| Violation { guarantee, what })
+        .collect()
+}
+
 /// Runs every checker that needs only the history.
 pub fn check_history(history: &History) -> Vec<Violation> {
     let timeline = Timeline::of(history);
@@ -67,6 +79,9 @@ pub fn check_history(history: &History) -> Vec<Violation> {
     violations.extend(no_hidden_match::check(history, &timeline));
     violations.extend(counters_add_up::check(history));
     violations.extend(linearizable::check(history));
+    violations.extend(strictly_serializable::check(&history.transactions));
+    violations.extend(transactions_are_whole::check(&history.transactions));
+    violations.extend(transactions_keep_invariants::check(&history.transactions));
     violations.extend(truncations_are_final::check(history));
     violations.extend(restores_are_complete::check(history));
     violations.extend(views_follow_their_base::check(history));

@@ -1,6 +1,8 @@
 //! The history of a run, which is the input of the checkers: client requests with their results, and
 //! observations of the nodes. Times are virtual microseconds since the start of the run.
 
+pub mod transactions;
+
 use crate::plan::COLUMNS;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
@@ -9,6 +11,7 @@ use quorate_types::{ConsistencyLevel, Epoch, HostId, Token};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use transactions::TransactionHistory;
 
 /// One cell that clients write and read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -446,6 +449,8 @@ pub struct History {
     pub view_reads: Vec<ViewRead>,
     /// The final contents of the view and of its base table.
     pub view_and_base: Option<(Table, Table)>,
+    /// The requests on transactional tables.
+    pub transactions: TransactionHistory,
     /// The results of restores.
     pub restored: Restored,
     /// The time at which a replica first lost acknowledged writes. At most one replica loses writes.

@@ -36,6 +36,7 @@ use checkers::{Violation, check_history};
 use cluster::Cluster;
 use executor::Executor;
 use history::History;
+use history::transactions::TransactionCounts;
 use network::Network;
 use plan::{Disaster, Plan};
 use quorate_types::ProtocolBug;
@@ -78,6 +79,10 @@ pub struct Report {
     pub read_repairs: u64,
     /// The numbers of attempted and of successful restores.
     pub restores: (u64, u64),
+    /// The requests of the transaction workloads.
+    pub transactions: TransactionCounts,
+    /// Whether the run had only the transaction workloads.
+    pub has_only_transactions: bool,
     /// The numbers of claims that the receipt checker examined.
     pub coverage: Coverage,
     /// The violated guarantees.
@@ -112,11 +117,26 @@ impl fmt::Display for Report {
         if let (attempted @ 1.., succeeded) = self.restores {
             write!(f, ", {succeeded} of {attempted} restores succeeded")?;
         }
+        let TransactionCounts {
+            committed,
+            unchanged,
+            aborted,
+            unknown,
+        } = self.transactions;
+        if self.transactions != TransactionCounts::default() {
+            write!(
+                f,
+                ", transactions: {committed} committed, {unchanged} unchanged, {aborted} aborted, {unknown} unknown"
+            )?;
+        }
         for violation in &self.violations {
             write!(f, "\n  {violation}")?;
         }
         if !self.violations.is_empty() {
             write!(f, "\n  {}", replay_command(self.seed, self.injected))?;
+            if self.has_only_transactions {
+                f.write_str(" --transactions")?;
+            }
         }
         Ok(())
     }
@@ -129,6 +149,10 @@ fn create(mut plan: Plan, injected: Option<InjectedBug>, sink: Option<TraceSink>
     if injected.is_some_and(|bug| !bug.concerns_receipts()) {
         // The tuned workload would only slow down the search for this bug.
         plan.tuned = None;
+    }
+    if injected.is_some_and(|bug| !bug.concerns_transactions()) && !plan.has_only_transactions() {
+        // So would the transaction workloads.
+        plan.transactions = None;
     }
     // This bug needs an undetected loss, so only the counter checker may detect it.
     let is_loss_fenced = injected != Some(InjectedBug::KeepShardId);
@@ -176,7 +200,24 @@ pub fn run_scenario(
 
 /// Runs the simulation of one seed and checks its history.
 pub fn run_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink>) -> Report {
-    let cluster = create(Plan::draw(seed), injected, sink);
+    if injected.is_some_and(InjectedBug::concerns_transactions) {
+        return run_transaction_seed(seed, injected, sink);
+    }
+    run_plan(Plan::draw(seed), injected, sink)
+}
+
+/// Like [`run_seed`], but runs only the transaction workloads.
+pub fn run_transaction_seed(
+    seed: u64,
+    injected: Option<InjectedBug>,
+    sink: Option<TraceSink>,
+) -> Report {
+    run_plan(Plan::draw_for_transactions(seed), injected, sink)
+}
+
+fn run_plan(plan: Plan, injected: Option<InjectedBug>, sink: Option<TraceSink>) -> Report {
+    let seed = plan.seed;
+    let cluster = create(plan, injected, sink);
     let executor = cluster.executor();
     let outcome = executor.run(phases::run(cluster.clone(), injected), TIME_MAX);
     let (trace_hash, events) = executor.trace_hash();
@@ -217,6 +258,8 @@ pub fn run_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink
         hints,
         read_repairs: history.read_repairs,
         restores: history.restored.jobs,
+        transactions: history.transactions.counts(),
+        has_only_transactions: cluster.plan().has_only_transactions(),
         coverage: std::mem::take(&mut receipts.coverage),
         violations,
     }

@@ -8,7 +8,7 @@ use quorate_sim::plan::Plan;
 use quorate_sim::scale::{Phase, run_large_cluster};
 use quorate_sim::scenarios::Scenario;
 use quorate_sim::trace::TraceSink;
-use quorate_sim::{replay_command, run_scenario, run_seed};
+use quorate_sim::{replay_command, run_scenario, run_seed, run_transaction_seed};
 use std::io::Write;
 use std::process::ExitCode;
 use std::str::FromStr;
@@ -30,6 +30,9 @@ struct Args {
     /// Skips the seeds that have no bounded reads and no sessions.
     #[arg(long)]
     only_tuned: bool,
+    /// Runs only the transaction workloads, in every seed.
+    #[arg(long, conflicts_with_all = ["scenario", "only_tuned"])]
+    transactions: bool,
     /// Runs a scripted scenario instead of the random workload.
     #[arg(long)]
     scenario: Option<Scenario>,
@@ -91,7 +94,11 @@ fn main() -> io::Result<ExitCode> {
     let injected = args.inject;
     let mut failed = 0_u64;
     let seeds = (from..to).filter(|seed| {
-        let plan = Plan::draw(*seed);
+        let plan = if args.transactions {
+            Plan::draw_for_transactions(*seed)
+        } else {
+            Plan::draw(*seed)
+        };
         (!args.only_backups || plan.backups) && (!args.only_tuned || plan.tuned.is_some())
     });
     let mut coverage = Coverage::default();
@@ -104,7 +111,12 @@ fn main() -> io::Result<ExitCode> {
             writeln!(io::stdout(), "seed {seed}: {result}")?;
             continue;
         }
-        let ran = panic::catch_unwind(move || run_seed(seed, injected, trace.then(print_lines)));
+        let run = if args.transactions {
+            run_transaction_seed
+        } else {
+            run_seed
+        };
+        let ran = panic::catch_unwind(move || run(seed, injected, trace.then(print_lines)));
         let mut out = io::stdout().lock();
         if let Ok(report) = ran {
             failed += u64::from(!report.violations.is_empty());
@@ -113,7 +125,12 @@ fn main() -> io::Result<ExitCode> {
         } else {
             failed += 1;
             writeln!(out, "seed {seed}: a task panicked")?;
-            writeln!(out, "  {}", replay_command(seed, injected))?;
+            let option = if args.transactions {
+                " --transactions"
+            } else {
+                ""
+            };
+            writeln!(out, "  {}{option}", replay_command(seed, injected))?;
         }
         if args.drawn_scenarios && seed.is_multiple_of(5) {
             failed += u64::from(!passes_drawn_scenario(seed / 5)?);

@@ -17,7 +17,7 @@ use crate::executor::{Executor, Group};
 use crate::plan::NodeIndex;
 use crate::rng::Rng;
 use crate::world::{SimWorld, WALL_BEGIN_MICROS};
-use description::{describe, describe_reply};
+use description::{describe, describe_lwt_reply, describe_lwt_request, describe_reply};
 use futures_util::future::{Either, pending, select};
 use quorate_data::partition;
 use quorate_internode::{
@@ -64,10 +64,10 @@ struct State {
     /// The cut links as (from, to), each with the number of active faults that cut it.
     cuts: BTreeMap<(NodeIndex, NodeIndex), u32>,
     /// Selects the requests to delay. `late` holds the delayed ones.
-    is_late: fn(NodeIndex, &PeerRequest) -> bool,
+    is_late: Box<DelayFilter>,
     late: Vec<(Endpoint, Envelope)>,
     /// Selects the requests to drop, by their sender and receiver.
-    is_dropped: fn(NodeIndex, NodeIndex, &PeerRequest) -> bool,
+    is_dropped: Box<DropFilter>,
     /// The channel that is notified of the next metadata proposal.
     proposal_watcher: Option<oneshot::Sender<NodeIndex>>,
 }
@@ -92,6 +92,8 @@ pub(crate) struct Sender {
     pub(crate) ended: Arc<Notify>,
 }
 
+type DelayFilter = dyn FnMut(NodeIndex, &PeerRequest) -> bool + Send;
+type DropFilter = dyn FnMut(NodeIndex, NodeIndex, &PeerRequest) -> bool + Send;
 type Reply = oneshot::Sender<Result<Answered, CallError>>;
 
 /// The outcome of sending a message.
@@ -133,9 +135,9 @@ impl Network {
                 links: None,
                 listeners: BTreeMap::new(),
                 cuts: BTreeMap::new(),
-                is_late: |_, _| false,
+                is_late: Box::new(|_, _| false),
                 late: Vec::new(),
-                is_dropped: |_, _, _| false,
+                is_dropped: Box::new(|_, _, _| false),
                 proposal_watcher: None,
             }),
             watermark_checker: Mutex::default(),
@@ -196,13 +198,24 @@ impl Network {
     }
 
     /// Delays all further requests that `is_late` selects, until `release` is called.
-    pub(crate) fn hold_back(&self, is_late: fn(NodeIndex, &PeerRequest) -> bool) {
-        lock(&self.0.state).is_late = is_late;
+    pub(crate) fn hold_back(
+        &self,
+        is_late: impl FnMut(NodeIndex, &PeerRequest) -> bool + Send + 'static,
+    ) {
+        lock(&self.0.state).is_late = Box::new(is_late);
     }
 
     /// Drops all further requests that `is_dropped` selects, by their sender and receiver.
-    pub(crate) fn drop_if(&self, is_dropped: fn(NodeIndex, NodeIndex, &PeerRequest) -> bool) {
-        lock(&self.0.state).is_dropped = is_dropped;
+    pub(crate) fn drop_if(
+        &self,
+        is_dropped: impl FnMut(NodeIndex, NodeIndex, &PeerRequest) -> bool + Send + 'static,
+    ) {
+        lock(&self.0.state).is_dropped = Box::new(is_dropped);
+    }
+
+    /// Returns the number of delayed requests.
+    pub(crate) fn held_back(&self) -> usize {
+        lock(&self.0.state).late.len()
     }
 
     /// Releases the delayed requests and returns their number.
@@ -326,15 +339,16 @@ impl Network {
                 let _ = proposal_watcher.send(envelope.from.index);
             }
         }
-        let is_late = lock(&self.0.state).is_late;
-        if is_late(envelope.from.index, &envelope.request) {
+        let is_late = (lock(&self.0.state).is_late)(envelope.from.index, &envelope.request);
+        if is_late {
             lock(&self.0.state).late.push((to.clone(), envelope));
             return None;
         }
         let (delivery, index) = self.choose_delivery(envelope.from.index, to, &envelope.request);
         let kind = fmt::from_fn(|f| {
             let (kind, digest) = describe(&envelope.request);
-            write!(f, "{kind} {digest:08x}")
+            write!(f, "{kind} {digest:08x}")?;
+            describe_lwt_request(&envelope.request, f)
         });
         let executor = &self.0.executor;
         let from = envelope.from.index;
@@ -586,7 +600,10 @@ impl Network {
             let cut = state.cuts.contains_key(&(from, to));
             (delay, from != to && (cut || loss))
         };
-        let response = fmt::from_fn(|f| f.write_str(&describe_reply(&answered.reply)));
+        let response = fmt::from_fn(|f| {
+            f.write_str(&describe_reply(&answered.reply))?;
+            describe_lwt_reply(&answered.reply, f)
+        });
         let executor = &self.0.executor;
         if lost {
             executor.note(format_args!("n{from} => n{to} {response} lost"));

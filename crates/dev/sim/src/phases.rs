@@ -23,6 +23,7 @@ use crate::statements::Statements;
 use crate::workload::backups::Operator;
 use crate::workload::schema::{CLIENT_TIMEOUT, change_schema, statement};
 use crate::workload::topology::{change_topology, disrupt_movements};
+use crate::workload::transactions::{self, TransactionClient};
 use crate::workload::tuned::{self, TunedClient};
 use crate::workload::{
     Client, counters, delivery, execute, full_selections, indexes, lwt, read_finally, summary,
@@ -83,7 +84,13 @@ async fn run_phases(
     converge(cluster, operator.as_mut()).await?;
     violations.extend(check_hints(cluster));
     delivery::check_all_lags(cluster);
-    final_reads(cluster).await?;
+    if !cluster.plan().has_only_transactions() {
+        final_reads(cluster).await?;
+    }
+    record_final_tables(cluster);
+    if let Some(plan) = cluster.plan().transactions {
+        transactions::finish(cluster, plan).await?;
+    }
     violations.extend(compare_replicas(cluster, "ks"));
     if let Some(operator) = &mut operator {
         violations.extend(
@@ -172,6 +179,23 @@ async fn form_cluster(cluster: &Cluster, injected: Option<InjectedBug>) -> Resul
     let replication = cluster.plan().replication();
     let keyspace = format!("CREATE KEYSPACE IF NOT EXISTS ks WITH {replication}");
     execute_on_all_nodes(cluster, &keyspace).await?;
+    if !cluster.plan().has_only_transactions() {
+        create_tables(cluster, injected).await?;
+    }
+    if let Some(plan) = &cluster.plan().tuned {
+        let consistency = tuned::operator::random_consistency(plan, &mut rng);
+        tuned::operator::create(cluster, plan, &consistency).await?;
+    }
+    if cluster.plan().transactions.is_some() {
+        transactions::create(cluster, transactions::MODES).await?;
+    }
+    let formed = cluster.node(0).map(|node| node.current_metadata());
+    lock(cluster.history()).formed = formed;
+    Ok(())
+}
+
+/// Creates the tables of `ks` that have no transactional mode.
+async fn create_tables(cluster: &Cluster, injected: Option<InjectedBug>) -> Result<(), String> {
     let read_repair = if injected == Some(InjectedBug::SkipReadRepair) {
         "NONE"
     } else {
@@ -195,12 +219,6 @@ async fn form_cluster(cluster: &Cluster, injected: Option<InjectedBug>) -> Resul
     }
     truncate_all(cluster).await;
     check_receipts(cluster);
-    if let Some(plan) = &cluster.plan().tuned {
-        let consistency = tuned::operator::random_consistency(plan, &mut rng);
-        tuned::operator::create(cluster, plan, &consistency).await?;
-    }
-    let formed = cluster.node(0).map(|node| node.current_metadata());
-    lock(cluster.history()).formed = formed;
     Ok(())
 }
 
@@ -262,6 +280,18 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>, stopped: A
             cluster,
             tuned::operator::operate(cluster.clone(), plan.clone(), stopped.clone()),
         ));
+    }
+    if let Some(plan) = cluster.plan().transactions {
+        for number in 0..plan.clients {
+            let client = TransactionClient::new(cluster, plan, number, stopped.clone());
+            working.push(joined(cluster, client.work()));
+        }
+        if plan.truncations {
+            working.push(joined(
+                cluster,
+                transactions::truncate_repeatedly(cluster.clone(), stopped.clone()),
+            ));
+        }
     }
     executor.spawn(
         Group::WORLD,
@@ -409,10 +439,12 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
     // Creating the table also commits any metadata change that a crashed node left unfinished. That change
     // can start a range movement, so wait again.
     until(cluster, limit, what, check_converged).await?;
-    let hints_delivered = cluster.executor().sleep(HINT_DELIVERY_WAIT);
-    tuned::operator::check_recovery(cluster).await?;
-    hints_delivered.await;
-    many_tables_at_once(cluster).await?;
+    if !cluster.plan().has_only_transactions() {
+        let hints_delivered = cluster.executor().sleep(HINT_DELIVERY_WAIT);
+        tuned::operator::check_recovery(cluster).await?;
+        hints_delivered.await;
+        many_tables_at_once(cluster).await?;
+    }
     until(cluster, CONVERGENCE_TIMEOUT, what, check_quiescent).await?;
     cluster.executor().note(format_args!("all is quiet"));
     Ok(())
@@ -552,8 +584,12 @@ async fn final_reads(cluster: &Cluster) -> Result<(), String> {
     }
     let mut random_node = || rng.pick(&members).copied().unwrap_or_default();
     let settled = lwt::settle_finally(cluster, &mut random_node).await;
-    settled.map_err(|why| format!("without faults, an outcome was not settled: {why}"))?;
-    let tables: Vec<Vec<String>> = members
+    settled.map_err(|why| format!("without faults, an outcome was not settled: {why}"))
+}
+
+fn record_final_tables(cluster: &Cluster) {
+    let tables: Vec<Vec<String>> = cluster
+        .members()
         .into_iter()
         .map(|index| {
             cluster
@@ -563,7 +599,6 @@ async fn final_reads(cluster: &Cluster) -> Result<(), String> {
         })
         .collect();
     lock(cluster.history()).final_tables = tables;
-    Ok(())
 }
 
 fn known_tables(node: &impl Frontend) -> Vec<String> {

@@ -1,12 +1,14 @@
 //! The parameters of a run: cluster size, tables, request mix, and the kinds and rates of faults. They are
 //! all drawn from the seed at the start, so that runs differ widely.
 
+mod transactions;
 mod tuned;
 
 use crate::disk_profile::DiskProfile;
 use crate::rng::Rng;
 use quorate_types::ConsistencyLevel;
 use std::time::Duration;
+pub use transactions::TransactionPlan;
 pub use tuned::TunedPlan;
 
 /// The index of a node in the simulation.
@@ -204,6 +206,8 @@ pub struct Plan {
     pub periodic_sync: bool,
     /// The workload with staleness bounds, sessions and table options, if the run has it.
     pub tuned: Option<TunedPlan>,
+    /// The workloads on transactional tables, if the run has them.
+    pub transactions: Option<TransactionPlan>,
 }
 
 impl Plan {
@@ -305,8 +309,11 @@ impl Plan {
             barrier_interval_min: Duration::from_secs(1),
             periodic_sync: false,
             tuned: None,
+            transactions: None,
         };
-        plan.with_drawn_retention().with_drawn_tuning()
+        plan.with_drawn_retention()
+            .with_drawn_tuning()
+            .with_drawn_transactions()
     }
 
     /// Shortens the retention of tombstones and hints for a long absence, and for some other seeds.

@@ -10,6 +10,7 @@ mod machine_faults;
 mod outages;
 mod restores;
 mod time_faults;
+mod transactions;
 
 use crate::bugs::InjectedBug;
 use crate::cluster::Cluster;
@@ -117,6 +118,27 @@ pub enum Scenario {
     BackupOfStaleReplica,
     /// A snapshot is taken while a replica lacks deletions, and is restored after a node has joined.
     SnapshotOfStaleReplica,
+    // The scenarios from here on are in `transactions.rs`.
+    /// Many clients send transactions, LWTs and reads to the same few partitions.
+    PartitionsAreHot,
+    /// Transactions run while one node has any two faults of processes, links, disks and clocks.
+    TransactionsMeetFaults,
+    /// Tables get and lose their `transactional_mode` while clients use them.
+    ModeChangesUnderLoad,
+    /// The coordinator of a transaction dies while it holds a lock, and its last request arrives late.
+    CoordinatorDies,
+    /// A commit arrives after its attempt was aborted and the abort bound was purged.
+    CommitOutlastsPurge,
+    /// The primary partition of a transaction loses its majority, before and after the commit.
+    PrimaryLosesMajority,
+    /// A transactional table is truncated beside an open transaction, with one replica down and with two.
+    DrainNeedsMajorities,
+    /// A node joins and another leaves while committed transactions are unfinished.
+    RecordsOutlastMovements,
+    /// Replicas purge transaction state at different times, while one transaction stays unfinished.
+    ReplicasPurgeApart,
+    /// A snapshot, a backup and a point in time with open transactions are restored.
+    RestoresMeetTransactions,
     // The scenarios from here on are in `consistency.rs`.
     /// A write is acknowledged at ONE, and its other messages do not arrive.
     WriteOutlastsAnswer,
@@ -154,7 +176,7 @@ pub enum Scenario {
 
 impl Scenario {
     /// The scenarios whose seed chooses their faults. In the others, it varies only the timing.
-    pub const DRAWN: [Self; 9] = [
+    pub const DRAWN: [Self; 10] = [
         Self::MinorityFails,
         Self::FaultsComeInPairs,
         Self::CorruptFiles,
@@ -164,6 +186,7 @@ impl Scenario {
         Self::RetriesAreUnmarked,
         Self::CopiesOfDifferentAges,
         Self::MetadataForks,
+        Self::TransactionsMeetFaults,
     ];
 
     /// Returns the scenario that detects an injected bug, or `None` if random seeds detect it.
@@ -215,6 +238,20 @@ impl Scenario {
             InjectedBug::MajoritiesForQuorums => Self::WriteQuorumIsOne,
             InjectedBug::IgnoreOneLayout => Self::WriteDuringQuorumChange,
             InjectedBug::DropAcknowledgedWrite => Self::HistoryIsCheckedOffline,
+            InjectedBug::NoReadLocks
+            | InjectedBug::LwtPassesLock
+            | InjectedBug::AnswerBeforeFinish
+            | InjectedBug::NoValidation => Self::PartitionsAreHot,
+            InjectedBug::NoAbortBound
+            | InjectedBug::ReleaseOnUnknown
+            | InjectedBug::ReproposalDropsTransactions => Self::CoordinatorDies,
+            InjectedBug::ReadPassesLock => Self::PrimaryLosesMajority,
+            InjectedBug::ForgetBeforeFinish => Self::RecordsOutlastMovements,
+            InjectedBug::PurgeLocks => Self::ReplicasPurgeApart,
+            InjectedBug::SkipTransactionDrain => Self::DrainNeedsMajorities,
+            InjectedBug::ReplayIgnoresRecords | InjectedBug::BackupReadsLiveTables => {
+                Self::RestoresMeetTransactions
+            }
             _ => return None,
         })
     }
@@ -245,10 +282,13 @@ impl Scenario {
             barrier_interval: REQUEST_TIMEOUT,
             periodic_sync: self == Self::PowerFailure,
             tuned: None,
+            transactions: None,
             ..Plan::draw(seed)
         };
         if self >= Self::WriteOutlastsAnswer {
             self.with_tuning(plan)
+        } else if self >= Self::PartitionsAreHot {
+            self.with_transaction_timing(plan)
         } else if (Self::MinorityFails..=Self::JoinBesideStalledDisk).contains(&self) {
             self.with_default_timing(plan)
         } else {
@@ -297,6 +337,16 @@ impl Scenario {
             Self::SnapshotOfStaleReplica => runner.snapshot_of_stale_replica().await,
             Self::DiskStalls => runner.disk_stalls().await,
             Self::DatacenterMissesTruncate => runner.datacenter_misses_truncate().await,
+            Self::PartitionsAreHot => runner.partitions_are_hot().await,
+            Self::TransactionsMeetFaults => runner.transactions_meet_faults().await,
+            Self::ModeChangesUnderLoad => runner.mode_changes_under_load().await,
+            Self::CoordinatorDies => runner.coordinator_dies().await,
+            Self::CommitOutlastsPurge => runner.commit_outlasts_purge().await,
+            Self::PrimaryLosesMajority => runner.primary_loses_majority().await,
+            Self::DrainNeedsMajorities => runner.drain_needs_majorities().await,
+            Self::RecordsOutlastMovements => runner.records_outlast_movements().await,
+            Self::ReplicasPurgeApart => runner.replicas_purge_apart().await,
+            Self::RestoresMeetTransactions => runner.restores_meet_transactions().await,
             Self::WriteOutlastsAnswer => runner.write_outlasts_answer().await,
             Self::ForwardedCopyIsLost => runner.forwarded_copy_is_lost().await,
             Self::HintIsUndelivered => runner.hint_is_undelivered().await,

@@ -9,6 +9,7 @@ pub(crate) mod indexes;
 pub(crate) mod lwt;
 pub(crate) mod schema;
 pub(crate) mod topology;
+pub(crate) mod transactions;
 pub(crate) mod truncation;
 pub(crate) mod tuned;
 pub(crate) mod views;

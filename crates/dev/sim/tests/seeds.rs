@@ -2,6 +2,8 @@
 
 #[path = "seeds/scale.rs"]
 mod scale;
+#[path = "seeds/transactions.rs"]
+mod transactions;
 
 use clap::ValueEnum;
 use quorate_sim::bugs::InjectedBug;
@@ -26,6 +28,15 @@ const RELEASE_SEEDS: u64 = 200;
 const SEARCHED_SEEDS: u64 = 200;
 /// The number of seeds for each scripted scenario. They vary the timing, not the sequence of events.
 const SCENARIO_SEEDS: u64 = 3;
+/// The scenarios that need too much CPU time for the fast tier.
+const LONG_SCENARIOS: [Scenario; 6] = [
+    Scenario::PartitionsAreHot,
+    Scenario::TransactionsMeetFaults,
+    Scenario::ModeChangesUnderLoad,
+    Scenario::CommitOutlastsPurge,
+    Scenario::RecordsOutlastMovements,
+    Scenario::ReplicasPurgeApart,
+];
 /// The number of seeds that run in parallel.
 const THREADS: usize = 2;
 /// The futures of a whole cluster are polled on one stack.
@@ -310,21 +321,34 @@ fn injected_bugs_are_caught() {
 
 #[test]
 fn no_scenario_loses_or_resurrects_a_row() {
-    assert_scenarios_pass(0..1);
+    let scenarios = Scenario::value_variants().iter().copied();
+    assert_scenarios_pass(
+        scenarios.filter(|scenario| !LONG_SCENARIOS.contains(scenario)),
+        0..1,
+    );
+}
+
+#[test]
+#[ignore = "release tier: stress"]
+fn no_long_scenario_loses_or_resurrects_a_row() {
+    assert_scenarios_pass(LONG_SCENARIOS, 0..1);
 }
 
 #[test]
 #[ignore = "release tier: stress"]
 fn no_scenario_loses_or_resurrects_a_row_with_other_timing() {
-    assert_scenarios_pass(1..SCENARIO_SEEDS);
+    assert_scenarios_pass(
+        Scenario::value_variants().iter().copied(),
+        1..SCENARIO_SEEDS,
+    );
 }
 
-fn assert_scenarios_pass(seeds: Range<u64>) {
+fn assert_scenarios_pass(scenarios: impl IntoIterator<Item = Scenario>, seeds: Range<u64>) {
     let mut failures = Vec::new();
-    for scenario in Scenario::value_variants() {
+    for scenario in scenarios {
         let played = seeds
             .clone()
-            .map(|seed| (scenario, seed, run_scenario(*scenario, seed, None, None)));
+            .map(|seed| (scenario, seed, run_scenario(scenario, seed, None, None)));
         failures.extend(played.filter(|(.., wrong)| *wrong != Ok(0)));
     }
     assert!(failures.is_empty(), "{failures:?}");

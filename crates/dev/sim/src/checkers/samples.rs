@@ -1,5 +1,7 @@
 //! Builders for the checkers' unit tests: short histories of one cell with replication factor 3.
 
+pub(super) mod transactions;
+
 use crate::history::{History, Read, Register, Search, Seen, Stamp, Write, WriteOutcome};
 use quorate_types::ConsistencyLevel;
 use std::ops::RangeInclusive;

@@ -1,9 +1,15 @@
 //! Short descriptions of requests and replies, for the trace.
 
+use crate::history::integer;
 use crate::trace::hash_bytes;
+use quorate_data::paxos_state::{
+    Answer, Message, PaxosInstance, PaxosState, Reply, RequestKind, Step, StepResult,
+};
+use quorate_data::{EntryKind, Mutation};
 use quorate_internode::{ForwardStep, PeerReply, PeerRequest, RangeCommand};
 use quorate_lag::{BarrierReply, LagRequest, Wire};
 use quorate_paxos::Request;
+use std::fmt;
 
 /// Returns the kind of a request and a hash of its content, for the trace.
 pub(super) fn describe(request: &PeerRequest) -> (&'static str, u64) {
@@ -36,6 +42,104 @@ pub(super) fn describe(request: &PeerRequest) -> (&'static str, u64) {
         PeerRequest::Increment { mutation, .. } => ("increment", of(mutation)),
         PeerRequest::PromiseIncrement { mutation, .. } => ("promise", of(mutation)),
         PeerRequest::Lwt(bytes) => ("register", of(bytes)),
+    }
+}
+
+/// Writes the contents of an LWT request, which a hash would not explain.
+pub(super) fn describe_lwt_request(
+    request: &PeerRequest,
+    f: &mut fmt::Formatter<'_>,
+) -> fmt::Result {
+    let PeerRequest::Lwt(bytes) = request else {
+        return Ok(());
+    };
+    let name = |instance: &PaxosInstance| {
+        format!(
+            "{:.4}/{}",
+            instance.table.to_string(),
+            integer(&instance.key).unwrap_or_default()
+        )
+    };
+    match Message::decode(bytes) {
+        Ok(Message::Request(request)) => {
+            write!(f, " {} {} ", name(&request.instance), request.id.micros)?;
+            match (&request.kind, request.kind.step()) {
+                (_, Some(Step::Lock { lock, .. })) => write!(f, "lock {}", lock.attempt.micros),
+                (_, Some(Step::Commit(commit))) => {
+                    write!(f, "commit {:?}", commit.attempt.map(|id| id.micros))
+                }
+                (_, Some(Step::Finish { attempt, write, .. })) => {
+                    write!(f, "finish {} {}", attempt.micros, write.is_some())
+                }
+                (_, Some(Step::Forget { attempt })) => write!(f, "forget {}", attempt.micros),
+                (_, Some(Step::Resolve { attempt })) => write!(f, "resolve {}", attempt.micros),
+                (_, Some(Step::Inspect)) => f.write_str("inspect"),
+                (RequestKind::Write { .. }, _) => f.write_str("write"),
+                (RequestKind::Settle, _) => f.write_str("settle"),
+                _ => f.write_str("read"),
+            }
+        }
+        Ok(Message::Prepare(prepare)) => write!(
+            f,
+            " {} prepare {}",
+            name(&prepare.instance),
+            prepare.ballot.micros
+        ),
+        Ok(Message::Propose(propose)) => {
+            write!(
+                f,
+                " {} propose {}",
+                name(&propose.instance),
+                propose.ballot.micros
+            )?;
+            let entries = Mutation::decode(propose.mutation)
+                .map(|mutation| mutation.entries)
+                .unwrap_or_default();
+            let state = entries
+                .iter()
+                .find(|entry| EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::PaxosState));
+            let state = state.and_then(|entry| {
+                PaxosState::read(&entry.fragment, None)
+                    .ok()?
+                    .accepted?
+                    .transactions
+            });
+            state.map_or(Ok(()), |state| {
+                let records: Vec<_> = state
+                    .records
+                    .iter()
+                    .map(|record| record.attempt.micros)
+                    .collect();
+                write!(
+                    f,
+                    " lock {:?} records {records:?}",
+                    state.lock.map(|lock| lock.attempt.micros)
+                )
+            })
+        }
+        Ok(Message::IsRunning(attempt)) => write!(f, " is running {}", attempt.micros),
+        Ok(Message::IsDrained { .. }) => f.write_str(" is drained"),
+        Err(_) => Ok(()),
+    }
+}
+
+/// Writes the kind of an LWT reply.
+pub(super) fn describe_lwt_reply(reply: &PeerReply, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let PeerReply::Lwt(bytes) = reply else {
+        return Ok(());
+    };
+    match Reply::decode(bytes) {
+        Ok(Reply::Answer(Answer::Step(result, ..))) => f.write_str(match *result {
+            StepResult::Read { .. } => " rows",
+            StepResult::Locked(_) => " locked",
+            StepResult::Committed { .. } => " committed",
+            StepResult::Aborted => " aborted",
+            StepResult::Done { .. } => " done",
+        }),
+        Ok(Reply::Answer(Answer::Rows(..))) => f.write_str(" rows"),
+        Ok(Reply::Promise(_)) => f.write_str(" promise"),
+        Ok(other) => write!(f, " {:.100}", format!("{other:?}")),
+        Err(_) => Ok(()),
     }
 }
 

@@ -7,6 +7,7 @@ mod contents;
 use crate::cluster::Cluster;
 use crate::plan::{Disaster, FaultKind};
 use crate::rng::Rng;
+use crate::workload::transactions::contents::record_restored;
 use crate::world::{CLOCK_ERROR_MAX, WALL_BEGIN_MICROS};
 use commands::{Admin, Source, wait_for_jobs};
 use contents::RestoredKeyspace;
@@ -159,10 +160,10 @@ impl Operator {
             .captures
             .iter()
             .filter_map(|capture| match &capture.source {
-                Source::Backup(id)
-                    if metadata.backups.history.get(&capture.job?)?.ended_secs + 1 < secs =>
-                {
-                    Some(id.clone())
+                Source::Backup(id) => {
+                    let job = metadata.backups.history.get(&capture.job?)?;
+                    (job.outcome != JobOutcome::Failed && job.ended_secs + 1 < secs)
+                        .then(|| id.clone())
                 }
                 _ => None,
             });
@@ -240,7 +241,7 @@ impl Operator {
         }
     }
 
-    /// Returns whether the faults of this run justify the failure of a restore.
+    /// Returns whether the faults of this run justify the failure of a restore, or of a backup that reads a snapshot.
     fn may_fail_with(&self, message: &str) -> bool {
         let plan = self.cluster.plan();
         let may_lose_exports = plan.late.is_some() || plan.disaster.is_some();
@@ -263,7 +264,9 @@ impl Operator {
         let metadata = cluster.newest_metadata().ok_or("no node is running")?;
         for (id, job) in &metadata.backups.history {
             let has_succeeded = job.outcome == JobOutcome::Succeeded;
-            let may_fail = job.kind == "restore" || job.message.contains("the backup is intact");
+            let may_fail = job.kind == "restore"
+                || job.message.contains("the backup is intact")
+                || job.message.contains("snapshot of the transactional table");
             let gave_way =
                 job.outcome == JobOutcome::Cancelled && job.message.contains("automatic backup");
             if !(has_succeeded || gave_way || may_fail && self.may_fail_with(&job.message)) {
@@ -296,9 +299,15 @@ impl Operator {
                 name,
                 period,
             };
-            keyspace.record_truncated_table().await?;
-            if !matches!(source, Source::Truncation(_)) {
-                keyspace.record_tables().await?;
+            let is_whole = !matches!(source, Source::Truncation(_));
+            if !cluster.plan().has_only_transactions() {
+                keyspace.record_truncated_table().await?;
+                if is_whole {
+                    keyspace.record_tables().await?;
+                }
+            }
+            if is_whole && cluster.plan().transactions.is_some() {
+                record_restored(cluster, node, name, source, period).await?;
             }
         }
         Ok(())
@@ -307,11 +316,7 @@ impl Operator {
     /// Returns the start and the end of a snapshot or backup.
     fn period(&self, source: &Source, metadata: &Metadata) -> Option<(u64, u64)> {
         if let Source::PointInTime(_, secs) = source {
-            let (micros, error) = (
-                u64::from(*secs) * 1_000_000 - WALL_BEGIN_MICROS as u64,
-                CLOCK_ERROR_MAX.as_micros() as u64,
-            );
-            return Some((micros - error, micros + error));
+            return Some(point_in_time_period(*secs));
         }
 
         let capture = self
@@ -346,6 +351,13 @@ async fn verify_backups(admin: Admin<'_>) -> Result<Vec<Source>, String> {
     Ok(ids.into_iter().map(Source::Backup).collect())
 }
 
-fn wall_secs(cluster: &Cluster) -> u32 {
+/// Returns the period in which the nodes' clocks pass a second since 1970.
+pub(crate) fn point_in_time_period(secs: u32) -> (u64, u64) {
+    let micros = u64::from(secs) * 1_000_000 - WALL_BEGIN_MICROS as u64;
+    let error = CLOCK_ERROR_MAX.as_micros() as u64;
+    (micros - error, micros + error)
+}
+
+pub(crate) fn wall_secs(cluster: &Cluster) -> u32 {
     ((WALL_BEGIN_MICROS as u64 + cluster.executor().now_micros()) / 1_000_000) as u32
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) action: Action,
-    statements: Vec<(String, Vec<BoundValue>)>,
+    pub(super) statements: Vec<(String, Vec<BoundValue>)>,
     selection: Option<Selection>,
     /// The kind of batch, if there are several statements.
     pub(crate) batch: BatchKind,
@@ -151,7 +151,8 @@ impl Call {
         }
     }
 
-    async fn execute(self, node: Node<SimWorld>) -> Result<Response, Failure> {
+    /// Executes the request on a node, without the receipt checker.
+    pub(super) async fn execute(self, node: Node<SimWorld>) -> Result<Response, Failure> {
         let mut statements = Vec::new();
         for (text, values) in self.statements {
             // If preparing fails, the text gets the same error, with a receipt.

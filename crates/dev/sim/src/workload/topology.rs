@@ -159,7 +159,12 @@ pub(crate) async fn disrupt_movements(cluster: Cluster, stopped: Arc<Mutex<bool>
 }
 
 /// Asks the node `asked` to decommission `node`, or to remove it if it is dead.
-async fn remove_node(cluster: &Cluster, asked: NodeIndex, node: NodeIndex, is_dead: bool) {
+pub(crate) async fn remove_node(
+    cluster: &Cluster,
+    asked: NodeIndex,
+    node: NodeIndex,
+    is_dead: bool,
+) {
     let host = cluster.host(node);
     let change = LayoutChange::TakeOut {
         hosts: [host].into(),

@@ -46,6 +46,7 @@ impl Record {
             Guarantee::MonotonicReads => is_same_session && self.is_read(),
             Guarantee::QuorumCommitted(_)
             | Guarantee::MonotonicQuorumReads(_)
+            | Guarantee::StrictlySerializable
             | Guarantee::Eventual
             | Guarantee::Hinted
             | Guarantee::AtomicBatch => false,

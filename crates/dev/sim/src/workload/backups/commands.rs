@@ -4,6 +4,7 @@ use crate::cluster::Cluster;
 use crate::cluster::convergence::until;
 use crate::plan::NodeIndex;
 use crate::store::REPOSITORY;
+use crate::workload::transactions::PAIRS;
 use crate::world::SimWorld;
 use quorate_cluster::{RestoreOptions, Selection};
 use quorate_node::{BackupError, BackupService, RestoreFrom, RestoreRequest};
@@ -92,7 +93,7 @@ impl Admin<'_> {
         .await
     }
 
-    pub(super) async fn start_archive(self) -> Result<(), String> {
+    pub(crate) async fn start_archive(self) -> Result<(), String> {
         self.send("backup archive --on", |service| async move {
             service.start_archive(REPOSITORY, None).await
         })
@@ -174,14 +175,18 @@ impl Admin<'_> {
         ))
     }
 
-    /// Starts a restore into a new keyspace. It accepts a backup during which the table `emptied` was truncated.
+    /// Starts a restore into a new keyspace. It accepts a backup during which a workload truncated its table.
     pub(crate) async fn start_restore(
         self,
         source: &Source,
         keyspace: &str,
     ) -> Result<Option<Epoch>, String> {
         match self.request_restore(source, keyspace, false).await {
-            Err(error) if error.contains("omitted ks.emptied") => {
+            Err(error)
+                if ["emptied", PAIRS]
+                    .iter()
+                    .any(|table| error.contains(&format!("omitted ks.{table}"))) =>
+            {
                 self.request_restore(source, keyspace, true).await
             }
             result => result,
