@@ -9,6 +9,7 @@ mod derived;
 mod history;
 mod load;
 mod outcomes;
+mod queue;
 mod refusals;
 mod schema_changes;
 

@@ -302,11 +302,21 @@ impl SelectExecution {
 
     /// Returns the unfiltered rows that suffice for the whole result. Valid only before the first read.
     pub(super) fn partition_read(self: Box<Self>) -> PartitionRead {
-        // Replicas would count rows that a filter rejects, or that are live only through dropped columns.
-        let rows = if !self.filters.is_empty() || !self.shape.table.dropped_columns.is_empty() {
+        // Replicas also count the rows that a filter rejects, and those that are live only through dropped columns.
+        let rows = if !self.filters.is_empty() {
             u64::MAX
-        } else {
+        } else if self.shape.table.dropped_columns.is_empty() {
             self.limits.total.min(self.rows_per_partition())
+        } else {
+            let per_partition = if self.shape.distinct {
+                1
+            } else {
+                self.limits.per_partition
+            };
+            self.limits
+                .total
+                .min(per_partition)
+                .saturating_add(super::transaction::DROPPED_ROWS_MAX)
         };
         PartitionRead {
             keys: self.partition_keys().cloned().collect(),

@@ -15,6 +15,9 @@ use quorate_data::{DataReply, ReadTarget, Slice};
 use quorate_types::RequestError;
 use std::sync::Arc;
 
+/// The number of rows with values only in dropped columns that a SELECT with a limit can skip in one partition.
+pub(super) const DROPPED_ROWS_MAX: u64 = 1_000;
+
 /// The rows that a SELECT needs from each of its partitions.
 #[derive(Debug)]
 pub(crate) struct PartitionRead {
@@ -105,6 +108,12 @@ impl SelectPlan {
             for read in &reads {
                 let reply = match (&read.target, &read.after) {
                     (ReadTarget::Partition(key), None) => reply_of(key),
+                    (_, Some(_)) if !self.table().dropped_columns.is_empty() => {
+                        return Err(invalid(format!(
+                            "A SELECT with a limit in a transaction may skip at most {DROPPED_ROWS_MAX} rows of {} that have values only in dropped columns; delete those rows, or restrict the clustering columns",
+                            self.table().full_name()
+                        )));
+                    }
                     _ => None,
                 };
                 let reply = reply.ok_or_else(|| {

@@ -52,6 +52,15 @@ pub(crate) fn update(
             {
                 adjusted(&mut compiler, assignment, value, (column, scalar))?
             }
+            Assignment::Add { .. } | Assignment::Subtract { .. }
+                if table.is_transactional() && column.cql_type.scalar().is_some() =>
+            {
+                return Err(invalid(format!(
+                    "Invalid operation ({}) for non counter column {}; it is allowed only between BEGIN TRANSACTION and COMMIT TRANSACTION",
+                    operation(assignment, &column.name),
+                    column.name
+                )));
+            }
             other => Assigned {
                 column: column.id,
                 change: of_elements(&mut compiler, other, column)?,

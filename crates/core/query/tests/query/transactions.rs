@@ -108,6 +108,27 @@ fn queries_and_references_return_rows() {
 }
 
 #[test]
+fn a_limit_still_bounds_the_read_after_a_column_is_dropped() {
+    let mut db = db();
+    check(&mut db, "ALTER TABLE w ADD gone int");
+    for c in 0..=1_000 {
+        check(
+            &mut db,
+            &format!("UPDATE w SET gone = 1 WHERE p = 5 AND c = {c}"),
+        );
+    }
+    check(
+        &mut db,
+        "UPDATE w SET v = 1 WHERE p = 5 AND c IN (2000, 2001)
+         ALTER TABLE w DROP gone
+         { LET r = (SELECT * FROM w WHERE p = 5 AND c > 0 LIMIT 1); SELECT r.c; } => 2000
+         { LET r = (SELECT * FROM w WHERE p = 5 LIMIT 1); SELECT r.c; } !! may skip at most 1000 rows of ks.w
+         { SELECT c FROM w WHERE p = 5 PER PARTITION LIMIT 1; } !! may skip at most
+         { SELECT c FROM w WHERE p = 5; } => 2000 / 2001",
+    );
+}
+
+#[test]
 fn conditions_decide_whether_anything_is_written() {
     let mut db = db();
     let holding = "r1.v = 10; 9 < r1.v; r1.v != 5 + 6; r9 IS NULL; r1 IS NOT NULL; r9.id IS NULL; r2.l IS NULL; 1 = r1.m['a']; \
@@ -234,7 +255,7 @@ fn invalid_transactions_are_refused() {
          { LET r = (SELECT * FROM w WHERE p = 1 LIMIT 2); SELECT r.v; } !! all partition key elements and LIMIT 1
          { LET r = (SELECT * FROM a WHERE id IN (1, 2)); SELECT r.v; } !! found 2 partitions
          { SELECT v FROM a WHERE id IN (1, 2) LIMIT 1; } !! IN clause and there is a LIMIT
-         { SELECT * FROM w; } !! must specify either all partition key elements
+         { SELECT * FROM w; } !! must specify all partition key elements
          { SELECT * FROM w WHERE p = 1 ORDER BY c DESC; } !! No ORDER BY clause allowed
          { SELECT * FROM w WHERE p = 1 GROUP BY p; } !! No GROUP BY clause allowed
          { SELECT count(*) FROM w WHERE p = 1; } !! No aggregation functions allowed
@@ -252,7 +273,7 @@ fn invalid_transactions_are_refused() {
          { UPDATE a SET t -= 'a' WHERE id = 1; } !! Invalid operation (t = t - 'a') for non-numeric type t
          { UPDATE a SET v = 1 WHERE id = 1 IF v = 2; } !! may not specify their own conditions; UPDATE statement
          { UPDATE a USING TIMESTAMP 5 SET v = 1 WHERE id = 1; } !! may not specify custom timestamps
-         { UPDATE a SET v = 9 WHERE id = 8; DELETE v FROM a WHERE id IN (7, 8); } !! multiple updates to the same key and fields
+         { UPDATE a SET v = 9 WHERE id = 8; DELETE v FROM a WHERE id IN (7, 8); } !! multiple updates to the same key and fields: two statements write column v of one row of ks.a
          { UPDATE a SET v += 1 WHERE id = 1; UPDATE a SET v += 1 WHERE id = 1; } !! multiple updates
          { UPDATE a SET l += [1] WHERE id = 1; UPDATE a SET l = [1] WHERE id = 1; } !! multiple updates
          { UPDATE w SET s = 1, v = 1 WHERE p = 1 AND c = 1; UPDATE w SET s = 2 WHERE p = 1; } !! multiple updates
@@ -265,7 +286,7 @@ fn plain_writes_have_no_timestamp_and_no_extra_syntax() {
     let mut db = db();
     check(
         &mut db,
-        "UPDATE a SET v += 1 WHERE id = 1 !! Invalid operation (v = v + 1) for non counter column v
+        "UPDATE a SET v += 1 WHERE id = 1 !! Invalid operation (v = v + 1) for non counter column v; it is allowed only between BEGIN TRANSACTION
          UPDATE a USING TIMESTAMP 5 SET v = 1 WHERE id = 1 !! custom timestamp for the transactional table ks.a
          BEGIN BATCH USING TIMESTAMP 5 DELETE FROM a WHERE id = 1; APPLY BATCH !! custom timestamp
          BEGIN BATCH DELETE FROM plain WHERE id = 1; DELETE FROM a WHERE id = 1; APPLY BATCH !! both transactional and other tables

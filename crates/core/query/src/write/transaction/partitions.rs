@@ -174,9 +174,14 @@ impl Collected {
     ) -> Result<(), RequestError> {
         for (column, only_extends) in columns {
             if !self.columns.insert((row.cloned(), *column)) && !only_extends {
-                return Err(invalid(
-                    "Transaction contains multiple updates to the same key and fields",
-                ));
+                let table = &self.partition.table;
+                let name = table
+                    .column_by_id(*column)
+                    .map_or("?", |column| &column.name);
+                return Err(invalid(format!(
+                    "Transaction contains multiple updates to the same key and fields: two statements write column {name} of one row of {}",
+                    table.full_name()
+                )));
             }
         }
         Ok(())
@@ -243,6 +248,7 @@ fn command(
     let mut command = row_read(table, key, slices, now);
     command.purge_before_secs = 0;
     command.limits.rows = rows;
-    command.limits.rows_per_partition = rows;
+    // A reply that reaches this limit counts as complete, but the leader must know whether further rows may follow.
+    command.limits.rows_per_partition = u32::MAX;
     command
 }

@@ -183,8 +183,12 @@ fn check_mode(table: &TableSchema, kind: &str, names: &Names<'_>) -> Result<(), 
         )));
     }
     if !table.is_transactional() || table.view.is_some() {
+        let advice = match table.view {
+            Some(_) => "Use the view's base table",
+            None => "To enable them, alter the table WITH transactional_mode = 'full'",
+        };
         return Err(invalid(format!(
-            "Transactions are disabled on table {} (See transactional_mode in table options); {kind} statement",
+            "Transactions are disabled on table {} (See transactional_mode in table options); {kind} statement. {advice}",
             table.full_name()
         )));
     }
@@ -282,7 +286,7 @@ impl Returning {
                 let select = query(select, names, markers)?;
                 if !select.names_partitions() {
                     return Err(invalid(
-                        "SELECT must specify either all partition key elements. Partition key elements must be always specified with equality operators; returning select",
+                        "SELECT must specify all partition key elements. Partition key elements must be always specified with equality operators; returning select",
                     ));
                 }
                 return Ok(Self::Rows(select));
