@@ -135,8 +135,12 @@ impl Transfer {
         cluster.network().set_wide_area(2, self.wide_area);
         let requested_at = now(cluster);
         self.change.start(cluster).await?;
-        let started_at = time_of_step(cluster, receiver, Some(MovementStep::Copying)).await;
-        cluster.network().take_traffic();
+        // A nearby source can reply before the next poll, so the traffic counts from the poll before the step.
+        while current_step(cluster, receiver) != Some(MovementStep::Copying) {
+            cluster.network().take_traffic();
+            cluster.executor().sleep(POLL_INTERVAL).await;
+        }
+        let started_at = now(cluster);
         let streamed_at = time_of_step(cluster, receiver, Some(MovementStep::Settling)).await;
         let repaired_at = time_of_step(cluster, receiver, None).await;
         let traffic = cluster.network().take_traffic();
@@ -186,18 +190,13 @@ impl Transfer {
     }
 }
 
+fn current_step(cluster: &Cluster, node: NodeIndex) -> Option<MovementStep> {
+    let metadata = cluster.node(node)?.current_metadata();
+    Some(metadata.movement.as_ref()?.step)
+}
+
 async fn time_of_step(cluster: &Cluster, node: NodeIndex, step: Option<MovementStep>) -> Duration {
-    let current = || {
-        Some(
-            cluster
-                .node(node)?
-                .current_metadata()
-                .movement
-                .as_ref()?
-                .step,
-        )
-    };
-    while current() != step {
+    while current_step(cluster, node) != step {
         cluster.executor().sleep(POLL_INTERVAL).await;
     }
     now(cluster)
