@@ -3,7 +3,7 @@
 use crate::point_in_time::next_second;
 use crate::repository::TestRepository;
 use crate::shop::{self, WITHIN, admin, admin_fails, admin_field, cql, number};
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::proto::Consistency::Quorum;
@@ -118,11 +118,12 @@ async fn count_transfers(
         );
         counts.push(moves as usize / 2);
     }
+    let first = counts.first().copied().context("no table was checked")?;
     ensure!(
-        counts.iter().all(|count| *count == counts[0]),
+        counts.iter().all(|count| *count == first),
         "the tables of {keyspace} have {counts:?} transfers"
     );
-    Ok(counts[0])
+    Ok(first)
 }
 
 /// A source of a restore, and the period within which lies the instant that it restores.
@@ -245,7 +246,8 @@ fn check_restores(seconds: usize, kills_node: bool) -> anyhow::Result<()> {
                 .check(cluster, &transfers, &format!("both{index}"), &TABLES)
                 .await?;
             if kills_node || index + 1 == sources.len() {
-                let table = [TABLES[index % 2]];
+                let [even, odd] = TABLES;
+                let table = [if index % 2 == 0 { even } else { odd }];
                 source
                     .check(cluster, &transfers, &format!("one{index}"), &table)
                     .await?;

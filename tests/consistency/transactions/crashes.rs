@@ -37,8 +37,9 @@ fn kill_coordinators(victims: &[u8], transfers: usize) -> anyhow::Result<()> {
         let mut outcomes = Outcomes::new();
         for &victim in victims {
             let survivors: Vec<u8> = NODES.into_iter().filter(|&node| node != victim).collect();
+            let auditor = if victim == 1 { 2 } else { 1 };
             let load = Load::resume(cluster, &CLIENTS, bank::transfer, outcomes)?;
-            let audits = Load::start(cluster, &survivors[..1], bank::audit)?;
+            let audits = Load::start(cluster, &[auditor], bank::audit)?;
             tokio::try_join!(load.wait_for_answers(transfers), audits.wait_for_answers(1))?;
             cluster.kill(victim)?;
             // These transactions need the accounts that the dead coordinator has locked.
@@ -47,7 +48,7 @@ fn kill_coordinators(victims: &[u8], transfers: usize) -> anyhow::Result<()> {
             outcomes = stopped.0;
             bank::check_audits(&stopped.1)?;
             wait_until_unlocked(cluster, &survivors).await?;
-            bank::check(&cluster.direct(survivors[0])?, &outcomes).await?;
+            bank::check(&cluster.direct(auditor)?, &outcomes).await?;
 
             // The node returns with the locks that it stored before the kill.
             cluster.start(victim)?;

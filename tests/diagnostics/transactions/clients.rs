@@ -100,7 +100,7 @@ fn roles(response: &Response) -> anyhow::Result<Vec<Option<PartitionRole>>> {
     let partitions = transaction.partitions();
     ensure!(transaction.attempts() >= 1, "{receipt}");
     ensure!(
-        partitions.is_sorted_by_key(|partition| partition.token()),
+        partitions.is_sorted_by_key(quorate_client::PartitionReceipt::token),
         "{receipt}"
     );
     ensure!(

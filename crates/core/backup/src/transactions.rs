@@ -7,9 +7,9 @@
 //!
 //! # Invariants
 //!
-//! * **TC1** A write to a transactional table is replayed only if a round that was decided before the cut has applied
+//! * **TB1** A write to a transactional table is replayed only if a round that was decided before the cut has applied
 //!   or committed it. A copy from a repair is not replayed, because it may be a part of a later transaction.
-//! * **TC2** A round that was decided before the cut is replayed with all writes of its commit records.
+//! * **TB2** A round that was decided before the cut is replayed with all writes of its commit records.
 
 use crate::REPLAY_MARGIN_SECS;
 use bytes::Bytes;
@@ -157,14 +157,14 @@ impl TransactionCut {
             if !self.is_transactional(&mutation) {
                 writes.push(mutation);
             } else if let Some(proposal) = proposal {
-                writes.extend(self.applied_writes(mutation, proposal)?); // TC1
+                writes.extend(self.applied_writes(mutation, proposal)?); // TB1
             }
         }
         writes.retain(|write| !write.entries.is_empty());
         Ok(writes)
     }
 
-    /// **TC2**
+    /// **TB2**
     fn recorded_writes(
         &self,
         state: &TransactionState,

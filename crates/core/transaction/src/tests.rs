@@ -299,7 +299,7 @@ impl World {
                 loop {
                     match coordinator.action() {
                         Action::Begin if coordinator.attempts() == ATTEMPTS_MAX => {
-                            coordinator.give_up(())
+                            coordinator.give_up(());
                         }
                         Action::Begin => {
                             let attempt = 8 * u64::from(coordinator.attempts()) + 1 + index as u64;

@@ -74,7 +74,9 @@ impl Operation {
         let mut keys: Vec<u64> = (0..KEYS).collect();
         keys.sort_by_cached_key(|_| random.number());
         keys.truncate(2 + random.below(KEYS - 1) as usize);
-        let (first, second) = (keys[0], keys[1]);
+        let [first, second, ..] = *keys else {
+            unreachable!("at least two keys were drawn");
+        };
         let amount = 1 + random.below(1_000_000) as i64;
         let condition = Some(Condition {
             key: first,
@@ -83,8 +85,10 @@ impl Operation {
         let (reads, condition, writes) = match random.below(10) {
             // A transfer from the first key to all others.
             0..=3 => {
-                let mut writes: Vec<_> = keys.iter().map(|&key| Write::add(key, amount)).collect();
-                writes[0] = Write::add(first, -amount * (keys.len() as i64 - 1));
+                let debit = -amount * (keys.len() as i64 - 1);
+                let change =
+                    |&key: &u64| Write::add(key, if key == first { debit } else { amount });
+                let writes: Vec<_> = keys.iter().map(change).collect();
                 (keys, condition, writes)
             }
             // A write that depends on a key that it only reads. Without locks for reads, it causes write skew.

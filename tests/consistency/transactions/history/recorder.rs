@@ -222,15 +222,20 @@ async fn execute_separately(node: &Direct, operation: &Operation) -> anyhow::Res
     let mut state = BTreeMap::new();
     for &key in &operation.reads {
         let rows = run(node, &select(key)).await?;
-        state.insert(key, number(&rows[0][0])?);
+        let cell = rows.iter().flatten().next();
+        state.insert(key, number(cell.context("a key has no row")?)?);
     }
-    let condition = operation.condition;
-    if condition.is_none_or(|condition| state[&condition.key] >= condition.minimum) {
+    let stored = |key: u64| state.get(&key).copied().context("a key was not read");
+    let holds = match operation.condition {
+        Some(condition) => stored(condition.key)? >= condition.minimum,
+        None => true,
+    };
+    if holds {
         for &Write { key, value, adds } in &operation.writes {
-            let value = if adds { state[&key] + value } else { value };
+            let value = if adds { stored(key)? + value } else { value };
             run(node, &Write::set(key, value).cql()).await?;
         }
     }
-    let values = operation.reads.iter().map(|key| state[key]);
-    Ok(Reply::Values(values.collect()))
+    let values = operation.reads.iter().map(|&key| stored(key));
+    Ok(Reply::Values(values.collect::<anyhow::Result<_>>()?))
 }

@@ -108,7 +108,7 @@ impl<W: World> Drain<'_, W> {
         loop {
             let metadata = context.current_metadata();
             let (tables, layout) = (
-                Vec::from_iter(self.tables.iter().copied()),
+                self.tables.iter().copied().collect::<Vec<_>>(),
                 metadata.layout.changed,
             );
             let mut clear =
@@ -188,7 +188,7 @@ async fn cancel<W: World>(service: &Arc<MetadataService<W>>, drain: Epoch) {
 }
 
 /// Returns whether a node replies at all. A wrong guess only makes it start its drain again.
-async fn replies<W: World>(context: &NodeContext<W>, host: HostId) -> bool {
+async fn replies<W: World>(context: &Arc<NodeContext<W>>, host: HostId) -> bool {
     let question = Message::IsDrained {
         tables: Vec::new(),
         epoch: Epoch::NONE,

@@ -223,7 +223,7 @@ async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance)
             Next::Serve(requests) => {
                 let (blocked, held) = rounds.serve(requests).await;
                 queues.next(instance, context.now(), |queue| {
-                    queue.on_served(blocked, held)
+                    queue.on_served(blocked, held);
                 })
             }
             Next::Wait(held, wake_rx) => {

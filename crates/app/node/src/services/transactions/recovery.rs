@@ -43,7 +43,7 @@ impl<W: World> TransactionService<W> {
             for (partition, held) in self.lwt.attempts.take_overdue().await {
                 let service = self.clone();
                 self.context.world.spawn(Box::pin(async move {
-                    service.check_lock(partition, &held).await
+                    service.check_lock(partition, &held).await;
                 }));
             }
         }

@@ -495,7 +495,7 @@ impl Cluster {
             self.start(backup.clone(), 0, false),
             Err(Refused::NeedsDrain(tables.clone()))
         );
-        let owner = quorate_types::HostId(uuid::Uuid::nil());
+        let owner = quorate_types::HostId(Uuid::nil());
         self.apply(&Transformation::Drain(DrainChange::Start { tables, owner }));
         self.apply(&Transformation::Drain(DrainChange::Advance {
             drain: self.0.epoch,

@@ -1,3 +1,5 @@
+//! Tests the entries that change the transactional mode of a table, and the drains that they need.
+
 use crate::testing::{alter_table, applied, properties, table, with_tables};
 use crate::{
     Access, BackupChange, DrainChange, DrainStep, Level, Metadata, MovementChange, Refused,
