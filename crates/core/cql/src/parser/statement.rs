@@ -4,8 +4,6 @@ use super::{Parsed, Parser};
 use crate::ast::{RowStatement, Statement};
 use crate::lexer::TokenKind;
 
-const NOT_INTERACTIVE: &str = "A transaction is a single statement, from BEGIN TRANSACTION to COMMIT TRANSACTION, and has no ROLLBACK";
-
 impl Parser<'_> {
     /// Parses any statement, optionally prefixed with EXPLAIN or EXPLAIN CONSISTENCY.
     pub(super) fn statement(&mut self) -> Parsed<Statement> {
@@ -44,10 +42,6 @@ impl Parser<'_> {
             "INSERT" => self.rows(Self::insert, RowStatement::Insert),
             "UPDATE" => self.rows(Self::update, RowStatement::Update),
             "DELETE" => self.rows(Self::delete, RowStatement::Delete),
-            "COMMIT" | "ROLLBACK" => Err(self.reject(NOT_INTERACTIVE)),
-            "BEGIN" if self.at_ahead(1, ";") || self.at_ahead(1, "TRANSACTION") && self.at_ahead(2, ";") => {
-                Err(self.reject(NOT_INTERACTIVE))
-            }
             "BEGIN" if self.at_all(&["BEGIN", "TRANSACTION"]) => {
                 self.rows(Self::transaction, RowStatement::Transaction)
             }
