@@ -286,20 +286,21 @@ fn assert_most_restores_succeed(reports: &[Report]) {
 /// seeds, which takes longer. With `--nocapture`, it prints the seeds that it has found.
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
-        InjectedBug::KeepShardId | InjectedBug::CountReplicaTwice => 1,
+        InjectedBug::KeepShardId | InjectedBug::FailedAfterSend => 1,
         InjectedBug::TakeOldPlans | InjectedBug::SkipReadRepair => 2,
         InjectedBug::KeepRanges => 5,
-        InjectedBug::DeleteViewEntriesNow => 6,
+        InjectedBug::DeleteViewEntriesNow | InjectedBug::SkipDrain => 6,
+        InjectedBug::CountReplicaTwice => 7,
         InjectedBug::HideCorruptFile => 8,
         InjectedBug::SkipIndexCandidates
-        | InjectedBug::SkipDrain
         | InjectedBug::DateWritesEarly
         | InjectedBug::ArchiveNoWrites
         | InjectedBug::ExportAfterTruncation => 9,
         InjectedBug::CountAllDatacenters => 10,
         InjectedBug::ManifestWithoutData => 12,
         InjectedBug::DropIdempotencyKeys => 23,
-        InjectedBug::DropHints | InjectedBug::LosePromises => 28,
+        InjectedBug::LosePromises => 28,
+        InjectedBug::DropHints => 186,
         _ => 0,
     }
 }
