@@ -21,6 +21,20 @@ fn poll(number: i64) -> String {
 
 #[test]
 fn a_queue_is_never_seen_empty_while_its_first_rows_are_deleted() -> anyhow::Result<()> {
+    poll_during_deletions(poll, 0)
+}
+
+#[test]
+fn a_failed_static_condition_shows_the_first_row_while_rows_are_deleted() -> anyhow::Result<()> {
+    // The result begins with `[applied]`, `queue` and `job`.
+    poll_during_deletions(
+        |_| "DELETE polls FROM shop.jobs WHERE queue = 0 IF EXISTS".to_owned(),
+        2,
+    )
+}
+
+/// Deletes all jobs but the last, while clients send a statement that returns the first job in `column`.
+fn poll_during_deletions(poll: fn(i64) -> String, column: usize) -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         change_schema(cluster, &[KEYSPACE, TABLE]).await?;
         let node = cluster.direct(1)?;
@@ -47,7 +61,11 @@ fn a_queue_is_never_seen_empty_while_its_first_rows_are_deleted() -> anyhow::Res
         let mut newest = 0;
         for outcome in polls.stop().await.values() {
             if let Outcome::Answered(rows) = outcome {
-                let head = rows.iter().flatten().next().context("no result")?;
+                let head = rows
+                    .iter()
+                    .flatten()
+                    .nth(column)
+                    .context("the result has no job")?;
                 newest = newest.max(number(head).context("the queue was seen empty")?);
             }
         }

@@ -98,6 +98,8 @@ pub struct ConditionCheck {
     id: RequestId,
     was_sent: bool,
     status: RequestStatus,
+    /// The result if a condition does not hold, but the round has not read the row that the reply must show.
+    retry: Option<Evaluated>,
 }
 
 /// The results of the prepare phase that an evaluation uses.
@@ -206,7 +208,7 @@ impl<'r> Evaluation<'r> {
             .snapshot
             .promises
             .status(index, request.id, self.snapshot.electorate);
-        let evaluated = match (status, &request.kind, candidate.rejection) {
+        let evaluated = match (status, &request.kind, candidate.rejection.clone()) {
             (
                 RequestStatus::Final(LwtOutcome::Applied)
                 | RequestStatus::Reproposed(LwtOutcome::Applied),
@@ -226,7 +228,7 @@ impl<'r> Evaluation<'r> {
                 Evaluated::Reply(RoundReply::Invalid(reason))
             }
             (.., None) => {
-                let check = self.condition_check(index, request, candidate.reads, status)?;
+                let check = self.condition_check(index, &candidate, status)?;
                 return Ok(EvaluationStep::Check(check));
             }
         };
@@ -250,10 +252,10 @@ impl<'r> Evaluation<'r> {
     fn condition_check(
         &self,
         index: usize,
-        request: &LeaderRequest,
-        reads: &[usize],
+        candidate: &Candidate<'_>,
         status: RequestStatus,
     ) -> Result<ConditionCheck, RoundError> {
+        let Candidate { request, reads, .. } = *candidate;
         let (tested, rows) = if let Some(own) = transactions::reads_of(&request.kind) {
             (DataReply::default(), self.current_rows(reads, own)?)
         } else {
@@ -262,6 +264,7 @@ impl<'r> Evaluation<'r> {
         };
         let micros = self.timestamp_at(index);
         Ok(ConditionCheck {
+            retry: self.retry_for_first_row(candidate, &tested),
             tested,
             rows,
             timestamp: WriteTimestamp::saturating(i64::try_from(micros).unwrap_or(i64::MAX)),
@@ -269,6 +272,30 @@ impl<'r> Evaluation<'r> {
             was_sent: request.was_sent,
             status,
         })
+    }
+
+    /// An LWT with only static conditions reads the first row, and shows it if they do not hold. Returns the way to
+    /// repeat that read if it has stopped before the row that is the first now.
+    fn retry_for_first_row(
+        &self,
+        candidate: &Candidate<'_>,
+        tested: &DataReply,
+    ) -> Option<Evaluated> {
+        let read = *candidate.reads.first()?;
+        let merged = self.snapshot.merged.get(read)?;
+        let read_until = merged.reply.stopped_at.as_ref()?;
+        if tested
+            .stopped_at
+            .as_ref()
+            .is_some_and(|first| first.suffix <= read_until.suffix)
+        {
+            return None;
+        }
+        if self.has_writes() {
+            return Some(Evaluated::Reply(RoundReply::Deferred));
+        }
+        let command = self.snapshot.commands.get(read)?;
+        (candidate.may_restart && is_cut_short(command, merged)).then_some(Evaluated::Restart)
     }
 
     /// Returns the replies to some reads of the round, after the writes that it has evaluated so far.
@@ -301,7 +328,10 @@ impl<'r> Evaluation<'r> {
     ) -> Evaluated {
         let reply = match written {
             Ok(Some(mutation)) => return self.on_conditions_hold(check, mutation),
-            Ok(None) => RoundReply::Rows(check.tested.encode()),
+            Ok(None) => match &check.retry {
+                Some(retry) => return retry.clone(),
+                None => RoundReply::Rows(check.tested.encode()),
+            },
             Err(error) => RoundReply::Failed(Box::new(error)),
         };
         self.without_write(check, reply)

@@ -196,7 +196,7 @@ impl Evaluation<'_> {
     }
 
     /// Returns whether the rows have changed since they were read.
-    fn has_writes(&self) -> bool {
+    pub(super) fn has_writes(&self) -> bool {
         self.has_undecided || !self.rows.entries.is_empty()
     }
 

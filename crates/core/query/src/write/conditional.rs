@@ -206,7 +206,8 @@ impl<'p> Conditional<'p> {
             reversed: false,
             limits: Limits {
                 rows,
-                rows_per_partition: rows,
+                // A reply that reaches this limit counts as complete, but the leader must know whether rows may follow.
+                rows_per_partition: u32::MAX,
                 reply_bytes: u32::MAX,
                 tombstones: TOMBSTONES_MAX,
             },
