@@ -68,11 +68,44 @@ pub(crate) struct Acceptor {
 #[derive(Debug)]
 struct PromiseTable {
     /// The promise for each partition, behind the lock that serializes its messages.
-    promises: HashMap<PaxosInstance, Arc<tokio::sync::Mutex<Promised>>>,
+    promises: HashMap<PaxosInstance, Arc<tokio::sync::Mutex<PartitionPromise>>>,
     /// No ballot at or before this time, in microseconds, can be promised.
     floor: u64,
     /// The number of promises at which the next eviction runs.
     full_at: usize,
+}
+
+/// The state of one partition that is kept in memory.
+#[derive(Debug)]
+struct PartitionPromise {
+    promised: Promised,
+    first_change: Option<FirstChange>,
+}
+
+/// The first change that a prepare has found since the last restart, movement or loss of data. Those events cannot
+/// have lost the outcomes of later changes.
+#[derive(Debug, Clone, Copy)]
+struct FirstChange {
+    ballot_micros: u64,
+    /// The layout and the value of `Acceptor::moved` at that time.
+    layout: Epoch,
+    moved: u64,
+}
+
+impl PartitionPromise {
+    const fn new(ballot: Ballot) -> Self {
+        Self {
+            promised: Promised(ballot),
+            first_change: None,
+        }
+    }
+
+    /// Returns the ballot time of the first change, which is `current` unless an earlier one is still valid.
+    fn first_change_micros(&mut self, current: FirstChange) -> u64 {
+        self.first_change
+            .take_if(|first| (first.layout, first.moved) != (current.layout, current.moved));
+        self.first_change.get_or_insert(current).ballot_micros
+    }
 }
 
 /// Returns the largest ballot of a microsecond.
@@ -148,7 +181,11 @@ impl Acceptor {
         lock(&self.promise_table)
     }
 
-    fn of(&self, instance: &PaxosInstance, now_micros: u64) -> Arc<tokio::sync::Mutex<Promised>> {
+    fn of(
+        &self,
+        instance: &PaxosInstance,
+        now_micros: u64,
+    ) -> Arc<tokio::sync::Mutex<PartitionPromise>> {
         let mut promise_table = self.lock();
         if promise_table.promises.len() >= promise_table.full_at {
             promise_table.evict(now_micros, self.promise_bound.durable());
@@ -157,7 +194,7 @@ impl Acceptor {
             return Arc::clone(promise);
         }
         let floor = last_of(promise_table.floor);
-        let new = Arc::new(tokio::sync::Mutex::new(Promised(floor)));
+        let new = Arc::new(tokio::sync::Mutex::new(PartitionPromise::new(floor)));
         // Copy the key, so that the possibly large message buffer is not retained.
         let instance = PaxosInstance {
             table: instance.table,
@@ -169,8 +206,8 @@ impl Acceptor {
     }
 
     /// Returns the time, in microseconds, at or before which the outcomes of request ids may be forgotten.
-    /// `last_micros` bounds the ballot of the partition's last change, even if that was purged. Every decided request
-    /// has an earlier id. `may_be_truncated` says that `TRUNCATE` may have removed that change.
+    /// `last_micros` bounds the ballot of the partition's last change before a restart or movement, even if that was
+    /// purged. Every request decided by then has an earlier id. `may_be_truncated` says that `TRUNCATE` may have removed that change.
     fn remembers_since<W: World>(
         &self,
         replica: &LocalReplica<W>,
@@ -248,7 +285,9 @@ impl Acceptor {
             context.world.sleep(silence).await;
         }
         let promise_lock = self.of(&instance, unix_micros(&replica.context));
-        let mut promised = promise_lock.lock().await;
+        let mut partition = promise_lock.lock().await;
+        let promised = &mut partition.promised;
+        let moved = self.moved.load(Ordering::Acquire);
         let admitted = admit(replica, &instance, epoch)?;
         let StoredState {
             fragment,
@@ -280,11 +319,21 @@ impl Acceptor {
         if !replica.is_still_valid(admitted) {
             return Err(Refusal::Stale(context.me()));
         }
-        drop(promised);
         let may_be_truncated = paxos_state.accepted.is_none()
             && context
                 .current_metadata()
                 .is_outdated(instance.table, Epoch::NONE);
+        // The last change would rule out a new idempotency key whenever another request has overtaken it.
+        let change_micros = if may_be_truncated {
+            0
+        } else {
+            partition.first_change_micros(FirstChange {
+                ballot_micros: paxos_state.accepted_ballot().micros,
+                layout: admitted.layout,
+                moved,
+            })
+        };
+        drop(partition);
         let known = lock(&self.outcomes);
         Ok(LocalPromise {
             paxos_state: fragment,
@@ -294,7 +343,7 @@ impl Acceptor {
             remembers_since: self.remembers_since(
                 replica,
                 &known,
-                paxos_state.accepted_ballot().micros.max(floor_micros),
+                change_micros.max(floor_micros),
                 may_be_truncated,
             ),
         })
@@ -340,7 +389,8 @@ impl Acceptor {
         let accept = {
             let replica = replica.clone();
             async move {
-                let mut promised = promise_lock.lock().await;
+                let mut partition = promise_lock.lock().await;
+                let promised = &mut partition.promised;
                 let admitted = admit(&replica, &instance, mutation.epoch)?;
                 let accepted = if promised.is_of(ballot) {
                     Ballot::NONE
@@ -393,10 +443,10 @@ impl PromiseTable {
             if Arc::strong_count(promise) > 1 {
                 return true;
             }
-            let Ok(promised) = promise.try_lock() else {
+            let Ok(partition) = promise.try_lock() else {
                 return true;
             };
-            let micros = promised.0.micros;
+            let micros = partition.promised.0.micros;
             if micros <= oldest {
                 floor = floor.max(micros);
                 return false;

@@ -10,7 +10,7 @@ use quorate_types::{Epoch, TableId, TokenRange};
 pub(crate) struct AdmittedPlan {
     table: TableId,
     epoch: Epoch,
-    layout: Epoch,
+    pub(super) layout: Epoch,
     /// This node's epoch at admission. While it is unchanged, the plan is still valid.
     pub(super) known: Epoch,
 }

@@ -163,14 +163,15 @@ fn number_of_promises_in_memory_is_bounded() {
                 ..instance(table)
             };
             // All within the last second.
-            let promised = Promised(last_of(now - number));
+            let promised = PartitionPromise::new(last_of(now - number));
             let promised = Arc::new(tokio::sync::Mutex::new(promised));
             promise_table.promises.insert(instance, promised);
         }
         promise_table.evict(now, now);
         assert!(promise_table.promises.len() <= PROMISES_MAX);
-        let oldest =
-            |promise: &Arc<tokio::sync::Mutex<Promised>>| promise.try_lock().unwrap().0.micros;
+        let oldest = |promise: &Arc<tokio::sync::Mutex<PartitionPromise>>| {
+            promise.try_lock().unwrap().promised.0.micros
+        };
         let oldest = promise_table.promises.values().map(oldest).min();
         assert_eq!(
             oldest,

@@ -61,3 +61,23 @@ fn key_from_before_a_restart_is_not_applied_again() {
         });
     }
 }
+
+#[test]
+fn overtaken_key_is_accepted_after_a_restart_or_a_movement() {
+    for restarts in [false, true] {
+        with_nodes(2, async |cluster| {
+            insert_lock(cluster).await;
+            if restarts {
+                cluster.restart(2).await;
+            } else {
+                let node = cluster.node(2);
+                let replica = node.replica();
+                replica.acceptor().ranges_have_moved(replica).await.unwrap();
+            }
+            let key = Some(new_key(cluster));
+            assert_eq!(result_of(cluster, 1, DELETE).await, "true");
+            let inserted = cluster.execute_named(1, INSERT, Quorum, key).await;
+            assert_eq!(shown(&inserted.unwrap()), "true");
+        });
+    }
+}
