@@ -4,10 +4,11 @@
 //! With three replicas, this saves the round trip for the commit.
 
 use crate::{RoundError, Voters};
+use quorate_cluster::Metadata;
 use quorate_data::paxos_state::{LeaderRequest, Proposal, Reply, RequestId};
 use quorate_paxos::ProposeReply;
 use quorate_paxos::electorate::{Electorate, Verdict, Votes};
-use quorate_types::{Ballot, ConsistencyLevel, HostId};
+use quorate_types::{Ballot, ConsistencyLevel, HostId, TableId};
 use std::collections::BTreeSet;
 
 /// Determines which acceptors receive the proposal in its decided form, which applies its rows.
@@ -53,6 +54,28 @@ pub const fn transactional_level(level: ConsistencyLevel) -> ConsistencyLevel {
     match level {
         ConsistencyLevel::All | ConsistencyLevel::EachQuorum => level,
         _ => ConsistencyLevel::Quorum,
+    }
+}
+
+/// Returns the commit level for the steps that clean up a transaction. `SERIAL` stands for a quorum without the
+/// table's minimum write level, which would keep partitions locked while one replica is down.
+pub fn cleanup_level(metadata: &Metadata, id: TableId) -> ConsistencyLevel {
+    let current = metadata
+        .table_by_id(id)
+        .map(|table| &table.options.consistency);
+    let pending = metadata
+        .movement
+        .as_ref()
+        .and_then(|movement| movement.consistency.get(&id));
+    let mut minimums = current
+        .into_iter()
+        .chain(pending)
+        .filter_map(|option| option.min_write_level);
+    if minimums.all(|minimum| minimum == ConsistencyLevel::Quorum) {
+        // The steps can then share a round with those of clients, which needs the same level.
+        ConsistencyLevel::Quorum
+    } else {
+        ConsistencyLevel::Serial
     }
 }
 

@@ -8,6 +8,7 @@ use crate::coordinator::write_path::Writer;
 use quorate_cluster::Metadata;
 use quorate_data::Mutation;
 use quorate_data::paxos_state::PaxosInstance;
+use quorate_lwt::accept::cleanup_level;
 use quorate_query::view;
 use quorate_query::view::{ViewEntry, ViewMapping};
 use quorate_types::{ConsistencyLevel, Epoch, FailureReason, RequestError};
@@ -105,8 +106,13 @@ impl<W: World> Writer<W> {
         level: ConsistencyLevel,
     ) -> Result<bool, RequestError> {
         use ConsistencyLevel::{Any, One};
+        let is_transactional = metadata
+            .table_by_id(instance.table)
+            .is_some_and(|table| table.is_transactional());
         let quorum = match instance.datacenter {
             Some(_) => ConsistencyLevel::LocalQuorum,
+            // Any round may repeat a Finish, and the partition stays locked until that succeeds.
+            None if is_transactional => cleanup_level(metadata, instance.table),
             None => ConsistencyLevel::Quorum,
         };
         self.write_entries_for(metadata, rows, Epoch::NONE, quorum)

@@ -65,8 +65,20 @@ type AttemptResult = Result<Option<Box<Receipt>>, AttemptError>;
 enum Requirement {
     /// A consistency level, and the table's minimum level.
     Level(ConsistencyLevel),
+    /// A quorum, whatever the table's minimum level is.
+    Quorum,
     /// One replica or hint. A write that can no longer be rejected is exempt from the table's minimum level.
     Delivery,
+}
+
+impl Requirement {
+    /// Returns the requirement for the writes of a Paxos round. See [`quorate_lwt::accept::cleanup_level`].
+    const fn of_round(level: ConsistencyLevel) -> Self {
+        match level {
+            ConsistencyLevel::Serial => Self::Quorum,
+            level => Self::Level(level),
+        }
+    }
 }
 
 /// A mutation that has passed all checks, with its plan.
@@ -379,6 +391,7 @@ impl<W: World> Writer<W> {
             _ if table.is_transactional() && !mutation.has_paxos_state() => {
                 return Err(mode_has_changed(table));
             }
+            _ if table.view.is_some() => Requirement::of_round(request.level),
             _ => Requirement::Level(request.level),
         };
         let (token, datacenter) = (mutation.token(), &self.context.identity().datacenter);
@@ -439,6 +452,7 @@ impl<W: World> Writer<W> {
         let replicas = metadata.table_replicas(keyspace, table, token);
         let (level, replicas) = match requirement {
             Requirement::Level(level) => (level, replicas),
+            Requirement::Quorum => (ConsistencyLevel::Quorum, replicas.without_minimum()),
             Requirement::Delivery => (ConsistencyLevel::Any, replicas.without_minimum()),
         };
         let (strategy, is_up) = (&keyspace.replication, self.context.liveness_for(table.id));
@@ -468,7 +482,7 @@ impl<W: World> Writer<W> {
         let (metadata, token) = (&request.metadata, decided.token());
         let plan_at =
             |requirement| self.plan_replicas(metadata, table, token, requirement, datacenter);
-        let plan = plan_at(Requirement::Level(request.level));
+        let plan = plan_at(Requirement::of_round(request.level));
         let can_meet_level = plan.is_ok();
         let planned = PlannedWrite {
             hint: PendingHint {

@@ -19,6 +19,7 @@ use quorate_coordinator::{
     Guarantee, PartitionReceipt, PartitionRole, Receipt, TransactionReceipt,
 };
 use quorate_data::paxos_state::{Commit, PaxosInstance, RequestId, Step, StepResult};
+use quorate_lwt::accept::cleanup_level;
 use quorate_lwt::evaluate::READ_LIMIT;
 use quorate_lwt::leader::Backoff;
 use quorate_transaction::limits::READ_BYTES_MAX;
@@ -148,11 +149,12 @@ impl<W: World> TransactionService<W> {
     async fn send_internal(&self, calls: Vec<Call>) -> Replies<RequestError> {
         let (context, started) = (&self.context, self.context.now());
         let sent = calls.into_iter().map(|call| async move {
+            let metadata = context.current_metadata();
             let serial = SerialRequest {
-                metadata: context.current_metadata(),
+                level: cleanup_level(&metadata, call.partition.table),
+                metadata,
                 instance: call.partition.clone(),
                 serial_level: ConsistencyLevel::Serial,
-                level: ConsistencyLevel::Quorum,
                 started,
                 compiled_after: Duration::ZERO,
                 deadline: Deadline(started.after(context.live.duration(Setting::WriteTimeout))),
@@ -331,9 +333,12 @@ impl<W: World> Run<'_, W> {
                 // These steps do not depend on the attempt's epoch, and its replicas may have changed.
                 serial.metadata = service.context.current_metadata();
                 is_evaluation = false;
-                if !matches!(step, Step::Finish { write: Some(_), .. }) {
-                    serial.level = ConsistencyLevel::Quorum;
-                }
+                serial.level = match step {
+                    Step::Finish { write: Some(_), .. } => serial.level,
+                    // The client's success may rest on this step, so it must satisfy the table's minimum level.
+                    Step::Resolve { .. } => ConsistencyLevel::Quorum,
+                    _ => cleanup_level(&serial.metadata, call.partition.table),
+                };
             }
         }
         let (mut identity, statements) = match self.statements {
