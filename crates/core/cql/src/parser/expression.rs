@@ -159,6 +159,11 @@ impl Parser<'_> {
         self.note(0, || Expected::Term);
         if self.reads_columns {
             self.column().map(Expression::Column)
+        } else if self.in_transaction && self.at_name(0) && self.at_ahead(1, ".") {
+            Err(self.reject(
+                "A reference to a LET is allowed only in a written value, an IF condition or the final SELECT; \
+                 the rows of a transaction must be known before it reads them",
+            ))
         } else {
             self.no_viable()
         }

@@ -116,7 +116,7 @@ fn check_cell(
         }
         Some(_) if nulls == Nulls::Assigned => Err(violation(
             column,
-            " as it is null. Leave it unset instead; in COPY, use SKIPNULLS = true.",
+            " as it is null. To skip the column, leave it unset; in COPY, use SKIPNULLS = true. In a transaction, a value computed from a null column or a missing row is null.",
         )),
         Some(_) if is_required => Err(invalid(format!("Column '{name}' can not be set to null."))),
         None if is_required && is_write => Err(invalid(format!(

@@ -552,3 +552,14 @@ fn explain_describes_a_transaction_without_running_it() {
         "{plain}"
     );
 }
+
+#[test]
+fn reference_in_a_where_clause_is_explained() {
+    let result = db().run(
+        "BEGIN TRANSACTION LET r = (SELECT v FROM a WHERE id = 1); DELETE FROM a WHERE id = r.v; COMMIT TRANSACTION",
+    );
+    assert!(
+        matches!(&result, Err(RequestError::Syntax(error)) if error.contains("must be known before")),
+        "{result:?}"
+    );
+}
