@@ -223,6 +223,18 @@ impl ClusterTime {
         }
     }
 
+    /// Records a time whose trust is unknown, if it is the first from this peer and one of the two clocks is faulty.
+    /// Returns whether it did.
+    pub fn observe_first(&mut self, host: HostId, offset: i64, now: Monotonic) -> bool {
+        let is_news =
+            !self.peers.contains_key(&host) && offset.abs_diff(self.offset) > FAULT_MICROS;
+        if is_news {
+            let trust = ClockTrust::Unconfirmed;
+            self.observe(host, ClockVote { offset, trust }, now);
+        }
+        is_news
+    }
+
     /// Adopts the wall clock, because this node is the only member.
     pub fn update_alone(&mut self, wall: i64) {
         *self = Self {

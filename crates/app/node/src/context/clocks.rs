@@ -252,6 +252,13 @@ impl<W: World> Clock<W> {
         self.time().observe(host, ClockVote { offset, trust }, now);
     }
 
+    /// Like [`Self::observe_peer_clock`], for a message without the peer's state. Returns whether its time counts.
+    pub(crate) fn observe_first_peer_clock(&self, host: HostId, micros: i64) -> bool {
+        let now = self.world.monotonic();
+        self.time()
+            .observe_first(host, micros.saturating_sub_unsigned(now.0), now)
+    }
+
     /// Compares the wall clock with those of the peers, and updates the cluster time. Returns whether that made a step.
     pub(crate) fn update_cluster_time(&self) -> bool {
         let metadata = self.cluster.current_metadata();

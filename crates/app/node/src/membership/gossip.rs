@@ -180,6 +180,15 @@ impl<W: World> Gossiper<W> {
         if is_answer && self.context.current_metadata().nodes.contains_key(&host) {
             self.was_contacted.store(true, Ordering::Relaxed);
         }
+        // An echo marks the peer as up, and this node could then lead LWTs by a wrong clock until the state arrives.
+        if !has_state
+            && self
+                .context
+                .clock
+                .observe_first_peer_clock(host, wall_micros)
+        {
+            self.compare_clocks();
+        }
         let (now, wall) = (
             self.context.now(),
             WallSeconds(self.context.clock.unix_millis() / 1_000),

@@ -106,6 +106,11 @@ impl<W: World> LwtService<W> {
         request: LeaderRequest,
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
     ) -> Answer {
+        // The sender may not know of the dispute yet. A ballot by the wrong clock would give the partition future
+        // timestamps, and keep it out of transactions until that time has come.
+        if let Err(disputed) = self.context.clock.check_time_is_known() {
+            return Answer::Failed(disputed.to_string());
+        }
         let now = cluster_micros(&self.context);
         if request.id.micros > now.saturating_add(ID_AHEAD_MAX_MICROS) {
             // The request id is in the future, so the request's ballots and write timestamps would be too. If the cause
