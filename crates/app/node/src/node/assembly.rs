@@ -78,6 +78,7 @@ pub(super) struct BaseServices<W: World> {
 
 /// The services that read, write, repair and move replicated data.
 pub(super) struct DataServices<W: World> {
+    verifier: Verifier<W>,
     pub(super) writer: Arc<Writer<W>>,
     pub(super) hint_dispatcher: Arc<HintDispatcher<W>>,
     pub(super) batch_replayer: Arc<BatchReplayer<W>>,
@@ -122,7 +123,7 @@ impl<W: World> Services<W> {
             stored.peer_progress,
             &counters,
         );
-        let data = DataServices::new(&context, &base, &prepared, &counters);
+        let data = DataServices::new(&context, &base, &prepared, &counters, &history);
         let access = AccessControl::new(&context, &base.metadata_service, Passwords::new(&secret));
         let tracer = Tracer::new(&context);
         let request_monitor = RequestMonitor::new(&context, prepared.clone());
@@ -172,7 +173,6 @@ impl<W: World> Services<W> {
             &data.backups,
             &system_tables,
         );
-        let verifier = Verifier::new(&context, &history, &base.replica, &data.repairer);
         let peer_handler = PeerHandler {
             context: context.clone(),
             metadata_service: base.metadata_service.clone(),
@@ -210,7 +210,7 @@ impl<W: World> Services<W> {
             snapshot_timeout: TransferTimeout::default(),
         };
         Self {
-            consistency: ConsistencyAdmin::new(&context, verifier),
+            consistency: ConsistencyAdmin::new(&context, data.verifier.clone()),
             context,
             base,
             data,
@@ -268,6 +268,7 @@ impl<W: World> DataServices<W> {
         base: &BaseServices<W>,
         prepared: &Arc<PreparedStatements>,
         counters: &Arc<Counters>,
+        history: &Arc<History<W>>,
     ) -> Self {
         let writer = Writer::new(
             context,
@@ -310,6 +311,7 @@ impl<W: World> DataServices<W> {
         let barriers = BarrierService::new(context, &base.metadata_service, &base.hint_store);
         let repairer = RepairService::new(context, &base.replica, &views, &comparer, &barriers);
         let tombstone_gc = TombstoneGc::new(context, &base.replica);
+        let verifier = Verifier::new(context, history, &base.replica, &repairer);
         let movements = MovementService::new(
             context,
             &base.departure_tracker,
@@ -319,6 +321,7 @@ impl<W: World> DataServices<W> {
             &batch_replayer,
             &progress_tracker,
             &comparer,
+            &verifier,
         );
         let recovery = RecoveryService::new(
             context,
@@ -331,6 +334,7 @@ impl<W: World> DataServices<W> {
         Self {
             backups: BackupService::new(context, &base.metadata_service, &comparer),
             barriers,
+            verifier,
             transactions: TransactionService::new(context, &writer, &lwt),
             writer,
             hint_dispatcher,

@@ -7,6 +7,7 @@
 //!   be covered by tombstones that every replica has purged.
 //! * **MO2** Streaming is only an optimization: streamed data does not count until it has been repaired.
 
+mod delivery;
 mod distance;
 mod error;
 mod guard;
@@ -29,6 +30,7 @@ use crate::replica::cleanup::CleanupState;
 use crate::replica::storage_error::StorageError;
 use crate::services::movement_progress::ProgressTracker;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
+use crate::services::verify::Verifier;
 use crate::{Condition, World};
 use error::MovementError;
 use futures_util::future::{Either, select};
@@ -60,6 +62,7 @@ pub struct MovementService<W: World> {
     batch_replayer: Arc<BatchReplayer<W>>,
     progress_tracker: Arc<ProgressTracker<W>>,
     comparer: Arc<RangeComparer<W>>,
+    verifier: Verifier<W>,
     /// Whether this node has left the cluster and delivered all its hints and batches.
     has_retired: AtomicBool,
     stalls: liveness::Stalls,
@@ -80,6 +83,7 @@ impl<W: World> MovementService<W> {
         batch_replayer: &Arc<BatchReplayer<W>>,
         progress_tracker: &Arc<ProgressTracker<W>>,
         comparer: &Arc<RangeComparer<W>>,
+        verifier: &Verifier<W>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
@@ -90,6 +94,7 @@ impl<W: World> MovementService<W> {
             batch_replayer: batch_replayer.clone(),
             progress_tracker: progress_tracker.clone(),
             comparer: comparer.clone(),
+            verifier: verifier.clone(),
             has_retired: AtomicBool::new(false),
             stalls: liveness::Stalls::default(),
             distances: distance::Distances::default(),
@@ -389,10 +394,15 @@ impl<W: World> MovementService<W> {
         })
     }
 
+    /// Returns whether this node has deleted the ranges that it lost in past movements.
+    pub fn has_cleaned_up(&self) -> bool {
+        let layout = self.context.current_metadata().layout.changed;
+        CleanupState::load(&self.context.world).is_ok_and(|cleared| cleared.lost_since == layout)
+    }
+
     /// Deletes the data of ranges that this node no longer replicates, to free disk space.
     async fn clean_up_lost_ranges(self: &Arc<Self>) -> Result<(), MovementError> {
-        let cleared = CleanupState::load(&self.context.world)?;
-        if cleared.lost_since == self.context.current_metadata().layout.changed {
+        if self.has_cleaned_up() {
             return Ok(());
         }
         let service = self.clone();

@@ -137,8 +137,10 @@ impl<W: World> Verifier<W> {
     /// Replaces the verdicts on the ranges and on the sampled writes.
     async fn survey(&self, tables: &[Arc<TableSchema>], wait: Duration, result: &mut Verification) {
         let metadata = self.context.current_metadata();
-        let deadline = Deadline(self.context.now().after(wait));
-        let undelivered = self.wait_for_delivery(&metadata, deadline).await;
+        let now = self.context.now();
+        let undelivered = self
+            .wait_for_delivery(&metadata, now, Deadline(now.after(wait)))
+            .await;
         result.tables = self.judge_ranges(&metadata, tables, undelivered).await;
         self.audit(&metadata, result).await;
     }

@@ -2,6 +2,7 @@
 //! has the rules.
 
 use super::MovementService;
+use super::delivery::wait_for_earlier_writes;
 use super::error::MovementError;
 use crate::World;
 use futures_util::StreamExt;
@@ -158,6 +159,7 @@ impl<W: World> MovementService<W> {
         };
         self.progress_tracker
             .begin_step(parts.iter().map(|((table, range), _)| (table.id, *range)));
+        wait_for_earlier_writes(self, movement).await?;
         let window = &self.comparer.window;
         *lock(window) = RepairWindow::new(round_trip, context.config.stream_bytes_max);
         let mut parts = parts.into_iter().peekable();

@@ -7,13 +7,14 @@ use super::peers::members;
 use super::{TableVerification, Verifier};
 use crate::World;
 use quorate_cluster::{Metadata, TableSchema};
-use quorate_types::{Deadline, HostId};
+use quorate_types::{Deadline, HostId, Monotonic};
 use quorate_verify::message::{Reply, Request};
 use quorate_verify::{Cause, Obstacle, RangeStatus};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The longest pause between two questions to a node.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of tables in one request for gaps, which bounds the size of the reply.
 const TABLES_PER_REQUEST: usize = 8;
@@ -22,14 +23,15 @@ const TABLES_PER_REQUEST: usize = 8;
 type Undelivered = BTreeMap<HostId, Obstacle>;
 
 impl<W: World> Verifier<W> {
-    /// Waits until the watermarks of every node have passed the time of the call, and returns the nodes whose
+    /// Waits until the watermarks of every node have passed `started`, and returns the nodes whose
     /// watermarks have not. Returns at once if a node is down, because it holds back all others.
-    pub(super) async fn wait_for_delivery(
+    pub(crate) async fn wait_for_delivery(
         &self,
         metadata: &Metadata,
+        started: Monotonic,
         deadline: Deadline,
     ) -> Undelivered {
-        let (started, mut waiting) = (self.context.now(), members(metadata));
+        let mut waiting = members(metadata);
         loop {
             if let Some(down) = members(metadata)
                 .into_iter()
@@ -61,7 +63,8 @@ impl<W: World> Verifier<W> {
                 return undelivered;
             }
             waiting = undelivered.into_keys().collect();
-            self.context.world.sleep(POLL_INTERVAL).await;
+            let pause = (age_max / 4).clamp(POLL_INTERVAL / 5, POLL_INTERVAL);
+            self.context.world.sleep(pause).await;
         }
     }
 
