@@ -108,7 +108,7 @@ impl DeferredExports {
         if let Some(export) = self.queue.front_mut()
             && state.snapshots.is_pending(export.request.epoch)
         {
-            return export.step(state);
+            return export.step(state, 1);
         }
         self.queue.pop_front();
         let kept = self.kept.values().cloned().collect();

@@ -12,10 +12,14 @@ use quorate_engine::{DiskAdmission, EngineError, SnapshotRequest};
 use quorate_types::{Epoch, TableId};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::panic::resume_unwind;
 use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
 
 /// The space that an export must leave for its own small files, and for the DROP or TRUNCATE that follows.
 const SPARE_BYTES: u64 = 2 << 20;
+/// An export waits for about 17 syncs, and transactions are paused until the last table is exported.
+const EXPORTS_AT_ONCE: usize = 16;
 
 /// Exports the snapshots that have not been attempted yet, except those that `defer` takes over. A failure is
 /// logged here, and the coordinator of the statement warns its client.
@@ -30,12 +34,21 @@ pub(crate) fn export_new(
         }
         let mut export = SnapshotExport::new(request.clone());
         while !export.is_finished {
-            if export.step(state).is_err() {
+            if export.step(state, exports_at_once(state)).is_err() {
                 return;
             }
         }
     }
     state.snapshots.persist_handled();
+}
+
+/// Returns the number of tables to export together. Each checks the space for only its own flush.
+fn exports_at_once(state: &State) -> usize {
+    let all_flushes = 2 * state.config.memory.write_buffer_bytes as u64;
+    match Space::of(&state.config.directory) {
+        Ok(space) if space.free_bytes > all_flushes + SPARE_BYTES => EXPORTS_AT_ONCE,
+        _ => 1,
+    }
 }
 
 /// A snapshot whose tables are being exported.
@@ -56,11 +69,12 @@ impl SnapshotExport {
         }
     }
 
-    /// Exports the next table, or writes the manifest. Fails only if the engine has stopped, which is treated like a
-    /// crash: the next opening exports the snapshot.
-    pub(crate) fn step(&mut self, state: &State) -> Result<(), EngineError> {
+    /// Exports the next `count` tables, or writes the manifest. Fails only if the engine has stopped, which is treated
+    /// like a crash: the next opening exports the snapshot.
+    pub(crate) fn step(&mut self, state: &State, count: usize) -> Result<(), EngineError> {
         let request = &self.request;
-        let Some(&(table, truncated)) = request.tables.get(self.attempted) else {
+        let remaining = request.tables.get(self.attempted..).unwrap_or_default();
+        let Some(tables) = remaining.chunks(count).next() else {
             let manifest = Manifest {
                 is_automatic: request.is_automatic,
                 tables: std::mem::take(&mut self.exported),
@@ -69,16 +83,18 @@ impl SnapshotExport {
             self.is_finished = true;
             return Ok(());
         };
-        match export_table(state, request, table, truncated) {
-            Ok(bytes) => {
-                self.exported.insert(table, bytes);
-            }
-            Err(error) => {
-                state.health.check_running()?;
-                tracing::warn!(snapshot = request.epoch.0, %table, %error, "failed to export a table; this node's snapshot will not include it");
+        for (&(table, _), exported) in tables.iter().zip(export_tables(state, request, tables)) {
+            match exported {
+                Ok(bytes) => {
+                    self.exported.insert(table, bytes);
+                }
+                Err(error) => {
+                    state.health.check_running()?;
+                    tracing::warn!(snapshot = request.epoch.0, %table, %error, "failed to export a table; this node's snapshot will not include it");
+                }
             }
         }
-        self.attempted += 1;
+        self.attempted += tables.len();
         Ok(())
     }
 }
@@ -95,6 +111,30 @@ pub(crate) fn skip_new(state: &State, requests: &[SnapshotRequest]) {
         }
     }
     state.snapshots.persist_handled();
+}
+
+/// Exports tables in parallel, and returns the results in their order.
+fn export_tables(
+    state: &State,
+    request: &SnapshotRequest,
+    tables: &[(TableId, Epoch)],
+) -> Vec<Result<u64, EngineError>> {
+    thread::scope(|scope| {
+        let start = |&(table, truncated)| {
+            let export = move || export_table(state, request, table, truncated);
+            thread::Builder::new()
+                .spawn_scoped(scope, export)
+                .map_err(|_| export())
+        };
+        let started: Vec<_> = tables.iter().map(start).collect();
+        started
+            .into_iter()
+            .map(|export| match export {
+                Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+                Err(without_thread) => without_thread,
+            })
+            .collect()
+    })
 }
 
 /// Exports one table, and returns the bytes of its files.

@@ -103,6 +103,12 @@ pub enum CommitError {
          their partitions; nothing was changed, so start the nodes that are down and retry ({0})"
     )]
     NotDrained(RequestError),
+    /// The replicas of a table are up, but its transactions have not ended in time. Nothing was changed.
+    #[error(
+        "the change must wait for the unfinished transactions on a table, and they did not end in time; nothing was \
+         changed, so check system_views.transaction_locks and `quorate admin doctor`, and retry"
+    )]
+    DrainTimedOut,
     /// The described fork prevents the change. Nothing was written.
     #[error("{0}")]
     Forked(String),
@@ -145,6 +151,7 @@ impl From<CommitError> for RequestError {
                 undrained @ Refused::NeedsDrain(_) => Self::Overloaded(undrained.to_string()),
             },
             CommitError::NotDrained(unavailable) => unavailable,
+            CommitError::DrainTimedOut => Self::Overloaded(error.to_string()),
             other => Self::Server(other.to_string()),
         }
     }

@@ -51,6 +51,8 @@ pub enum Message {
         /// The epoch of the asking node's replica placement. A node with another one replies `false`.
         layout: Epoch,
     },
+    /// Asks a node to flush these tables, because a snapshot of them will pause transactions.
+    Flush(Vec<TableId>),
 }
 
 /// The reply to an LWT message.
@@ -64,7 +66,7 @@ pub enum Reply {
     Preempted(Ballot),
     /// A successful reply to a propose: the proposal is durable, and applied if it was decided.
     Accepted,
-    /// The reply to [`Message::IsRunning`] or [`Message::IsDrained`].
+    /// The reply to [`Message::IsRunning`], [`Message::IsDrained`] or [`Message::Flush`].
     Verdict(bool),
 }
 
@@ -291,6 +293,7 @@ variants! {
         3 Propose(propose),
         4 IsRunning(attempt),
         5 IsDrained { tables, epoch, layout },
+        6 Flush(tables),
     }
     Reply "Reply" {
         1 Answer(answer),
@@ -463,6 +466,7 @@ mod tests {
                 step: Step::Resolve { attempt: id() },
             }))),
             Message::IsRunning(id()),
+            Message::Flush(vec![TableId(id().unique)]),
             Message::Prepare(Prepare {
                 instance: instance(),
                 epoch: Epoch(7),

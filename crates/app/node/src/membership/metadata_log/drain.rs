@@ -3,15 +3,18 @@
 use super::{CommitError, MetadataService};
 use crate::World;
 use crate::context::NodeContext;
-use futures_util::StreamExt;
+use futures_util::future::{join, select};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, stream};
 use quorate_cluster::{Change, DrainChange, DrainStep, Metadata, Refused, Transformation};
 use quorate_data::paxos_state::{Message, Reply};
+use quorate_engine::{DiskAdmission, Engine};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, ProtocolBug, RequestError, TableId,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +22,9 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time after which a drain is cancelled although its owner replies, because the owner has restarted.
 const ABANDONED: Duration = Duration::from_secs(10);
+/// The longest time for which a snapshot waits for the flushes that precede its drain.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+const FLUSHES_AT_ONCE: usize = 8;
 /// The timeout of one round of questions, and the pause between rounds.
 const ROUND: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(20);
@@ -32,6 +38,9 @@ pub(super) async fn commit_after_drain<W: World>(
     transformation: Transformation,
 ) -> Committed {
     let context = &service.context;
+    if matches!(transformation, Transformation::Backup(_)) {
+        flush_before_snapshot(context, &tables, &transformation).await;
+    }
     let deadline = Deadline(context.now().after(TIMEOUT));
     loop {
         // Without majorities, transactions would be paused in vain.
@@ -70,7 +79,7 @@ pub(super) async fn commit_after_drain<W: World>(
             {
                 tables = needed;
             }
-            Err(CommitError::NotDrained(_)) if !deadline.has_passed(context.now()) => {}
+            Err(CommitError::DrainTimedOut) if !deadline.has_passed(context.now()) => {}
             committed => return committed,
         }
     }
@@ -111,45 +120,100 @@ impl<W: World> Drain<'_, W> {
                 self.tables.iter().copied().collect::<Vec<_>>(),
                 metadata.layout.changed,
             );
-            let mut clear =
-                BTreeSet::from_iter(is_drained(context, &tables, layout).then(|| context.me()));
+            let is_clear = is_drained(context, &tables, layout);
             let question = Message::IsDrained {
                 tables,
                 epoch: metadata.epoch,
                 layout,
             };
-            let (question, until) = (question.encode(), Deadline(context.now().after(ROUND)));
-            let mut replies: FuturesUnordered<_> = metadata
-                .present_nodes()
-                .map(|node| node.host_id)
-                .filter(|host| *host != context.me() && context.is_peer_up(*host))
-                .map(|host| {
-                    let reply = context.ask_peer(host, PeerRequest::Lwt(question.clone()), until);
-                    async move { (host, reply.await) }
-                })
-                .collect();
-            let shortfall = loop {
-                let Err(shortfall) =
-                    check_majorities(&metadata, self.tables, |host| clear.contains(&host))
-                else {
-                    return Ok(());
-                };
-                match replies.next().await {
-                    Some((host, Ok(PeerReply::Lwt(reply))))
-                        if Reply::decode(&reply) == Ok(Reply::Verdict(true)) =>
-                    {
-                        clear.insert(host);
-                    }
-                    Some(_) => {}
-                    None => break shortfall,
-                }
-            };
+            if majorities_confirm(context, &metadata, self.tables, &question, ROUND, is_clear).await
+            {
+                return Ok(());
+            }
             if deadline.has_passed(context.now()) {
-                return Err(shortfall);
+                check_majorities(&metadata, self.tables, context.liveness_check())?;
+                return Err(CommitError::DrainTimedOut);
             }
             context.world.sleep(PAUSE).await;
         }
     }
+}
+
+/// Sends a message to all live peers. Returns whether a majority of every range's replicas replies `true` in time.
+async fn majorities_confirm<W: World>(
+    context: &Arc<NodeContext<W>>,
+    metadata: &Metadata,
+    tables: &BTreeSet<TableId>,
+    question: &Message,
+    timeout: Duration,
+    own_verdict: bool,
+) -> bool {
+    let question = question.encode();
+    let until = Deadline(context.now().after(timeout));
+    let mut replies: FuturesUnordered<_> = metadata
+        .present_nodes()
+        .map(|node| node.host_id)
+        .filter(|host| *host != context.me() && context.is_peer_up(*host))
+        .map(|host| {
+            let reply = context.ask_peer(host, PeerRequest::Lwt(question.clone()), until);
+            async move { (host, reply.await) }
+        })
+        .collect();
+    let mut confirmed = BTreeSet::from_iter(own_verdict.then(|| context.me()));
+    while check_majorities(metadata, tables, |host| confirmed.contains(&host)).is_err() {
+        match replies.next().await {
+            Some((host, Ok(PeerReply::Lwt(reply))))
+                if Reply::decode(&reply) == Ok(Reply::Verdict(true)) =>
+            {
+                confirmed.insert(host);
+            }
+            Some(_) => {}
+            None => return false,
+        }
+    }
+    true
+}
+
+/// Flushes the tables of the snapshot that `transformation` takes. Transactions stay paused until it is exported, which
+/// would otherwise include writing all memtables.
+async fn flush_before_snapshot<W: World>(
+    context: &Arc<NodeContext<W>>,
+    drained: &BTreeSet<TableId>,
+    transformation: &Transformation,
+) {
+    let metadata = context.current_metadata();
+    let Ok((next, _)) = metadata.preview(transformation) else {
+        return;
+    };
+    let Some(snapshot) = next.backups.snapshots.get(&next.epoch) else {
+        return;
+    };
+    let tables: Vec<TableId> = snapshot.tables.iter().map(|table| table.id).collect();
+    let request = Message::Flush(tables.clone());
+    let flushed = join(
+        majorities_confirm(context, &metadata, drained, &request, FLUSH_TIMEOUT, true),
+        flush(context, tables),
+    );
+    select(pin!(flushed), pin!(context.world.sleep(FLUSH_TIMEOUT))).await;
+}
+
+/// Flushes tables on this node, unless its disk is nearly full.
+pub(crate) async fn flush<W: World>(context: &NodeContext<W>, tables: Vec<TableId>) {
+    let engine = context.engine();
+    let flushes = stream::iter(tables).for_each_concurrent(FLUSHES_AT_ONCE, |table| async move {
+        if engine.disk_admission() == DiskAdmission::Everything {
+            // The export flushes again, and reports a failure.
+            drop(engine.flush(Some(table)).await);
+        }
+    });
+    flushes.await;
+}
+
+/// Returns whether this node has frozen tables for its next entry.
+pub(super) fn has_confirmed_drain<W: World>(context: &NodeContext<W>) -> bool {
+    let metadata = context.current_metadata();
+    let mut drains = metadata.transactions.drains.values();
+    drains.any(|drain| drain.owner == context.me() && drain.step == DrainStep::Confirmed)
 }
 
 fn check_majorities(

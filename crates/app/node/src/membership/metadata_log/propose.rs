@@ -7,7 +7,7 @@
 //!      └──────────── pre-empted, too few, unknown ◀─┘
 //! ```
 
-use super::drain::commit_after_drain;
+use super::drain::{commit_after_drain, has_confirmed_drain};
 use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
 use crate::membership::metadata_log::records::Entry;
@@ -125,10 +125,13 @@ impl<W: World> MetadataService<W> {
             Transformation::Schema(SchemaChange::PrepareTruncate { .. })
                 | Transformation::Drain(DrainChange::Start { .. } | DrainChange::Advance { .. })
         );
-        if !matches!(
-            transformation,
-            Transformation::Schema(SchemaChange::FinishTruncate { .. }) | Transformation::Drain(_)
-        ) {
+        if !has_confirmed_drain(&self.context)
+            && !matches!(
+                transformation,
+                Transformation::Schema(SchemaChange::FinishTruncate { .. })
+                    | Transformation::Drain(_)
+            )
+        {
             self.catch_up_with_responsive().await;
         }
         loop {

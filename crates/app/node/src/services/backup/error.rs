@@ -55,7 +55,8 @@ impl BackupError {
     pub(super) const fn is_not_drained(&self) -> bool {
         matches!(
             self,
-            Self::Commit(CommitError::NotDrained(_)) | Self::Refused(Refused::NeedsDrain(_))
+            Self::Commit(CommitError::NotDrained(_) | CommitError::DrainTimedOut)
+                | Self::Refused(Refused::NeedsDrain(_))
         )
     }
 

@@ -338,8 +338,10 @@ impl<'a, W: World> LwtCall<'a, W> {
         let report = RoundReport::default();
         let answer = match failed {
             _ if self.was_sent && !is_repeatable => Answer::Unknown(report),
-            Some(message) => Answer::Failed(message),
-            None => Answer::NotApplied(report),
+            Some(message) if !request.deadline.has_passed(lwt.context.now()) => {
+                Answer::Failed(message)
+            }
+            _ => Answer::NotApplied(report),
         };
         Ok((answer, lwt.context.now().since(request.started)))
     }

@@ -911,3 +911,23 @@ fn serial_consistency_levels_are_validated() {
         }
     });
 }
+
+#[test]
+fn leader_that_lacks_the_epoch_passes_the_request_on() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let order = replicas(cluster, 1);
+        let metadata = cluster.changed("CREATE TABLE ks.other (k int PRIMARY KEY)");
+        for number in &order[1..] {
+            TestCluster::publish_on(&cluster.node(*number), &metadata);
+        }
+        // The node holds this lock while it exports a snapshot.
+        let leader = cluster.node(order[0]);
+        let _exporting = leader.metadata_service().log().lock().await;
+        let started_at = leader.context().now();
+        let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS";
+        assert_eq!(result_of(cluster, order[2], insert).await, "true");
+        let elapsed = leader.context().now().since(started_at);
+        assert!(elapsed < Duration::from_millis(200), "{elapsed:?}");
+    });
+}

@@ -396,3 +396,27 @@ fn export_does_not_wait_for_a_compaction_backlog() {
         ["saved", "last"]
     );
 }
+
+#[test]
+fn tables_that_are_exported_together_keep_their_own_rows() {
+    let numbers = 10..28;
+    let mut all = tables();
+    all.extend(numbers.clone().map(|number| schema(number, 0)));
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &all);
+    let text = |number: u128| vec![b'x'; number as usize];
+    for number in numbers.clone() {
+        apply(&engine, insert(number, b"k", 1, &text(number), 10));
+    }
+    let mut request = snapshot_request(5, 1, 0);
+    request.tables = numbers
+        .clone()
+        .map(|number| (table_id(number), Epoch::NONE))
+        .collect();
+    block_on(engine.set_snapshots(vec![request]));
+    for number in numbers {
+        let import = engine.import_snapshot(Epoch(5), table_id(number), (table_id(2), Epoch(1)));
+        assert_eq!(block_on(import), Ok(true));
+        assert_eq!(value(&engine, 2, b"k", 1).unwrap(), text(number));
+    }
+}
