@@ -39,4 +39,6 @@ pub use patch_budget::PatchBudget;
 pub use quorate_cluster::{Lineage, Selection, Timeline, TimelineCause, TimelineId};
 pub use retention::{InvalidRetention, Retention, log_needed_since};
 pub use summary::{Summary, import_cluster_id};
-pub use transactions::{InvalidLog, TransactionCut, cut_secs, without_locks};
+pub use transactions::{
+    InvalidLog, TransactionCut, cut_secs, is_partly_applied, undecided_rows, without_locks,
+};

@@ -1,5 +1,5 @@
 //! Keeps restores from splitting transactions: chooses the logged writes of transactional tables that a point-in-time
-//! restore replays, and removes the locks that a snapshot holds.
+//! restore replays, removes the locks that a snapshot holds, and finds the proposals that it has only in part.
 //!
 //! The nodes log the steps of one transaction at different times, so the log is cut by *ballot* instead. Every step has
 //! a higher ballot than the steps that it depends on. The commit record of a transaction has its writes to the other
@@ -15,6 +15,7 @@ use crate::REPLAY_MARGIN_SECS;
 use bytes::Bytes;
 use quorate_cluster::Period;
 use quorate_data::paxos_state::{Accepted, Proposal, TransactionState, proposals_in};
+use quorate_data::reconcile::{newest_timestamp, oldest_timestamp};
 use quorate_data::{CorruptFragment, CorruptMutation, Entry, Mutation, Row};
 use quorate_types::{Ballot, Epoch, ProtocolBug, TableId, Token};
 use std::collections::{BTreeMap, BTreeSet};
@@ -284,6 +285,23 @@ pub fn without_locks(stored: &Mutation) -> Option<Mutation> {
     // The proposal may repeat the rows of an earlier one that was chosen.
     proposal.rows.entries = accepted.entries;
     Some(proposal.undecided())
+}
+
+/// Returns the rows of the undecided proposal in a partition's Paxos state, if it has any.
+pub fn undecided_rows(stored: &Mutation) -> Option<Mutation> {
+    let proposal = proposals_in(stored).find(|accepted| {
+        accepted.transactions.is_some() && !accepted.is_decided && !accepted.entries.is_empty()
+    })?;
+    Some(Mutation {
+        entries: proposal.entries,
+        ..Mutation::new(stored.table, stored.epoch, stored.key.clone())
+    })
+}
+
+/// Returns whether the `stored` version of a `proposed` row contains a part of the proposal, whose timestamps are later
+/// than those that the row had before.
+pub fn is_partly_applied(proposed: &Entry, stored: &Entry) -> Result<bool, CorruptFragment> {
+    Ok(newest_timestamp(&stored.fragment)? >= oldest_timestamp(&proposed.fragment)?)
 }
 
 #[cfg(test)]

@@ -100,6 +100,18 @@ impl PaxosPage {
         TokenRange::new(self.last()?.token.value().saturating_sub(1), range.end())
     }
 
+    /// Returns the merged state of each partition.
+    pub fn merged(&self, table: TableId, epoch: Epoch) -> impl Iterator<Item = Mutation> {
+        self.states.iter().map(move |(key, of_replicas)| {
+            let empty = Mutation::new(table, epoch, key.clone());
+            let each = of_replicas.iter().flatten().map(|entry| Mutation {
+                entries: vec![entry.clone()],
+                ..empty.clone()
+            });
+            each.fold(empty.clone(), Mutation::merge)
+        })
+    }
+
     /// Returns the merged state of each partition for each replica whose state differs from it. `hosts` is in the
     /// order of the replies.
     pub fn repairs(
@@ -109,13 +121,8 @@ impl PaxosPage {
         hosts: &[HostId],
     ) -> Vec<(HostId, Bytes, Vec<Entry>)> {
         let mut repairs = Vec::new();
-        for (key, of_replicas) in &self.states {
-            let empty = Mutation::new(table, epoch, key.clone());
-            let each = of_replicas.iter().flatten().map(|entry| Mutation {
-                entries: vec![entry.clone()],
-                ..empty.clone()
-            });
-            let merged = each.fold(empty.clone(), Mutation::merge).entries;
+        for ((key, of_replicas), merged) in self.states.iter().zip(self.merged(table, epoch)) {
+            let merged = merged.entries;
             let stale = hosts.iter().zip(of_replicas);
             let stale = stale.filter(|(_, entry)| entry.as_ref() != merged.first());
             repairs.extend(stale.map(|(host, _)| (*host, key.clone(), merged.clone())));

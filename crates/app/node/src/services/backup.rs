@@ -18,6 +18,7 @@ mod maintenance;
 mod own_parts;
 mod point_in_time;
 mod progress;
+mod proposals;
 mod restore;
 mod scheduler;
 mod sources;

@@ -406,7 +406,7 @@ impl<W: World> RepairSession<'_, W> {
     }
 
     /// Reads the Paxos state of the next partitions of a range from all replicas.
-    async fn read_paxos_state(
+    pub(crate) async fn read_paxos_state(
         &self,
         range: TokenRange,
         after: Option<Position>,

@@ -4,6 +4,7 @@ use super::Step;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::backup::BackupError;
+use crate::services::backup::proposals::complete_proposal;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
 use quorate_backup::without_locks;
 use quorate_cluster::{Metadata, ReplicaSet, StagingTable};
@@ -150,7 +151,8 @@ impl<W: World> Step<'_, W> {
     }
 
     /// Overwrites the Paxos state that has a lock or a commit record. The drain needs only majorities, so another replica
-    /// may have exported such state, and the repair has copied it to all. Each replica writes the same.
+    /// may have exported such state, and the repair has copied it to all. Also completes partly applied proposals.
+    /// Each replica writes the same.
     async fn release_locks(&self, table: &StagingTable) -> Result<(), BackupError> {
         let (context, replica) = (
             self.worker.context(),
@@ -163,11 +165,20 @@ impl<W: World> Step<'_, W> {
             PAGE_BYTES,
         );
         command.purge_before_secs = 0;
+        let local = RepairSession {
+            comparer: &self.worker.service.comparer,
+            table: table.id,
+            epoch: self.metadata.epoch,
+            hosts: vec![context.me()],
+            read_only: Vec::new(),
+            trigger: RepairTrigger::Restore,
+        };
         loop {
             let page = context.engine().read(command.clone()).await?;
             let mut released = Vec::new();
             for partition in page.partitions {
                 let state = Mutation::of_copy(table.id, self.state.attempt, partition);
+                complete_proposal(&local, &state).await?;
                 released.extend(without_locks(&state).map(Into::into));
             }
             replica.apply_all(released).await?;

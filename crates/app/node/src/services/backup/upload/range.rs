@@ -2,6 +2,7 @@
 
 use super::{BackupTask, Finished, TABLE_WORK_MIN, share, version};
 use crate::World;
+use crate::services::backup::proposals::complete_proposals;
 use crate::services::backup::{BackupError, RETRY_PAUSE, Worker};
 use crate::services::repair::session::incremental::Cursors;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
@@ -163,6 +164,14 @@ impl<'j, W: World> RangeUpload<'j, W> {
         let mut open = OpenRange::new(version(self.table), range, previous);
         let (weight, target) = (self.worker.weight(self.table), ReadTarget::Range(range));
         let mut sources = writer.alongside(self.begin()).await?;
+        if self.task.snapshot_of(self.table).is_some() {
+            let session = self.session(&mut sources)?.0;
+            if !sources.are_all {
+                writer
+                    .alongside(Box::pin(complete_proposals(&session, range)))
+                    .await?;
+            }
+        }
         let mut after = None::<Position>;
         loop {
             self.flush_if_due(writer, finished).await?;
