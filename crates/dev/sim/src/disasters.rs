@@ -69,7 +69,9 @@ pub(crate) async fn inject(cluster: Cluster, copy: Option<DiskCopy>) {
         }
         Disaster::CorruptFile => {
             let table = rng.index(64);
-            for step in 0..=rng.index(plan.initial_nodes()) {
+            // Each node loses another table, because rows that no replica can read need an operator.
+            let count = rng.index(plan.initial_nodes()) + 1;
+            for step in 0..count.min(cluster.corruptible_tables().len()) {
                 let start = rng.draw().cast_signed();
                 let range = TokenRange::new(start, Token::new(start.saturating_add(i64::MAX / 2)));
                 let node = (node + step) % plan.initial_nodes();

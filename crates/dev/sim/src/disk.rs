@@ -91,9 +91,11 @@ impl Disk {
         {
             Some(_) => {
                 self.is_corruption_latent = false;
-                Err(EngineError::Io(
-                    "Corruption: block checksum mismatch".to_owned(),
-                ))
+                Err(EngineError::Corrupt {
+                    table: id,
+                    key: Bytes::new(),
+                    what: "Corruption: block checksum mismatch".to_owned(),
+                })
             }
             None => Ok(()),
         }

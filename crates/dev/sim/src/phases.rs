@@ -187,7 +187,15 @@ async fn form_cluster(cluster: &Cluster, injected: Option<InjectedBug>) -> Resul
         tuned::operator::create(cluster, plan, &consistency).await?;
     }
     if cluster.plan().transactions.is_some() {
+        // The opening writes must succeed, and a disk's latency spike can exceed their timeout.
+        let set_disks = |profile| {
+            for node in cluster.indices() {
+                cluster.set_disk_profile(node, profile);
+            }
+        };
+        set_disks(DiskProfile::HEALTHY);
         transactions::create(cluster, transactions::MODES).await?;
+        set_disks(cluster.plan().disk);
     }
     let formed = cluster.node(0).map(|node| node.current_metadata());
     lock(cluster.history()).formed = formed;
@@ -377,6 +385,12 @@ fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
                 me.internode
             ));
         }
+        if !node.movements().has_cleaned_up() {
+            return Err(format!(
+                "the node at {} keeps its former ranges",
+                me.internode
+            ));
+        }
     }
     let hosts: Vec<HostId> = members.iter().map(|index| cluster.host(*index)).collect();
     for index in cluster.indices() {
@@ -439,7 +453,10 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
     // Creating the table also commits any metadata change that a crashed node left unfinished. That change
     // can start a range movement, so wait again.
     until(cluster, limit, what, check_converged).await?;
-    if !cluster.plan().has_only_transactions() {
+    if cluster.plan().has_only_transactions() {
+        // A restarted replica delays its promises for this long, which exceeds the timeout of some plans.
+        cluster.executor().sleep(Duration::from_secs(2)).await;
+    } else {
         let hints_delivered = cluster.executor().sleep(HINT_DELIVERY_WAIT);
         tuned::operator::check_recovery(cluster).await?;
         hints_delivered.await;

@@ -62,6 +62,8 @@ pub enum Scenario {
     RepairOutlastsDeletion,
     /// A hint arrives after the row is deleted and its tombstone is purged.
     HintOutlastsDeletion,
+    /// A node restarts while it has hints.
+    HintOutlastsRestart,
     /// A query has predicates on two cells, and no replica has both.
     CellsLieApart,
     /// One replica misses writes, and a second one loses them with its commit log.
@@ -139,6 +141,16 @@ pub enum Scenario {
     ReplicasPurgeApart,
     /// A snapshot, a backup and a point in time with open transactions are restored.
     RestoresMeetTransactions,
+    /// A replica fails beside an open transaction, in tables whose minimum write level is ALL.
+    LockOutlastsReplica,
+    /// A table gets its `transactional_mode` while an earlier write exists only as hints.
+    HintPrecedesMode,
+    /// A backup cannot read the only replica that has applied a write, of which a read repair has copied one row.
+    BackupMissesDecision,
+    /// One replica's snapshot for a backup has a corrupt block.
+    BackupMeetsBadBlock,
+    /// All nodes restart beside open transactions, and one of the first two has a clock that is hours ahead.
+    RecoveryMeetsWrongClocks,
     // The scenarios from here on are in `consistency.rs`.
     /// A write is acknowledged at ONE, and its other messages do not arrive.
     WriteOutlastsAnswer,
@@ -201,6 +213,7 @@ impl Scenario {
             InjectedBug::WatermarkWithoutGrace => Self::DeletionOutlastsAntiEntropy,
             InjectedBug::WatermarkWithoutDelay => Self::ReadOutlastsAntiEntropy,
             InjectedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
+            InjectedBug::DropHints => Self::HintOutlastsRestart,
             InjectedBug::TakeLateHints => Self::HintOutlastsDeletion,
             InjectedBug::FilterBeforeMerge => Self::CellsLieApart,
             InjectedBug::IgnoreLostWrites => Self::QuorumOutlastsLog,
@@ -258,7 +271,13 @@ impl Scenario {
 
     /// Returns a plan with no other faults, and no background repair that would hide the scenario's effect.
     pub(crate) fn plan(self, seed: u64) -> Plan {
-        let has_hints = matches!(self, Self::HintOutlastsDeletion | Self::ViewReplicaIsAway);
+        let has_hints = matches!(
+            self,
+            Self::HintOutlastsDeletion
+                | Self::HintOutlastsRestart
+                | Self::HintPrecedesMode
+                | Self::ViewReplicaIsAway
+        );
         let plan = Plan {
             nodes: NODES + 1,
             late: Some(1),
@@ -308,6 +327,7 @@ impl Scenario {
             Self::DeletionOutlastsAntiEntropy => runner.deletion_outlasts_anti_entropy().await,
             Self::ReadOutlastsAntiEntropy => runner.read_outlasts_anti_entropy().await,
             Self::RepairOutlastsDeletion => runner.repair_outlasts_deletion().await,
+            Self::HintOutlastsRestart => runner.hint_outlasts_restart().await,
             Self::HintOutlastsDeletion => runner.hint_outlasts_deletion().await,
             Self::CellsLieApart => runner.cells_lie_apart().await,
             Self::QuorumOutlastsLog => runner.quorum_outlasts_log().await,
@@ -347,6 +367,11 @@ impl Scenario {
             Self::RecordsOutlastMovements => runner.records_outlast_movements().await,
             Self::ReplicasPurgeApart => runner.replicas_purge_apart().await,
             Self::RestoresMeetTransactions => runner.restores_meet_transactions().await,
+            Self::LockOutlastsReplica => runner.lock_outlasts_replica().await,
+            Self::HintPrecedesMode => runner.hint_precedes_mode().await,
+            Self::BackupMissesDecision => runner.backup_misses_decision().await,
+            Self::BackupMeetsBadBlock => runner.backup_meets_bad_block().await,
+            Self::RecoveryMeetsWrongClocks => runner.recovery_meets_wrong_clocks().await,
             Self::WriteOutlastsAnswer => runner.write_outlasts_answer().await,
             Self::ForwardedCopyIsLost => runner.forwarded_copy_is_lost().await,
             Self::HintIsUndelivered => runner.hint_is_undelivered().await,
@@ -452,6 +477,19 @@ impl ScenarioRunner {
         // These reads time out waiting for their read repairs.
         drop(self.query_each_key(0, SELECT, All).await);
         self.delete_before_arrival().await
+    }
+
+    async fn hint_outlasts_restart(&self) -> Result<usize, String> {
+        self.create_cluster(NODES as u64).await?;
+        self.0.crash(LAGGING_NODE);
+        self.query_each_key(0, INSERT, Quorum).await?;
+        self.sleep(MOMENT).await;
+        self.0.restart_if_running(0);
+        self.start(LAGGING_NODE).await?;
+        self.sleep(REQUEST_TIMEOUT).await;
+        (0..LAGGING_NODE).for_each(|node| self.0.crash(node));
+        self.sleep(MOMENT).await;
+        Ok(ROWS - self.query_each_key(LAGGING_NODE, SELECT, One).await?)
     }
 
     async fn hint_outlasts_deletion(&self) -> Result<usize, String> {

@@ -300,7 +300,6 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
         InjectedBug::ManifestWithoutData => 12,
         InjectedBug::DropIdempotencyKeys => 23,
         InjectedBug::LosePromises => 28,
-        InjectedBug::DropHints => 186,
         _ => 0,
     }
 }

@@ -5,7 +5,7 @@ use crate::cluster::convergence::{check_converged, until};
 use crate::disk::Disk;
 use crate::plan::NodeIndex;
 use crate::workload::tuned::KEYSPACE;
-use quorate_cluster::{Metadata, NodeState};
+use quorate_cluster::{Metadata, NodeState, TableSchema};
 use quorate_request::Frontend;
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, TokenRange};
@@ -109,19 +109,26 @@ impl Cluster {
         lock(&self.0.stored_hints).retain(|(target, _)| *target != host);
     }
 
-    /// Makes a range of one of a node's tables unreadable. `choice` selects the table.
-    pub(crate) fn corrupt_table(&self, index: NodeIndex, choice: usize, range: TokenRange) {
-        let Some((metadata, disk)) = self.newest_metadata().zip(self.disk(index)) else {
-            return;
+    /// Returns the tables whose files may become corrupt. The others may be dropped.
+    pub(crate) fn corruptible_tables(&self) -> Vec<Arc<TableSchema>> {
+        let Some(metadata) = self.newest_metadata() else {
+            return Vec::new();
         };
-        let tables = ["ks", KEYSPACE]
+        ["ks", KEYSPACE]
             .into_iter()
             .filter_map(|name| metadata.keyspace(name).ok())
-            .flat_map(|keyspace| keyspace.tables.values());
-        // Other tables may be dropped.
-        let tables: Vec<_> = tables
+            .flat_map(|keyspace| keyspace.tables.values())
             .filter(|table| !table.name.starts_with("extra"))
-            .collect();
+            .cloned()
+            .collect()
+    }
+
+    /// Makes a range of one of a node's tables unreadable. `choice` selects the table.
+    pub(crate) fn corrupt_table(&self, index: NodeIndex, choice: usize, range: TokenRange) {
+        let Some(disk) = self.disk(index) else {
+            return;
+        };
+        let tables = self.corruptible_tables();
         if let Some(table) = tables.get(choice % tables.len().max(1)) {
             self.executor().note(format_args!(
                 "n{index} has a corrupt file of {}",

@@ -3,6 +3,7 @@
 
 mod coordinators;
 mod open_records;
+mod unknown_outcomes;
 
 use super::outages::Fault;
 use super::{CLIENT_TIMEOUT, LAGGING_NODE, MOMENT, NODES, ROWS, Scenario, ScenarioRunner};
@@ -12,14 +13,15 @@ use crate::cluster::convergence::until;
 use crate::history::transactions::{RowKey, Transaction};
 use crate::plan::{NodeIndex, Plan, TransactionPlan};
 use crate::rng::Rng;
+use crate::workload::backups::commands::{Admin, Source, wait_for_jobs};
 use crate::workload::transactions::{self, MODES, PAIRS, TABLES, TransactionClient, contents};
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use quorate_data::paxos_state::{Message, PaxosInstance};
 use quorate_internode::PeerRequest;
 use quorate_types::ConsistencyLevel::{One, Quorum};
-use quorate_types::Token;
 use quorate_types::sync::lock;
+use quorate_types::{Token, TokenRange};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -40,7 +42,7 @@ impl Scenario {
     /// Adapts the common plan to a scenario of this module.
     pub(super) fn with_transaction_timing(self, plan: Plan) -> Plan {
         let plan = Plan {
-            hint_window: Duration::ZERO,
+            hint_window: plan.hint_window,
             ..self.with_default_timing(plan)
         };
         if !matches!(self, Self::CommitOutlastsPurge | Self::ReplicasPurgeApart) {
@@ -197,6 +199,26 @@ impl ScenarioRunner {
         };
         let lost = self.under_load(load, script).await?;
         Ok(lost + self.check_transactions().await?)
+    }
+
+    /// The backup must end, and must take the rows from the other replicas.
+    pub(super) async fn backup_meets_bad_block(&self) -> Result<usize, String> {
+        self.create_transactional_cluster().await?;
+        let admin = Admin(&self.0, 0);
+        admin.init_repository().await?;
+        let mut tables = self.0.corruptible_tables().into_iter();
+        let table = tables
+            .position(|table| table.is_transactional())
+            .ok_or("no table")?;
+        self.0.corrupt_table(LAGGING_NODE, table, TokenRange::FULL);
+        let now = self.0.executor().now_micros();
+        let source = Source::Backup(admin.start_backup().await?.1);
+        wait_for_jobs(&self.0).await?;
+        self.start(LAGGING_NODE).await?;
+        admin.start_restore(&source, "restored").await?;
+        wait_for_jobs(&self.0).await?;
+        contents::record_restored(&self.0, 0, "restored", &source, (now, now)).await?;
+        self.check_transactions().await
     }
 
     /// Changes the mode of both tables, and waits until every running node knows it.

@@ -1,9 +1,10 @@
-//! The transaction workloads: list appends, bank transfers and teams on duty, over the same partitions of two
+//! The transaction workloads: list appends, bank transfers, teams on duty and a queue, over the same partitions of two
 //! transactional tables. Some transactions also write a third table, which may be truncated.
 
 mod bank;
 pub(crate) mod contents;
 mod lists;
+mod queue;
 mod request;
 mod teams;
 
@@ -49,6 +50,10 @@ impl RowKey {
             self.table_name(),
             self.filter()
         )
+    }
+
+    fn delete(self) -> String {
+        format!("DELETE FROM ks.{} {}", self.table_name(), self.filter())
     }
 
     fn update(self, assignments: &str) -> String {
@@ -113,6 +118,7 @@ pub(crate) async fn create(cluster: &Cluster, modes: [&str; 2]) -> Result<(), St
     for text in tables
         .chain(bank::opening_writes())
         .chain(teams::opening_writes())
+        .chain(queue::opening_writes())
     {
         let outcome = statement(cluster, 0, CLIENT_TIMEOUT, text.clone()).await;
         if !matches!(outcome, WriteOutcome::Acknowledged(_)) {
@@ -131,8 +137,6 @@ pub(crate) struct TransactionClient {
     coordinators: Option<Vec<NodeIndex>>,
     /// Whether the tables may lack their mode, so that only `BEGIN TRANSACTION` is either serializable or refused.
     expects_mode_changes: bool,
-    /// The share of writes that have an idempotency key.
-    keyed_share: f64,
 }
 
 impl TransactionClient {
@@ -148,7 +152,6 @@ impl TransactionClient {
             plan,
             coordinators: None,
             expects_mode_changes: false,
-            keyed_share: 0.5,
         }
     }
 
@@ -174,10 +177,12 @@ impl TransactionClient {
     }
 
     async fn run_random_request(&mut self) {
-        match self.client.rng.below(20) {
+        match self.client.rng.below(24) {
             0..=3 => self.transfer().await,
             4 => self.audit().await,
             5..=7 => self.change_shift().await,
+            8..=9 => self.change_queue().await,
+            10..=11 => self.poll_queue().await,
             _ => self.run_list_request().await,
         }
     }
@@ -237,8 +242,6 @@ pub(crate) async fn finish(cluster: &Cluster, plan: TransactionPlan) -> Result<(
     contents::wait_until_unlocked(cluster).await?;
     let mut client =
         TransactionClient::new(cluster, plan, 99, Arc::default()).through(cluster.members());
-    // Just after a movement or a restart, a replica refuses a key that is older than the partition's last round.
-    client.keyed_share = 0.0;
     client.settle_finally().await?;
     let first = client.history(|history| history.transactions.len());
     for _ in 0..REQUESTS_AFTER_HEALING {

@@ -40,3 +40,8 @@ fn transactions_are_serializable_and_make_progress_under_faults() {
     );
     assert!(sum(|report| report.restores.1 as usize) > 10, "restores");
 }
+
+#[test]
+fn a_starting_node_does_not_lead_by_its_wrong_clock() {
+    assert_seeds_pass([11_036]);
+}

@@ -14,7 +14,7 @@ use crate::workload::transactions::{
 };
 use futures_util::future::{join, join_all};
 use quorate_data::paxos_state::Message;
-use quorate_types::ConsistencyLevel::One;
+use quorate_types::ConsistencyLevel::{One, Serial};
 use std::time::Duration;
 
 /// The time within which a statement must fail if its drain cannot end.
@@ -48,7 +48,8 @@ impl ScenarioRunner {
         self.leave_open(down, &[[secondary, primary]], true).await?;
         self.0.crash(down);
         self.sleep(MOMENT).await;
-        self.truncate_must_fail("beside an open transaction").await;
+        self.truncate_must_fail("beside an open transaction", "did not end in time")
+            .await;
         let resume = async {
             self.sleep(MOMENT / 4).await;
             self.resume_finishes();
@@ -74,25 +75,76 @@ impl ScenarioRunner {
             self.0.crash(*node);
         }
         self.sleep(MOMENT).await;
-        self.truncate_must_fail("without a majority").await;
+        self.truncate_must_fail("without a majority", "Cannot achieve consistency level")
+            .await;
         self.end_faults(&absent).await?;
         self.check_transactions().await
     }
 
     /// Sends a `TRUNCATE` that must fail soon. It is not recorded, so the checkers require all rows to remain.
-    async fn truncate_must_fail(&self, when: &str) {
+    async fn truncate_must_fail(&self, when: &str, message: &str) {
         let began = self.0.executor().now_micros();
         let text = format!("TRUNCATE ks.{PAIRS}");
         let result = self.query(0, text, One).await;
         let time = Duration::from_micros(self.0.executor().now_micros() - began);
-        let is_unavailable = result
-            .as_ref()
-            .is_err_and(|error| error.contains("Cannot achieve consistency level"));
-        if !is_unavailable || time > DRAIN_FAILS_WITHIN {
+        let is_refused = result.as_ref().is_err_and(|error| error.contains(message));
+        if !is_refused || time > DRAIN_FAILS_WITHIN {
             self.0.record_failure(format!(
                 "{when}, TRUNCATE ended after {time:?} as {result:?}"
             ));
         }
+    }
+
+    /// A majority must be able to finish a transaction, although no client can write its tables.
+    pub(in crate::scenarios) async fn lock_outlasts_replica(&self) -> Result<usize, String> {
+        self.create_transactional_cluster().await?;
+        for table in TABLES {
+            let view = format!(
+                "CREATE MATERIALIZED VIEW ks.{table}_by_row AS SELECT k, c, last FROM ks.{table} \
+                 WHERE k IS NOT NULL AND c IS NOT NULL PRIMARY KEY (k, c)"
+            );
+            self.query(0, view, One).await?;
+            let text =
+                format!("ALTER TABLE ks.{table} WITH consistency = {{'min_write_level': 'ALL'}}");
+            self.query(0, text, One).await?;
+            self.start(0).await?;
+        }
+        let lists = self.list_pair(|replicas| replicas.contains(&LAGGING_NODE))?;
+        self.leave_open(0, &[lists], false).await?;
+        self.0.crash(LAGGING_NODE);
+        // The steps that were sent while the replica was up must have timed out.
+        self.sleep(5 * MOMENT).await;
+        self.resume_finishes();
+        self.sleep(MOMENT).await;
+        for list in lists {
+            let table = TABLES.get(list.table).unwrap_or(&PAIRS);
+            let text = format!("SELECT l FROM ks.{table} WHERE k = {}", list.partition);
+            if self.query(0, text, Serial).await? == 0 {
+                return Ok(1);
+            }
+        }
+        self.start(LAGGING_NODE).await?;
+        self.check_transactions().await
+    }
+
+    /// The partitions must accept transactions again as soon as the clock is corrected.
+    pub(in crate::scenarios) async fn recovery_meets_wrong_clocks(&self) -> Result<usize, String> {
+        self.create_transactional_cluster().await?;
+        let pairs = self.list_pairs(4, |replicas| replicas.starts_with(&[0, 1]));
+        self.leave_open(0, &pairs, false).await?;
+        let nodes = Vec::from_iter(0..NODES);
+        (0..NODES).for_each(|node| self.0.crash(node));
+        self.resume_finishes();
+        let wrong = (self.0.plan().seed % 2) as NodeIndex;
+        self.0.set_clock_ahead(wrong, 4);
+        (0..2).for_each(|node| self.0.start(node, false));
+        self.sleep(5 * MOMENT).await;
+        self.0.crash(wrong);
+        self.end_faults(&nodes).await?;
+        for lists in &pairs {
+            self.client(0).run(&ListRequest::appending(lists)).await;
+        }
+        self.check_transactions().await
     }
 
     /// Locks and records are copied to a joining node, and later from a leaving one, before they are finished.

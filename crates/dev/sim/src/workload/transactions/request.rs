@@ -182,7 +182,7 @@ impl TransactionClient {
             receipt: client.rng.chance(0.5),
             ..Options::default()
         };
-        if !matches!(request.kind, Kind::Read(_)) && client.rng.chance(self.keyed_share) {
+        if !matches!(request.kind, Kind::Read(_)) && client.rng.chance(0.5) {
             options.operation = Some(Operation {
                 id: client.new_idempotency_key(),
                 is_repeated: false,

@@ -35,8 +35,7 @@ impl TransactionClient {
         let [member, _] = team;
         let leaves = rng.chance(0.5);
         let (condition, write) = if leaves {
-            let delete = format!("DELETE FROM ks.{} {}", member.table_name(), member.filter());
-            ("r0 IS NOT NULL AND r1 IS NOT NULL", delete)
+            ("r0 IS NOT NULL AND r1 IS NOT NULL", member.delete())
         } else {
             ("r0 IS NULL", member.update("shift = ?"))
         };
