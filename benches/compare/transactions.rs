@@ -175,7 +175,7 @@ fn against_cassandra(banks: &[Bank; 2], time: Duration) -> anyhow::Result<()> {
         table.row([
             case.to_string(),
             pair_of([ours.cpu_micros, theirs.cpu_micros]),
-            format!("{:.2}", ours.cpu_micros / theirs.cpu_micros),
+            format!("{:.1}", theirs.cpu_micros / ours.cpu_micros),
             pair_of([ours.rate, theirs.rate]),
             pair_of([ours.p99_ms, theirs.p99_ms]),
             format!("{} / {}", ours.failures, theirs.failures),
