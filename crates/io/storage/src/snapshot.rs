@@ -20,6 +20,8 @@ use std::thread;
 const SPARE_BYTES: u64 = 2 << 20;
 /// An export waits for about 17 syncs, and transactions are paused until the last table is exported.
 const EXPORTS_AT_ONCE: usize = 16;
+/// Each export opens up to 20 further files, so a node with a low limit on open files runs fewer.
+const TABLE_FILES_PER_EXPORT: usize = 128;
 
 /// Exports the snapshots that have not been attempted yet, except those that `defer` takes over. A failure is
 /// logged here, and the coordinator of the statement warns its client.
@@ -46,7 +48,10 @@ pub(crate) fn export_new(
 fn exports_at_once(state: &State) -> usize {
     let all_flushes = 2 * state.config.memory.write_buffer_bytes as u64;
     match Space::of(&state.config.directory) {
-        Ok(space) if space.free_bytes > all_flushes + SPARE_BYTES => EXPORTS_AT_ONCE,
+        Ok(space) if space.free_bytes > all_flushes + SPARE_BYTES => {
+            let table_files = usize::try_from(state.config.table_files_max).unwrap_or(usize::MAX);
+            (table_files / TABLE_FILES_PER_EXPORT).clamp(1, EXPORTS_AT_ONCE)
+        }
         _ => 1,
     }
 }

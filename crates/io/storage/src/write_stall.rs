@@ -97,7 +97,8 @@ pub(crate) fn update_shares(state: &State) -> bool {
 }
 
 /// Runs `work` while the table's backlog cannot stall RocksDB. The flush of an export would otherwise wait for
-/// compactions without a time limit. The table's queue share still limits its writes. Calls must not overlap.
+/// compactions without a time limit. The table's queue share still limits its writes. Calls for one table must not
+/// overlap.
 pub(crate) fn without_stalls<T>(
     state: &State,
     table: &Table,
