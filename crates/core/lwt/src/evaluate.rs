@@ -193,7 +193,7 @@ impl<'r> Evaluation<'r> {
     pub fn begin(
         &mut self,
         index: usize,
-        candidate: Candidate<'_>,
+        mut candidate: Candidate<'_>,
     ) -> Result<EvaluationStep, RoundError> {
         let request = candidate.request;
         if (self.transactions.is_some() || request.kind.step().is_some())
@@ -208,7 +208,7 @@ impl<'r> Evaluation<'r> {
             .snapshot
             .promises
             .status(index, request.id, self.snapshot.electorate);
-        let evaluated = match (status, &request.kind, candidate.rejection.clone()) {
+        let evaluated = match (status, &request.kind, candidate.rejection.take()) {
             (
                 RequestStatus::Final(LwtOutcome::Applied)
                 | RequestStatus::Reproposed(LwtOutcome::Applied),

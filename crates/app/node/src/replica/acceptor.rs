@@ -207,7 +207,8 @@ impl Acceptor {
 
     /// Returns the time, in microseconds, at or before which the outcomes of request ids may be forgotten.
     /// `last_micros` bounds the ballot of the partition's last change before a restart or movement, even if that was
-    /// purged. Every request decided by then has an earlier id. `may_be_truncated` says that `TRUNCATE` may have removed that change.
+    /// purged. Every request decided by then has an earlier id. `may_be_truncated` says that `TRUNCATE` may have
+    /// removed that change.
     fn remembers_since<W: World>(
         &self,
         replica: &LocalReplica<W>,
