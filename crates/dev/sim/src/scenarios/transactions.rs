@@ -83,7 +83,7 @@ impl ScenarioRunner {
             think_time: Duration::from_millis(1),
             ..LOAD
         };
-        self.under_load(self.clients(load, 0..NODES), self.sleep(MOMENT / 2))
+        self.under_load(self.clients(load, 0..NODES), self.sleep(MOMENT * 2))
             .await;
         let is_unfair = |request: &&Transaction| {
             let wait = request
