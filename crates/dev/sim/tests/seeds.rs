@@ -286,8 +286,8 @@ fn assert_most_restores_succeed(reports: &[Report]) {
 /// seeds, which takes longer. With `--nocapture`, it prints the seeds that it has found.
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
-        InjectedBug::KeepShardId | InjectedBug::FailedAfterSend => 1,
-        InjectedBug::TakeOldPlans | InjectedBug::SkipReadRepair => 2,
+        InjectedBug::KeepShardId => 1,
+        InjectedBug::TakeOldPlans | InjectedBug::SkipReadRepair | InjectedBug::FailedAfterSend => 2,
         InjectedBug::KeepRanges => 5,
         InjectedBug::DeleteViewEntriesNow | InjectedBug::SkipDrain => 6,
         InjectedBug::CountReplicaTwice => 7,
