@@ -132,7 +132,7 @@ impl ScenarioRunner {
         self.create_transactional_cluster().await?;
         let pairs = self.list_pairs(4, |replicas| replicas.starts_with(&[0, 1]));
         self.leave_open(0, &pairs, false).await?;
-        let nodes = Vec::from_iter(0..NODES);
+        let nodes: Vec<NodeIndex> = (0..NODES).collect();
         (0..NODES).for_each(|node| self.0.crash(node));
         self.resume_finishes();
         let wrong = (self.0.plan().seed % 2) as NodeIndex;
