@@ -5,7 +5,7 @@
 
 use quorate_benches::Run;
 use quorate_benches::application::{Application, Kind};
-use quorate_benches::native::Connection;
+use quorate_benches::native::{Connection, number, up_to};
 use quorate_benches::nodes::{Cluster, Stop};
 use quorate_client::Client;
 use quorate_random::Random;
@@ -53,6 +53,28 @@ const STATEMENTS: [&str; 11] = [
     "SELECT id FROM shop.orders WHERE token(id) > ? AND items = 3 LIMIT 5 ALLOW FILTERING",
 ];
 
+const ACCOUNTS: usize = 1_000;
+/// Statements on a transactional table, each with its numbers of bind markers and of requests.
+const TRANSACTIONS: [(&str, usize, usize); 3] = [
+    (
+        "INSERT INTO shop.accounts (id, balance) VALUES (?, 1000)",
+        1,
+        ACCOUNTS,
+    ),
+    (
+        "BEGIN TRANSACTION LET payer = (SELECT balance FROM shop.accounts WHERE id = ?); \
+         IF payer.balance >= 1 THEN UPDATE shop.accounts SET balance += 1 WHERE id = ?; END IF COMMIT TRANSACTION",
+        2,
+        4_000,
+    ),
+    (
+        "BEGIN TRANSACTION LET a = (SELECT balance FROM shop.accounts WHERE id = ?); \
+         LET b = (SELECT balance FROM shop.accounts WHERE id = ?); SELECT a.balance, b.balance; COMMIT TRANSACTION",
+        2,
+        1_000,
+    ),
+];
+
 fn main() -> anyhow::Result<()> {
     if Run::begin("training").is_none() {
         return Ok(());
@@ -70,6 +92,7 @@ fn main() -> anyhow::Result<()> {
             cluster.flush()?;
         }
         runtime.block_on(drive_grpc(&client))?;
+        drive_transactions(&cluster.native_address(1))?;
         cluster.admin(1, "compact shop.orders")?;
         if nodes > 1 {
             cluster.admin(1, "repair shop")?;
@@ -79,6 +102,21 @@ fn main() -> anyhow::Result<()> {
         drop((client, application));
         // A node writes its profile when it exits.
         cluster.stop(Stop::Clean)?;
+    }
+    Ok(())
+}
+
+fn drive_transactions(address: &str) -> anyhow::Result<()> {
+    let mut connection = Connection::open(address, ConsistencyLevel::Quorum)?;
+    connection.query(
+        "CREATE TABLE shop.accounts (id bigint PRIMARY KEY, balance bigint) WITH transactional_mode = 'full'",
+    )?;
+    for (text, markers, count) in TRANSACTIONS {
+        let statement = connection.prepare(text)?;
+        let mut ids = (0..ACCOUNTS as u64).cycle();
+        connection.drive(4, up_to(count), || {
+            statement.execute(ids.by_ref().take(markers).map(number).collect())
+        })?;
     }
     Ok(())
 }
