@@ -21,6 +21,9 @@ const PAGE_WORDS: usize = 256;
 const PAGES: usize = (1 << PART_BITS) / 64 / PAGE_WORDS;
 /// The first byte of a property that lists all marked parts of its file.
 const COMPLETE: u8 = 1;
+/// The first byte of a property that has one bit for each group of parts.
+const GROUPED: u8 = 2;
+const GROUP_PARTS: usize = 8;
 /// RocksDB keeps the properties of open files in memory.
 const FILE_PARTS_MAX: usize = 8_192;
 /// The number of files whose property one start reads. It bounds the delay on a node with terabytes.
@@ -115,7 +118,6 @@ impl Collector for PartCollector {
     fn add(&mut self, key: &[u8], value: Option<&[u8]>) {
         // The keys of index entries and of the log position do not decode.
         if value.is_some()
-            && self.parts.len() <= FILE_PARTS_MAX
             && let Ok((token, suffix)) = self.splitter.decode(key)
             && !matches!(
                 EntryKind::of_suffix(suffix),
@@ -130,11 +132,22 @@ impl Collector for PartCollector {
     }
 
     fn finish(&self) -> Vec<u8> {
-        if self.parts.len() > FILE_PARTS_MAX {
-            return Vec::new();
+        if self.parts.len() <= FILE_PARTS_MAX {
+            return [&[COMPLETE], self.parts.as_flattened()].concat();
         }
-        [&[COMPLETE], self.parts.as_flattened()].concat()
+        let mut groups = vec![0_u8; (1 << PART_BITS) / GROUP_PARTS / 8];
+        for part in &self.parts {
+            let group = decode_part(*part) / GROUP_PARTS;
+            if let Some(byte) = groups.get_mut(group / 8) {
+                *byte |= 1_u8 << (group % 8);
+            }
+        }
+        [&[GROUPED], groups.as_slice()].concat()
     }
+}
+
+const fn decode_part([high, middle, low]: [u8; 3]) -> usize {
+    u32::from_be_bytes([0, high, middle, low]) as usize
 }
 
 /// Narrows the sets of all tables to what their files list. Must run while the memtables are empty.
@@ -155,13 +168,23 @@ fn load(state: &State, table: &Table, files_left: &mut usize) -> Option<NonRowTo
     'listing: loop {
         let mut unseen = files::list(state, table).ok()?;
         unseen.retain(|file| !seen.contains(&file.number));
-        *files_left = files_left.checked_sub(unseen.len())?;
+        if unseen.len() > *files_left {
+            return None;
+        }
         for file in unseen {
+            *files_left -= 1;
             let path = file.path(state);
             match sst::read_property(&path, PartCollector::NAME).as_deref() {
                 Ok([COMPLETE, parts @ ..]) => {
-                    for &[high, middle, low] in parts.as_chunks().0 {
-                        listed.insert_part(u32::from_be_bytes([0, high, middle, low]) as usize);
+                    for part in parts.as_chunks::<3>().0 {
+                        listed.insert_part(decode_part(*part));
+                    }
+                }
+                Ok([GROUPED, groups @ ..]) => {
+                    // The eight groups of a byte cover one word.
+                    for (index, &byte) in groups.iter().enumerate() {
+                        let word: [u8; 8] = std::array::from_fn(|bit| (byte >> bit & 1) * u8::MAX);
+                        listed.set_bits(index, u64::from_le_bytes(word));
                     }
                 }
                 // A compaction has replaced the file.

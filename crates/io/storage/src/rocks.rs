@@ -254,7 +254,7 @@ fn memtable_bytes(limit: usize) -> usize {
 /// Returns the options of an export's database and column family. It never compacts, and has no block cache that could
 /// hide a corrupt file.
 pub(crate) fn export_options() -> Options {
-    let mut options = Options::default();
+    let mut options = collecting_options();
     options.set_merge_operator(MERGE_OPERATOR, merge_full, merge_partial);
     options.set_disable_auto_compactions(true);
     options.set_compression_type(DBCompressionType::None);

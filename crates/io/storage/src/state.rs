@@ -122,7 +122,7 @@ impl State {
             table.set_indexes(Arc::new(indexes.emptied()));
             self.indexer.request();
         }
-        table.replace_family(|| {
+        table.replace_family(None, || {
             if is_blank {
                 return Ok(());
             }

@@ -168,8 +168,10 @@ impl Table {
     }
 
     /// Runs `replace`, during which the column family may be missing, while lookups of its handle are blocked.
+    /// `summary` describes the new contents, unless they are empty.
     pub(crate) fn replace_family<E>(
         &self,
+        summary: Option<&Self>,
         replace: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
         let _gate = self.gate.write().ignore_poison();
@@ -187,6 +189,9 @@ impl Table {
             self.non_row_tokens.clear();
         } else {
             self.non_row_tokens.insert_everything();
+        }
+        if let Some(summary) = summary {
+            self.include_summary(summary);
         }
         replaced
     }

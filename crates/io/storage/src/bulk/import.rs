@@ -100,7 +100,7 @@ fn install(
     check_space_for_schema_change(&state.config)?;
     let options = state.shared.family_options(table.schema().as_deref());
     let mut adopted = Ok(());
-    let replaced = table.replace_family(|| {
+    let replaced = table.replace_family(Some(summary), || {
         state
             .db
             .drop_cf(&table.family)
@@ -110,7 +110,6 @@ fn install(
     });
     // Without a column family, logged writes could not be applied (**E10**).
     replaced.inspect_err(|error| state.health.poison(error))?;
-    table.include_summary(summary);
     target.note_written(context);
     // Store the current position, so that replay skips any write that the replaced column family received.
     clear(context, table, &[])?;

@@ -232,7 +232,26 @@ fn a_deletion_adds_a_lookup_only_in_its_own_partition() {
 }
 
 #[test]
-fn deletions_that_their_file_does_not_list_hold_after_a_restart() {
+fn imported_table_needs_one_lookup_again_after_a_restart() {
+    let (dir, schema) = (temp_dir(), schema_with(1, 0, false));
+    let emptied = [truncated(&schema, 1)];
+    let (engine, _) = open(dir.path(), &[schema]);
+    apply(&engine, partition_deletion(b"deleted", 2).into());
+    for key in ["kept", "deleted"] {
+        apply(&engine, insert(1, key.as_bytes(), 1, b"v", 1));
+    }
+    block_on(engine.set_snapshots(vec![snapshot_request(5, 1, 0)]));
+    block_on(engine.set_tables(emptied.to_vec())).unwrap();
+    let import = engine.import_snapshot(Epoch(5), table_id(1), (table_id(1), Epoch(1)));
+    assert_eq!(block_on(import), Ok(true));
+    drop(engine);
+    let (engine, _) = open(dir.path(), &emptied);
+    assert_eq!(lookups(&engine, b"kept"), (1, true));
+    assert_eq!(lookups(&engine, b"deleted"), (2, false));
+}
+
+#[test]
+fn many_deletions_in_one_file_hold_after_a_restart_and_slow_few_other_reads() {
     let (dir, schemas) = (temp_dir(), [schema_with(1, 0, false)]);
     let (engine, _) = open(dir.path(), &schemas);
     let keys = || (0..8_400_u32).map(u32::to_be_bytes);
@@ -245,7 +264,9 @@ fn deletions_that_their_file_does_not_list_hold_after_a_restart() {
     block_on(engine.flush(None)).unwrap();
     drop(engine);
     let (engine, _) = open(dir.path(), &schemas);
-    assert_eq!(lookups(&engine, b"never deleted").0, 2);
+    let others = (10_000..10_200_u32).map(u32::to_be_bytes);
+    let slowed = others.filter(|key| lookups(&engine, key).0 > 1).count();
+    assert!(slowed < 30, "{slowed} of 200 reads need a second lookup");
     for key in keys().step_by(100) {
         apply(&engine, insert(1, &key, 1, b"v", 1));
         assert_eq!(value(&engine, 1, &key, 1), None);
