@@ -3,7 +3,7 @@
 use super::{CommitError, MetadataService};
 use crate::World;
 use crate::context::NodeContext;
-use futures_util::future::{join, select};
+use futures_util::future::{Either, join, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use quorate_cluster::{Change, DrainChange, DrainStep, Metadata, Refused, Transformation};
@@ -28,6 +28,8 @@ const FLUSHES_AT_ONCE: usize = 8;
 /// The timeout of one round of questions, and the pause between rounds.
 const ROUND: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(20);
+/// The time for which the other nodes can object after majorities have confirmed.
+const OBJECTION_TIME: Duration = Duration::from_millis(100);
 
 type Committed = Result<(Change, Arc<Metadata>), CommitError>;
 
@@ -38,17 +40,21 @@ pub(super) async fn commit_after_drain<W: World>(
     transformation: Transformation,
 ) -> Committed {
     let context = &service.context;
+    // Without majorities, tables would be flushed and transactions paused in vain.
+    let check_liveness = |tables: &BTreeSet<TableId>| {
+        check_majorities(
+            &context.current_metadata(),
+            tables,
+            context.liveness_check(),
+        )
+    };
     if matches!(transformation, Transformation::Backup(_)) {
+        check_liveness(&tables)?;
         flush_before_snapshot(context, &tables, &transformation).await;
     }
     let deadline = Deadline(context.now().after(TIMEOUT));
     loop {
-        // Without majorities, transactions would be paused in vain.
-        check_majorities(
-            &context.current_metadata(),
-            &tables,
-            context.liveness_check(),
-        )?;
+        check_liveness(&tables)?;
         let start = Transformation::Drain(DrainChange::Start {
             tables: tables.clone(),
             owner: context.me(),
@@ -95,11 +101,15 @@ struct Drain<'d, W: World> {
 impl<W: World> Drain<'_, W> {
     /// Takes the drain to its last step (**TD1**).
     async fn confirm(&self, deadline: Deadline) -> Result<(), CommitError> {
-        self.wait_until_clear(deadline).await?;
+        // A lock that only a minority has accepted would be completed by the next round, and fail the frozen check.
+        self.wait_until_clear(deadline, ROUND).await?;
         self.advance(DrainStep::Frozen).await?;
         // A frozen table resolves nothing, so a marker that remains needs a new drain.
-        self.wait_until_clear(Deadline(self.service.context.now().after(ROUND)))
-            .await?;
+        self.wait_until_clear(
+            Deadline(self.service.context.now().after(ROUND)),
+            Duration::ZERO,
+        )
+        .await?;
         self.advance(DrainStep::Confirmed).await
     }
 
@@ -111,9 +121,15 @@ impl<W: World> Drain<'_, W> {
         self.service.propose_once_confirmed(change).await.map(drop)
     }
 
-    /// Waits until a majority of every range's replicas has the current epoch, and no lock or commit record.
-    async fn wait_until_clear(&self, deadline: Deadline) -> Result<(), CommitError> {
+    /// Waits until a majority of every range's replicas has the current epoch, and no lock or commit record. For
+    /// `minority_time`, also waits for the other nodes that report one.
+    async fn wait_until_clear(
+        &self,
+        deadline: Deadline,
+        minority_time: Duration,
+    ) -> Result<(), CommitError> {
         let context = &self.service.context;
+        let started_at = context.now();
         loop {
             let metadata = context.current_metadata();
             let (tables, layout) = (
@@ -126,7 +142,17 @@ impl<W: World> Drain<'_, W> {
                 epoch: metadata.epoch,
                 layout,
             };
-            if majorities_confirm(context, &metadata, self.tables, &question, ROUND, is_clear).await
+            let heeds_minority = context.now().since(started_at) < minority_time;
+            if majorities_confirm(
+                context,
+                &metadata,
+                self.tables,
+                &question,
+                ROUND,
+                is_clear,
+                heeds_minority,
+            )
+            .await
             {
                 return Ok(());
             }
@@ -140,6 +166,7 @@ impl<W: World> Drain<'_, W> {
 }
 
 /// Sends a message to all live peers. Returns whether a majority of every range's replicas replies `true` in time.
+/// With `heeds_minority`, no healthy node may reply `false` either.
 async fn majorities_confirm<W: World>(
     context: &Arc<NodeContext<W>>,
     metadata: &Metadata,
@@ -147,6 +174,7 @@ async fn majorities_confirm<W: World>(
     question: &Message,
     timeout: Duration,
     own_verdict: bool,
+    heeds_minority: bool,
 ) -> bool {
     let question = question.encode();
     let until = Deadline(context.now().after(timeout));
@@ -156,22 +184,38 @@ async fn majorities_confirm<W: World>(
         .filter(|host| *host != context.me() && context.is_peer_up(*host))
         .map(|host| {
             let reply = context.ask_peer(host, PeerRequest::Lwt(question.clone()), until);
-            async move { (host, reply.await) }
+            async move {
+                let verdict = match reply.await {
+                    Ok(PeerReply::Lwt(reply)) => {
+                        Some(Reply::decode(&reply) == Ok(Reply::Verdict(true)))
+                    }
+                    _ => None,
+                };
+                (host, verdict)
+            }
         })
         .collect();
+    let objects = |(host, verdict): (HostId, Option<bool>)| {
+        heeds_minority && verdict == Some(false) && !context.health.is_impaired(host)
+    };
+    let mut has_objection = objects((context.me(), Some(own_verdict)));
     let mut confirmed = BTreeSet::from_iter(own_verdict.then(|| context.me()));
     while check_majorities(metadata, tables, |host| confirmed.contains(&host)).is_err() {
         match replies.next().await {
-            Some((host, Ok(PeerReply::Lwt(reply))))
-                if Reply::decode(&reply) == Ok(Reply::Verdict(true)) =>
-            {
-                confirmed.insert(host);
-            }
-            Some(_) => {}
+            Some((host, Some(true))) => confirmed.extend([host]),
+            Some(reply) => has_objection |= objects(reply),
             None => return false,
         }
     }
-    true
+    if heeds_minority {
+        let mut late = pin!(context.world.sleep(OBJECTION_TIME));
+        while !has_objection
+            && let Either::Left((Some(reply), _)) = select(replies.next(), &mut late).await
+        {
+            has_objection = objects(reply);
+        }
+    }
+    !has_objection
 }
 
 /// Flushes the tables of the snapshot that `transformation` takes. Transactions stay paused until it is exported, which
@@ -191,7 +235,15 @@ async fn flush_before_snapshot<W: World>(
     let tables: Vec<TableId> = snapshot.tables.iter().map(|table| table.id).collect();
     let request = Message::Flush(tables.clone());
     let flushed = join(
-        majorities_confirm(context, &metadata, drained, &request, FLUSH_TIMEOUT, true),
+        majorities_confirm(
+            context,
+            &metadata,
+            drained,
+            &request,
+            FLUSH_TIMEOUT,
+            true,
+            false,
+        ),
         flush(context, tables),
     );
     select(pin!(flushed), pin!(context.world.sleep(FLUSH_TIMEOUT))).await;
