@@ -300,6 +300,11 @@ impl<W: World> Clock<W> {
         time.offset().abs_diff(previous) > STEP_MIN
     }
 
+    #[cfg(test)]
+    pub(crate) fn set_disputed(&self, is_disputed: bool) {
+        self.is_disputed.store(is_disputed, Ordering::Relaxed);
+    }
+
     /// Returns a unique version 1 UUID. Its time comes from the hybrid clock, which never repeats, and its
     /// node bits from the host id.
     pub(crate) fn time_uuid(&self) -> Uuid {

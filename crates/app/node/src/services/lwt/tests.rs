@@ -777,6 +777,23 @@ fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
     });
 }
 
+/// The sender may not know of the dispute.
+#[test]
+fn leader_runs_no_round_while_the_time_is_disputed() {
+    with_nodes(1, async |cluster| {
+        cluster.create_table(1, DAY);
+        let node = cluster.node(1);
+        let clock = &node.context().clock;
+        let text = "INSERT INTO ks.t (k) VALUES (1) IF NOT EXISTS";
+        let request = asked(cluster, text, clock.now_in_seconds().0, false);
+        clock.set_disputed(true);
+        let refusal = Answer::Failed(clock.check_time_is_known().unwrap_err().to_string());
+        assert_eq!(node.lwt().serve_as_leader(request).await, refusal);
+        clock.set_disputed(false);
+        assert_eq!(result_of(cluster, 1, text).await, "true");
+    });
+}
+
 /// Otherwise replicas and retries would evaluate the same request on different rows.
 #[test]
 fn expiry_is_evaluated_by_the_clock_of_the_clients_node() {
