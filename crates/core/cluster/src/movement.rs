@@ -166,6 +166,12 @@ impl ReplicaSet {
 }
 
 impl Metadata {
+    /// Returns whether the current movement changes the quorum policy or the `transactional_mode` of a table.
+    pub fn has_policy_movement(&self, table: TableId) -> bool {
+        let movement = self.movement.as_ref();
+        movement.is_some_and(|movement| movement.consistency.contains_key(&table))
+    }
+
     /// Returns whether `host` must reject a request for a table because its plan, made at `epoch`, is stale
     /// (**MV2**).
     pub fn is_plan_stale(

@@ -9,10 +9,14 @@
 //!
 //! A leader can complete an undecided proposal at any time, so only the check under the freeze is conclusive.
 //!
+//! Enabling the mode takes two movements. The first brings acknowledged writes to majorities, which Paxos reads, and
+//! then sets the mode. The second delivers the plain writes that had not been acknowledged by then.
+//!
 //! # Invariants
 //!
 //! * **TD1** No lock or commit record of a table is chosen when an entry that needs its drain is applied.
 //! * **TD2** No request that was planned before a table's drain, or before such an entry, is served after it.
+//! * **TD3** `BEGIN TRANSACTION` is refused until a movement has run from start to end without plain writes.
 
 use crate::{Metadata, TableSchema, TransactionalMode};
 use quorate_types::{Epoch, HostId, TableId};
@@ -29,7 +33,7 @@ pub struct TransactionMetadata {
     pub fences: BTreeMap<TableId, Epoch>,
     /// The drains in progress, by the epoch at which each began.
     pub drains: BTreeMap<Epoch, Drain>,
-    /// The mode that a table gets when the current movement finishes.
+    /// The modes that are not yet fully enabled (**TD3**).
     pub enabling: BTreeMap<TableId, TransactionalMode>,
 }
 
@@ -120,10 +124,18 @@ impl TableSchema {
     pub const fn is_transactional(&self) -> bool {
         !matches!(self.options.transactional_mode, TransactionalMode::Off)
     }
+
+    /// Returns the advice for a table whose mode is pending, but has no movement.
+    pub fn aborted_mode_message(&self) -> String {
+        format!(
+            "Enabling the transactional_mode of table {} was aborted; repeat the ALTER TABLE, or set the mode to 'off'",
+            self.full_name()
+        )
+    }
 }
 
 impl Metadata {
-    /// Returns the mode that a table gets when the current movement finishes.
+    /// Returns the mode of a table if it is not yet fully enabled.
     pub fn pending_mode(&self, table: TableId) -> Option<TransactionalMode> {
         self.transactions.enabling.get(&table).copied()
     }

@@ -8,6 +8,7 @@ impl Metadata {
     pub fn warnings(&self, change: &Change) -> Vec<String> {
         if let Change::TableAltered { keyspace, name, id } = change
             && self.pending_mode(*id).is_some()
+            && self.has_policy_movement(*id)
         {
             return vec![format!(
                 "Table {keyspace}.{name} is being repaired; transactions can use it when that finishes (see \
@@ -15,10 +16,7 @@ impl Metadata {
             )];
         }
         if let Change::TableAltered { keyspace, name, id } = change
-            && self
-                .movement
-                .as_ref()
-                .is_some_and(|movement| movement.consistency.contains_key(id))
+            && self.has_policy_movement(*id)
         {
             return vec![format!(
                 "Table {keyspace}.{name} is being repaired; the new consistency option takes effect when that \

@@ -145,6 +145,8 @@ pub enum Scenario {
     LockOutlastsReplica,
     /// A table gets its `transactional_mode` while an earlier write exists only as hints.
     HintPrecedesMode,
+    /// A write, or with an odd seed a logged batch, times out while a `transactional_mode` is being enabled.
+    TimeoutMeetsMode,
     /// A backup cannot read the only replica that has applied a write, of which a read repair has copied one row.
     BackupMissesDecision,
     /// One replica's snapshot for a backup has a corrupt block.
@@ -276,6 +278,7 @@ impl Scenario {
             Self::HintOutlastsDeletion
                 | Self::HintOutlastsRestart
                 | Self::HintPrecedesMode
+                | Self::TimeoutMeetsMode
                 | Self::ViewReplicaIsAway
         );
         let plan = Plan {
@@ -369,6 +372,7 @@ impl Scenario {
             Self::RestoresMeetTransactions => runner.restores_meet_transactions().await,
             Self::LockOutlastsReplica => runner.lock_outlasts_replica().await,
             Self::HintPrecedesMode => runner.hint_precedes_mode().await,
+            Self::TimeoutMeetsMode => runner.timeout_meets_mode().await,
             Self::BackupMissesDecision => runner.backup_misses_decision().await,
             Self::BackupMeetsBadBlock => runner.backup_meets_bad_block().await,
             Self::RecoveryMeetsWrongClocks => runner.recovery_meets_wrong_clocks().await,

@@ -34,7 +34,8 @@ use quorate_data::{
 use quorate_engine::{Engine, EngineError};
 use quorate_internode::PeerRequest;
 use quorate_types::{
-    ConsistencyLevel, Deadline, Epoch, HostId, NowInSeconds, RequestError, TokenRange, WriteType,
+    ConsistencyLevel, Deadline, Epoch, HostId, NowInSeconds, RequestError, TableId, TokenRange,
+    WriteType,
 };
 use std::pin::pin;
 use std::sync::Arc;
@@ -398,9 +399,23 @@ impl<W: World> BatchReplayer<W> {
 
     /// Returns whether this node's log still holds unfinished batches.
     pub(crate) async fn has_stored_batches(&self) -> Result<bool, BatchLogError> {
+        self.has_batch(|_| true).await
+    }
+
+    /// Returns whether this node's log is known to have no plain write to a table.
+    pub(crate) async fn has_replayed(&self, table: TableId) -> bool {
+        let is_plain = |one: &Mutation| one.table == table && !one.has_paxos_state();
+        let found = self.has_batch(|row| {
+            let batch = row.cells.first().and_then(read_batch);
+            batch.is_some_and(|(_, mutations)| mutations.iter().any(is_plain))
+        });
+        matches!(found.await, Ok(false))
+    }
+
+    async fn has_batch(&self, is_wanted: impl Fn(&Row) -> bool) -> Result<bool, BatchLogError> {
         let mut scan = Some(every_batch(self.context.clock.now_in_seconds()));
         while let Some(page) = self.next_page(&mut scan).await? {
-            if !page.is_empty() {
+            if page.iter().any(|(_, row)| is_wanted(row)) {
                 return Ok(true);
             }
         }

@@ -133,6 +133,7 @@ impl Metadata {
         }
         if self.pending_mode(old.id).is_some() {
             self.check_no_movement()?;
+            return invalid(old.aborted_mode_message());
         }
         self.check_consistency(altered, properties)?;
         self.defer_consistency(old, altered)

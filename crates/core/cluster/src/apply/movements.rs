@@ -179,15 +179,7 @@ impl Metadata {
 
     /// Starts a movement to the layout defined by the node states and `wanted`.
     pub(super) fn move_ranges(&mut self, wanted: Movement) -> Result<(), Refused> {
-        self.movement = Some(Movement {
-            id: self.epoch,
-            ..wanted
-        });
-        self.layout.changed = self.epoch;
-        self.layout.writes = self.epoch;
-        // Dead nodes stop being metadata replicas.
-        self.choose_metadata_replicas();
-        *self = self.clone().rebuilt();
+        self.set_movement(wanted);
         let with_tables = |keyspace: &&Arc<Keyspace>| !keyspace.tables.is_empty();
         for keyspace in self.keyspaces.values().filter(with_tables) {
             let moving = self.moving_ranges(keyspace);
@@ -204,6 +196,18 @@ impl Metadata {
         }
         self.assign_participants();
         Ok(())
+    }
+
+    fn set_movement(&mut self, wanted: Movement) {
+        self.movement = Some(Movement {
+            id: self.epoch,
+            ..wanted
+        });
+        self.layout.changed = self.epoch;
+        self.layout.writes = self.epoch;
+        // Dead nodes stop being metadata replicas.
+        self.choose_metadata_replicas();
+        *self = self.clone().rebuilt();
     }
 
     /// Computes the nodes that have work in the current step, and advances if there are none.
@@ -242,9 +246,10 @@ impl Metadata {
         if !movement.replication.is_empty() {
             self.schema_epoch = self.epoch;
         }
+        let mut repeats = false;
         for (table, consistency) in &movement.consistency {
             match self.pending_mode(*table) {
-                Some(mode) => self.install_transactional_mode(*table, mode),
+                Some(mode) => repeats |= self.advance_enabling(*table, mode),
                 None => self.install_consistency(*table, consistency),
             }
         }
@@ -254,6 +259,13 @@ impl Metadata {
             }
         }
         self.choose_metadata_replicas();
+        if repeats {
+            self.set_movement(Movement {
+                consistency: movement.consistency,
+                ..Movement::default()
+            });
+            self.assign_participants();
+        }
     }
 
     /// Records that `host` has finished a step. Ignores duplicates and reports for another movement or step.

@@ -38,8 +38,8 @@ impl Metadata {
         Ok(())
     }
 
-    /// Keeps the mode of `altered` off if the statement enables it. Paxos reads majorities, so a movement must first
-    /// bring every acknowledged write there. Returns the option that requests satisfy during that movement.
+    /// Keeps the mode of `altered` off if the statement enables it. Returns the option that requests satisfy during
+    /// the movement that must start, if any.
     pub(super) fn defer_transactional_mode(
         &mut self,
         old: &TableSchema,
@@ -47,11 +47,15 @@ impl Metadata {
     ) -> Result<Option<TableConsistency>, Refused> {
         let wanted = altered.options.transactional_mode;
         let pending = self.pending_mode(old.id);
-        if old.is_transactional() || pending.is_none() && !altered.is_transactional() {
+        let is_moving = pending.is_some() && self.has_policy_movement(old.id);
+        let is_enabled = old.is_transactional() && pending.is_none();
+        if is_enabled || !is_moving && !altered.is_transactional() {
             return Ok(None);
         }
-        altered.options.transactional_mode = TransactionalMode::Off;
-        if pending == Some(wanted) {
+        if !old.is_transactional() {
+            altered.options.transactional_mode = TransactionalMode::Off;
+        }
+        if is_moving && pending == Some(wanted) {
             // The statement was repeated.
             return Ok(None);
         }
@@ -67,15 +71,21 @@ impl Metadata {
         Ok(Some(consistency))
     }
 
-    /// Sets the mode of a table at the end of a movement.
-    pub(super) fn install_transactional_mode(&mut self, id: TableId, mode: TransactionalMode) {
-        if let Some(table) = self.table_by_id(id) {
-            let mut table = TableSchema::clone(table);
-            table.options.transactional_mode = mode;
-            table.epoch = self.epoch;
-            self.put_table(table);
-            self.schema_epoch = self.epoch;
+    /// Ends one of the two movements that enable a mode. Returns whether the second must start (**TD3**).
+    pub(super) fn advance_enabling(&mut self, id: TableId, mode: TransactionalMode) -> bool {
+        let Some(old) = self.table_by_id(id) else {
+            return false;
+        };
+        let was_first = !old.is_transactional();
+        let mut table = TableSchema::clone(old);
+        table.options.transactional_mode = mode;
+        table.epoch = self.epoch;
+        self.put_table(table);
+        self.schema_epoch = self.epoch;
+        if !was_first {
+            self.transactions.enabling.remove(&id);
         }
+        was_first
     }
 
     pub(super) fn change_drains(&mut self, change: &DrainChange) -> Result<Change, Refused> {
@@ -118,7 +128,7 @@ impl Metadata {
     pub(super) fn follow_transactions(&mut self, before: &Self) -> BTreeSet<TableId> {
         let has_tables = !self.transactions.periods.is_empty();
         if !has_tables && !self.base_tables().any(|table| table.is_transactional()) {
-            self.end_enabling();
+            self.end_enabling(&BTreeMap::new());
             return BTreeSet::new();
         }
         let modes: BTreeMap<TableId, bool> = self
@@ -126,7 +136,7 @@ impl Metadata {
             .map(|table| (table.id, table.is_transactional()))
             .collect();
         let needed = self.tables_to_drain(before, &modes);
-        self.end_enabling();
+        self.end_enabling(&modes);
         let (epoch, transactions) = (self.epoch, &mut self.transactions);
         transactions.is_used = true;
         transactions.periods.retain(|id, _| modes.contains_key(id));
@@ -169,12 +179,12 @@ impl Metadata {
         undrained
     }
 
-    /// Forgets the pending mode of a table whose movement has ended, or that was dropped.
-    fn end_enabling(&mut self) {
-        let movement = self.movement.as_ref();
-        self.transactions
-            .enabling
-            .retain(|id, _| movement.is_some_and(|movement| movement.consistency.contains_key(id)));
+    /// Forgets the pending mode of each table that is not transactional and has no movement. An abort of the second
+    /// movement cannot turn the mode off, because a drain needs majorities, and a replacement may wait for the abort.
+    fn end_enabling(&mut self, modes: &BTreeMap<TableId, bool>) {
+        let mut enabling = std::mem::take(&mut self.transactions.enabling);
+        enabling.retain(|id, _| self.has_policy_movement(*id) || modes.get(id) == Some(&true));
+        self.transactions.enabling = enabling;
     }
 
     /// Returns the transactional tables of `before` that this entry drops, truncates, saves or turns off. `modes` says

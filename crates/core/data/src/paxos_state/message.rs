@@ -53,6 +53,13 @@ pub enum Message {
     },
     /// Asks a node to flush these tables, because a snapshot of them will pause transactions.
     Flush(Vec<TableId>),
+    /// Asks whether a node's batch log has no plain write to a table.
+    HasReplayed {
+        /// The table.
+        table: TableId,
+        /// The epoch that the node must have first.
+        epoch: Epoch,
+    },
 }
 
 /// The reply to an LWT message.
@@ -66,7 +73,7 @@ pub enum Reply {
     Preempted(Ballot),
     /// A successful reply to a propose: the proposal is durable, and applied if it was decided.
     Accepted,
-    /// The reply to [`Message::IsRunning`], [`Message::IsDrained`] or [`Message::Flush`].
+    /// The reply to [`Message::IsRunning`], [`Message::IsDrained`], [`Message::Flush`] or [`Message::HasReplayed`].
     Verdict(bool),
 }
 
@@ -294,6 +301,7 @@ variants! {
         4 IsRunning(attempt),
         5 IsDrained { tables, epoch, layout },
         6 Flush(tables),
+        7 HasReplayed { table, epoch },
     }
     Reply "Reply" {
         1 Answer(answer),
@@ -466,6 +474,10 @@ mod tests {
                 step: Step::Resolve { attempt: id() },
             }))),
             Message::IsRunning(id()),
+            Message::HasReplayed {
+                table: TableId(id().unique),
+                epoch: Epoch(7),
+            },
             Message::Flush(vec![TableId(id().unique)]),
             Message::Prepare(Prepare {
                 instance: instance(),

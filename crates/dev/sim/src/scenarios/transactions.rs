@@ -234,9 +234,10 @@ impl ScenarioRunner {
                 let mut nodes = cluster.indices().filter_map(|index| cluster.node(index));
                 let has_mode = nodes.all(|node| {
                     let metadata = node.current_metadata();
-                    metadata
-                        .table("ks", table)
-                        .is_ok_and(|table| table.is_transactional() == (mode != "off"))
+                    metadata.table("ks", table).is_ok_and(|table| {
+                        table.is_transactional() == (mode != "off")
+                            && metadata.pending_mode(table.id).is_none()
+                    })
                 });
                 has_mode.then_some(()).ok_or_else(|| table.to_owned())
             };

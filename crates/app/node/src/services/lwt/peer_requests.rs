@@ -3,6 +3,7 @@
 use super::LwtService;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::batch_log::BatchReplayer;
 use crate::membership::metadata_log::drain::{flush, is_drained};
 use crate::replica::acceptor::{Prepare, Refusal};
 use bytes::Bytes;
@@ -50,6 +51,13 @@ impl<W: World> LwtService<W> {
             Message::Flush(tables) => {
                 Box::pin(flush(&self.context, tables)).await;
                 Ok(Reply::Verdict(true))
+            }
+            Message::HasReplayed { table, epoch } => {
+                self.metadata_service
+                    .wait_for_plan_epoch(from, epoch, None)
+                    .await?;
+                let replayer = BatchReplayer::new(&self.context, &self.writer);
+                Ok(Reply::Verdict(Box::pin(replayer.has_replayed(table)).await))
             }
             Message::Prepare(asked) => {
                 self.metadata_service

@@ -4,24 +4,36 @@
 use super::error::MovementError;
 use super::{MovementService, RETRY_PAUSE};
 use crate::World;
-use quorate_cluster::MovementStep;
-use quorate_types::{Deadline, Epoch, TokenRange};
+use quorate_cluster::{MovementStep, TableSchema};
+use quorate_data::paxos_state::{Message, Reply};
+use quorate_internode::{PeerReply, PeerRequest};
+use quorate_types::{Deadline, Epoch, HostId, TableId, TokenRange};
 use quorate_verify::Cause;
+use std::time::Duration;
 
-/// Waits until every replica has received the writes and hints from before the call. Returns at once unless the
-/// movement enables a `transactional_mode`.
+/// The time in which a node must scan its batch log.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Waits until every replica has received all plain writes to the movement's table. Returns at once unless this is
+/// the second movement that enables a `transactional_mode` (**TD3**).
 pub(super) async fn wait_for_earlier_writes<W: World>(
     service: &MovementService<W>,
     movement: Epoch,
 ) -> Result<(), MovementError> {
     let context = &service.context;
-    let started_at = context.now();
     let metadata = context.current_metadata();
-    let mut enabling = metadata.transactions.enabling.keys();
-    let Some(table) = enabling.find_map(|id| metadata.table_by_id(*id)) else {
+    let enabling = metadata.transactions.enabling.keys();
+    let Some(table) = enabling
+        .filter_map(|id| metadata.table_by_id(*id))
+        .find(|table| table.is_transactional() && metadata.has_policy_movement(table.id))
+    else {
         return Ok(());
     };
-    let step = (movement, MovementStep::Settling);
+    // During the first pass, a node that has not learned of the mode can still log a batch.
+    for _ in 0..2 {
+        wait_for_batch_logs(service, movement, table).await?;
+    }
+    let (step, started_at) = ((movement, MovementStep::Settling), context.now());
     while let Some((metadata, _)) = service.moving(step, table, TokenRange::FULL)? {
         let deadline = Deadline(context.now().after(RETRY_PAUSE));
         let undelivered = service
@@ -39,4 +51,48 @@ pub(super) async fn wait_for_earlier_writes<W: World>(
         service.report_failure(table, &error).await;
     }
     Ok(())
+}
+
+/// Waits until every node knows the table's mode, and has no logged batch that writes to it.
+async fn wait_for_batch_logs<W: World>(
+    service: &MovementService<W>,
+    movement: Epoch,
+    table: &TableSchema,
+) -> Result<(), MovementError> {
+    let context = &service.context;
+    let metadata = context.current_metadata();
+    let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
+    let step = (movement, MovementStep::Settling);
+    for host in hosts {
+        while service.moving(step, table, TokenRange::FULL)?.is_some() {
+            let name = context.cluster.named(host);
+            let error = if !context.is_peer_up(host) {
+                MovementError::NodeDown { name }
+            } else if has_replayed(service, host, table.id, movement).await {
+                break;
+            } else {
+                MovementError::Undelivered { name }
+            };
+            service.report_failure(table, &error).await;
+        }
+    }
+    Ok(())
+}
+
+async fn has_replayed<W: World>(
+    service: &MovementService<W>,
+    host: HostId,
+    table: TableId,
+    epoch: Epoch,
+) -> bool {
+    let context = &service.context;
+    if host == context.me() {
+        return service.batch_replayer.has_replayed(table).await;
+    }
+    let question = PeerRequest::Lwt(Message::HasReplayed { table, epoch }.encode());
+    let until = Deadline(context.now().after(SCAN_TIMEOUT));
+    matches!(
+        context.ask_peer(host, question, until).await,
+        Ok(PeerReply::Lwt(reply)) if Reply::decode(&reply) == Ok(Reply::Verdict(true))
+    )
 }

@@ -15,7 +15,7 @@ pub(super) enum MovementError {
     NoMajority { datacenter: Arc<str> },
     #[error("waiting for node {name} to be up")]
     NodeDown { name: String },
-    #[error("waiting for node {name} to deliver its pending writes and hints")]
+    #[error("waiting for node {name} to deliver its pending writes, hints and logged batches")]
     Undelivered { name: String },
     #[error(
         "waiting for node {name}, whose disk is stalled; repair the disk, or stop the node to continue without it"

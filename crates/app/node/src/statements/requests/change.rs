@@ -68,7 +68,7 @@ impl<W: World> Executor<W> {
         {
             // A repeated statement changes nothing, but gets the same answer as the first.
             change = Change::TableAltered { keyspace, name, id };
-            metadata = self.await_consistency(request, movement).await?;
+            metadata = self.await_consistency(request, id, movement).await?;
         }
         warnings.extend(metadata.warnings(&change));
         warnings.extend(
@@ -105,26 +105,35 @@ impl<W: World> Executor<W> {
     async fn await_consistency(
         &self,
         request: &Request<'_>,
+        table: TableId,
         movement: Epoch,
     ) -> Result<Arc<Metadata>, RequestError> {
         let timeout = request
             .deadline(self.context.config.write_timeout)
             .remaining(self.context.now())
             / 2;
+        let is_running = |metadata: &Metadata| {
+            // Enabling a mode takes a second movement.
+            metadata.pending_mode(table).is_some() && metadata.has_policy_movement(table)
+                || metadata
+                    .movement
+                    .as_ref()
+                    .is_some_and(|current| current.id == movement)
+        };
         let ended = async {
             let mut seen = self.context.last_change();
-            while self
-                .context
-                .current_metadata()
-                .movement
-                .as_ref()
-                .is_some_and(|current| current.id == movement)
-            {
+            while is_running(&self.context.current_metadata()) {
                 seen = self.context.change_after(seen).await;
             }
         };
         select(pin!(ended), pin!(self.context.world.sleep(timeout))).await;
         let metadata = self.context.current_metadata();
+        if metadata.pending_mode(table).is_some()
+            && !metadata.has_policy_movement(table)
+            && let Some(table) = metadata.table_by_id(table)
+        {
+            return Err(RequestError::Invalid(table.aborted_mode_message()));
+        }
         if metadata.layout.aborted == movement {
             return Err(RequestError::Invalid(
                 "The consistency or transactional_mode option was not changed, because its movement was aborted; any other options of the statement were applied"

@@ -20,8 +20,19 @@ fn enabling() -> Metadata {
 }
 
 fn enabled() -> Metadata {
-    let mut metadata = enabling();
-    while let Some(movement) = &metadata.movement {
+    finished(finished(enabling()))
+}
+
+fn aborted(metadata: &Metadata) -> Metadata {
+    let movement = metadata.movement.as_ref().unwrap().id;
+    let abort = Transformation::Movement(MovementChange::Abort { movement });
+    applied(metadata, &abort).unwrap()
+}
+
+/// Finishes the current movement.
+fn finished(mut metadata: Metadata) -> Metadata {
+    let id = metadata.movement.as_ref().unwrap().id;
+    while let Some(movement) = metadata.movement.as_ref().filter(|one| one.id == id) {
         let report = MovementChange::Report {
             movement: movement.id,
             step: movement.step,
@@ -96,15 +107,30 @@ fn mode_takes_effect_after_a_movement_at_quorum() {
 
 #[test]
 fn aborted_movement_leaves_the_mode_off() {
-    let during = enabling();
-    let movement = during.movement.as_ref().unwrap().id;
-    let after = applied(
-        &during,
-        &Transformation::Movement(MovementChange::Abort { movement }),
-    )
-    .unwrap();
+    let after = aborted(&enabling());
     let table = table(&after, "t");
     assert!(!table.is_transactional() && after.pending_mode(table.id).is_none());
+}
+
+#[test]
+fn mode_stays_pending_until_a_movement_has_run_without_plain_writes() {
+    let second = finished(enabling());
+    let id = table(&second, "t").id;
+    assert!(table(&second, "t").is_transactional() && second.has_policy_movement(id));
+    assert!(second.pending_mode(id).is_some(), "TD3");
+    assert_eq!(second.apply(&set_mode("full")).unwrap().0, second);
+    assert!(second.preview(&set_mode("off")).is_err());
+
+    let stopped = aborted(&second);
+    assert!(stopped.pending_mode(id).is_some(), "TD3");
+    assert_eq!(Metadata::decode(&stopped.encode()).unwrap(), stopped);
+    for mode in ["full", "mixed_reads"] {
+        let after = finished(applied(&stopped, &set_mode(mode)).unwrap());
+        assert!(after.pending_mode(id).is_none() && after.movement.is_none());
+        assert_eq!(table(&after, "t").options.transactional_mode.name(), mode);
+    }
+    let off = applied(&drained(&stopped, DrainStep::Confirmed), &set_mode("off")).unwrap();
+    assert!(!table(&off, "t").is_transactional() && off.pending_mode(id).is_none());
 }
 
 #[test]

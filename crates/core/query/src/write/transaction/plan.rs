@@ -177,6 +177,9 @@ fn check_shape(written: &ast::Transaction) -> Result<(), RequestError> {
 /// Checks that a statement of this kind may use `table` in a transaction.
 fn check_mode(table: &TableSchema, kind: &str, names: &Names<'_>) -> Result<(), RequestError> {
     if names.metadata.pending_mode(table.id).is_some() {
+        if !names.metadata.has_policy_movement(table.id) {
+            return Err(invalid(table.aborted_mode_message()));
+        }
         return Err(invalid(format!(
             "The transactional_mode of table {} is still being enabled, and transactions are refused until then. `quorate admin movement` shows the progress.",
             table.full_name()

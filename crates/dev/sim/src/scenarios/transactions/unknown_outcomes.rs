@@ -3,8 +3,11 @@
 use super::{UNUSED_PARTITIONS, lwt_message};
 use crate::scenarios::{MOMENT, ScenarioRunner};
 use crate::workload::backups::commands::{Admin, Source, wait_for_jobs};
+use crate::workload::topology::remove_node;
 use crate::workload::transactions::{self, MODES, TABLES};
 use futures_util::future::join;
+use quorate_cluster::batches_table_id;
+use quorate_data::Mutation;
 use quorate_data::paxos_state::Message;
 use quorate_internode::PeerRequest;
 use quorate_types::ConsistencyLevel::{All, Quorum};
@@ -18,12 +21,7 @@ impl ScenarioRunner {
         let [row, _] = self.list_pair(|replicas| !replicas.contains(&0))?;
         let partition = row.partition;
         let network = self.0.network();
-        network.drop_if(|_, _, request| {
-            matches!(
-                request,
-                PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_) | PeerRequest::Hint { .. }
-            )
-        });
+        network.drop_if(|_, _, request| is_table_write(request));
         self.write_in_vain(format!(
             "INSERT INTO ks.{table} (k, c) VALUES ({partition}, 0)"
         ))
@@ -40,7 +38,50 @@ impl ScenarioRunner {
         Ok(1 - join(read, deliver).await.0?)
     }
 
-    /// The restored partition must have both rows of the write.
+    /// As above, for a write that begins after the table's repair has begun.
+    pub(in crate::scenarios) async fn timeout_meets_mode(&self) -> Result<usize, String> {
+        self.create_cluster(3).await?;
+        transactions::create(&self.0, ["off"; 2]).await?;
+        let [table, _] = TABLES;
+        let [row, _] = self.list_pair(|replicas| !replicas.contains(&0))?;
+        let partition = row.partition;
+        let insert = |key| format!("INSERT INTO ks.{table} (k, c) VALUES ({key}, 0);");
+        let is_batch = self.0.plan().seed % 2 == 1;
+        let network = self.0.network();
+        network.drop_if(|_, _, request| {
+            is_table_write(request) || matches!(request, PeerRequest::Compare(_))
+        });
+        let read = async {
+            self.set_modes(["full", "off"]).await?;
+            let text = format!("SELECT c FROM ks.{table} WHERE k = {partition}");
+            self.query(0, text, Quorum).await
+        };
+        let write = async {
+            self.sleep(2 * MOMENT).await;
+            if is_batch {
+                let (first, second) = (insert(partition), insert(UNUSED_PARTITIONS));
+                let batch = self.write_in_vain(format!("BEGIN BATCH {first} {second} APPLY BATCH"));
+                // The coordinator stores no hint, so only the batch log has the write.
+                let crash = async {
+                    self.sleep(MOMENT / 10).await;
+                    self.0.crash(0);
+                };
+                join(batch, crash).await.0?;
+                self.0.start(0, false);
+            } else {
+                self.write_in_vain(insert(partition)).await?;
+                network.drop_if(|_, _, request| is_table_write(request));
+                self.sleep(15 * MOMENT).await;
+            }
+            network.drop_if(|_, _, _| false);
+            Ok::<_, String>(())
+        };
+        let (rows, written) = join(read, write).await;
+        written?;
+        Ok(1 - rows?)
+    }
+
+    /// The restored partition must have both rows of the write. Odd seeds restore a snapshot instead of a backup.
     pub(in crate::scenarios) async fn backup_misses_decision(&self) -> Result<usize, String> {
         self.create_transactional_cluster().await?;
         let [_, table] = TABLES;
@@ -92,13 +133,20 @@ impl ScenarioRunner {
         }
 
         let admin = Admin(&self.0, 0);
-        admin.init_repository().await?;
-        let (_, backup) = admin.start_backup().await?;
-        wait_for_jobs(&self.0).await?;
-        self.start(acceptor).await?;
-        admin
-            .start_restore(&Source::Backup(backup), "restored")
-            .await?;
+        let source = if self.0.plan().seed % 2 == 1 {
+            admin.create_snapshot("s".to_owned()).await?;
+            self.sleep(30 * MOMENT).await;
+            remove_node(&self.0, 0, acceptor, true).await;
+            self.sleep(30 * MOMENT).await;
+            Source::Snapshot("s".to_owned())
+        } else {
+            admin.init_repository().await?;
+            let (_, backup) = admin.start_backup().await?;
+            wait_for_jobs(&self.0).await?;
+            self.start(acceptor).await?;
+            Source::Backup(backup)
+        };
+        admin.start_restore(&source, "restored").await?;
         wait_for_jobs(&self.0).await?;
         Ok(2 - rows_in("restored").await?)
     }
@@ -109,5 +157,18 @@ impl ScenarioRunner {
             Ok(_) => Err("a write was acknowledged without its replicas".to_owned()),
             Err(_) => Ok(()),
         }
+    }
+}
+
+/// Returns whether a request is a write or a hint, other than to the batch log.
+fn is_table_write(request: &PeerRequest) -> bool {
+    match request {
+        PeerRequest::Mutate(bytes) => {
+            Mutation::decode(bytes.clone()).is_ok_and(|one| one.table != batches_table_id())
+        }
+        _ => matches!(
+            request,
+            PeerRequest::MutateChecked(_) | PeerRequest::Hint { .. }
+        ),
     }
 }
