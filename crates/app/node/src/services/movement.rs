@@ -52,6 +52,12 @@ const RETIREMENT_PAUSE: Duration = Duration::from_secs(3);
 /// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+fn has_ended(movement: Epoch) -> RequestError {
+    RequestError::Invalid(format!(
+        "range movement {movement} ended before the command took effect; `quorate admin movement` shows whether another has started"
+    ))
+}
+
 /// Plans range movements and performs this node's part of them.
 pub struct MovementService<W: World> {
     context: Arc<NodeContext<W>>,
@@ -104,12 +110,18 @@ impl<W: World> MovementService<W> {
     /// Performs this node's part of every range movement, until the node has left.
     pub(crate) async fn follow_movements(self: Arc<Self>) {
         let context = &self.context;
-        let mut takeovers = Takeovers::default();
+        let (mut takeovers, mut followed) = (Takeovers::default(), None);
         loop {
             let moved = pin!(self.metadata_service.log().moved.notified());
             let metadata = context.current_metadata();
             if context.cluster.has_left(context.me()) {
                 return self.retire().await;
+            }
+            let current = metadata.movement.as_ref().map(|movement| movement.id);
+            if std::mem::replace(&mut followed, current) != current || current.is_none() {
+                takeovers = Takeovers::default();
+                self.stalls.clear();
+                self.distances.clear();
             }
             let done = if let Some(movement) = &metadata.movement {
                 let assignment =
@@ -121,9 +133,6 @@ impl<W: World> MovementService<W> {
                 };
                 self.perform_step(&metadata, movement, assignment).await
             } else {
-                takeovers = Takeovers::default();
-                self.stalls.clear();
-                self.distances.clear();
                 self.clean_up_lost_ranges().await
             };
             match done {
@@ -153,7 +162,10 @@ impl<W: World> MovementService<W> {
             ));
         };
         let abort = Transformation::Movement(MovementChange::Abort { movement });
-        self.metadata_service.commit(abort).await?;
+        let (_, metadata) = self.metadata_service.commit(abort).await?;
+        if metadata.layout.aborted != movement {
+            return Err(has_ended(movement));
+        }
         Ok(())
     }
 
@@ -172,9 +184,17 @@ impl<W: World> MovementService<W> {
             movement,
             is_paused,
         };
-        self.metadata_service
+        let (_, metadata) = self
+            .metadata_service
             .commit(Transformation::Movement(pause))
             .await?;
+        if metadata
+            .movement
+            .as_ref()
+            .is_some_and(|current| current.is_paused != is_paused && current.id != movement)
+        {
+            return Err(has_ended(movement));
+        }
         Ok(())
     }
 

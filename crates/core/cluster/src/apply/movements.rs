@@ -262,6 +262,7 @@ impl Metadata {
         if repeats {
             self.set_movement(Movement {
                 consistency: movement.consistency,
+                is_paused: movement.is_paused,
                 ..Movement::default()
             });
             self.assign_participants();

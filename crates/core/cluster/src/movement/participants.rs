@@ -106,6 +106,14 @@ impl Metadata {
         &self,
         is_up: impl Fn(HostId) -> bool,
     ) -> Result<(), PlanError> {
+        // Any node may hold hints or logged batches for a table that is becoming transactional.
+        let mut enabling = self.transactions.enabling.keys();
+        if enabling.any(|table| self.has_policy_movement(*table))
+            && let Some(node) = self.present_nodes().find(|node| !is_up(node.host_id))
+        {
+            let address = node.internode.clone();
+            return Err(PlanError::PolicyNeedsNode { address });
+        }
         let is_missing =
             |one: &&Arc<Replica>| !is_up(one.host_id) && !self.is_declared_dead(one.host_id);
         for keyspace in self.keyspaces.values() {

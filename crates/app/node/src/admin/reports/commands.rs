@@ -32,9 +32,13 @@ impl<W: World> ReportService<W> {
             {
                 return Err(not_cancellable(id));
             }
-            self.metadata_service
+            let (_, metadata) = self
+                .metadata_service
                 .commit(Transformation::Movement(MovementChange::Abort { movement }))
                 .await?;
+            if metadata.layout.aborted != movement {
+                return Err(not_cancellable(id));
+            }
             return Ok(());
         }
         if let Some(job) = epoch_after(JOB_PREFIX, id) {

@@ -40,7 +40,10 @@ impl<W: World> MetadataService<W> {
         }
         let (kind, message) = match request {
             Some(Transformation::Movement(MovementChange::Report { movement, .. }))
-                if next.movement.is_none() =>
+                if next
+                    .movement
+                    .as_ref()
+                    .is_none_or(|one| one.id == next.epoch) =>
             {
                 (
                     Some("topology"),

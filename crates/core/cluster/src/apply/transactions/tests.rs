@@ -134,6 +134,21 @@ fn mode_stays_pending_until_a_movement_has_run_without_plain_writes() {
 }
 
 #[test]
+fn enabling_needs_every_node_and_keeps_a_pause() {
+    let mut first = enabling();
+    assert!(first.check_participants_are_up(|_| true).is_ok());
+    for down in first.nodes.keys() {
+        assert!(
+            first
+                .check_participants_are_up(|host| host != *down)
+                .is_err()
+        );
+    }
+    first.movement.as_mut().unwrap().is_paused = true;
+    assert!(finished(first).movement.unwrap().is_paused);
+}
+
+#[test]
 fn entries_that_could_split_a_transaction_consume_a_confirmed_drain() {
     let metadata = enabled();
     let id = table(&metadata, "t").id;
