@@ -238,8 +238,16 @@ impl ScenarioRunner {
         let (snapshot_period, backup, backup_period) = self
             .under_load(self.clients(load, 0..NODES), script)
             .await?;
+        // This backup reads its rows while the live tables have half of each open transaction.
+        let began = now();
+        let (job, paused_backup) = admin.start_backup().await?;
+        admin.pause_job(job, true).await?;
+        let paused_period = (began, now());
+        self.sleep(MOMENT).await;
         self.leave_open(0, &self.list_pairs(3, |_| true), false)
             .await?;
+        admin.pause_job(job, false).await?;
+        wait_for_jobs(&self.0).await?;
         self.sleep(5 * MOMENT).await;
         let secs = wall_secs(&self.0);
         self.sleep(MOMENT).await;
@@ -248,6 +256,7 @@ impl ScenarioRunner {
         let restores = [
             (Source::Snapshot("loaded".to_owned()), snapshot_period),
             (Source::Backup(backup.clone()), backup_period),
+            (Source::Backup(paused_backup), paused_period),
             (
                 Source::PointInTime(backup, secs),
                 point_in_time_period(secs),

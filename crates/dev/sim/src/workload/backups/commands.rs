@@ -117,6 +117,14 @@ impl Admin<'_> {
         .await
     }
 
+    pub(crate) async fn pause_job(self, job: Epoch, is_paused: bool) -> Result<(), String> {
+        let command = if is_paused { "job pause" } else { "job resume" };
+        self.send(command, |service| async move {
+            service.pause_job(job, is_paused).await
+        })
+        .await
+    }
+
     /// Returns the IDs of the complete backups, oldest first.
     pub(super) async fn list_backups(self) -> Result<Vec<String>, String> {
         self.send("backup list", |service| async move {
