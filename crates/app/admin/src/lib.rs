@@ -30,7 +30,7 @@
 //! | `repair --why` | `tables`: `keyspace`, `table`, `ranges`, `unproved`, `oldest_secs` (null when there is no repair watermark), `why`: texts |
 //! | `remove`, `apply remove` | `removed`: host ids |
 //! | `plan` | `epoch`, `ranges`, `moving`, `nodes`: `address` (null for one that would join), `gained`, `lost`, `free` (null when it is not known): bytes; `partial_snapshots`: names |
-//! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `tables`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second` |
+//! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `tables`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second`; if there are any, `pending_modes`: `table`, `repair` (1, 2, or null after an abort) |
 //! | `listpendinghints` | `targets`: `host_id`, `address`, `up`, `files`, `hints`, `bytes`, `oldest_millis` (null without hints) |
 //! | `doctor`, `events`, `top`, `tasks`, `settings`, `log-level`, `bundle`, `info`, `tpstats`, `tablehistograms`, `toppartitions` | see `docs/operate/diagnostics.md` |
 //! | `staleness`, `whatif`, `verify` | see `docs/operate/staleness.md` |

@@ -120,9 +120,19 @@ pub(crate) struct Movement {
     pub(crate) state: String,
     pub(crate) is_paused: bool,
     pub(crate) progress: Vec<CopyProgress>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) pending_modes: Vec<PendingMode>,
     /// The message to print once the movement has finished.
     #[serde(skip)]
     pub(crate) end: Option<String>,
+}
+
+/// A table whose `transactional_mode` is not yet fully enabled.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct PendingMode {
+    pub(crate) table: String,
+    /// The repair that is running, unless the change was aborted.
+    pub(crate) repair: Option<u32>,
 }
 
 /// One node's progress in streaming or post-streaming repair.
@@ -313,7 +323,12 @@ impl Report {
             bytes_per_second: one.bytes_per_second,
             obstacle: Some(one.obstacle).filter(|obstacle| !obstacle.is_empty()),
         });
+        let pending_modes = answer.pending_modes.into_iter().map(|one| PendingMode {
+            table: one.table,
+            repair: Some(one.repair).filter(|repair| *repair != 0),
+        });
         Self::Movement(Movement {
+            pending_modes: pending_modes.collect(),
             id: Some(answer.id).filter(|id| *id != 0),
             step: Some(answer.step).filter(|step| !step.is_empty()),
             joining: sorted(answer.joining),

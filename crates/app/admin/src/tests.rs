@@ -578,3 +578,19 @@ async fn unreachable_node_error_names_address() {
     let error = crate::run(args).await.unwrap_err();
     assert_eq!(error.to_string(), format!("cannot reach {address}"));
 }
+
+#[test]
+fn movement_names_the_repair_of_a_mode_and_what_an_abort_leaves() {
+    for (id, repair, expected) in [
+        (9, 2, "ks.t: repair 2 of 2"),
+        (0, 0, "ks.t is only partly enabled; repeat the ALTER TABLE"),
+    ] {
+        let table = "ks.t".to_owned();
+        let report = Report::movement(proto::MovementResponse {
+            pending_modes: vec![proto::movement_response::PendingMode { table, repair }],
+            ..movement(id, "Normal").into_inner()
+        });
+        let text = text::of(&report.with_final_message("Aborted".to_owned()));
+        assert!(text.contains(expected), "{text}");
+    }
+}

@@ -174,6 +174,21 @@ fn repair_status(tables: &[RepairStatus]) -> String {
 }
 
 pub(crate) fn movement_summary(movement: &Movement) -> String {
+    let modes = movement.pending_modes.iter().map(|mode| {
+        let table = printable(&mode.table);
+        match mode.repair {
+            Some(repair) => format!("\nEnabling the transactional_mode of {table}: repair {repair} of 2"),
+            None => format!(
+                "\nThe transactional_mode of {table} is only partly enabled; repeat the ALTER TABLE, or set the mode to 'off'"
+            ),
+        }
+    });
+    std::iter::once(movement_state(movement))
+        .chain(modes)
+        .collect()
+}
+
+fn movement_state(movement: &Movement) -> String {
     let list = |name: &str, list: &[String]| match list {
         [] => String::new(),
         some => format!("\n{name}: {}", printable(&some.join(", "))),

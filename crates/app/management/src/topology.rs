@@ -30,7 +30,19 @@ impl<W: World> AdminApi<W> {
                 obstacle: copied.obstacle,
             })
         });
+        let pending_modes = metadata.transactions.enabling.keys().filter_map(|id| {
+            let table = metadata.table_by_id(*id)?;
+            Some(proto::movement_response::PendingMode {
+                table: format!("{}.{}", table.keyspace, table.name),
+                repair: match (metadata.has_policy_movement(*id), table.is_transactional()) {
+                    (false, _) => 0,
+                    (true, false) => 1,
+                    (true, true) => 2,
+                },
+            })
+        });
         proto::MovementResponse {
+            pending_modes: pending_modes.collect(),
             is_paused: movement.is_some_and(|movement| movement.is_paused),
             progress: progress.collect(),
             id: movement.map_or(0, |movement| movement.id.0),
