@@ -6,7 +6,7 @@ mod bank;
 use crate::deployment::Deployment;
 use crate::{ROUNDS, joined, medians, pair_of};
 use anyhow::{Context, ensure};
-use bank::{Bank, CLIENTS, Case, Stats};
+use bank::{Bank, CLIENTS, Case, MANY_CLIENTS, Stats};
 use quorate_benches::cassandra::Cassandra;
 use quorate_benches::native::{until, up_to};
 use quorate_benches::nodes::Cluster;
@@ -154,6 +154,7 @@ fn against_cassandra(banks: &[Bank; 2], time: Duration) -> anyhow::Result<()> {
         "Transactions: Quorate / Cassandra 6",
         &[
             "Request",
+            "Clients",
             "CPU, µs",
             "CPU ratio",
             "Requests/s",
@@ -161,19 +162,21 @@ fn against_cassandra(banks: &[Bank; 2], time: Duration) -> anyhow::Result<()> {
             "Failures",
         ],
     );
-    for case in [
-        Case::Transfer { partitions: 2 },
-        Case::HotSecondary,
-        Case::HotPrimary,
+    for (case, clients) in [
+        (Case::Transfer { partitions: 2 }, MANY_CLIENTS),
+        (Case::Transfer { partitions: 2 }, CLIENTS),
+        (Case::HotSecondary, CLIENTS),
+        (Case::HotPrimary, CLIENTS),
     ] {
         for bank in banks {
             warm_up::until_steady(bank.name, |period| {
-                Ok(bank.measure(case, CLIENTS, || until(period))?.cpu_micros)
+                Ok(bank.measure(case, clients, || until(period))?.cpu_micros)
             })?;
         }
-        let [ours, theirs] = alternate(banks.each_ref().map(|bank| (bank, case, CLIENTS)), time)?;
+        let [ours, theirs] = alternate(banks.each_ref().map(|bank| (bank, case, clients)), time)?;
         table.row([
             case.to_string(),
+            clients.to_string(),
             pair_of([ours.cpu_micros, theirs.cpu_micros]),
             format!("{:.1}", theirs.cpu_micros / ours.cpu_micros),
             pair_of([ours.rate, theirs.rate]),
@@ -215,7 +218,7 @@ fn kill_coordinator(bank: &mut Bank) -> anyhow::Result<Vec<Duration>> {
     let survivor = bank.cluster()?.native_address(1);
     let mut pairs = Vec::new();
     for client in 0..CLIENTS {
-        let connect = |address| bank.teller(address, Case::FixedPair, client);
+        let connect = |address| bank.teller(address, Case::FixedPair, client, CLIENTS);
         pairs.push((connect(&victim)?, connect(&survivor)?));
     }
     let node = bank.cluster()?.node(NODES)?;
@@ -251,7 +254,7 @@ fn memory(bank: &mut Bank) -> anyhow::Result<()> {
             .context("QUORATE_BENCH_TRANSACTIONS must be a positive number")?,
         Err(_) => TRANSACTIONS,
     };
-    let per_client = count.div_ceil(SAMPLES * CLIENTS);
+    let per_client = count.div_ceil(SAMPLES * MANY_CLIENTS);
     let mut table = Table::new(
         "Resident memory during transfers",
         &["Transfers", "Elapsed, s", "Largest node, MiB", "Failures"],
@@ -259,10 +262,10 @@ fn memory(bank: &mut Bank) -> anyhow::Result<()> {
     let started_at = Instant::now();
     for sample in 1..=SAMPLES {
         let case = Case::Transfer { partitions: 2 };
-        let stats = bank.measure(case, CLIENTS, || up_to(per_client))?;
+        let stats = bank.measure(case, MANY_CLIENTS, || up_to(per_client))?;
         let largest = bank.cluster()?.resident_mib()?.into_iter().max();
         table.row([
-            (sample * per_client * CLIENTS).to_string(),
+            (sample * per_client * MANY_CLIENTS).to_string(),
             started_at.elapsed().as_secs().to_string(),
             largest.context("no node")?.to_string(),
             stats.failures.to_string(),

@@ -12,11 +12,12 @@ use quorate_types::ConsistencyLevel;
 use std::time::Instant;
 use std::{fmt, thread};
 
-/// The largest number of clients. Each has its own connection and accounts, and one request in flight.
+/// The usual number of clients. Each has its own connection and accounts, and one request in flight.
 pub(super) const CLIENTS: usize = 16;
-const ACCOUNTS_PER_CLIENT: usize = 100;
-/// The accounts of the clients, and the two hot ones.
-const ACCOUNTS: usize = CLIENTS * ACCOUNTS_PER_CLIENT + 2;
+/// The concurrency at which plain writes and LWTs are compared with Cassandra.
+pub(super) const MANY_CLIENTS: usize = 128;
+/// The accounts that the clients divide among them, and the two hot ones.
+const ACCOUNTS: usize = 1_600 + 2;
 /// No account can run out, so every condition holds.
 const OPENING_BALANCE: u64 = 1_000_000_000;
 const SCHEMA: [&str; 3] = [
@@ -120,12 +121,13 @@ impl Bank {
         }
     }
 
-    /// Connects client number `client` to a node.
+    /// Connects client number `client` of `clients` to a node.
     pub(super) fn teller(
         &self,
         address: &str,
         case: Case,
         client: usize,
+        clients: usize,
     ) -> anyhow::Result<Teller> {
         let &[lowest, ref others @ .., highest] = self.accounts.as_slice() else {
             bail!("there are no accounts");
@@ -134,7 +136,7 @@ impl Bank {
             .iter()
             .copied()
             .skip(client)
-            .step_by(CLIENTS)
+            .step_by(clients.max(CLIENTS))
             .collect();
         // In the order of their IDs, the accounts of one request are spread over the ring.
         own.sort_unstable();
@@ -163,7 +165,7 @@ impl Bank {
         let addresses = self.deployment.addresses();
         let tellers = (0..clients)
             .zip(addresses.iter().cycle())
-            .map(|(client, address)| self.teller(address, case, client))
+            .map(|(client, address)| self.teller(address, case, client, clients))
             .collect::<anyhow::Result<Vec<_>>>()?;
         let cpu_before = self.deployment.cpu()?;
         let started_at = Instant::now();
