@@ -7,6 +7,7 @@
 
 pub(crate) mod acceptor;
 mod admission;
+pub(crate) mod batch_record;
 mod bulk_writes;
 mod catalog_log;
 pub(crate) mod cleanup;
@@ -310,6 +311,16 @@ impl<W: World> LocalReplica<W> {
         self.submit(mutation, admission, |applied, _| on_complete(applied));
     }
 
+    /// Returns the reason why the batch log cannot take a record.
+    fn batch_refusal(&self, record: &Mutation) -> Option<&'static str> {
+        if self.is_batch_log_closed.load(Ordering::SeqCst) && !record.only_deletes() {
+            // The log is about to be emptied. The coordinator chooses another node.
+            return Some("the batch log has a corrupt file and is being rebuilt");
+        }
+        batch_record::bypasses_locks(record, &self.context.peek())
+            .then_some("a table of the batch has become transactional")
+    }
+
     /// Passes a mutation to the engine, unless it is refused or diverted.
     fn submit(
         self: &Arc<Self>,
@@ -360,11 +371,8 @@ impl<W: World> LocalReplica<W> {
                 .is_some_and(|table| !table.is_counter())
         });
         if mutation.table == batches_table_id()
-            && self.is_batch_log_closed.load(Ordering::SeqCst)
-            && !mutation.only_deletes()
+            && let Some(message) = self.batch_refusal(&mutation)
         {
-            // The log is about to be emptied. The coordinator chooses another node.
-            let message = "the batch log has a corrupt file and is being rebuilt";
             return on_complete(Err(EngineError::Io(message.to_owned())), None);
         }
         if has_no_counters || !may_delete(&mutation) {

@@ -140,6 +140,14 @@ impl Metadata {
         self.transactions.enabling.get(&table).copied()
     }
 
+    /// Returns the table whose mode the current movement enables. That movement needs every node, because any node may
+    /// hold hints or logged batches for the table.
+    pub fn table_gaining_mode(&self) -> Option<&TableSchema> {
+        let mut pending = self.transactions.enabling.keys();
+        let id = pending.find(|id| self.has_policy_movement(**id))?;
+        self.table_by_id(*id).map(AsRef::as_ref)
+    }
+
     /// Returns the size of a majority and the number of replicas that satisfy `has`, for the first range of these
     /// tables in which they are too few.
     pub fn lacking_majority(

@@ -9,6 +9,7 @@ use crate::World;
 use crate::metrics::Dropped;
 use bytes::Bytes;
 use quorate_cluster::{Ancestry, Metadata};
+use quorate_data::paxos_state::{Message, Reply};
 use quorate_data::{CorruptMutation, ReplyTrailer};
 use quorate_engine::EngineError;
 use quorate_internode::{
@@ -83,6 +84,22 @@ impl<W: World> NodeContext<W> {
                 return Err(not_found());
             };
             context.check_reply(host, is_answer, call.await)
+        }
+    }
+
+    /// Like [`Self::ask_peer`], for a question whose reply is a [`Reply::Verdict`].
+    pub(crate) fn ask_verdict(
+        self: &Arc<Self>,
+        host: HostId,
+        question: &Message,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<bool, PeerFailure>> + Send + 'static {
+        let reply = self.ask_peer(host, PeerRequest::Lwt(question.encode()), deadline);
+        async move {
+            Ok(matches!(
+                reply.await?,
+                PeerReply::Lwt(reply) if Reply::decode(&reply) == Ok(Reply::Verdict(true))
+            ))
         }
     }
 

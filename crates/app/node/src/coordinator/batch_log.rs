@@ -11,6 +11,7 @@
 //!   older than its table's `gc_grace_seconds`. View entries have no such limit.
 //! * **BL3** A mutation is sent with the plan under which its batch was logged, so a `TRUNCATE` invalidates the logged
 //!   and the sent copy alike.
+//! * **BL4** A node logs no batch that writes to a table that it knows to be transactional.
 
 mod rebuild;
 
@@ -19,17 +20,16 @@ use crate::context::NodeContext;
 use crate::context::in_progress::AttemptError;
 use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use crate::replica::batch_record::{batch_record, batch_tombstone, has_write, read_batch};
+use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_cluster::{BATCHES_VALUE, NodeState, batches_table_id};
+use quorate_cluster::{NodeState, batches_table_id};
 use quorate_coordinator::{Receipt, batch_log_replicas};
-use quorate_data::key::{header_suffix, row_suffix};
 use quorate_data::read::live_rows;
 use quorate_data::{
-    Cell, CellState, CorruptFragment, EncodedMutation, Limits, Mutation, ReadCommand, ReadTarget,
-    Row, Slice, Tombstone,
+    CorruptFragment, EncodedMutation, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice,
 };
 use quorate_engine::{Engine, EngineError};
 use quorate_internode::PeerRequest;
@@ -50,6 +50,15 @@ const PAGE_COUNT_MAX: u32 = 128;
 pub(crate) struct BatchReplayer<W: World> {
     context: Arc<NodeContext<W>>,
     writer: Arc<Writer<W>>,
+    search: tokio::sync::Mutex<Search>,
+}
+
+/// The progress of [`BatchReplayer::has_replayed`].
+#[derive(Default)]
+struct Search {
+    subject: Option<(TableId, Epoch)>,
+    /// The next page, or `None` after the last.
+    scan: Option<ReadCommand>,
 }
 
 impl<W: World> BatchReplayer<W> {
@@ -57,6 +66,7 @@ impl<W: World> BatchReplayer<W> {
         Arc::new(Self {
             context: context.clone(),
             writer: writer.clone(),
+            search: tokio::sync::Mutex::default(),
         })
     }
 }
@@ -399,25 +409,49 @@ impl<W: World> BatchReplayer<W> {
 
     /// Returns whether this node's log still holds unfinished batches.
     pub(crate) async fn has_stored_batches(&self) -> Result<bool, BatchLogError> {
-        self.has_batch(|_| true).await
-    }
-
-    /// Returns whether this node's log is known to have no plain write to a table.
-    pub(crate) async fn has_replayed(&self, table: TableId) -> bool {
-        let is_plain = |one: &Mutation| one.table == table && !one.has_paxos_state();
-        let found = self.has_batch(|row| {
-            let batch = row.cells.first().and_then(read_batch);
-            batch.is_some_and(|(_, mutations)| mutations.iter().any(is_plain))
-        });
-        matches!(found.await, Ok(false))
-    }
-
-    async fn has_batch(&self, is_wanted: impl Fn(&Row) -> bool) -> Result<bool, BatchLogError> {
         let mut scan = Some(every_batch(self.context.clock.now_in_seconds()));
-        while let Some(page) = self.next_page(&mut scan).await? {
+        self.find_batch(&mut scan, |_| true).await
+    }
+
+    /// Returns whether this node's log has no write to a table that has been transactional since `movement` began.
+    ///
+    /// No such write can be added (**BL4**), so the calls of one movement share one scan, and a call that is cancelled
+    /// keeps its progress.
+    pub(crate) async fn has_replayed(
+        &self,
+        table: TableId,
+        movement: Epoch,
+    ) -> Result<bool, BatchLogError> {
+        let mut search = self.search.lock().await;
+        if search.subject != Some((table, movement)) {
+            // Wait for the batches that are still queued for the commit log.
+            self.context
+                .engine()
+                .write_mark(batches_table_id(), TokenRange::FULL)
+                .await?;
+            *search = Search {
+                subject: Some((table, movement)),
+                scan: Some(every_batch(self.context.clock.now_in_seconds())),
+            };
+        }
+        let found = self.find_batch(&mut search.scan, |row| {
+            has_write(row, |write| write.table == table)
+        });
+        Ok(!found.await?)
+    }
+
+    /// Advances `scan` to the first page that has a wanted batch. Returns whether there is one.
+    async fn find_batch(
+        &self,
+        scan: &mut Option<ReadCommand>,
+        is_wanted: impl Fn(&Row) -> bool,
+    ) -> Result<bool, BatchLogError> {
+        let mut next = scan.clone();
+        while let Some(page) = self.next_page(&mut next).await? {
             if page.iter().any(|(_, row)| is_wanted(row)) {
                 return Ok(true);
             }
+            scan.clone_from(&next);
         }
         Ok(false)
     }
@@ -442,68 +476,6 @@ fn every_batch(now: NowInSeconds) -> ReadCommand {
         },
         after: None,
     }
-}
-
-fn batch_record<'a>(
-    key: &Bytes,
-    created_millis: u64,
-    timestamp: i64,
-    mutations: impl Iterator<Item = &'a Bytes>,
-) -> Mutation {
-    let mut value = BytesMut::new();
-    value.put_u64(created_millis);
-    for encoded in mutations {
-        value.put_u32(encoded.len() as u32);
-        value.put_slice(encoded);
-    }
-    let row = Row {
-        cells: vec![Cell {
-            column: BATCHES_VALUE,
-            path: None,
-            timestamp,
-            state: CellState::Live(value.freeze()),
-        }],
-        ..Row::default()
-    };
-    record_of(key, &row)
-}
-
-/// Returns the mutation that stores a row in the batch log.
-fn record_of(key: &Bytes, row: &Row) -> Mutation {
-    let mut record = Mutation::new(batches_table_id(), Epoch::NONE, key.clone());
-    record.insert(row_suffix(&[0x38]), row);
-    record
-}
-
-pub(crate) fn batch_tombstone(key: &Bytes, timestamp: i64, now_secs: u32) -> Mutation {
-    let deletion = Tombstone {
-        deleted_at: timestamp,
-        local_deletion_secs: now_secs,
-    };
-    let row = Row {
-        deletion: Some(deletion),
-        ..Row::default()
-    };
-    let mut gone = Mutation::new(batches_table_id(), Epoch::NONE, key.clone());
-    gone.insert(header_suffix(), &row);
-    gone
-}
-
-fn read_batch(cell: &Cell) -> Option<(u64, Vec<Mutation>)> {
-    let CellState::Live(value) = &cell.state else {
-        return None;
-    };
-    let mut value = value.clone();
-    let created_millis = value.try_get_u64().ok()?;
-    let mut mutations = Vec::new();
-    while value.has_remaining() {
-        let length = value.try_get_u32().ok()? as usize;
-        if length > value.len() {
-            return None;
-        }
-        mutations.push(Mutation::decode(value.split_to(length)).ok()?);
-    }
-    Some((created_millis, mutations))
 }
 
 #[cfg(test)]

@@ -284,6 +284,7 @@ impl<W: World> DataServices<W> {
             &base.metadata_service,
             &base.replica,
             &writer,
+            &batch_replayer,
             prepared.clone(),
         );
         let reader = Reader::new(

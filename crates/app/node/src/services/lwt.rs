@@ -33,6 +33,7 @@ pub(crate) use forward::StepReply;
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::read_path::{ReadRequest, SerialReader};
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::write_path::Writer;
@@ -120,6 +121,7 @@ pub(crate) struct LwtService<W: World> {
     metadata_service: Arc<MetadataService<W>>,
     replica: Arc<LocalReplica<W>>,
     writer: Arc<Writer<W>>,
+    batch_replayer: Arc<BatchReplayer<W>>,
     leader_queues: LeaderQueues,
     prepared: Arc<PreparedStatements>,
     pub(crate) attempts: Attempts,
@@ -131,6 +133,7 @@ impl<W: World> LwtService<W> {
         metadata_service: &Arc<MetadataService<W>>,
         replica: &Arc<LocalReplica<W>>,
         writer: &Arc<Writer<W>>,
+        batch_replayer: &Arc<BatchReplayer<W>>,
         prepared: Arc<PreparedStatements>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -138,6 +141,7 @@ impl<W: World> LwtService<W> {
             metadata_service: metadata_service.clone(),
             replica: replica.clone(),
             writer: writer.clone(),
+            batch_replayer: batch_replayer.clone(),
             leader_queues: LeaderQueues::default(),
             prepared,
             attempts: Attempts::default(),

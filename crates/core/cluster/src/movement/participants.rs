@@ -106,9 +106,7 @@ impl Metadata {
         &self,
         is_up: impl Fn(HostId) -> bool,
     ) -> Result<(), PlanError> {
-        // Any node may hold hints or logged batches for a table that is becoming transactional.
-        let mut enabling = self.transactions.enabling.keys();
-        if enabling.any(|table| self.has_policy_movement(*table))
+        if self.table_gaining_mode().is_some()
             && let Some(node) = self.present_nodes().find(|node| !is_up(node.host_id))
         {
             let address = node.internode.clone();

@@ -3,8 +3,9 @@
 //! No other node has the same batch log, so it cannot be fetched again like a user table. An unreadable batch is lost
 //! on this node, which matters only if its coordinator and its other batch log replica fail too.
 
-use super::{BatchLogError, BatchReplayer, every_batch, record_of};
+use super::{BatchLogError, BatchReplayer, every_batch};
 use crate::World;
+use crate::replica::batch_record::record_of;
 use quorate_cluster::{NodeState, batches_table_id};
 use quorate_data::{EncodedMutation, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, EngineError};

@@ -3,6 +3,9 @@
 use super::*;
 use crate::Node;
 use crate::testing::{Faults, TestCluster, TestWorld, with_nodes};
+use futures_util::future::{Either, select};
+use quorate_data::key::header_suffix;
+use quorate_data::{Cell, CellState, Tombstone};
 use quorate_types::{TableId, Token};
 use uuid::Uuid;
 
@@ -70,6 +73,11 @@ fn twenty_rows(kind: &str) -> String {
 
 /// Puts a one-row batch into the log of node 1, as a coordinator would just before it dies.
 async fn abandon(cluster: &TestCluster, key: u8) {
+    let node = cluster.node(1);
+    node.engine().apply(one_row(cluster, key)).await.unwrap();
+}
+
+fn one_row(cluster: &TestCluster, key: u8) -> EncodedMutation {
     let (node, table) = (cluster.node(1), cluster.table());
     let mut mutation = Mutation::new(table.id, table.epoch, Bytes::from(vec![0, 0, 0, key]));
     let deletion = Tombstone {
@@ -82,8 +90,7 @@ async fn abandon(cluster: &TestCluster, key: u8) {
     };
     mutation.insert(header_suffix(), &row);
     let (id, encoded) = (Bytes::from(vec![key]), [mutation.encode()]);
-    let record = batch_record(&id, node.context().clock.unix_millis(), 10, encoded.iter());
-    node.engine().apply(record.into()).await.unwrap();
+    batch_record(&id, node.context().clock.unix_millis(), 10, encoded.iter()).into()
 }
 
 #[test]
@@ -408,5 +415,78 @@ fn batch_log_takes_no_new_batches_until_its_rebuild_ends() {
         cluster.sleep(MINUTE).await;
         node.batch_replayer().rebuild().await.unwrap();
         write().await.unwrap();
+    });
+}
+
+#[test]
+fn delayed_batch_is_not_logged_once_its_table_is_transactional() {
+    with_nodes(2, async |cluster| {
+        cluster.finalize();
+        cluster.create_table(2, WEEK);
+        let (node, early, late) = (cluster.node(1), one_row(cluster, 1), one_row(cluster, 2));
+        let deadline = Deadline(node.now().after(MINUTE));
+        let first = cluster.changed("ALTER TABLE ks.t WITH transactional_mode = 'full'");
+        cluster.publish(&first);
+        for log in cluster.nodes() {
+            assert!(node.writer().send_batch(log.me(), &early, deadline).await);
+        }
+        cluster.publish(&TestCluster::moved(first));
+        for log in cluster.nodes() {
+            assert!(
+                !node.writer().send_batch(log.me(), &late, deadline).await,
+                "BL4"
+            );
+            assert_eq!(kept_by(&log).await, 1);
+        }
+        // Its coordinator knows a later epoch, which has turned the mode off.
+        let epoch = node.current_metadata().epoch.next();
+        let write = [Mutation::new(cluster.table().id, epoch, Bytes::from_static(b"k")).encode()];
+        let record = batch_record(&Bytes::from_static(b"id"), 0, 10, write.iter());
+        node.replica().apply_here(record.into()).await.unwrap();
+    });
+}
+
+#[test]
+fn search_of_a_slow_batch_log_resumes_after_a_timeout() {
+    with_nodes(1, async |cluster| {
+        let (_, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+        for key in 0..200 {
+            abandon(cluster, key).await;
+        }
+        node.engine().set_faults(Faults {
+            read_delay: Some((cluster.clone(), 2 * MINUTE)),
+            ..Faults::default()
+        });
+        let search = |movement| {
+            node.batch_replayer()
+                .has_replayed(TableId(Uuid::max()), Epoch(movement))
+        };
+        // Each call has time for one of the two pages.
+        for is_last in [false, true] {
+            let ended = select(Box::pin(search(1)), Box::pin(cluster.sleep(3 * MINUTE))).await;
+            assert_eq!(matches!(ended, Either::Left((Ok(true), _))), is_last);
+        }
+        assert!(matches!(search(1).now_or_never(), Some(Ok(true))));
+        assert!(search(2).now_or_never().is_none());
+    });
+}
+
+#[test]
+fn search_passes_neither_a_read_error_nor_an_unfinished_batch() {
+    with_nodes(1, async |cluster| {
+        let (table, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+        let search = || node.batch_replayer().has_replayed(table.id, Epoch(1));
+        abandon(cluster, 1).await;
+        node.engine().set_faults(Faults {
+            corrupt_tokens: vec![Token::of_key(&[1])],
+            ..Faults::default()
+        });
+        assert!(search().await.is_err());
+        node.engine().set_faults(Faults::default());
+        assert!(!search().await.unwrap());
+        assert!(!search().await.unwrap());
+        cluster.sleep(MINUTE).await;
+        node.batch_replayer().replay_once().await.unwrap();
+        assert!(search().await.unwrap());
     });
 }

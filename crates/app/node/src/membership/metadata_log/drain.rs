@@ -7,9 +7,8 @@ use futures_util::future::{Either, join, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use quorate_cluster::{Change, DrainChange, DrainStep, Metadata, Refused, Transformation};
-use quorate_data::paxos_state::{Message, Reply};
+use quorate_data::paxos_state::Message;
 use quorate_engine::{DiskAdmission, Engine};
-use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, ProtocolBug, RequestError, TableId,
 };
@@ -176,23 +175,14 @@ async fn majorities_confirm<W: World>(
     own_verdict: bool,
     heeds_minority: bool,
 ) -> bool {
-    let question = question.encode();
     let until = Deadline(context.now().after(timeout));
     let mut replies: FuturesUnordered<_> = metadata
         .present_nodes()
         .map(|node| node.host_id)
         .filter(|host| *host != context.me() && context.is_peer_up(*host))
         .map(|host| {
-            let reply = context.ask_peer(host, PeerRequest::Lwt(question.clone()), until);
-            async move {
-                let verdict = match reply.await {
-                    Ok(PeerReply::Lwt(reply)) => {
-                        Some(Reply::decode(&reply) == Ok(Reply::Verdict(true)))
-                    }
-                    _ => None,
-                };
-                (host, verdict)
-            }
+            let verdict = context.ask_verdict(host, question, until);
+            async move { (host, verdict.await.ok()) }
         })
         .collect();
     let objects = |(host, verdict): (HostId, Option<bool>)| {
@@ -311,11 +301,7 @@ async fn replies<W: World>(context: &Arc<NodeContext<W>>, host: HostId) -> bool 
         layout: Epoch::NONE,
     };
     let until = Deadline(context.now().after(ROUND));
-    host == context.me()
-        || context
-            .ask_peer(host, PeerRequest::Lwt(question.encode()), until)
-            .await
-            .is_ok()
+    host == context.me() || context.ask_verdict(host, &question, until).await.is_ok()
 }
 
 /// Cancels the drains whose owners have failed. Runs forever.
@@ -338,5 +324,41 @@ pub(crate) async fn cancel_abandoned_drains<W: World>(service: Arc<MetadataServi
             }
         }
         context.world.sleep(ROUND).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::with_nodes;
+
+    #[test]
+    fn minority_that_is_not_drained_objects_unless_it_is_silent() {
+        with_nodes(3, async |cluster| {
+            let (table, node) = (cluster.create_table(3, 86_400).id, cluster.node(1));
+            let (metadata, tables) = (node.current_metadata(), BTreeSet::from([table]));
+            let question = Message::IsDrained {
+                tables: vec![table],
+                epoch: metadata.epoch,
+                layout: metadata.layout.changed,
+            };
+            let confirms = |heeds_minority| {
+                majorities_confirm(
+                    node.context(),
+                    &metadata,
+                    &tables,
+                    &question,
+                    ROUND,
+                    true,
+                    heeds_minority,
+                )
+            };
+            cluster.node(2).context().markers.set_complete(true);
+            cluster.node(3).context().markers.set_complete(false);
+            assert!(confirms(false).await);
+            assert!(!confirms(true).await);
+            cluster.silence(3, true);
+            assert!(confirms(true).await);
+        });
     }
 }

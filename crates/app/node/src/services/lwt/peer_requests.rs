@@ -3,7 +3,6 @@
 use super::LwtService;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::coordinator::batch_log::BatchReplayer;
 use crate::membership::metadata_log::drain::{flush, is_drained};
 use crate::replica::acceptor::{Prepare, Refusal};
 use bytes::Bytes;
@@ -56,8 +55,10 @@ impl<W: World> LwtService<W> {
                 self.metadata_service
                     .wait_for_plan_epoch(from, epoch, None)
                     .await?;
-                let replayer = BatchReplayer::new(&self.context, &self.writer);
-                Ok(Reply::Verdict(Box::pin(replayer.has_replayed(table)).await))
+                Box::pin(self.batch_replayer.has_replayed(table, epoch))
+                    .await
+                    .map(Reply::Verdict)
+                    .map_err(|error| Refusal::Failed(error.to_string()))
             }
             Message::Prepare(asked) => {
                 self.metadata_service

@@ -5,13 +5,12 @@ use super::error::MovementError;
 use super::{MovementService, RETRY_PAUSE};
 use crate::World;
 use quorate_cluster::{MovementStep, TableSchema};
-use quorate_data::paxos_state::{Message, Reply};
-use quorate_internode::{PeerReply, PeerRequest};
+use quorate_data::paxos_state::Message;
 use quorate_types::{Deadline, Epoch, HostId, TableId, TokenRange};
 use quorate_verify::Cause;
 use std::time::Duration;
 
-/// The time in which a node must scan its batch log.
+/// The wait for a node to scan its batch log. The next question continues the scan.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until every replica has received all plain writes to the movement's table. Returns at once unless this is
@@ -22,17 +21,13 @@ pub(super) async fn wait_for_earlier_writes<W: World>(
 ) -> Result<(), MovementError> {
     let context = &service.context;
     let metadata = context.current_metadata();
-    let enabling = metadata.transactions.enabling.keys();
-    let Some(table) = enabling
-        .filter_map(|id| metadata.table_by_id(*id))
-        .find(|table| table.is_transactional() && metadata.has_policy_movement(table.id))
+    let Some(table) = metadata
+        .table_gaining_mode()
+        .filter(|table| table.is_transactional())
     else {
         return Ok(());
     };
-    // During the first pass, a node that has not learned of the mode can still log a batch.
-    for _ in 0..2 {
-        wait_for_batch_logs(service, movement, table).await?;
-    }
+    wait_for_batch_logs(service, movement, table).await?;
     let (step, started_at) = ((movement, MovementStep::Settling), context.now());
     while let Some((metadata, _)) = service.moving(step, table, TokenRange::FULL)? {
         let deadline = Deadline(context.now().after(RETRY_PAUSE));
@@ -66,12 +61,14 @@ async fn wait_for_batch_logs<W: World>(
     for host in hosts {
         while service.moving(step, table, TokenRange::FULL)?.is_some() {
             let name = context.cluster.named(host);
-            let error = if !context.is_peer_up(host) {
-                MovementError::NodeDown { name }
-            } else if has_replayed(service, host, table.id, movement).await {
-                break;
+            let error = if context.is_peer_up(host) {
+                match has_replayed(service, host, table.id, movement).await {
+                    Ok(true) => break,
+                    Ok(false) => MovementError::Undelivered { name },
+                    Err(cause) => MovementError::BatchLog { name, cause },
+                }
             } else {
-                MovementError::Undelivered { name }
+                MovementError::NodeDown { name }
             };
             service.report_failure(table, &error).await;
         }
@@ -84,15 +81,14 @@ async fn has_replayed<W: World>(
     host: HostId,
     table: TableId,
     epoch: Epoch,
-) -> bool {
+) -> Result<bool, String> {
     let context = &service.context;
     if host == context.me() {
-        return service.batch_replayer.has_replayed(table).await;
+        let verdict = service.batch_replayer.has_replayed(table, epoch).await;
+        return verdict.map_err(|error| error.to_string());
     }
-    let question = PeerRequest::Lwt(Message::HasReplayed { table, epoch }.encode());
     let until = Deadline(context.now().after(SCAN_TIMEOUT));
-    matches!(
-        context.ask_peer(host, question, until).await,
-        Ok(PeerReply::Lwt(reply)) if Reply::decode(&reply) == Ok(Reply::Verdict(true))
-    )
+    let question = Message::HasReplayed { table, epoch };
+    let verdict = context.ask_verdict(host, &question, until).await;
+    verdict.map_err(|failure| failure.message)
 }

@@ -17,6 +17,8 @@ pub(super) enum MovementError {
     NodeDown { name: String },
     #[error("waiting for node {name} to deliver its pending writes, hints and logged batches")]
     Undelivered { name: String },
+    #[error("cannot check the batch log of node {name}: {cause}")]
+    BatchLog { name: String, cause: String },
     #[error(
         "waiting for node {name}, whose disk is stalled; repair the disk, or stop the node to continue without it"
     )]

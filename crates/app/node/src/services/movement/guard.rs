@@ -71,6 +71,15 @@ impl<W: World> MovementService<W> {
         if metadata.present_nodes().all(|node| is_up(node.host_id)) {
             return false;
         }
+        let is_gone = |host: HostId| {
+            let liveness = &self.context.liveness;
+            !is_up(host) && liveness.down_for(host, self.context.now()) > DOWN_NODE_TIMEOUT
+        };
+        if metadata.table_gaining_mode().is_some()
+            && metadata.present_nodes().any(|node| is_gone(node.host_id))
+        {
+            return true;
+        }
         let here = &self.context.identity().datacenter;
         let mut keyspaces = metadata.keyspaces.values();
         keyspaces.any(|keyspace| {
@@ -85,10 +94,6 @@ impl<W: World> MovementService<W> {
                 let current_only = ReplicaSet {
                     next: None,
                     ..set.clone()
-                };
-                let is_gone = |host: HostId| {
-                    let liveness = &self.context.liveness;
-                    !is_up(host) && liveness.down_for(host, self.context.now()) > DOWN_NODE_TIMEOUT
                 };
                 let is_harmed = levels.any(|(level, here)| {
                     // In a datacenter that is being abandoned, the level is unavailable whichever nodes

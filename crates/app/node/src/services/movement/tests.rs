@@ -1,6 +1,7 @@
 //! Tests of range movement and cleanup.
 
 use super::*;
+use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use crate::testing::{Faults, TestCluster, host, with_datacenters, with_nodes};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -182,6 +183,21 @@ fn abandoning_a_datacenter_does_not_count_as_harm() {
                 .movements()
                 .is_harmed_by_movement(&with_factors(cluster, "'dc1': 3"))
         );
+    });
+}
+
+#[test]
+fn enabling_a_mode_is_given_up_if_a_node_without_replicas_stays_down() {
+    with_datacenters(3, 1, async |cluster| {
+        cluster.finalize();
+        cluster.create_table(3, DAY);
+        cluster.publish(&TestCluster::moved(with_factors(cluster, "'dc1': 3")));
+        let enabling = cluster.changed("ALTER TABLE ks.t WITH transactional_mode = 'full'");
+        let node = cluster.node(1);
+        cluster.set_up(4, false);
+        assert!(!node.movements().is_harmed_by_movement(&enabling));
+        cluster.sleep(2 * DOWN_NODE_TIMEOUT).await;
+        assert!(node.movements().is_harmed_by_movement(&enabling));
     });
 }
 

@@ -9,10 +9,9 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use quorate_cluster::markers_table_id;
 use quorate_data::paxos_state::{
-    Lock, Message, PaxosInstance, Record, Reply, RequestId, Step, StepRequest, StepResult,
+    Lock, Message, PaxosInstance, Record, RequestId, Step, StepRequest, StepResult,
 };
 use quorate_engine::{Engine, EngineError};
-use quorate_internode::{PeerReply, PeerRequest};
 use quorate_transaction::{Call, Resolver};
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Deadline, RequestError, Token, TokenRange};
@@ -217,12 +216,12 @@ impl<W: World> TransactionService<W> {
         if held.coordinator == context.me() {
             return self.lwt.attempts.is_running(held.attempt);
         }
-        let question = PeerRequest::Lwt(Message::IsRunning(held.attempt).encode());
+        let question = Message::IsRunning(held.attempt);
         let until = Deadline(context.now().after(COORDINATOR_TIMEOUT));
-        matches!(
-            context.ask_peer(held.coordinator, question, until).await,
-            Ok(PeerReply::Lwt(reply)) if Reply::decode(&reply) == Ok(Reply::Verdict(true))
-        )
+        context
+            .ask_verdict(held.coordinator, &question, until)
+            .await
+            == Ok(true)
     }
 
     /// Runs a resolver to its end, and returns whether it has succeeded.

@@ -10,10 +10,10 @@
 
 use super::{ViewService, every_replica};
 use crate::World;
-use crate::coordinator::batch_log::batch_tombstone;
 use crate::coordinator::read_path::{Freshness, ReadRequest};
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::view_entries::ENTRIES_AT_ONCE;
+use crate::replica::batch_record::batch_tombstone;
 use crate::services::views::read::dropped;
 use bytes::Bytes;
 use futures_util::future::{join_all, select};

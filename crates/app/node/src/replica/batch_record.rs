@@ -1,0 +1,94 @@
+//! Encodes and decodes the records of the batch log.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use quorate_cluster::{BATCHES_VALUE, Metadata, batches_table_id};
+use quorate_data::key::{header_suffix, row_suffix};
+use quorate_data::{Cell, CellState, Mutation, Row, Tombstone};
+use quorate_types::Epoch;
+
+pub(crate) fn batch_record<'a>(
+    key: &Bytes,
+    created_millis: u64,
+    timestamp: i64,
+    mutations: impl Iterator<Item = &'a Bytes>,
+) -> Mutation {
+    let mut value = BytesMut::new();
+    value.put_u64(created_millis);
+    for encoded in mutations {
+        value.put_u32(encoded.len() as u32);
+        value.put_slice(encoded);
+    }
+    let row = Row {
+        cells: vec![Cell {
+            column: BATCHES_VALUE,
+            path: None,
+            timestamp,
+            state: CellState::Live(value.freeze()),
+        }],
+        ..Row::default()
+    };
+    record_of(key, &row)
+}
+
+/// Returns the mutation that stores a row in the batch log.
+pub(crate) fn record_of(key: &Bytes, row: &Row) -> Mutation {
+    let mut record = Mutation::new(batches_table_id(), Epoch::NONE, key.clone());
+    record.insert(row_suffix(&[0x38]), row);
+    record
+}
+
+pub(crate) fn batch_tombstone(key: &Bytes, timestamp: i64, now_secs: u32) -> Mutation {
+    let deletion = Tombstone {
+        deleted_at: timestamp,
+        local_deletion_secs: now_secs,
+    };
+    let row = Row {
+        deletion: Some(deletion),
+        ..Row::default()
+    };
+    let mut gone = Mutation::new(batches_table_id(), Epoch::NONE, key.clone());
+    gone.insert(header_suffix(), &row);
+    gone
+}
+
+pub(crate) fn read_batch(cell: &Cell) -> Option<(u64, Vec<Mutation>)> {
+    let CellState::Live(value) = &cell.state else {
+        return None;
+    };
+    let mut value = value.clone();
+    let created_millis = value.try_get_u64().ok()?;
+    let mut mutations = Vec::new();
+    while value.has_remaining() {
+        let length = value.try_get_u32().ok()? as usize;
+        if length > value.len() {
+            return None;
+        }
+        mutations.push(Mutation::decode(value.split_to(length)).ok()?);
+    }
+    Some((created_millis, mutations))
+}
+
+/// Returns whether a logged batch has a plain write that satisfies `is_wanted`.
+pub(crate) fn has_write(row: &Row, is_wanted: impl Fn(&Mutation) -> bool) -> bool {
+    let batch = row.cells.first().and_then(read_batch);
+    batch.is_some_and(|(_, mutations)| {
+        mutations
+            .iter()
+            .any(|one| is_wanted(one) && !one.has_paxos_state())
+    })
+}
+
+/// Returns whether the replay of a record would write to a transactional table without a lock (**BL4**).
+pub(super) fn bypasses_locks(record: &Mutation, metadata: &Metadata) -> bool {
+    // A later epoch has turned the mode off again.
+    let needs_lock = |write: &Mutation| {
+        write.epoch <= metadata.epoch
+            && metadata
+                .table_by_id(write.table)
+                .is_some_and(|table| table.is_transactional())
+    };
+    metadata.transactions.is_used
+        && record.entries.iter().any(|entry| {
+            Row::decode_shared(&entry.fragment).is_ok_and(|row| has_write(&row, needs_lock))
+        })
+}
