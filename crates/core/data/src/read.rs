@@ -3,7 +3,7 @@
 //! The replica's side is [`crate::partition::read`]; the coordinator's is [`merge_replies`]. The
 //! bytes are described in `docs/formats/read-reply.md`.
 
-use crate::Slice;
+use crate::{CellState, Row, Slice};
 use bytes::Bytes;
 use quorate_types::{Epoch, NowInSeconds, TableId, Token, TokenRange};
 
@@ -242,6 +242,21 @@ impl DataReply {
             partition.key.len() + partition.entries.iter().map(of_entry).sum::<usize>()
         });
         bytes.sum()
+    }
+
+    /// Returns whether a cell or a row marker is live at `before`, but has expired at `after`.
+    pub fn expires_between(&self, before: NowInSeconds, after: NowInSeconds) -> bool {
+        let entries = self.partitions.iter().flat_map(|one| &one.entries);
+        let mut rows = entries.filter_map(|entry| Row::decode_shared(&entry.fragment).ok());
+        rows.any(|row| {
+            let of_cells = row.cells.iter().filter_map(|cell| match cell.state {
+                CellState::Expiring(_, expiring) => Some(expiring),
+                CellState::Live(_) | CellState::Tombstone { .. } => None,
+            });
+            of_cells
+                .chain(row.liveness.and_then(|marker| marker.expiring))
+                .any(|one| !one.has_expired(before) && one.has_expired(after))
+        })
     }
 
     /// Returns a buffer capacity for the encoding or the digest input. Both add lengths and kinds to [`Self::bytes`].

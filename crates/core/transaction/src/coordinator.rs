@@ -12,7 +12,7 @@ use quorate_data::paxos_state::{
     ATTEMPT_AGE_MAX_MICROS, Commit, Lock, PaxosInstance, Reads, Record, RequestId, Step,
     StepResult, TransactionState,
 };
-use quorate_types::{Epoch, HostId, ProtocolBug};
+use quorate_types::{Epoch, HostId, NowInSeconds, ProtocolBug};
 
 /// The number of attempts after which a transaction waits for every lock, and so can no longer find one busy.
 const OPTIMISTIC_ATTEMPTS: u32 = 4;
@@ -153,6 +153,24 @@ impl<E: Clone> Coordinator<E> {
     /// Returns whether the current attempt reads without locks.
     pub const fn is_lock_free(&self) -> bool {
         self.commit.is_none() && (self.attempts <= 1 || self.members.len() == 1)
+    }
+
+    /// Returns the time at which a transaction that may write evaluates TTLs.
+    pub fn time(&self) -> Option<NowInSeconds> {
+        self.commit.as_ref().map(|commit| commit.now)
+    }
+
+    /// Advances that time between two attempts, unless the client has chosen it (**TC6**).
+    pub fn advance_time(&mut self, now: NowInSeconds) {
+        if let Some(commit) = &mut self.commit
+            && !commit.is_time_fixed
+            && commit.now.0 < now.0
+        {
+            commit.now = now;
+            for member in &mut self.members {
+                member.reads.set_time(now);
+            }
+        }
     }
 
     /// Begins an attempt. Its ID must be new, and should be later than those of all earlier attempts.

@@ -22,6 +22,8 @@
 //!   next attempt keeps the request ID, and so finds an earlier success.
 //! * **TC4** A step has a later ballot than the steps that it depends on.
 //! * **TC5** Locks are awaited in the order of the partitions, so there is no deadlock.
+//! * **TC6** An attempt is repeated if a value that it has read expires before it is evaluated. Another transaction may
+//!   have acted on that expiry meanwhile.
 
 mod call;
 mod coordinator;

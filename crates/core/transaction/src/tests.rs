@@ -135,6 +135,7 @@ fn commit_of(transaction: usize) -> Commit {
         // The cell needs the transaction's number.
         now_millis: transaction as i64,
         seed: Uuid::nil(),
+        is_time_fixed: false,
         is_guarded: true,
         statements: Vec::new(),
         reads: Reads::default(),

@@ -24,7 +24,7 @@ use quorate_lwt::evaluate::READ_LIMIT;
 use quorate_lwt::leader::Backoff;
 use quorate_transaction::limits::READ_BYTES_MAX;
 use quorate_transaction::{Action, Call, Coordinator, Failure, Member, Outcome, Replies, Reply};
-use quorate_types::{ConsistencyLevel, Deadline, RequestError, Token};
+use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -52,6 +52,8 @@ pub(crate) struct Completed {
     /// The encoded rows of each partition, unless they were lost with the reply of the Commit.
     pub(crate) rows: Option<Vec<Vec<Bytes>>>,
     pub(crate) has_written: bool,
+    /// The time at which TTLs were evaluated, if it can differ from the request's.
+    pub(crate) time: Option<NowInSeconds>,
     pub(crate) receipt: Option<Box<Receipt>>,
 }
 
@@ -123,6 +125,7 @@ impl<W: World> TransactionService<W> {
                         Ok(()) => {
                             let attempt = self.lwt.new_request_id();
                             running = Some(self.lwt.attempts.begin(attempt));
+                            coordinator.advance_time(context.clock.now_in_seconds());
                             coordinator.begin(attempt, run.serial.metadata.epoch);
                         }
                         Err(error) => coordinator.give_up(error),
@@ -421,6 +424,7 @@ impl<W: World> Run<'_, W> {
         Ok(Completed {
             rows,
             has_written,
+            time: coordinator.time(),
             receipt,
         })
     }

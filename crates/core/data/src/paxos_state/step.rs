@@ -2,6 +2,7 @@
 
 use super::field::{Field, fields, variants};
 use super::{Lock, PaxosInstance, Record, RequestId, Statement};
+use crate::ReadCommand;
 use crate::fragment::reader::{ByteReader, DecodeError};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
@@ -72,13 +73,28 @@ pub struct Reads {
     pub is_paged: bool,
 }
 
+impl Reads {
+    /// Changes the time at which the commands evaluate TTLs.
+    pub fn set_time(&mut self, now: NowInSeconds) {
+        for encoded in &mut self.commands {
+            // A leader rejects a command that cannot be decoded.
+            if let Ok(command) = ReadCommand::decode(encoded.clone()) {
+                *encoded = ReadCommand { now, ..command }.encode();
+            }
+        }
+    }
+}
+
 /// A transaction that writes, as its primary partition evaluates it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Commit {
     /// The attempt, or `None` if the transaction has only this partition.
     pub attempt: Option<RequestId>,
-    /// The time for conditions, expiry and TTLs. It is the same in every attempt.
+    /// The time for conditions, expiry and TTLs.
     pub now: NowInSeconds,
+    /// Whether the client has chosen that time. Otherwise it is the start of the attempt, which is aborted if a value
+    /// that it reads has expired since.
+    pub is_time_fixed: bool,
     /// The coordinator's clock, in milliseconds since 1970.
     pub now_millis: i64,
     /// The time UUID from which the statements generate their IDs.
@@ -142,7 +158,7 @@ impl StepResult {
 fields! {
     StepRequest { after, step }
     Reads { commands, probes, is_paged }
-    Commit { attempt, now, now_millis, seed, is_guarded, statements, reads, locked_rows }
+    Commit { attempt, now, is_time_fixed, now_millis, seed, is_guarded, statements, reads, locked_rows }
     CommittedWrite { timestamp, mutation }
 }
 

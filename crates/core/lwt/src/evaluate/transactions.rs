@@ -6,11 +6,11 @@ use crate::RoundError;
 use crate::steps::{self, Admission};
 use bytes::Bytes;
 use quorate_data::paxos_state::{
-    ATTEMPT_AGE_MAX_MICROS, Answer, CommittedWrite, LeaderRequest, Lock, Reads, Record, RequestId,
-    RequestKind, RoundReport, Step, StepResult, TransactionState,
+    ATTEMPT_AGE_MAX_MICROS, Answer, Commit, CommittedWrite, LeaderRequest, Lock, Reads, Record,
+    RequestId, RequestKind, RoundReport, Step, StepResult, TransactionState,
 };
 use quorate_data::{CellState, CorruptFragment, DataReply, Mutation, Row};
-use quorate_types::{Epoch, RequestError};
+use quorate_types::{Epoch, NowInSeconds, RequestError};
 use uuid::Uuid;
 
 /// The delay after which the deletions of a late Finish are dated again.
@@ -124,7 +124,29 @@ impl Evaluation<'_> {
         if let Some(unready) = self.check_reads(candidate) {
             return Ok(Some(unready));
         }
+        if let Step::Commit(commit) = step
+            && self.reads_expired_value(commit, candidate.reads)?
+        {
+            return Ok(Some(Self::unless_proposed(
+                candidate,
+                reply(StepResult::Aborted),
+            )));
+        }
         self.run_step(index, step, candidate.reads)
+    }
+
+    /// Returns whether a value that a commit would read has expired since its attempt began (**TC6**).
+    fn reads_expired_value(&self, commit: &Commit, reads: &[usize]) -> Result<bool, RoundError> {
+        let now_secs = self.snapshot.gate.now_micros / 1_000_000;
+        let now = NowInSeconds(u32::try_from(now_secs).unwrap_or(u32::MAX));
+        if commit.is_time_fixed || now.0 <= commit.now.0 {
+            return Ok(false);
+        }
+        let locked = commit.locked_rows.iter().flatten();
+        Ok(locked
+            .filter_map(|rows| DataReply::decode(rows.clone()).ok())
+            .chain(self.current_rows(reads, &commit.reads)?)
+            .any(|rows| rows.expires_between(commit.now, now)))
     }
 
     /// Returns `refusal`, or an unknown outcome if it would deny a proposal that may have been chosen. An abort only

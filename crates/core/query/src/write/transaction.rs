@@ -193,6 +193,14 @@ impl<'p> Transaction<'p> {
             .collect()
     }
 
+    /// Changes the time at which the reads and queries evaluate TTLs.
+    pub fn set_time(&mut self, now: NowInSeconds) {
+        self.now = now;
+        for read in self.partitions.iter_mut().flat_map(|one| &mut one.reads) {
+            read.now = now;
+        }
+    }
+
     /// Returns the distinct partitions, sorted by token, table id and key. There are none if all IN lists are empty.
     pub fn partitions(&self) -> &[TransactionPartition] {
         &self.partitions

@@ -50,7 +50,7 @@ pub(super) async fn run_transaction<W: World>(
         |operation| operation.id,
     );
     let metadata = &request.metadata;
-    let transaction = executor.with_context(request, &[], None, |context| {
+    let mut transaction = executor.with_context(request, &[], None, |context| {
         // The leader gets the text of each statement, although the client may have sent only its ID.
         context.budget.charge(
             statements
@@ -88,6 +88,7 @@ pub(super) async fn run_transaction<W: World>(
             let commit = Commit {
                 attempt: None,
                 now: request.now,
+                is_time_fixed: request.options.now.is_some(),
                 now_millis: request.now_millis,
                 seed,
                 is_guarded: !request
@@ -109,11 +110,11 @@ pub(super) async fn run_transaction<W: World>(
             )
             .await?
         }
-        _ => {
-            let deadline = request.deadline(executor.context.live.duration(Setting::ReadTimeout));
-            run(executor, request, members, None, deadline).await?
-        }
+        _ => run_read_only(executor, request, members).await?,
     };
+    if let Some(time) = completed.time {
+        transaction.set_time(time);
+    }
 
     let mut receipt = completed.receipt;
     let Some(plan) = explicit else {
@@ -182,6 +183,39 @@ pub(super) async fn run_transaction<W: World>(
     })
 }
 
+/// Reads until no value has expired during the read (**TC6**).
+async fn run_read_only<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    mut members: Vec<Member>,
+) -> Result<Completed, RequestError> {
+    let deadline = request.deadline(executor.context.live.duration(Setting::ReadTimeout));
+    let mut time = request.now;
+    loop {
+        let completed = run(executor, request, members.clone(), None, deadline).await?;
+        let now = request
+            .options
+            .now
+            .unwrap_or_else(|| executor.context.clock.now_in_seconds());
+        let rows = completed.rows.as_deref().unwrap_or_default();
+        if now.0 <= time.0
+            || !decode_rows(rows)?
+                .iter()
+                .flatten()
+                .any(|reply| reply.expires_between(time, now))
+        {
+            return Ok(Completed {
+                time: Some(time),
+                ..completed
+            });
+        }
+        time = now;
+        for member in &mut members {
+            member.reads.set_time(now);
+        }
+    }
+}
+
 /// Returns the error for a result that cannot be built. Once the transaction has written, no error may deny that, or
 /// invite a retry.
 fn after_commit(error: RequestError, has_written: bool, level: ConsistencyLevel) -> RequestError {
@@ -227,6 +261,7 @@ async fn run<W: World>(
         return Ok(Completed {
             rows: Some(Vec::new()),
             has_written: false,
+            time: None,
             receipt: None,
         });
     };

@@ -87,6 +87,7 @@ fn commit(attempt: u64) -> LeaderRequest {
         now: NowInSeconds(0),
         now_millis: 0,
         seed: Uuid::nil(),
+        is_time_fixed: false,
         is_guarded: true,
         statements: Vec::new(),
         reads: step_reads(),
