@@ -12,7 +12,7 @@ SHELL := bash
 IN_ENV := scripts/env.sh
 # Cargo would run this script too, but would hide its progress.
 ROCKSDB := crates/io/storage/rocksdb/library.sh
-DEVELOPMENT_NOTE := echo 'This is a development build. For production or benchmarks, use `make install`.'
+DEVELOPMENT_NOTE := echo 'This is a development build. For production or benchmarks, use `make install` or `make package`.'
 RELEASE_STEP := $(IN_ENV) scripts/progress.sh 'Compiling the release build' 22
 
 # Without the right to write there: make install PREFIX=~/.local
