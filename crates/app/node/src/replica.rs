@@ -16,6 +16,7 @@ pub(crate) mod journal;
 mod lag;
 mod load;
 pub(crate) mod markers;
+mod open_batches;
 mod participation;
 pub(crate) mod queue_shares;
 mod snapshot_copies;
@@ -69,6 +70,7 @@ pub(crate) struct LocalReplica<W: World> {
     pub(crate) snapshot_copies: snapshot_copies::SnapshotCopies<W>,
     counter_listener: Arc<dyn CounterListener<W>>,
     is_batch_log_closed: AtomicBool,
+    pub(crate) open_batches: open_batches::OpenBatches,
     diversion: diversion::Diversion,
     pub(crate) queue_shares: queue_shares::QueueShares,
     /// Whether a schema change is missing from the commit log, so that the archive has a gap.
@@ -93,6 +95,7 @@ impl<W: World> LocalReplica<W> {
             snapshot_copies: snapshot_copies::SnapshotCopies::new(context),
             counter_listener,
             is_batch_log_closed: AtomicBool::new(false),
+            open_batches: open_batches::OpenBatches::default(),
             diversion: diversion::Diversion::default(),
             queue_shares: queue_shares::QueueShares::default(),
             lacks_catalog: AtomicBool::new(false),
@@ -311,16 +314,6 @@ impl<W: World> LocalReplica<W> {
         self.submit(mutation, admission, |applied, _| on_complete(applied));
     }
 
-    /// Returns the reason why the batch log cannot take a record.
-    fn batch_refusal(&self, record: &Mutation) -> Option<&'static str> {
-        if self.is_batch_log_closed.load(Ordering::SeqCst) && !record.only_deletes() {
-            // The log is about to be emptied. The coordinator chooses another node.
-            return Some("the batch log has a corrupt file and is being rebuilt");
-        }
-        batch_record::bypasses_locks(record, &self.context.peek())
-            .then_some("a table of the batch has become transactional")
-    }
-
     /// Passes a mutation to the engine, unless it is refused or diverted.
     fn submit(
         self: &Arc<Self>,
@@ -370,10 +363,12 @@ impl<W: World> LocalReplica<W> {
                 .table_by_id(mutation.table)
                 .is_some_and(|table| !table.is_counter())
         });
-        if mutation.table == batches_table_id()
-            && let Some(message) = self.batch_refusal(&mutation)
-        {
-            return on_complete(Err(EngineError::Io(message.to_owned())), None);
+        if mutation.table == batches_table_id() {
+            return open_batches::submit(
+                self,
+                mutation,
+                Box::new(|stored| on_complete(stored, None)),
+            );
         }
         if has_no_counters || !may_delete(&mutation) {
             return self

@@ -312,6 +312,8 @@ pub(crate) enum BatchLogError {
 impl<W: World> BatchReplayer<W> {
     /// Replays the unfinished batches in this node's log periodically, until the node stops.
     pub(crate) async fn replay_batches(self: Arc<Self>) {
+        // A pass that has panicked has lost its keys.
+        self.writer.replica.open_batches.invalidate();
         loop {
             self.context.world.sleep(REPLAY_INTERVAL).await;
             if self.context.requests.is_stopping() {
@@ -336,18 +338,40 @@ impl<W: World> BatchReplayer<W> {
         }
     }
 
-    /// Makes one pass over the batch log.
+    /// Makes one pass over the unfinished batches.
     async fn replay_once(&self) -> Result<(), BatchLogError> {
-        let mut scan = Some(every_batch(self.context.clock.now_in_seconds()));
+        let open = &self.writer.replica.open_batches;
+        let targets = match open.take() {
+            Some(keys) => keys.into_iter().map(ReadTarget::Partition).collect(),
+            None => vec![ReadTarget::Range(TokenRange::FULL)],
+        };
+        for target in targets {
+            self.replay_in(target)
+                .await
+                .inspect_err(|_| open.invalidate())?;
+        }
+        Ok(())
+    }
+
+    /// Replays the batches in a part of the log, and lists those that remain as open.
+    async fn replay_in(&self, target: ReadTarget) -> Result<(), BatchLogError> {
+        let mut scan = Some(ReadCommand {
+            target,
+            ..every_batch(self.context.clock.now_in_seconds())
+        });
         while let Some(page) = self.next_page(&mut scan).await? {
             // Continue past batches that cannot be finished yet, so that they do not block later ones.
             for (key, row) in page {
-                if let Err(error) = self.replay_batch(&key, &row).await {
+                let is_finished = self.replay_batch(&key, &row).await.unwrap_or_else(|error| {
                     tracing::error!(
                         key = format!("{key:x}"),
                         error = error.to_string(),
                         "failed to remove a batch from the batch log; it will be replayed again"
                     );
+                    false
+                });
+                if !is_finished {
+                    self.writer.replica.open_batches.add(&key);
                 }
             }
         }

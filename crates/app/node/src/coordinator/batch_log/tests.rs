@@ -74,7 +74,10 @@ fn twenty_rows(kind: &str) -> String {
 /// Puts a one-row batch into the log of node 1, as a coordinator would just before it dies.
 async fn abandon(cluster: &TestCluster, key: u8) {
     let node = cluster.node(1);
-    node.engine().apply(one_row(cluster, key)).await.unwrap();
+    node.replica()
+        .apply_here(one_row(cluster, key))
+        .await
+        .unwrap();
 }
 
 fn one_row(cluster: &TestCluster, key: u8) -> EncodedMutation {
@@ -488,5 +491,31 @@ fn search_passes_neither_a_read_error_nor_an_unfinished_batch() {
         cluster.sleep(MINUTE).await;
         node.batch_replayer().replay_once().await.unwrap();
         assert!(search().await.unwrap());
+    });
+}
+
+#[test]
+fn replay_reads_no_finished_batch_and_forgets_none_after_an_error() {
+    with_nodes(1, async |cluster| {
+        let (table, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+        let replay_without_reading = async |key| {
+            node.engine().set_faults(Faults {
+                corrupt_tokens: Vec::from_iter(Option::map(key, |key| Token::of_key(&[key]))),
+                ..Faults::default()
+            });
+            node.batch_replayer().replay_once().await
+        };
+        replay_without_reading(None).await.unwrap();
+        for key in 1..=3 {
+            abandon(cluster, key).await;
+        }
+        let removal = batch_tombstone(&Bytes::from_static(&[1]), 10, 0);
+        node.replica().apply_here(removal.into()).await.unwrap();
+        // The other two are too young to replay.
+        replay_without_reading(Some(1)).await.unwrap();
+        cluster.sleep(MINUTE).await;
+        replay_without_reading(Some(2)).await.unwrap_err();
+        replay_without_reading(None).await.unwrap();
+        assert_eq!(node.engine().count(table.id), 2);
     });
 }

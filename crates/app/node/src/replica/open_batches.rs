@@ -1,0 +1,116 @@
+//! Lists the unfinished batches in this node's batch log. A scan would also read every finished batch, because
+//! tombstone GC removes those only minutes later.
+
+use super::LocalReplica;
+use super::batch_record::bypasses_locks;
+use crate::World;
+use bytes::Bytes;
+use quorate_data::EncodedMutation;
+use quorate_engine::EngineError;
+use quorate_types::sync::lock;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+/// The number of separately locked lists, and the capacity of each.
+const SHARDS: usize = 16;
+const SHARD_KEYS_MAX: usize = 2_048;
+
+/// The keys of the batches that may be unfinished.
+#[derive(Debug, Default)]
+pub(crate) struct OpenBatches {
+    shards: [Mutex<BTreeSet<Bytes>>; SHARDS],
+    /// Whether no key is missing. It is false after a restart or an overflow.
+    is_complete: AtomicBool,
+}
+
+impl OpenBatches {
+    fn shard(&self, key: &[u8]) -> &Mutex<BTreeSet<Bytes>> {
+        let index = key.last().map_or(0, |byte| usize::from(*byte) % SHARDS);
+        self.shards.get(index).expect("the index is below SHARDS")
+    }
+
+    /// Adds a batch. It must already be readable, or a replay could take it for finished.
+    pub(crate) fn add(&self, key: &[u8]) {
+        let mut keys = lock(self.shard(key));
+        if keys.len() < SHARD_KEYS_MAX {
+            keys.insert(Bytes::copy_from_slice(key));
+        } else {
+            self.invalidate();
+        }
+    }
+
+    fn remove(&self, key: &[u8]) {
+        lock(self.shard(key)).remove(key);
+    }
+
+    /// Records that keys may be missing.
+    pub(crate) fn invalidate(&self) {
+        self.is_complete.store(false, Ordering::SeqCst);
+    }
+
+    /// Removes all keys. Returns them, or `None` if the caller must scan the log instead. The caller must add the
+    /// batches that it does not finish, or call [`Self::invalidate`].
+    pub(crate) fn take(&self) -> Option<Vec<Bytes>> {
+        let was_complete = self.is_complete.swap(true, Ordering::SeqCst);
+        let keys = self
+            .shards
+            .iter()
+            .flat_map(|keys| std::mem::take(&mut *lock(keys)))
+            .collect();
+        was_complete.then_some(keys)
+    }
+}
+
+/// Stores or removes a logged batch.
+pub(super) fn submit<W: World>(
+    replica: &Arc<LocalReplica<W>>,
+    record: EncodedMutation,
+    on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
+) {
+    let is_removal = record.only_deletes();
+    let refusal = |message: &str| Err(EngineError::Io(message.to_owned()));
+    if !is_removal && replica.is_batch_log_closed.load(Ordering::SeqCst) {
+        // The log is about to be emptied. The coordinator chooses another node.
+        return on_complete(refusal(
+            "the batch log has a corrupt file and is being rebuilt",
+        ));
+    }
+    if bypasses_locks(&record, &replica.context.peek()) {
+        return on_complete(refusal("a table of the batch has become transactional"));
+    }
+    let (owner, key) = (replica.clone(), record.key.clone());
+    replica
+        .context
+        .world
+        .apply_with_callback(record, move |stored, _| {
+            if is_removal && stored.is_ok() {
+                owner.open_batches.remove(&key);
+            } else {
+                owner.open_batches.add(&key);
+            }
+            on_complete(stored);
+        });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restart_and_overflow_need_a_scan() {
+        let open = OpenBatches::default();
+        assert_eq!(open.take(), None);
+        let capacity = SHARDS * SHARD_KEYS_MAX;
+        for (count, listed) in [
+            (capacity, Some(capacity)),
+            (capacity + 1, None),
+            (0, Some(0)),
+        ] {
+            for key in 0..count {
+                open.add(&key.to_be_bytes());
+            }
+            assert_eq!(open.take().map(|keys| keys.len()), listed);
+        }
+    }
+}
