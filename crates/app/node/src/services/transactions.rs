@@ -330,7 +330,8 @@ impl<W: World> Run<'_, W> {
             Step::Commit(_) => is_commit = true,
             Step::Read { reads, .. } | Step::Lock { reads, .. } => {
                 serial.level = ConsistencyLevel::Quorum;
-                is_limited = !reads.is_paged;
+                // A read that only validates a snapshot has no commands.
+                is_limited = !reads.is_paged && !reads.commands.is_empty();
             }
             step => {
                 // These steps do not depend on the attempt's epoch, and its replicas may have changed.

@@ -375,7 +375,7 @@ impl Evaluation<'_> {
 }
 
 /// The error for a transaction that reads too much.
-pub const READ_LIMIT: &str = "A transaction may read at most 4 MiB, and cannot be paged; select fewer rows, or read them outside the transaction";
+pub const READ_LIMIT: &str = "A transaction may read at most 4 MiB, including tombstones and unselected columns, and cannot be paged; select a narrower range of rows, or read them outside the transaction";
 
 /// Moves the deletion and expiry times of a mutation forward to `secs`, which must be in the past. A repair watermark
 /// may have passed them while the write waited in its record, and some replicas could purge it before others have it.

@@ -69,13 +69,14 @@ impl<W: World> LwtService<W> {
                 report.hosts.contains(&replica.host_id),
                 is_up(replica.host_id),
             );
+            let asked = has_answered || wrote && alive;
             ReplicaReceipt {
                 answer: has_answered.then_some(match committed {
                     Some(_) => ReplicaAnswer::Acknowledged,
                     None => ReplicaAnswer::Data,
                 }),
-                asked: has_answered || wrote && alive,
-                took,
+                asked,
+                took: if asked { took } else { Duration::ZERO },
                 ..ReplicaReceipt::not_asked(replica, alive)
             }
         });

@@ -949,3 +949,24 @@ fn leader_that_lacks_the_epoch_passes_the_request_on() {
         assert!(elapsed < Duration::from_millis(200), "{elapsed:?}");
     });
 }
+
+#[test]
+fn read_limit_of_transactions_does_not_apply_to_a_plain_select() {
+    with_nodes(1, async |cluster| {
+        cluster.finalize();
+        cluster.create_table(1, DAY);
+        cluster.publish(&cluster.changed(
+            "CREATE TABLE ks.large (k int PRIMARY KEY, v int, t text) WITH transactional_mode = 'full'",
+        ));
+        for key in 1..=6 {
+            let text = "x".repeat(800_000);
+            let insert = format!("INSERT INTO ks.large (k, v, t) VALUES ({key}, 7, '{text}')");
+            ask(cluster, 1, &insert, Quorum).await.unwrap();
+        }
+        let select = "SELECT v FROM ks.large WHERE k IN (1, 2, 3, 4, 5, 6)";
+        assert_eq!(result_of(cluster, 1, select).await, ["7"; 6].join(" / "));
+        let transaction = format!("BEGIN TRANSACTION {select}; COMMIT TRANSACTION");
+        let error = ask(cluster, 1, &transaction, Quorum).await.unwrap_err();
+        assert!(error.to_string().contains("at most 4 MiB"), "{error}");
+    });
+}

@@ -14,7 +14,9 @@ use quorate_coordinator::Receipt;
 use quorate_data::paxos_state::{Commit, PaxosInstance, Reads};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_lwt::accept::transactional_level;
-use quorate_query::{RowPlan, SelectExecution, SelectPlan, Transaction, TransactionPartition};
+use quorate_query::{
+    ResultSet, RowPlan, SelectExecution, SelectPlan, Transaction, TransactionPartition,
+};
 use quorate_request::{Outcome, Reservation, Response, Share};
 use quorate_transaction::Member;
 use quorate_transaction::limits::READ_BYTES_MAX;
@@ -154,22 +156,8 @@ pub(super) async fn run_transaction<W: World>(
     let outcome = match result {
         Some(mut rows) => {
             warnings.append(&mut rows.warnings);
-            held = request
-                .options
-                .share
-                .as_ref()
-                .map(Share::nothing)
-                .unwrap_or_default();
-            let bytes = rows
-                .rows
-                .iter()
-                .flatten()
-                .flatten()
-                .map(bytes::Bytes::len)
-                .sum();
-            held.resize(bytes).map_err(|error| {
-                after_commit(error.into(), completed.has_written, request.level)
-            })?;
+            held = reserve(request, &rows)
+                .map_err(|error| after_commit(error, completed.has_written, request.level))?;
             Outcome::Rows(rows)
         }
         None => Outcome::Void,
@@ -181,6 +169,19 @@ pub(super) async fn run_transaction<W: World>(
         held,
         ..outcome.into()
     })
+}
+
+/// Reserves the memory of a result.
+fn reserve(request: &Request<'_>, result: &ResultSet) -> Result<Reservation, RequestError> {
+    let mut held = request
+        .options
+        .share
+        .as_ref()
+        .map(Share::nothing)
+        .unwrap_or_default();
+    let values = result.rows.iter().flatten().flatten();
+    held.resize(values.map(bytes::Bytes::len).sum())?;
+    Ok(held)
 }
 
 /// Reads until no value has expired during the read (**TC6**).
