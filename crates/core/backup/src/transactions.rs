@@ -261,7 +261,7 @@ fn remove_later(entries: &mut Vec<Entry>, last_micros: u64) -> Result<bool, Corr
 /// These name the tables from which the snapshot was taken, and their transactions had ended by then.
 pub fn without_locks(stored: &Mutation) -> Option<Mutation> {
     let accepted = proposals_in(stored).find(|accepted| {
-        let state = accepted.transactions.as_ref();
+        let state = accepted.transactions.as_deref();
         state.is_some_and(TransactionState::is_open)
     })?;
     let mut proposal = Proposal {
@@ -276,7 +276,7 @@ pub fn without_locks(stored: &Mutation) -> Option<Mutation> {
         transactions: accepted.transactions.map(|state| TransactionState {
             lock: None,
             records: Vec::new(),
-            ..state
+            ..*state
         }),
     };
     if accepted.is_decided {

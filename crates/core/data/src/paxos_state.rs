@@ -31,7 +31,7 @@ use crate::{
 };
 use bytes::Bytes;
 use field::Field;
-use quorate_types::{Ballot, ProtocolBug};
+use quorate_types::{Ballot, HostId, ProtocolBug};
 use std::fmt;
 use uuid::Uuid;
 
@@ -95,7 +95,7 @@ pub struct Accepted {
     /// The entries that the proposal writes. Once it is decided, only the suffixes remain and the fragments are empty.
     pub entries: Vec<Entry>,
     /// The transaction state after the proposal, if the table is or was transactional.
-    pub transactions: Option<TransactionState>,
+    pub transactions: Option<Box<TransactionState>>,
 }
 
 impl Accepted {
@@ -142,6 +142,25 @@ impl Accepted {
         };
         input.end()?;
         Ok(accepted)
+    }
+
+    /// Appends the outcomes of a decided proposal, without decoding its rows. `value` is a part of `fragment`.
+    fn read_outcomes(
+        value: &[u8],
+        fragment: &Bytes,
+        outcomes: &mut LwtOutcomes,
+    ) -> Result<(), DecodeError> {
+        let input = &mut ByteReader::new(value);
+        let (_proposer, is_decided): (HostId, bool) = Field::take(input, fragment)?;
+        if is_decided {
+            // The evaluated requests, and then the reproposed ones.
+            for _ in 0..2 {
+                for _ in 0..input.count("a count")? {
+                    outcomes.push(Field::take(input, fragment)?);
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -282,7 +301,7 @@ impl Proposal {
             evaluated: self.evaluated.clone(),
             reproposed: self.reproposed.clone(),
             entries,
-            transactions: self.transactions.clone(),
+            transactions: self.transactions.clone().map(Box::new),
         };
         let row = row(
             ACCEPTED,
@@ -318,10 +337,24 @@ pub fn proposals_in(mutation: &Mutation) -> impl Iterator<Item = Accepted> + use
 
 /// Returns the outcomes that become final when the mutation is applied.
 pub fn outcomes_in(mutation: &Mutation) -> LwtOutcomes {
-    proposals_in(mutation)
-        .filter(|accepted| accepted.is_decided)
-        .flat_map(|accepted| accepted.evaluated.into_iter().chain(accepted.reproposed))
-        .collect()
+    let mut outcomes = LwtOutcomes::new();
+    let Some(state) = mutation
+        .entries
+        .last()
+        .filter(|_| mutation.has_paxos_state())
+    else {
+        return outcomes;
+    };
+    let Ok(view) = FragmentView::parse(&state.fragment) else {
+        return outcomes;
+    };
+    for cell in view.cells().filter(|cell| cell.column == ACCEPTED) {
+        if let CellStateRef::Live(value) = cell.state {
+            // The round that reads a corrupt value reports it.
+            let _ = Accepted::read_outcomes(value, &state.fragment, &mut outcomes);
+        }
+    }
+    outcomes
 }
 
 #[cfg(test)]
@@ -330,7 +363,7 @@ mod tests {
     use crate::fragment::samples::example;
     use crate::key::row_suffix;
     use crate::reconcile::merge_or_quarantine;
-    use quorate_types::{Epoch, HostId, TableId};
+    use quorate_types::{Epoch, TableId};
 
     fn ballot(micros: u64) -> Ballot {
         Ballot {
@@ -381,7 +414,7 @@ mod tests {
             let read = proposals_in(&mutation).next().unwrap();
             assert_eq!(
                 (read.ballot, read.transactions),
-                (ballot(50), Some(transactions))
+                (ballot(50), Some(Box::new(transactions)))
             );
             paxos_state(&mutation).clone()
         };
@@ -459,6 +492,20 @@ mod tests {
             assert_eq!(fragment.is_empty(), is_decided);
             assert_eq!(outcomes_in(&mutation).len(), usize::from(is_decided));
         }
+    }
+
+    #[test]
+    fn outcomes_include_reproposed_requests_and_every_datacenter() {
+        let (mut first, second) = (proposal(50, Some("a")), proposal(60, Some("b")));
+        first.reproposed = proposal(40, None).evaluated;
+        let all = first
+            .decided()
+            .merge(second.decided())
+            .merge(proposal(70, Some("c")).undecided());
+        assert_eq!(
+            outcomes_in(&all),
+            [first.evaluated, first.reproposed, second.evaluated].concat()
+        );
     }
 
     #[test]

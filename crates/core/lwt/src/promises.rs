@@ -123,7 +123,10 @@ impl<'p> Promises<'p> {
             one.is_decided || !ProtocolBug::ReproposalDropsTransactions.is_injected()
         };
         let accepted = self.accepted().flatten().filter(counts);
-        accepted.max_by_key(|one| one.ballot)?.transactions.as_ref()
+        accepted
+            .max_by_key(|one| one.ballot)?
+            .transactions
+            .as_deref()
     }
 
     /// Returns the rows of the decided change `last` that came with a promise, or `None` if the leader `me` must

@@ -73,7 +73,7 @@ impl<'r> Reproposal<'r> {
                 evaluated: last.evaluated.clone(),
                 reproposed: last.reproposed.clone(),
                 rows,
-                transactions: last.transactions.clone(),
+                transactions: last.transactions.as_deref().cloned(),
             };
             return Err(CatchUp(proposal.decided()));
         }

@@ -149,10 +149,10 @@ mod tests {
             evaluated: Vec::new(),
             reproposed: Vec::new(),
             entries: Vec::new(),
-            transactions: Some(TransactionState {
+            transactions: Some(Box::new(TransactionState {
                 records: attempts.iter().map(record).collect(),
                 ..TransactionState::NEW
-            }),
+            })),
         }
     }
 

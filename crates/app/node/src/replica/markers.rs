@@ -61,7 +61,7 @@ impl MarkerUpdate {
     fn is_open(&self) -> bool {
         self.proposal
             .transactions
-            .as_ref()
+            .as_deref()
             .is_some_and(TransactionState::is_open)
     }
 

@@ -222,7 +222,10 @@ fn restored_state_loses_its_lock_and_records_but_not_its_undecided_rows() {
     ] {
         let merged = stored.clone().merge(without_locks(&stored).unwrap());
         let accepted = proposals_in(&merged).next().unwrap();
-        assert_eq!(accepted.transactions, round(RESTORED, 50).transactions);
+        assert_eq!(
+            accepted.transactions,
+            round(RESTORED, 50).transactions.map(Box::new)
+        );
         assert_eq!(accepted.is_decided, entries.is_empty());
         assert_eq!(accepted.entries, entries);
         assert_eq!(without_locks(&merged), None);

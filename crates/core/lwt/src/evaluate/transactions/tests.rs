@@ -32,7 +32,7 @@ fn round_at(
     requests: &[LeaderRequest],
 ) -> (Vec<Evaluated>, Option<Change>) {
     let last = Accepted {
-        transactions: Some(state),
+        transactions: Some(Box::new(state)),
         ..accepted(50, is_decided, 40)
     };
     let promises = [promised(1, Some(last.clone())), promised(2, Some(last))];

@@ -211,7 +211,7 @@ pub(crate) fn stored_states(
     let partitions = reply.into_iter().flat_map(|reply| reply.partitions);
     let states = partitions.filter_map(|partition| {
         let state = PaxosState::read(&partition.entries.last()?.fragment, None).ok()?;
-        Some((partition.key, state.accepted?.transactions?))
+        Some((partition.key, *state.accepted?.transactions?))
     });
     states.collect()
 }
