@@ -286,10 +286,9 @@ fn assert_most_restores_succeed(reports: &[Report]) {
 /// seeds, which takes longer. With `--nocapture`, it prints the seeds that it has found.
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
-        InjectedBug::KeepShardId => 1,
         InjectedBug::TakeOldPlans | InjectedBug::SkipReadRepair | InjectedBug::FailedAfterSend => 2,
-        InjectedBug::KeepRanges => 5,
-        InjectedBug::DeleteViewEntriesNow | InjectedBug::SkipDrain => 6,
+        InjectedBug::KeepRanges | InjectedBug::KeepShardId => 5,
+        InjectedBug::DeleteViewEntriesNow => 6,
         InjectedBug::CountReplicaTwice => 7,
         InjectedBug::HideCorruptFile => 8,
         InjectedBug::SkipIndexCandidates
@@ -297,7 +296,7 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
         | InjectedBug::ArchiveNoWrites
         | InjectedBug::ExportAfterTruncation => 9,
         InjectedBug::CountAllDatacenters => 10,
-        InjectedBug::ManifestWithoutData => 12,
+        InjectedBug::ManifestWithoutData | InjectedBug::SkipDrain => 12,
         InjectedBug::DropIdempotencyKeys => 23,
         InjectedBug::LosePromises => 28,
         _ => 0,
