@@ -11,6 +11,10 @@ use std::time::{Duration, Instant};
 /// The duration of the idle measurement, whose rate is subtracted as background work.
 const IDLE: Duration = Duration::from_secs(5);
 
+/// The function in which a timer visits each request in progress, every 20 ms. Its atomic operations are not counted,
+/// because their number depends on how much callgrind slows a request down.
+const DEADLINE_CHECK: &str = "InProgress>::check_deadline";
+
 /// The work of all nodes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counts {
@@ -39,9 +43,13 @@ pub(crate) struct Meter<'a> {
 
 impl<'a> Meter<'a> {
     pub(crate) fn new(folder: &'a Path, processes: Vec<u32>) -> anyhow::Result<Self> {
-        let counting = Counting::begin(folder, &processes)?;
-        std::thread::sleep(IDLE);
-        let idle = counting.end("idle")?;
+        let measure = || {
+            let counting = Counting::begin(folder, &processes)?;
+            std::thread::sleep(IDLE);
+            counting.end("idle")
+        };
+        // A burst of background work would be subtracted from every round, and hide a regression.
+        let idle = measure()?.zip(measure()?, f64::min);
         Ok(Self {
             folder,
             processes,
@@ -158,14 +166,23 @@ fn newest(folder: &Path, process: u32) -> anyhow::Result<PathBuf> {
 fn read(path: &Path) -> anyhow::Result<Counts> {
     let mut counted = Counts::default();
     let mut allocators = HashSet::new();
-    let mut calls_allocator = false;
+    let mut deadline_checks = HashSet::new();
+    let (mut calls_allocator, mut is_deadline_check, mut is_call) = (false, false, false);
     for line in BufReader::new(File::open(path)?).lines() {
         let line = line?;
+        // The line after a call has the cost of the callee.
+        let follows_call = std::mem::replace(&mut is_call, line.starts_with("calls="));
         if let Some(callee) = line.strip_prefix("cfn=").or(line.strip_prefix("fn=")) {
             // The first mention of a function is `(id) name`; later ones are only `(id)`.
             let (id, name) = callee.split_once(' ').unwrap_or((callee, ""));
             if allocates(name) {
                 allocators.insert(id.to_owned());
+            }
+            if name.ends_with(DEADLINE_CHECK) {
+                deadline_checks.insert(id.to_owned());
+            }
+            if line.starts_with("fn=") {
+                is_deadline_check = deadline_checks.contains(id);
             }
             calls_allocator = line.starts_with('c') && allocators.contains(id);
         } else if let Some(calls) = line.strip_prefix("calls=").filter(|_| calls_allocator) {
@@ -174,7 +191,10 @@ fn read(path: &Path) -> anyhow::Result<Counts> {
         } else if let Some(sum) = line.strip_prefix("totals:") {
             let mut sums = sum.split_whitespace().map(str::parse);
             counted.instructions = sums.next().unwrap_or(Ok(0.0))?;
-            counted.atomics = sums.next().unwrap_or(Ok(0.0))?;
+            counted.atomics += sums.next().unwrap_or(Ok(0.0))?;
+        } else if is_deadline_check && !follows_call && !line.contains('=') {
+            // A position, instructions, and atomic operations if there are any.
+            counted.atomics -= line.split(' ').nth(2).map_or(Ok(0.0), str::parse)?;
         }
     }
     ensure!(counted.instructions > 0.0, "{} has no sum", path.display());
