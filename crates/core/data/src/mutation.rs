@@ -382,6 +382,11 @@ impl Mutation {
         })
     }
 
+    /// Decodes only the table and the epoch.
+    pub fn peek_head(bytes: &[u8]) -> Result<(TableId, Epoch), CorruptMutation> {
+        read_head(&mut ByteReader::new(bytes))
+    }
+
     /// Decodes only the table, partition key and token.
     pub fn peek(bytes: &[u8]) -> Result<(TableId, &[u8], Token), CorruptMutation> {
         let mut input = ByteReader::new(bytes);

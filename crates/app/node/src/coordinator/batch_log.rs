@@ -447,21 +447,35 @@ impl<W: World> BatchReplayer<W> {
         movement: Epoch,
     ) -> Result<bool, BatchLogError> {
         let mut search = self.search.lock().await;
+        if search
+            .subject
+            .is_some_and(|(_, current)| movement < current)
+        {
+            // A delayed question of a movement that has ended.
+            return Ok(false);
+        }
         if search.subject != Some((table, movement)) {
-            // Wait for the batches that are still queued for the commit log.
-            self.context
-                .engine()
-                .write_mark(batches_table_id(), TokenRange::FULL)
-                .await?;
+            self.wait_for_admitted().await?;
             *search = Search {
                 subject: Some((table, movement)),
                 scan: Some(every_batch(self.context.clock.now_in_seconds())),
             };
         }
         let found = self.find_batch(&mut search.scan, |row| {
-            has_write(row, |write| write.table == table)
+            has_write(row, |written, _| written == table)
         });
         Ok(!found.await?)
+    }
+
+    /// Waits until a scan finds every batch that this node has admitted so far.
+    async fn wait_for_admitted(&self) -> Result<(), EngineError> {
+        let (context, open) = (&self.context, &self.writer.replica.open_batches);
+        open.wait_for_submissions(&context.world).await;
+        context
+            .engine()
+            .write_mark(batches_table_id(), TokenRange::FULL)
+            .await?;
+        Ok(())
     }
 
     /// Advances `scan` to the first page that has a wanted batch. Returns whether there is one.

@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_cluster::{BATCHES_VALUE, Metadata, batches_table_id};
 use quorate_data::key::{header_suffix, row_suffix};
 use quorate_data::{Cell, CellState, Mutation, Row, Tombstone};
-use quorate_types::Epoch;
+use quorate_types::{Epoch, TableId};
 
 pub(crate) fn batch_record<'a>(
     key: &Bytes,
@@ -52,6 +52,14 @@ pub(crate) fn batch_tombstone(key: &Bytes, timestamp: i64, now_secs: u32) -> Mut
 }
 
 pub(crate) fn read_batch(cell: &Cell) -> Option<(u64, Vec<Mutation>)> {
+    read_selected(cell, |_, _| true)
+}
+
+/// Like [`read_batch`], but decodes only the mutations whose table and epoch satisfy `is_wanted`.
+fn read_selected(
+    cell: &Cell,
+    is_wanted: impl Fn(TableId, Epoch) -> bool,
+) -> Option<(u64, Vec<Mutation>)> {
     let CellState::Live(value) = &cell.state else {
         return None;
     };
@@ -60,31 +68,30 @@ pub(crate) fn read_batch(cell: &Cell) -> Option<(u64, Vec<Mutation>)> {
     let mut mutations = Vec::new();
     while value.has_remaining() {
         let length = value.try_get_u32().ok()? as usize;
-        if length > value.len() {
-            return None;
+        let (table, epoch) = Mutation::peek_head(value.get(..length)?).ok()?;
+        if is_wanted(table, epoch) {
+            mutations.push(Mutation::decode(value.slice(..length)).ok()?);
         }
-        mutations.push(Mutation::decode(value.split_to(length)).ok()?);
+        value.advance(length);
     }
     Some((created_millis, mutations))
 }
 
-/// Returns whether a logged batch has a plain write that satisfies `is_wanted`.
-pub(crate) fn has_write(row: &Row, is_wanted: impl Fn(&Mutation) -> bool) -> bool {
-    let batch = row.cells.first().and_then(read_batch);
-    batch.is_some_and(|(_, mutations)| {
-        mutations
-            .iter()
-            .any(|one| is_wanted(one) && !one.has_paxos_state())
-    })
+/// Returns whether a logged batch has a plain write whose table and epoch satisfy `is_wanted`.
+pub(crate) fn has_write(row: &Row, is_wanted: impl Fn(TableId, Epoch) -> bool) -> bool {
+    row.cells
+        .first()
+        .and_then(|cell| read_selected(cell, is_wanted))
+        .is_some_and(|(_, mutations)| !mutations.iter().all(Mutation::has_paxos_state))
 }
 
 /// Returns whether the replay of a record would write to a transactional table without a lock (**BL4**).
 pub(super) fn bypasses_locks(record: &Mutation, metadata: &Metadata) -> bool {
     // A later epoch has turned the mode off again.
-    let needs_lock = |write: &Mutation| {
-        write.epoch <= metadata.epoch
+    let needs_lock = |table, epoch| {
+        epoch <= metadata.epoch
             && metadata
-                .table_by_id(write.table)
+                .table_by_id(table)
                 .is_some_and(|table| table.is_transactional())
     };
     metadata.transactions.is_used

@@ -9,30 +9,63 @@ use quorate_data::EncodedMutation;
 use quorate_engine::EngineError;
 use quorate_types::sync::lock;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// The number of separately locked lists, and the capacity of each.
 const SHARDS: usize = 16;
 const SHARD_KEYS_MAX: usize = 2_048;
 
+#[derive(Debug, Default)]
+struct Shard {
+    keys: Mutex<BTreeSet<Bytes>>,
+    /// The number of [`Submission`]s.
+    submissions: AtomicUsize,
+}
+
+/// A batch that may have passed its checks, but is not yet queued for the commit log.
+pub(crate) struct Submission<'s>(&'s Shard);
+
+impl Drop for Submission<'_> {
+    fn drop(&mut self) {
+        self.0.submissions.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
 /// The keys of the batches that may be unfinished.
 #[derive(Debug, Default)]
 pub(crate) struct OpenBatches {
-    shards: [Mutex<BTreeSet<Bytes>>; SHARDS],
+    shards: [Shard; SHARDS],
     /// Whether no key is missing. It is false after a restart or an overflow.
     is_complete: AtomicBool,
 }
 
 impl OpenBatches {
-    fn shard(&self, key: &[u8]) -> &Mutex<BTreeSet<Bytes>> {
+    fn shard(&self, key: &[u8]) -> &Shard {
         let index = key.last().map_or(0, |byte| usize::from(*byte) % SHARDS);
         self.shards.get(index).expect("the index is below SHARDS")
     }
 
+    /// Counts a submission until the result is dropped.
+    pub(crate) fn begin_submission(&self, key: &[u8]) -> Submission<'_> {
+        let shard = self.shard(key);
+        shard.submissions.fetch_add(1, Ordering::SeqCst);
+        Submission(shard)
+    }
+
+    /// Waits for the submissions that have begun. Their threads may have checked them against older metadata.
+    pub(crate) async fn wait_for_submissions(&self, world: &impl World) {
+        for shard in &self.shards {
+            while shard.submissions.load(Ordering::SeqCst) > 0 {
+                world.sleep(Duration::from_millis(1)).await;
+            }
+        }
+    }
+
     /// Adds a batch. It must already be readable, or a replay could take it for finished.
     pub(crate) fn add(&self, key: &[u8]) {
-        let mut keys = lock(self.shard(key));
+        let mut keys = lock(&self.shard(key).keys);
         if keys.len() < SHARD_KEYS_MAX {
             keys.insert(Bytes::copy_from_slice(key));
         } else {
@@ -41,7 +74,7 @@ impl OpenBatches {
     }
 
     fn remove(&self, key: &[u8]) {
-        lock(self.shard(key)).remove(key);
+        lock(&self.shard(key).keys).remove(key);
     }
 
     /// Records that keys may be missing.
@@ -56,7 +89,7 @@ impl OpenBatches {
         let keys = self
             .shards
             .iter()
-            .flat_map(|keys| std::mem::take(&mut *lock(keys)))
+            .flat_map(|shard| std::mem::take(&mut *lock(&shard.keys)))
             .collect();
         was_complete.then_some(keys)
     }
@@ -68,6 +101,7 @@ pub(super) fn submit<W: World>(
     record: EncodedMutation,
     on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
 ) {
+    let _submission = replica.open_batches.begin_submission(&record.key);
     let is_removal = record.only_deletes();
     let refusal = |message: &str| Err(EngineError::Io(message.to_owned()));
     if !is_removal && replica.is_batch_log_closed.load(Ordering::SeqCst) {

@@ -20,11 +20,7 @@ impl<W: World> BatchReplayer<W> {
     pub(super) async fn rebuild(&self) -> Result<(), BatchLogError> {
         // After a failure the log stays closed, so that its batches are old enough to replay at the next attempt.
         self.writer.replica.set_batch_log_closed(true);
-        // Wait for the batches that are still queued for the commit log.
-        self.context
-            .engine()
-            .write_mark(batches_table_id(), TokenRange::FULL)
-            .await?;
+        self.wait_for_admitted().await?;
         let mut bisection = Bisection::with_attempts(TokenRange::FULL, READS_MAX);
         while let Some(part) = bisection.next_part() {
             match self.drain(part).await {

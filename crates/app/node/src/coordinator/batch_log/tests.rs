@@ -469,6 +469,7 @@ fn search_of_a_slow_batch_log_resumes_after_a_timeout() {
             let ended = select(Box::pin(search(1)), Box::pin(cluster.sleep(3 * MINUTE))).await;
             assert_eq!(matches!(ended, Either::Left((Ok(true), _))), is_last);
         }
+        assert!(matches!(search(0).now_or_never(), Some(Ok(false))));
         assert!(matches!(search(1).now_or_never(), Some(Ok(true))));
         assert!(search(2).now_or_never().is_none());
     });
@@ -517,5 +518,21 @@ fn replay_reads_no_finished_batch_and_forgets_none_after_an_error() {
         replay_without_reading(Some(2)).await.unwrap_err();
         replay_without_reading(None).await.unwrap();
         assert_eq!(node.engine().count(table.id), 2);
+    });
+}
+
+#[test]
+fn search_waits_for_a_batch_that_was_checked_but_is_not_queued_yet() {
+    with_nodes(1, async |cluster| {
+        let (table, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+        let submission = node.replica().open_batches.begin_submission(&[1]);
+        let descheduled = async move {
+            cluster.sleep(Duration::from_secs(1)).await;
+            abandon(cluster, 1).await;
+            drop(submission);
+        };
+        let search = node.batch_replayer().has_replayed(table.id, Epoch(1));
+        let (has_replayed, ()) = futures_util::future::join(search, descheduled).await;
+        assert!(!has_replayed.unwrap());
     });
 }
