@@ -8,6 +8,7 @@
 
 use crate::call::{Attempt, Call, Failure, Replies, Reply, has_finished, resolved_record};
 use bytes::Bytes;
+use quorate_data::DataReply;
 use quorate_data::paxos_state::{
     ATTEMPT_AGE_MAX_MICROS, Commit, Lock, PaxosInstance, Reads, Record, RequestId, Step,
     StepResult, TransactionState,
@@ -76,7 +77,11 @@ pub struct Coordinator<E> {
     members: Vec<Member>,
     /// The statements, unless the transaction only reads.
     commit: Option<Commit>,
+    /// The time at which TTLs are evaluated, unless it is fixed.
+    time: Option<NowInSeconds>,
     attempts: u32,
+    /// The last attempt in which a read-only transaction takes no locks.
+    last_lock_free: u32,
     /// Whether an earlier Commit of this request may have been applied (**TC3**).
     has_doubt: bool,
     /// For each member, whether an attempt has found it locked or changed.
@@ -128,7 +133,9 @@ impl<E: Clone> Coordinator<E> {
             members,
             has_doubt: was_sent && commit.is_some(),
             commit,
+            time: None,
             attempts: 0,
+            last_lock_free: 1,
             locked_rows: Vec::new(),
             locked: Vec::new(),
             phase: Phase::Idle,
@@ -152,24 +159,48 @@ impl<E: Clone> Coordinator<E> {
 
     /// Returns whether the current attempt reads without locks.
     pub const fn is_lock_free(&self) -> bool {
-        self.commit.is_none() && (self.attempts <= 1 || self.members.len() == 1)
+        self.commit.is_none() && (self.attempts <= self.last_lock_free || self.members.len() == 1)
     }
 
-    /// Returns the time at which a transaction that may write evaluates TTLs.
-    pub fn time(&self) -> Option<NowInSeconds> {
-        self.commit.as_ref().map(|commit| commit.now)
+    /// Sets the time for which the reads were built, and lets it advance with the clock. `None` keeps it fixed.
+    #[must_use]
+    pub fn with_time(self, time: Option<NowInSeconds>) -> Self {
+        Self { time, ..self }
     }
 
-    /// Advances that time between two attempts, unless the client has chosen it (**TC6**).
+    /// Returns the time at which the last attempt has evaluated TTLs, unless it is fixed.
+    pub const fn time(&self) -> Option<NowInSeconds> {
+        self.time
+    }
+
+    /// Advances that time between two attempts (**TC6**).
     pub fn advance_time(&mut self, now: NowInSeconds) {
-        if let Some(commit) = &mut self.commit
-            && !commit.is_time_fixed
-            && commit.now.0 < now.0
-        {
-            commit.now = now;
+        if self.time.is_some_and(|time| time.0 < now.0) {
+            self.time = Some(now);
+            if let Some(commit) = &mut self.commit {
+                commit.now = now;
+            }
             for member in &mut self.members {
                 member.reads.set_time(now);
             }
+        }
+    }
+
+    /// Repeats a read-only attempt if its result has a value that has expired meanwhile (**TC6**). Call it after
+    /// [`Self::on_replies`]. The primary's leader makes this check for a transaction that may write.
+    pub fn check_expiry(&mut self, now: NowInSeconds) {
+        if let (None, Some(time)) = (&self.commit, self.time)
+            && time.0 < now.0
+            && let Phase::Answer(Outcome::Evaluated { rows, .. }, _) = &self.phase
+            && rows
+                .iter()
+                .flatten()
+                .filter_map(|reply| DataReply::decode(reply.clone()).ok())
+                .any(|reply| reply.expires_between(time, now))
+        {
+            // Locks do not prevent expiry.
+            self.last_lock_free += u32::from(self.is_lock_free());
+            self.phase = self.retry();
         }
     }
 
@@ -417,6 +448,11 @@ impl<E: Clone> Coordinator<E> {
                 },
                 record,
             ),
+            Ok(StepResult::Expired(now)) => {
+                // By this node's clock, every attempt could be too early for a leader whose clock is ahead.
+                self.advance_time(now);
+                return self.retry();
+            }
             Ok(_) => return self.retry(),
             Err(failure) => return self.on_commit_failed(failure),
         };

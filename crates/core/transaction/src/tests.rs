@@ -678,3 +678,28 @@ fn injected_bugs_are_found() {
         assert!(found.is_err(), "{bug:?} passes {scenario:?}");
     }
 }
+
+#[test]
+fn attempt_after_an_expiry_uses_the_time_of_a_leader_that_is_ahead() {
+    let member = Member {
+        instance: partition(0),
+        reads: Reads::default(),
+        is_written: true,
+    };
+    let mut coordinator =
+        Coordinator::<()>::new(HostId(Uuid::nil()), vec![member], Some(commit_of(0)), false)
+            .unwrap()
+            .with_time(Some(NowInSeconds(0)));
+    coordinator.begin(id(1), Epoch::NONE);
+    let result = StepResult::Expired(NowInSeconds(5));
+    coordinator.on_replies(vec![Ok(Reply { result, ballot: 0 })]);
+    assert_eq!(coordinator.action(), Action::Begin);
+    coordinator.advance_time(NowInSeconds(1));
+    coordinator.begin(id(2), Epoch::NONE);
+    let Action::Call(calls) = coordinator.action() else {
+        panic!("the attempt sends no step");
+    };
+    assert!(
+        matches!(&calls[0].request.step, Step::Commit(commit) if commit.now == NowInSeconds(5))
+    );
+}

@@ -43,6 +43,8 @@ pub(crate) struct TransactionRequest<'a> {
     pub(crate) members: Vec<Member>,
     /// The statements of a transaction that may write, and their plans on this node.
     pub(crate) commit: Option<(Commit, &'a Statements)>,
+    /// The time at which the reads evaluate TTLs, if later attempts may advance it.
+    pub(crate) time: Option<NowInSeconds>,
     pub(crate) client_id: Option<ClientRequestId>,
     pub(crate) session: &'a Session,
 }
@@ -103,13 +105,13 @@ impl<W: World> TransactionService<W> {
             receipt: None,
         };
         let mut coordinator =
-            Coordinator::new(context.me(), request.members, commit, identity.was_sent).ok_or_else(
-                || {
+            Coordinator::new(context.me(), request.members, commit, identity.was_sent)
+                .ok_or_else(|| {
                     RequestError::Server(
                         "internal error: a transaction has no partition".to_owned(),
                     )
-                },
-            )?;
+                })?
+                .with_time(request.time);
         let (mut backoff, mut running) = (Backoff::default(), None);
         loop {
             match coordinator.action() {
@@ -134,6 +136,7 @@ impl<W: World> TransactionService<W> {
                 Action::Call(calls) => {
                     run.identity.was_sent = coordinator.has_doubt();
                     coordinator.on_replies(run.send_all(calls).await);
+                    coordinator.check_expiry(context.clock.now_in_seconds());
                 }
                 Action::Answer { outcome, cleanup } => {
                     if !cleanup.is_empty() {

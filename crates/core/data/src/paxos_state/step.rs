@@ -139,6 +139,8 @@ pub enum StepResult {
     },
     /// Nothing was done, and this attempt cannot continue. Another attempt may succeed.
     Aborted,
+    /// Like `Aborted`, because a value that the commit reads has expired by this time of the leader's clock.
+    Expired(NowInSeconds),
     /// The result of Finish, Forget, Resolve and Inspect.
     Done {
         /// The partition's lock, for Inspect.
@@ -151,7 +153,7 @@ pub enum StepResult {
 impl StepResult {
     /// Returns whether the step is part of its round's proposal.
     pub const fn is_proposed(&self) -> bool {
-        !matches!(self, Self::Read { .. } | Self::Aborted)
+        !matches!(self, Self::Read { .. } | Self::Aborted | Self::Expired(_))
     }
 }
 
@@ -178,5 +180,6 @@ variants! {
         3 Committed { rows, record },
         4 Aborted,
         5 Done { lock, records },
+        6 Expired(now),
     }
 }

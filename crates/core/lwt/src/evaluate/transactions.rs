@@ -33,6 +33,12 @@ pub struct TransactionGate {
     pub now_micros: u64,
 }
 
+impl TransactionGate {
+    fn now(self) -> NowInSeconds {
+        NowInSeconds(u32::try_from(self.now_micros / 1_000_000).unwrap_or(u32::MAX))
+    }
+}
+
 /// Returns the transaction state at the start of a round whose timestamps are later than `before`.
 pub(super) fn initial_state(snapshot: Snapshot<'_>, before: u64) -> Option<TransactionState> {
     let stored = snapshot.promises.transactions();
@@ -129,7 +135,7 @@ impl Evaluation<'_> {
         {
             return Ok(Some(Self::unless_proposed(
                 candidate,
-                reply(StepResult::Aborted),
+                reply(StepResult::Expired(self.snapshot.gate.now())),
             )));
         }
         self.run_step(index, step, candidate.reads)
@@ -137,8 +143,7 @@ impl Evaluation<'_> {
 
     /// Returns whether a value that a commit would read has expired since its attempt began (**TC6**).
     fn reads_expired_value(&self, commit: &Commit, reads: &[usize]) -> Result<bool, RoundError> {
-        let now_secs = self.snapshot.gate.now_micros / 1_000_000;
-        let now = NowInSeconds(u32::try_from(now_secs).unwrap_or(u32::MAX));
+        let now = self.snapshot.gate.now();
         if commit.is_time_fixed || now.0 <= commit.now.0 {
             return Ok(false);
         }

@@ -136,6 +136,7 @@ pub(super) fn describe_lwt_reply(reply: &PeerReply, f: &mut fmt::Formatter<'_>) 
             StepResult::Locked(_) => " locked",
             StepResult::Committed { .. } => " committed",
             StepResult::Aborted => " aborted",
+            StepResult::Expired(_) => " expired",
             StepResult::Done { .. } => " done",
         }),
         Ok(Reply::Answer(Answer::Rows(..))) => f.write_str(" rows"),

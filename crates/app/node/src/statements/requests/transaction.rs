@@ -112,7 +112,10 @@ pub(super) async fn run_transaction<W: World>(
             )
             .await?
         }
-        _ => run_read_only(executor, request, members).await?,
+        _ => {
+            let deadline = request.deadline(executor.context.live.duration(Setting::ReadTimeout));
+            run(executor, request, members, None, deadline).await?
+        }
     };
     if let Some(time) = completed.time {
         transaction.set_time(time);
@@ -184,39 +187,6 @@ fn reserve(request: &Request<'_>, result: &ResultSet) -> Result<Reservation, Req
     Ok(held)
 }
 
-/// Reads until no value has expired during the read (**TC6**).
-async fn run_read_only<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    mut members: Vec<Member>,
-) -> Result<Completed, RequestError> {
-    let deadline = request.deadline(executor.context.live.duration(Setting::ReadTimeout));
-    let mut time = request.now;
-    loop {
-        let completed = run(executor, request, members.clone(), None, deadline).await?;
-        let now = request
-            .options
-            .now
-            .unwrap_or_else(|| executor.context.clock.now_in_seconds());
-        let rows = completed.rows.as_deref().unwrap_or_default();
-        if now.0 <= time.0
-            || !decode_rows(rows)?
-                .iter()
-                .flatten()
-                .any(|reply| reply.expires_between(time, now))
-        {
-            return Ok(Completed {
-                time: Some(time),
-                ..completed
-            });
-        }
-        time = now;
-        for member in &mut members {
-            member.reads.set_time(now);
-        }
-    }
-}
-
 /// Returns the error for a result that cannot be built. Once the transaction has written, no error may deny that, or
 /// invite a retry.
 fn after_commit(error: RequestError, has_written: bool, level: ConsistencyLevel) -> RequestError {
@@ -277,8 +247,11 @@ async fn run<W: World>(
         wants_receipt: request.wants_receipt || request.session.is_active(),
         recorder: request.recorder.clone(),
     };
+    // A plain SELECT builds its result for the time of its request.
+    let is_time_fixed = request.options.now.is_some() || primary.reads.is_paged;
     let transaction = TransactionRequest {
         serial,
+        time: (!is_time_fixed).then_some(request.now),
         members,
         client_id: commit.as_ref().and_then(|(.., client_id)| *client_id),
         commit: commit.map(|(commit, statements, _)| (commit, statements)),

@@ -3,6 +3,7 @@
 use super::*;
 use crate::testing::CallFault;
 use futures_util::future::join;
+use quorate_coordinator::PartitionRole;
 
 /// Runs a transaction that begins while the first row of partition `held` is live, and reaches a leader only after it
 /// has expired. The second row has the value 2.
@@ -26,6 +27,7 @@ async fn delayed(cluster: &TestCluster, held: i32, body: &str, is_time_fixed: bo
         names: None,
         options: Options {
             now: is_time_fixed.then(|| node.context().clock.now_in_seconds()),
+            receipt: true,
             ..Options::default()
         },
     };
@@ -62,10 +64,11 @@ fn read_only_transaction_does_not_return_a_value_that_expired_while_it_waited() 
     for (is_time_fixed, expected) in [(false, "2"), (true, "1")] {
         with_nodes(3, async |cluster| {
             let body = "LET other = (SELECT v FROM ks.h WHERE k = 2 AND c = 1); SELECT hold.v;";
-            assert_eq!(
-                shown(&delayed(cluster, 1, body, is_time_fixed).await),
-                expected
-            );
+            let response = delayed(cluster, 1, body, is_time_fixed).await;
+            assert_eq!(shown(&response), expected);
+            let receipt = response.receipt.unwrap().transaction.unwrap();
+            assert_eq!(receipt.attempts, if is_time_fixed { 1 } else { 2 });
+            assert_eq!(receipt.partitions[0].role, PartitionRole::Snapshot);
         });
     }
 }
