@@ -337,7 +337,7 @@ fn failed(failure: PeerFailure) -> PeerReply {
 }
 
 impl<W: World> PeerHandler<W> {
-    /// Handles every request other than a plain read or write.
+    /// Handles every request other than a plain read or write, or an LWT message.
     async fn handle_rare(
         &self,
         from: HostId,
@@ -405,11 +405,6 @@ impl<W: World> PeerHandler<W> {
             PeerRequest::Metadata(request) => self.metadata_service.answer_metadata(request).await,
             PeerRequest::BackupStatus(epoch, secs) => self.backup_status(from, epoch, secs).await,
             PeerRequest::MetadataSnapshot => self.metadata_service.metadata_snapshot(),
-            PeerRequest::Lwt(message) => {
-                let reply = self.lwt.handle_lwt_message(from, message).await;
-                self.context.lag.account_for_write_from(from);
-                reply.map_or_else(failed, |reply| PeerReply::Lwt(reply.encode()))
-            }
             PeerRequest::Range {
                 table,
                 epoch,
@@ -427,6 +422,7 @@ impl<W: World> PeerHandler<W> {
             PeerRequest::Mutate(_)
             | PeerRequest::MutateChecked(_)
             | PeerRequest::Forward(_)
+            | PeerRequest::Lwt(_)
             | PeerRequest::ReadWithLag { .. }
             | PeerRequest::Read(_)
             | PeerRequest::ReadDigest(_) => failed(PeerFailure::corrupt(
@@ -498,6 +494,11 @@ impl<W: World> PeerHandler<W> {
                     .with_counts(&reply, PeerReply::Digest(reply.digest(&command))),
                 Err(failure) => failed(failure),
             },
+            PeerRequest::Lwt(message) => {
+                let reply = Box::pin(self.lwt.handle_lwt_message(from, message)).await;
+                self.context.lag.account_for_write_from(from);
+                reply.map_or_else(failed, |reply| PeerReply::Lwt(reply.encode()))
+            }
             // Boxed so that rare requests do not enlarge the future of frequent ones.
             rare => Box::pin(self.handle_rare(from, header, timeout, rare)).await,
         };
