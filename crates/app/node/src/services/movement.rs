@@ -201,11 +201,15 @@ impl<W: World> MovementService<W> {
     /// Logs and gossips why a table's data cannot move, and pauses before the retry.
     async fn report_failure(&self, table: &TableSchema, error: &MovementError) {
         let (table, why) = (table.full_name(), error.to_string());
-        tracing::warn!(
-            table,
-            why,
-            "failed to stream or repair a moving range; will retry"
-        );
+        if matches!(error, MovementError::Undelivered { .. }) {
+            tracing::info!(table, why, "waiting for earlier writes before the repair");
+        } else {
+            tracing::warn!(
+                table,
+                why,
+                "failed to stream or repair a moving range; will retry"
+            );
+        }
         self.progress_tracker
             .report_obstacle(&format!("{table}: {why}"));
         self.context.world.sleep(RETRY_PAUSE).await;
