@@ -115,7 +115,8 @@ impl Branch {
             .is_some_and(|(started, horizon)| started.as_second() <= i64::from(horizon))
     }
 
-    /// Returns those of the cluster's log objects that are part of this history.
+    /// Returns those of the cluster's log objects that are part of this history. They are a prefix of each run, because
+    /// the plan of a restore records only the last one.
     pub fn select_log(&self, names: &[LogName]) -> Vec<LogName> {
         let ranks = Ranks::new(&self.lineage);
         let mut candidates: Vec<_> = names
@@ -169,10 +170,11 @@ impl Branch {
                 *end = name.to.max(*end);
             }
         }
-        candidates
-            .into_iter()
-            .map(|(name, _)| *name)
-            .filter(|name| Some(&name.to) <= ends.get(&name.stream()))
+        // An object of this history vouches for the earlier ones of its run, even if a twin's run has replaced them.
+        names
+            .iter()
+            .filter(|name| ranks.of(name).is_some() && Some(&name.to) <= ends.get(&name.stream()))
+            .copied()
             .collect()
     }
 
@@ -358,6 +360,17 @@ mod tests {
             object(3, 11, 45, 60),
         ];
         assert_eq!(branch(&[(11, 10)]).select_log(&all), all);
+    }
+
+    #[test]
+    fn two_processes_of_one_node_in_the_same_cluster_both_keep_their_objects() {
+        let all = [
+            object(1, 3, 0, 10),
+            object(11, 11, 50, 51),
+            object(21, 21, 10, 60),
+            object(11, 21, 51, 60),
+        ];
+        assert_eq!(branch(&[(11, 5), (21, 10)]).select_log(&all), all);
     }
 
     #[test]

@@ -180,7 +180,8 @@ impl<W: World> Archiver<'_, W> {
             while context.clock.cluster_time().is_none() {
                 context.world.sleep(POLL_INTERVAL / 5).await;
             }
-            self.check_clock(0)
+            self.check_sole_process()
+                .and(self.check_clock(0))
                 .map_err(|Gap(reason)| BackupError::Unavailable(reason.to_owned()))?;
             self.losses = context.fence.losses();
         }
@@ -308,8 +309,17 @@ impl<W: World> Archiver<'_, W> {
         } else if self.service.comparer.replica().take_missing_catalog() {
             Err(Gap("a schema change could not be logged"))
         } else {
+            self.check_sole_process()?;
             self.check_clock(object.name().to.secs)
         }
+    }
+
+    /// A clone of this node acknowledges writes under its host ID, and this log would hide that they are missing.
+    fn check_sole_process(&self) -> Result<(), Gap> {
+        if self.context().gossip().is_superseded() {
+            return Err(Gap("another process is running with this node's host ID"));
+        }
+        Ok(())
     }
 
     /// A clock that is behind would date a harmful write before the time to restore.
