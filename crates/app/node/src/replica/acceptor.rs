@@ -59,6 +59,8 @@ pub(crate) struct Acceptor {
     outcomes: Mutex<OutcomeCache>,
     /// The time of the last range movement in microseconds. This node may not know outcomes from before it.
     moved: AtomicU64,
+    /// The same by the monotonic clock, without the margin for request IDs that are ahead.
+    moved_at: AtomicU64,
     begun: Monotonic,
     /// Until this time, prepares below the promise bound of the previous run are delayed instead of rejected.
     delay_until: Monotonic,
@@ -86,7 +88,8 @@ struct PartitionPromise {
 /// have lost the outcomes of later changes.
 #[derive(Debug, Clone, Copy)]
 struct FirstChange {
-    ballot_micros: u64,
+    /// `None` if `TRUNCATE` may have removed the change.
+    ballot_micros: Option<u64>,
     /// The layout and the value of `Acceptor::moved` at that time.
     layout: Epoch,
     moved: u64,
@@ -101,7 +104,7 @@ impl PartitionPromise {
     }
 
     /// Returns the ballot time of the first change, which is `current` unless an earlier one is still valid.
-    fn first_change_micros(&mut self, current: FirstChange) -> u64 {
+    fn first_change_micros(&mut self, current: FirstChange) -> Option<u64> {
         self.first_change
             .take_if(|first| (first.layout, first.moved) != (current.layout, current.moved));
         self.first_change.get_or_insert(current).ballot_micros
@@ -169,6 +172,7 @@ impl Acceptor {
             promise_table: Mutex::new(promise_table),
             outcomes: Mutex::default(),
             moved: AtomicU64::new(0),
+            moved_at: AtomicU64::new(0),
             begun: world.monotonic(),
             delay_until: world.monotonic().after(early.min(SILENCE_MAX)),
             promise_bound,
@@ -224,12 +228,15 @@ impl Acceptor {
         let before = self.promise_bound.at_start().min(last_id);
         // A node that gained the range while its clock was wrong has no watermark that would reveal purged state.
         let last_micros = last_micros.max(OutcomeCache::oldest_kept(unix_micros(&replica.context)));
-        let moved = self.moved.load(Ordering::Acquire).min(last_micros);
+        let moved = self.moved.load(Ordering::Acquire);
         // The promise bound is ahead of the clock, and alone would rule out the keys of new requests too.
-        let before = if may_be_truncated {
-            before
+        let (before, moved) = if may_be_truncated {
+            let moved_at = Monotonic(self.moved_at.load(Ordering::Acquire));
+            let moved_at =
+                u64::try_from(replica.context.clock.unix_micros_at(moved_at)).unwrap_or(0);
+            (before, moved.min(last_micros.max(moved_at)))
         } else {
-            before.min(last_micros)
+            (before.min(last_micros), moved.min(last_micros))
         };
         before.max(known.remembers_since()).max(moved)
     }
@@ -246,6 +253,8 @@ impl Acceptor {
         replica: &Arc<LocalReplica<W>>,
     ) -> Result<(), PromiseBoundError> {
         let now = unix_micros(&replica.context);
+        self.moved_at
+            .store(replica.context.now().0, Ordering::Release);
         self.moved
             .store(now.saturating_add(ID_AHEAD_MAX_MICROS), Ordering::Release);
         // Make this survive a restart.
@@ -325,15 +334,11 @@ impl Acceptor {
                 .current_metadata()
                 .is_outdated(instance.table, Epoch::NONE);
         // The last change would rule out a new idempotency key whenever another request has overtaken it.
-        let change_micros = if may_be_truncated {
-            0
-        } else {
-            partition.first_change_micros(FirstChange {
-                ballot_micros: paxos_state.accepted_ballot().micros,
-                layout: admitted.layout,
-                moved,
-            })
-        };
+        let change_micros = partition.first_change_micros(FirstChange {
+            ballot_micros: (!may_be_truncated).then(|| paxos_state.accepted_ballot().micros),
+            layout: admitted.layout,
+            moved,
+        });
         drop(partition);
         let known = lock(&self.outcomes);
         Ok(LocalPromise {
@@ -344,8 +349,8 @@ impl Acceptor {
             remembers_since: self.remembers_since(
                 replica,
                 &known,
-                change_micros.max(floor_micros),
-                may_be_truncated,
+                change_micros.unwrap_or(0).max(floor_micros),
+                change_micros.is_none(),
             ),
         })
     }

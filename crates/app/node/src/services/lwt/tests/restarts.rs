@@ -81,3 +81,41 @@ fn overtaken_key_is_accepted_after_a_restart_or_a_movement() {
         });
     }
 }
+
+/// Truncates the table, and then ends a movement on node 2.
+async fn truncate_and_move(cluster: &TestCluster) {
+    cluster.publish(&cluster.changed("TRUNCATE ks.locks"));
+    let node = cluster.node(2);
+    let replica = node.replica();
+    replica.acceptor().ranges_have_moved(replica).await.unwrap();
+    cluster.sleep(Duration::from_millis(100)).await;
+}
+
+#[test]
+fn overtaken_key_is_accepted_after_a_truncation_and_a_movement() {
+    with_nodes(2, async |cluster| {
+        insert_lock(cluster).await;
+        truncate_and_move(cluster).await;
+        let key = Some(new_key(cluster));
+        assert_eq!(result_of(cluster, 1, INSERT).await, "true");
+        let deleted = cluster.execute_named(1, DELETE, Quorum, key).await;
+        assert_eq!(shown(&deleted.unwrap()), "true");
+    });
+}
+
+#[test]
+fn key_from_before_a_truncation_and_a_movement_is_not_applied() {
+    with_nodes(2, async |cluster| {
+        insert_lock(cluster).await;
+        // Only former replicas could know whether this key has been applied.
+        let key = Some(new_key(cluster));
+        cluster.sleep(Duration::from_millis(100)).await;
+        truncate_and_move(cluster).await;
+        let retried = cluster.execute_named(1, INSERT, Quorum, key).await;
+        assert!(
+            matches!(retried, Err(RequestError::ConditionalUnknown { .. })),
+            "{retried:?}"
+        );
+        assert_eq!(result_of(cluster, 1, "SELECT k FROM ks.locks").await, "");
+    });
+}
