@@ -93,6 +93,15 @@ const fn agree(first: i64, second: i64) -> bool {
     first.abs_diff(second) <= TOLERANCE_MICROS
 }
 
+/// Returns whether at least two clocks are close to `offset`.
+fn is_seconded(clocks: &[ClockVote], offset: i64) -> bool {
+    clocks
+        .iter()
+        .filter(|clock| clock.offset.abs_diff(offset) <= FAULT_MICROS)
+        .count()
+        > 1
+}
+
 impl ClusterTime {
     /// Starts from the offset of the wall clock.
     pub const fn new(wall: i64) -> Self {
@@ -196,10 +205,13 @@ impl ClusterTime {
             window: None,
             is_live: true,
         });
-        // A paused node reads old messages from all peers at once, and must not conclude that its clock is ahead. Only
-        // a reading that already disagrees is therefore lowered at once.
+        // A paused node reads old messages from all peers at once, and must not conclude that its clock is ahead. But
+        // a reading that already disagrees is lowered at once.
         let has_changed = vote.trust != peer.vote.trust || agree(vote.offset, self.wall);
-        if has_changed && !agree(peer.vote.offset, self.wall) {
+        // So is a time that the peer has given up in a vote, which would otherwise gain the trust in its new one.
+        let is_revised = [vote.trust, peer.vote.trust].contains(&ClockTrust::Corrected)
+            && vote.offset.abs_diff(peer.vote.offset) > FAULT_MICROS;
+        if is_revised || has_changed && !agree(peer.vote.offset, self.wall) {
             peer.vote = vote;
             peer.window = None;
         }
@@ -248,7 +260,8 @@ impl ClusterTime {
         let was_outvoted = self.is_outvoted();
         self.wall = wall;
         let mut votes = self.live_votes(members, now);
-        let majority = (members.len() + 1).min(VOTERS_MAX) / 2 + 1;
+        let voters = (members.len() + 1).min(VOTERS_MAX);
+        let majority = voters / 2 + 1;
         self.review_trust(&votes, majority);
         if self.trust != ClockTrust::Corrected && !(was_outvoted && votes.is_empty()) {
             self.offset = wall;
@@ -258,7 +271,7 @@ impl ClusterTime {
             return;
         }
         votes.insert(0, self.vote());
-        self.count(&votes, majority);
+        self.count(&votes, majority, voters);
     }
 
     /// Returns the votes of the live peers, newest first.
@@ -315,7 +328,7 @@ impl ClusterTime {
     }
 
     /// Chooses the cluster time from the votes, of which this node's is the first.
-    fn count(&mut self, votes: &[ClockVote], majority: usize) {
+    fn count(&mut self, votes: &[ClockVote], majority: usize, voters: usize) {
         self.rival = None;
         let mut clocks: Vec<ClockVote> = votes
             .iter()
@@ -345,18 +358,18 @@ impl ClusterTime {
             }
             clocks.sort_unstable();
             let at = |index: usize| clocks.get(index).map_or(winner, |clock| clock.offset);
-            let (earlier, later) = (at((clocks.len() - 1) / 2), at(clocks.len() / 2));
+            let (mut earlier, mut later) = (at((clocks.len() - 1) / 2), at(clocks.len() / 2));
+            if votes.len() < voters && !is_seconded(&clocks, later) {
+                // The median of only some clocks can be one of a faulty minority.
+                (earlier, later) = (at(0), at(clocks.len() - 1));
+            }
             if earlier.abs_diff(later) > FAULT_MICROS {
                 self.rival = Some(if self.wall <= earlier { later } else { earlier });
                 return;
             }
             winner = later;
         }
-        self.is_seconded = clocks
-            .iter()
-            .filter(|clock| clock.offset.abs_diff(winner) <= FAULT_MICROS)
-            .count()
-            > 1;
+        self.is_seconded = is_seconded(&clocks, winner);
         let keeps_wall = self.trust != ClockTrust::Corrected && agree(self.wall, winner);
         self.offset = if keeps_wall { self.wall } else { winner };
         self.trust = match (is_established, keeps_wall) {

@@ -178,3 +178,34 @@ fn machine_that_was_frozen_catches_up_with_one_peer() {
         assert_eq!(cluster.round(0), [0; 2]);
     }
 }
+
+#[test]
+fn three_different_clocks_of_five_are_disputed_until_another_node_starts() {
+    for error in [-600, 600] {
+        let mut cluster = Cluster::new(&[0, error, 2 * error, 0, 0]);
+        cluster.nodes[3..].fill_with(|| None);
+        cluster.converge();
+        assert!(cluster.nodes.iter().flatten().all(ClusterTime::is_disputed));
+        cluster.restart(3, 0);
+        cluster.restart(4, 0);
+        cluster.converge();
+        assert_eq!(cluster.round(0), [0; 5]);
+    }
+}
+
+#[test]
+fn peer_that_has_corrected_its_time_does_not_confirm_the_same_wrong_clock() {
+    for wrong in [-600 * SECOND, 600 * SECOND] {
+        let mut node = ClusterTime::new(wrong);
+        let members = (1..5).map(|index| (host(index), true)).collect();
+        for (peer, offset, trust) in [
+            (1, wrong, ClockTrust::Unconfirmed),
+            (2, 0, ClockTrust::Confirmed),
+            (1, 0, ClockTrust::Corrected),
+        ] {
+            node.observe(host(peer), ClockVote { offset, trust }, Monotonic(0));
+            node.update(wrong, &members, Monotonic(0));
+        }
+        assert_eq!(node.offset(), 0);
+    }
+}
