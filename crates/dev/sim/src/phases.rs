@@ -385,6 +385,9 @@ fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
                 me.internode
             ));
         }
+        if let Some(table) = metadata.truncating.keys().next() {
+            return Err(format!("table {table} is still paused for a TRUNCATE"));
+        }
         if !node.movements().has_cleaned_up() {
             return Err(format!(
                 "the node at {} keeps its former ranges",
