@@ -162,11 +162,12 @@ fn against_cassandra(banks: &[Bank; 2], time: Duration) -> anyhow::Result<()> {
             "Failures",
         ],
     );
+    // Three JVMs keep compiling for many minutes, so the main cases come last.
     for (case, clients) in [
-        (Case::Transfer { partitions: 2 }, MANY_CLIENTS),
-        (Case::Transfer { partitions: 2 }, CLIENTS),
         (Case::HotSecondary, CLIENTS),
         (Case::HotPrimary, CLIENTS),
+        (Case::Transfer { partitions: 2 }, CLIENTS),
+        (Case::Transfer { partitions: 2 }, MANY_CLIENTS),
     ] {
         for bank in banks {
             warm_up::until_steady(bank.name, |period| {
