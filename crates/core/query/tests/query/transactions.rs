@@ -282,6 +282,19 @@ fn invalid_transactions_are_refused() {
 }
 
 #[test]
+fn adding_or_removing_no_element_conflicts_with_no_other_write() {
+    check(
+        &mut db(),
+        "{ UPDATE a SET m += null, s += {2}, l += [] WHERE id = 1; UPDATE a SET m = {'b': 2}, s -= null, l = [7] WHERE id = 1; }
+         { UPDATE a SET s += {3}, l += [8] WHERE id = 1; UPDATE a SET s -= {}, l -= [] WHERE id = 1; }
+         SELECT l FROM a WHERE id = 1 => [7, 8]
+         SELECT s FROM a WHERE id = 1 => {1, 2, 3}
+         { UPDATE a SET s = null WHERE id = 1; UPDATE a SET s += {1} WHERE id = 1; } !! multiple updates
+         { UPDATE a SET v = 0 WHERE id = 1; UPDATE a SET v = 1 WHERE id = 1; } !! multiple updates",
+    );
+}
+
+#[test]
 fn plain_writes_have_no_timestamp_and_no_extra_syntax() {
     let mut db = db();
     check(

@@ -221,9 +221,7 @@ fn columns(
 ) -> Result<Vec<(ColumnId, bool)>, RequestError> {
     let mut columns: Vec<(ColumnId, bool)> = Vec::with_capacity(assignments.len());
     for Assigned { column, change } in assignments {
-        if let Some(given @ (Expr::Marker(_) | Expr::Json(_))) = change.value()
-            && given.term(scope)? == Bound::Unset
-        {
+        if writes_nothing(change, scope)? {
             continue;
         }
         let extends = matches!(
@@ -236,6 +234,23 @@ fn columns(
         }
     }
     Ok(columns)
+}
+
+/// Returns whether a change has an unset value, or adds or removes no element.
+fn writes_nothing(change: &Change, scope: &mut Scope<'_>) -> Result<bool, RequestError> {
+    let Some(given @ (Expr::Constant(_) | Expr::Marker(_) | Expr::Json(_))) = change.value() else {
+        return Ok(false);
+    };
+    let is_relative = matches!(
+        change,
+        Change::Added(..) | Change::Prepended(..) | Change::Removed(..) | Change::Discarded(..)
+    );
+    Ok(match given.term(scope)? {
+        Bound::Unset => true,
+        Bound::Null => is_relative,
+        // A collection begins with the number of its elements.
+        Bound::Value(collection) => is_relative && collection.starts_with(&0_i32.to_be_bytes()),
+    })
 }
 
 fn command(
