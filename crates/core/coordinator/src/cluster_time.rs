@@ -138,7 +138,7 @@ impl ClusterTime {
         }
     }
 
-    /// Returns whether the clocks are split evenly and nothing shows which side is right.
+    /// Returns whether the clocks disagree and nothing shows which is right.
     pub const fn is_disputed(&self) -> bool {
         self.rival.is_some()
     }
@@ -208,8 +208,8 @@ impl ClusterTime {
         // A paused node reads old messages from all peers at once, and must not conclude that its clock is ahead. But
         // a reading that already disagrees is lowered at once.
         let has_changed = vote.trust != peer.vote.trust || agree(vote.offset, self.wall);
-        // So is a time that the peer has given up in a vote, which would otherwise gain the trust in its new one.
-        let is_revised = [vote.trust, peer.vote.trust].contains(&ClockTrust::Corrected)
+        // A peer that has corrected its time is lowered too. Its old time would otherwise get its new trust.
+        let is_revised = (vote.trust != peer.vote.trust || vote.trust == ClockTrust::Corrected)
             && vote.offset.abs_diff(peer.vote.offset) > FAULT_MICROS;
         if is_revised || has_changed && !agree(peer.vote.offset, self.wall) {
             peer.vote = vote;

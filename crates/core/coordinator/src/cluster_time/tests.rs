@@ -180,7 +180,7 @@ fn machine_that_was_frozen_catches_up_with_one_peer() {
 }
 
 #[test]
-fn three_different_clocks_of_five_are_disputed_until_another_node_starts() {
+fn three_different_clocks_of_five_are_disputed_until_the_others_start() {
     for error in [-600, 600] {
         let mut cluster = Cluster::new(&[0, error, 2 * error, 0, 0]);
         cluster.nodes[3..].fill_with(|| None);
@@ -195,13 +195,17 @@ fn three_different_clocks_of_five_are_disputed_until_another_node_starts() {
 
 #[test]
 fn peer_that_has_corrected_its_time_does_not_confirm_the_same_wrong_clock() {
-    for wrong in [-600 * SECOND, 600 * SECOND] {
+    for (wrong, new_trust) in [
+        (-600 * SECOND, ClockTrust::Corrected),
+        (600 * SECOND, ClockTrust::Corrected),
+        (600 * SECOND, ClockTrust::Confirmed),
+    ] {
         let mut node = ClusterTime::new(wrong);
         let members = (1..5).map(|index| (host(index), true)).collect();
         for (peer, offset, trust) in [
             (1, wrong, ClockTrust::Unconfirmed),
             (2, 0, ClockTrust::Confirmed),
-            (1, 0, ClockTrust::Corrected),
+            (1, 0, new_trust),
         ] {
             node.observe(host(peer), ClockVote { offset, trust }, Monotonic(0));
             node.update(wrong, &members, Monotonic(0));
