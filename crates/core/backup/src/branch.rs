@@ -170,7 +170,7 @@ impl Branch {
                 *end = name.to.max(*end);
             }
         }
-        // An object of this history vouches for the earlier ones of its run, even if a twin's run has replaced them.
+        // Keep all earlier objects of a run, even those that a second process of the node seems to have replaced.
         names
             .iter()
             .filter(|name| ranks.of(name).is_some() && Some(&name.to) <= ends.get(&name.stream()))
@@ -369,6 +369,7 @@ mod tests {
             object(11, 11, 50, 51),
             object(21, 21, 10, 60),
             object(11, 21, 51, 60),
+            object(2, 21, 0, 60),
         ];
         assert_eq!(branch(&[(11, 5), (21, 10)]).select_log(&all), all);
     }
