@@ -162,7 +162,7 @@ fn against_cassandra(banks: &[Bank; 2], time: Duration) -> anyhow::Result<()> {
             "Failures",
         ],
     );
-    // Three JVMs keep compiling for many minutes, so the main cases come last.
+    // Cassandra's JVMs keep compiling for many minutes, so the main cases come last.
     for (case, clients) in [
         (Case::HotSecondary, CLIENTS),
         (Case::HotPrimary, CLIENTS),

@@ -449,7 +449,7 @@ impl<E: Clone> Coordinator<E> {
                 record,
             ),
             Ok(StepResult::Expired(now)) => {
-                // By this node's clock, every attempt could be too early for a leader whose clock is ahead.
+                // A leader whose clock is ahead could refuse every attempt that uses this node's time.
                 self.advance_time(now);
                 return self.retry();
             }

@@ -451,7 +451,7 @@ impl<W: World> BatchReplayer<W> {
             .subject
             .is_some_and(|(_, current)| movement < current)
         {
-            // A delayed question of a movement that has ended.
+            // A delayed request from a movement that has ended.
             return Ok(false);
         }
         if search.subject != Some((table, movement)) {
@@ -467,7 +467,7 @@ impl<W: World> BatchReplayer<W> {
         Ok(!found.await?)
     }
 
-    /// Waits until a scan finds every batch that this node has admitted so far.
+    /// Waits until every batch that this node has admitted so far is readable.
     async fn wait_for_admitted(&self) -> Result<(), EngineError> {
         let (context, open) = (&self.context, &self.writer.replica.open_batches);
         open.wait_for_submissions(&context.world).await;

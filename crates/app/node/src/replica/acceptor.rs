@@ -59,7 +59,7 @@ pub(crate) struct Acceptor {
     outcomes: Mutex<OutcomeCache>,
     /// The time of the last range movement in microseconds. This node may not know outcomes from before it.
     moved: AtomicU64,
-    /// The same by the monotonic clock, without the margin for request IDs that are ahead.
+    /// The monotonic time of that movement. Unlike `moved`, it does not include [`ID_AHEAD_MAX_MICROS`].
     moved_at: AtomicU64,
     begun: Monotonic,
     /// Until this time, prepares below the promise bound of the previous run are delayed instead of rejected.

@@ -314,7 +314,7 @@ impl<W: World> Archiver<'_, W> {
         }
     }
 
-    /// A clone of this node acknowledges writes under its host ID, and this log would hide that they are missing.
+    /// Fails while a clone of this node runs. This log lacks the clone's writes, so it must show a gap.
     fn check_sole_process(&self) -> Result<(), Gap> {
         if self.context().gossip().is_superseded() {
             return Err(Gap("another process is running with this node's host ID"));
