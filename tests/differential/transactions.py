@@ -207,7 +207,7 @@ class Builder:
         return f" {self.random.choice(COMPARISONS)} ".join(operands)
 
     def assignment(self, column, kind, may_read):
-        """Returns an assignment, and whether its value is computed or unset."""
+        """Returns an assignment, and whether its value is computed or unset. A null operand counts as unset."""
         forms = [(f"{column} = {{}}", kind)] * 2
         adds, subtracts = (
             (self.random.choice([f"{column} {sign}= {{}}", f"{column} = {column} {sign} {{}}"]), kind) for sign in "+-"
@@ -229,6 +229,8 @@ class Builder:
         form, operand = self.random.choice(forms)
         is_short = not re.search(r"#|= \w", form)
         value, is_special = self.source(operand, may_refer=is_short, may_be_unset=form == forms[0][0])
+        is_null = self.values[-1] is None if value.startswith("#") else value == "null"
+        is_special |= is_null and form in (adds[0], subtracts[0])
         return form.format(value), is_special or form != forms[0][0] and kind in (*NUMBERS, "text")
 
     def claims(self, table, ids, rows, columns):
