@@ -17,6 +17,8 @@ use quorate_types::{Epoch, HostId, NowInSeconds, ProtocolBug};
 
 /// The number of attempts after which a transaction waits for every lock, and so can no longer find one busy.
 const OPTIMISTIC_ATTEMPTS: u32 = 4;
+/// How far a leader's clock may be ahead of the coordinator's and still determine which values have expired.
+const LEADER_LEAD_MAX_SECS: u32 = 10;
 
 /// A partition of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -79,6 +81,8 @@ pub struct Coordinator<E> {
     commit: Option<Commit>,
     /// The time at which TTLs are evaluated, unless it is fixed.
     time: Option<NowInSeconds>,
+    /// The time of the leader that has refused the last attempt because a value had expired.
+    leader_time: Option<NowInSeconds>,
     attempts: u32,
     /// The last attempt in which a read-only transaction takes no locks.
     last_lock_free: u32,
@@ -134,6 +138,7 @@ impl<E: Clone> Coordinator<E> {
             has_doubt: was_sent && commit.is_some(),
             commit,
             time: None,
+            leader_time: None,
             attempts: 0,
             last_lock_free: 1,
             locked_rows: Vec::new(),
@@ -175,6 +180,13 @@ impl<E: Clone> Coordinator<E> {
 
     /// Advances that time between two attempts (**TC6**).
     pub fn advance_time(&mut self, now: NowInSeconds) {
+        // A leader that is slightly ahead could refuse every attempt that uses this node's time. Following one that is
+        // far ahead would treat live values as expired.
+        let trusted = now.0..=now.0.saturating_add(LEADER_LEAD_MAX_SECS);
+        let now = match self.leader_time.take() {
+            Some(leader_time) if trusted.contains(&leader_time.0) => leader_time,
+            _ => now,
+        };
         if self.time.is_some_and(|time| time.0 < now.0) {
             self.time = Some(now);
             if let Some(commit) = &mut self.commit {
@@ -449,8 +461,7 @@ impl<E: Clone> Coordinator<E> {
                 record,
             ),
             Ok(StepResult::Expired(now)) => {
-                // A leader whose clock is ahead could refuse every attempt that uses this node's time.
-                self.advance_time(now);
+                self.leader_time = Some(now);
                 return self.retry();
             }
             Ok(_) => return self.retry(),

@@ -680,7 +680,13 @@ fn injected_bugs_are_found() {
 }
 
 #[test]
-fn attempt_after_an_expiry_uses_the_time_of_a_leader_that_is_ahead() {
+fn attempt_after_an_expiry_follows_only_a_leader_that_is_slightly_ahead() {
+    assert_eq!(time_after_expiry_at(5), 5);
+    assert_eq!(time_after_expiry_at(3_600), 1);
+}
+
+/// Returns the time of the second attempt of a coordinator whose clock shows 1.
+fn time_after_expiry_at(leader_secs: u32) -> u32 {
     let member = Member {
         instance: partition(0),
         reads: Reads::default(),
@@ -691,7 +697,7 @@ fn attempt_after_an_expiry_uses_the_time_of_a_leader_that_is_ahead() {
             .unwrap()
             .with_time(Some(NowInSeconds(0)));
     coordinator.begin(id(1), Epoch::NONE);
-    let result = StepResult::Expired(NowInSeconds(5));
+    let result = StepResult::Expired(NowInSeconds(leader_secs));
     coordinator.on_replies(vec![Ok(Reply { result, ballot: 0 })]);
     assert_eq!(coordinator.action(), Action::Begin);
     coordinator.advance_time(NowInSeconds(1));
@@ -699,7 +705,8 @@ fn attempt_after_an_expiry_uses_the_time_of_a_leader_that_is_ahead() {
     let Action::Call(calls) = coordinator.action() else {
         panic!("the attempt sends no step");
     };
-    assert!(
-        matches!(&calls[0].request.step, Step::Commit(commit) if commit.now == NowInSeconds(5))
-    );
+    match &calls[0].request.step {
+        Step::Commit(commit) => commit.now.0,
+        other => panic!("the attempt sends {other:?}"),
+    }
 }

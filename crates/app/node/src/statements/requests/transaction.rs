@@ -20,7 +20,7 @@ use quorate_query::{
 use quorate_request::{Outcome, Reservation, Response, Share};
 use quorate_transaction::Member;
 use quorate_transaction::limits::READ_BYTES_MAX;
-use quorate_types::{ConsistencyLevel, Deadline, RequestError, Token};
+use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -84,6 +84,7 @@ pub(super) async fn run_transaction<W: World>(
         .map(|(cached, ..)| Arc::clone(cached))
         .zip(transaction.values())
         .collect();
+    let time = request.options.now.is_none().then_some(request.now);
     let completed = match members.last() {
         Some(primary) if members.iter().any(|member| member.is_written) => {
             let client_id = executor.client_request_id(request, &primary.instance, &own)?;
@@ -108,13 +109,14 @@ pub(super) async fn run_transaction<W: World>(
                 request,
                 members,
                 Some((commit, &own, client_id)),
+                time,
                 deadline,
             )
             .await?
         }
         _ => {
             let deadline = request.deadline(executor.context.live.duration(Setting::ReadTimeout));
-            run(executor, request, members, None, deadline).await?
+            run(executor, request, members, None, time, deadline).await?
         }
     };
     if let Some(time) = completed.time {
@@ -220,12 +222,14 @@ fn member(partition: &TransactionPartition, tombstones_max: u32) -> Member {
     }
 }
 
-/// Runs a transaction on `members`, of which there may be none.
+/// Runs a transaction on `members`, of which there may be none. TTLs are evaluated from `time` on, or else at the
+/// fixed time of the reads.
 async fn run<W: World>(
     executor: &Executor<W>,
     request: &Request<'_>,
     members: Vec<Member>,
     commit: Option<(Commit, &Statements, Option<ClientRequestId>)>,
+    time: Option<NowInSeconds>,
     deadline: Deadline,
 ) -> Result<Completed, RequestError> {
     let Some(primary) = members.last() else {
@@ -247,11 +251,9 @@ async fn run<W: World>(
         wants_receipt: request.wants_receipt || request.session.is_active(),
         recorder: request.recorder.clone(),
     };
-    // A plain SELECT builds its result for the time of its request.
-    let is_time_fixed = request.options.now.is_some() || primary.reads.is_paged;
     let transaction = TransactionRequest {
         serial,
-        time: (!is_time_fixed).then_some(request.now),
+        time,
         members,
         client_id: commit.as_ref().and_then(|(.., client_id)| *client_id),
         commit: commit.map(|(commit, statements, _)| (commit, statements)),
@@ -316,7 +318,8 @@ pub(super) async fn read_snapshot<W: World>(
             is_written: false,
         });
     }
-    let completed = run(executor, request, members, None, read.deadline).await?;
+    // A plain SELECT builds its result for the time of its request.
+    let completed = run(executor, request, members, None, None, read.deadline).await?;
     let rows = decode_rows(&completed.rows.unwrap_or_default())?;
     for (position, reply) in positions.into_iter().zip(rows.into_iter().flatten()) {
         request.recorder.add_scanned(reply.scanned_or_estimate());
