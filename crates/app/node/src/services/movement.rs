@@ -51,6 +51,8 @@ use std::time::Duration;
 const RETIREMENT_PAUSE: Duration = Duration::from_secs(3);
 /// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// A longer wait for earlier writes is logged as a warning.
+const DELIVERY_USUAL: Duration = Duration::from_mins(1);
 
 fn has_ended(movement: Epoch) -> RequestError {
     RequestError::Invalid(format!(
@@ -201,7 +203,7 @@ impl<W: World> MovementService<W> {
     /// Logs and gossips why a table's data cannot move, and pauses before the retry.
     async fn report_failure(&self, table: &TableSchema, error: &MovementError) {
         let (table, why) = (table.full_name(), error.to_string());
-        if matches!(error, MovementError::Undelivered { .. }) {
+        if matches!(error, MovementError::Undelivered { waited, .. } if *waited < DELIVERY_USUAL) {
             tracing::info!(table, why, "waiting for earlier writes before the repair");
         } else {
             tracing::warn!(

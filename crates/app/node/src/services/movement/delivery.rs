@@ -41,7 +41,10 @@ pub(super) async fn wait_for_earlier_writes<W: World>(
         let name = context.cluster.named(obstacle.node);
         let error = match obstacle.cause {
             Cause::NodeDown | Cause::NotReady => MovementError::NodeDown { name },
-            _ => MovementError::Undelivered { name },
+            _ => MovementError::Undelivered {
+                name,
+                waited: context.now().since(started_at),
+            },
         };
         service.report_failure(table, &error).await;
     }
@@ -58,13 +61,17 @@ async fn wait_for_batch_logs<W: World>(
     let metadata = context.current_metadata();
     let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
     let step = (movement, MovementStep::Settling);
+    let started_at = context.now();
     for host in hosts {
         while service.moving(step, table, TokenRange::FULL)?.is_some() {
             let name = context.cluster.named(host);
             let error = if context.is_peer_up(host) {
                 match has_replayed(service, host, table.id, movement).await {
                     Ok(true) => break,
-                    Ok(false) => MovementError::Undelivered { name },
+                    Ok(false) => MovementError::Undelivered {
+                        name,
+                        waited: context.now().since(started_at),
+                    },
                     Err(cause) => MovementError::BatchLog { name, cause },
                 }
             } else {

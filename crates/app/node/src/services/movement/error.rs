@@ -3,6 +3,7 @@
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::storage_error::StorageError;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The reason why streaming, post-streaming repair or cleanup cannot proceed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -16,7 +17,7 @@ pub(super) enum MovementError {
     #[error("waiting for node {name} to be up")]
     NodeDown { name: String },
     #[error("waiting for node {name} to deliver its pending writes, hints and logged batches")]
-    Undelivered { name: String },
+    Undelivered { name: String, waited: Duration },
     #[error("cannot check the batch log of node {name}: {cause}")]
     BatchLog { name: String, cause: String },
     #[error(
