@@ -25,17 +25,19 @@ use crate::services::counters::Counters;
 use crate::services::movement::MovementService;
 use crate::services::repair::RepairService;
 use crate::services::tombstone_gc::TombstoneGc;
+use crate::statements::requests::feed;
 use crate::{BackupService, NodeConfig, World};
 use assembly::Services;
 use quorate_cluster::{Change, Metadata, TableSchema, Transformation};
 use quorate_engine::{EngineError, TableStats};
+use quorate_feed::FeedError;
 use quorate_gossip::{EndpointState, Gossip, Verdict};
 use quorate_internode::{
     AdmissionError, Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
 };
 use quorate_request::{
-    Batch, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options, PreparedStatement,
-    Response,
+    Batch, ChangePage, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options,
+    PreparedStatement, Response, Subscription,
 };
 use quorate_system::IndexView;
 use quorate_types::{ClusterId, Endpoint, HostId, RequestError};
@@ -328,6 +330,13 @@ impl<W: World> Frontend for Node<W> {
         request: Batch,
     ) -> impl Future<Output = Result<Response, Failure>> + Send {
         self.0.executor.batch_reported(request)
+    }
+
+    fn next_changes(
+        &self,
+        subscription: &mut Subscription,
+    ) -> impl Future<Output = Result<ChangePage, FeedError>> + Send {
+        Box::pin(feed::next_changes(&self.0.executor, subscription))
     }
 
     fn load_rows(

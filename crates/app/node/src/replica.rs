@@ -17,6 +17,7 @@ mod lag;
 mod load;
 pub(crate) mod markers;
 mod open_batches;
+pub(crate) mod outboxes;
 mod participation;
 pub(crate) mod queue_shares;
 mod snapshot_copies;
@@ -71,6 +72,7 @@ pub(crate) struct LocalReplica<W: World> {
     counter_listener: Arc<dyn CounterListener<W>>,
     is_batch_log_closed: AtomicBool,
     pub(crate) open_batches: open_batches::OpenBatches,
+    pub(crate) outboxes: outboxes::OutboxState,
     diversion: diversion::Diversion,
     pub(crate) queue_shares: queue_shares::QueueShares,
     /// Whether a schema change is missing from the commit log, so that the archive has a gap.
@@ -96,6 +98,7 @@ impl<W: World> LocalReplica<W> {
             counter_listener,
             is_batch_log_closed: AtomicBool::new(false),
             open_batches: open_batches::OpenBatches::default(),
+            outboxes: outboxes::OutboxState::default(),
             diversion: diversion::Diversion::default(),
             queue_shares: queue_shares::QueueShares::default(),
             lacks_catalog: AtomicBool::new(false),
@@ -283,6 +286,9 @@ impl<W: World> LocalReplica<W> {
         let admission = self.context.engine().disk_admission();
         let wanted = if admission < wanted && mutation.only_deletes() {
             DiskAdmission::Deletions
+        } else if mutation.table.is_feed_log() {
+            // Publishing empties the outboxes.
+            wanted.min(DiskAdmission::Repairs)
         } else {
             wanted
         };
@@ -332,6 +338,10 @@ impl<W: World> LocalReplica<W> {
         });
         if let Err(full) = self.check_disk_space(&mutation, space) {
             return on_complete(Err(full), None);
+        }
+        // The leader of a Paxos round makes this check before it proposes.
+        if mutation.has_changes() && !has_paxos_state && self.outboxes.is_full(mutation.table) {
+            return on_complete(Err(EngineError::Overloaded(outboxes::FULL)), None);
         }
         if admission == DiskAdmission::Everything
             && let Some(guard) = self.diversion.admit(&mutation)

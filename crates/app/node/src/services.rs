@@ -4,6 +4,7 @@
 pub(crate) mod backup;
 pub(crate) mod barriers;
 pub(crate) mod counters;
+pub(crate) mod feed;
 pub(crate) mod lwt;
 pub(crate) mod movement;
 pub(crate) mod movement_progress;

@@ -15,6 +15,7 @@ use quorate_cluster::{
     TableSchema, Transformation,
 };
 use quorate_data::memory::MemoryTable;
+use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::{PartitionEstimate, estimate_partitions};
 use quorate_data::{DataReply, EncodedMutation, Mutation, PartitionData, ReadCommand};
 use quorate_engine::{
@@ -669,6 +670,7 @@ impl Stored {
         let table = self.tables.get_mut(&mutation.table);
         let table = table.ok_or(EngineError::UnknownTable(mutation.table))?;
         table.apply(mutation);
+        table.outboxes.apply(mutation);
         Ok(())
     }
 }
@@ -688,6 +690,28 @@ impl Ingestion for TestIngestion<'_> {
 }
 
 impl Engine for TestEngine {
+    fn outboxes(&self, table: TableId) -> Vec<OutboxSummary> {
+        let stored = lock(&self.0);
+        stored
+            .tables
+            .get(&table)
+            .map_or_else(Vec::new, |table| table.outboxes.summaries())
+    }
+
+    async fn read_outbox(
+        &self,
+        table: TableId,
+        outbox: OutboxId,
+        query: OutboxQuery,
+    ) -> Result<OutboxPage, EngineError> {
+        let stored = lock(&self.0);
+        let table = stored
+            .tables
+            .get(&table)
+            .ok_or(EngineError::UnknownTable(table))?;
+        Ok(table.outboxes.read(outbox, query))
+    }
+
     fn corrupt_tables(&self) -> Vec<TableId> {
         lock(&self.0).faults.corrupt_tables.clone()
     }

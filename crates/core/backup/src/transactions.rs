@@ -161,6 +161,7 @@ impl TransactionCut {
                 writes.extend(self.applied_writes(mutation, proposal)?); // TB1
             }
         }
+        writes.iter_mut().for_each(Mutation::remove_changes);
         writes.retain(|write| !write.entries.is_empty());
         Ok(writes)
     }
@@ -193,8 +194,10 @@ impl TransactionCut {
     fn applied_writes(
         &mut self,
         mut rows: Mutation,
-        proposal: Accepted,
+        mut proposal: Accepted,
     ) -> Result<Vec<Mutation>, InvalidLog> {
+        rows.remove_changes();
+        proposal.entries.retain(|entry| !entry.is_change());
         if proposal.entries.is_empty() {
             return Ok(Vec::new());
         }
@@ -284,6 +287,7 @@ pub fn without_locks(stored: &Mutation) -> Option<Mutation> {
     }
     // The proposal may repeat the rows of an earlier one that was chosen.
     proposal.rows.entries = accepted.entries;
+    proposal.rows.remove_changes();
     Some(proposal.undecided())
 }
 
@@ -293,7 +297,11 @@ pub fn undecided_rows(stored: &Mutation) -> Option<Mutation> {
         accepted.transactions.is_some() && !accepted.is_decided && !accepted.entries.is_empty()
     })?;
     Some(Mutation {
-        entries: proposal.entries,
+        entries: proposal
+            .entries
+            .into_iter()
+            .filter(|entry| !entry.is_change())
+            .collect(),
         ..Mutation::new(stored.table, stored.epoch, stored.key.clone())
     })
 }

@@ -19,6 +19,7 @@ mod archive;
 mod compatible_types;
 mod consistency;
 mod create_table;
+mod feeds;
 mod indexes;
 mod jobs;
 mod keyspaces;
@@ -82,6 +83,7 @@ impl Metadata {
         let mut next = self.clone();
         next.epoch = self.epoch.next();
         let change = next.change(transformation)?;
+        next.follow_feeds(self)?;
         next.snapshot_removed_rows(self, &change);
         next.follow_placement();
         next.note_new_tables(self, &change);
@@ -96,7 +98,11 @@ impl Metadata {
                 return Ok((next, change));
             }
             Change::Nodes => return Ok((next.rebuilt(), change)),
-            Change::Backups | Change::JobStarted(_) | Change::Settings | Change::Drain(_) => {
+            Change::Backups
+            | Change::JobStarted(_)
+            | Change::Settings
+            | Change::Drain(_)
+            | Change::Feeds => {
                 return Ok((next, change));
             }
             // These changes leave the schema version that drivers see unchanged.
@@ -143,6 +149,7 @@ impl Metadata {
             Transformation::Movement(change) => self.change_movement(change),
             Transformation::View(change) => self.change_views(change),
             Transformation::Backup(change) => self.change_backups(change),
+            Transformation::Feed(change) => self.change_feeds(change),
             Transformation::Drain(change) => self.change_drains(change),
             Transformation::ChangeSetting { name, value } => {
                 self.change_setting(name, value.as_ref())
@@ -217,7 +224,9 @@ impl Metadata {
                 keyspace,
                 table,
                 if_exists,
-            } => self.drop_table(keyspace, table, *if_exists),
+            } => self
+                .check_is_not_log(keyspace, table)
+                .and_then(|()| self.drop_table(keyspace, table, *if_exists)),
             SchemaChange::CreateIndex {
                 definition,
                 if_not_exists,

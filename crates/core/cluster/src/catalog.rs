@@ -23,6 +23,7 @@ impl Metadata {
         catalog.history = crate::History::default();
         catalog.lineage = crate::Lineage::default();
         catalog.movement = None;
+        catalog.feeds = crate::FeedMetadata::default();
         catalog.waiting.clear();
         catalog.truncating.clear();
         catalog.transactions = crate::TransactionMetadata {
@@ -46,7 +47,9 @@ impl Metadata {
             keyspace.tables.retain(|_, table| {
                 let base = self.table_by_id(table.view.as_ref().map_or(table.id, |view| view.base));
                 base.is_some_and(|base| {
-                    selection.includes(&base.keyspace, &base.name) && is_kept(base)
+                    selection.includes(&base.keyspace, &base.name)
+                        && base.feed_base_name().is_none()
+                        && is_kept(base)
                 })
             });
             if !selection.table.is_empty() {
@@ -112,13 +115,13 @@ impl Metadata {
         });
     }
 
-    /// Returns the user tables other than views.
+    /// Returns the user tables other than views and the logs of change feeds.
     pub fn base_tables(&self) -> impl Iterator<Item = &Arc<TableSchema>> {
         let tables = self
             .keyspaces
             .values()
             .flat_map(|keyspace| keyspace.tables.values());
-        tables.filter(|table| table.view.is_none())
+        tables.filter(|table| table.view.is_none() && table.feed_base_name().is_none())
     }
 
     pub(crate) fn saved_tables(&self, selection: &Selection) -> Vec<SavedTable> {
@@ -138,6 +141,13 @@ impl Metadata {
     pub fn check_selection(&self, selection: &Selection, place: &str) -> Result<(), Refused> {
         let Selection { keyspace, table } = selection;
         let message = match self.table(keyspace, table).map(|table| &table.view) {
+            Ok(None)
+                if self
+                    .table(keyspace, table)
+                    .is_ok_and(|table| table.feed_base_name().is_some()) =>
+            {
+                format!("{selection} is the log of a change feed, which snapshots and backups omit")
+            }
             Ok(None) => return Ok(()),
             Ok(Some(view)) => format!(
                 "{selection} is a materialized view; select its base table {}, which includes it",

@@ -11,6 +11,7 @@
 
 mod backups;
 mod consistency;
+mod feeds;
 mod indexes;
 mod legacy;
 mod roles;
@@ -65,7 +66,8 @@ impl Metadata {
     /// Encodes a snapshot. Equal states have equal encodings.
     pub fn encode(&self) -> Bytes {
         let mut out = self.encode_without_backups();
-        let has_transactions = self.transactions != TransactionMetadata::default();
+        let has_transactions =
+            self.feeds.is_used || self.transactions != TransactionMetadata::default();
         let has_lineage = has_transactions || self.lineage.head().is_some();
         let has_history = has_lineage || self.history.head() != 0;
         let has_settings = has_history || self.settings != ClusterSettings::default();
@@ -83,6 +85,9 @@ impl Metadata {
         }
         if has_transactions {
             self.transactions.write(&mut out);
+        }
+        if self.feeds.is_used {
+            self.feeds.write(&mut out);
         }
         out.into()
     }
@@ -175,6 +180,9 @@ impl Metadata {
         if level >= Level::TRANSACTIONS && reader.peek().is_some() {
             metadata.transactions = Coded::read(reader)?;
         }
+        if level >= Level::FEEDS && reader.peek().is_some() {
+            metadata.feeds = Coded::read(reader)?;
+        }
         reader.finish()?;
         check(&metadata)?;
         Ok(metadata.rebuilt())
@@ -237,6 +245,7 @@ impl Transformation {
                 Level::TIMELINES
             }
             Self::Backup(_) => Level::BACKUPS,
+            Self::Feed(_) => Level::FEEDS,
             Self::Drain(_) => Level::TRANSACTIONS,
             Self::ChangeSetting { .. } => Level::LIVE_SETTINGS,
             Self::Schema(
@@ -303,6 +312,7 @@ fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
     if metadata.level < Level::RATE_LIMITS && metadata.has_rate_limits() {
         return corrupt(format!("a rate limit at format level {}", metadata.level));
     }
+    feeds::check(metadata)?;
     consistency::check(metadata)?;
     roles::check(metadata)
 }

@@ -20,6 +20,7 @@ mod constraint;
 mod describe;
 mod dropped_columns;
 mod error;
+mod feed;
 mod history;
 mod index;
 mod legacy;
@@ -66,6 +67,7 @@ pub use describe::{
 };
 pub use dropped_columns::DroppedColumns;
 pub use error::Refused;
+pub use feed::{Feed, FeedChange, FeedMetadata, log_table};
 pub use history::{Ancestry, History, HistoryMark, PeerClaim, PeerHistories, RESTART_HOLD};
 pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
@@ -78,8 +80,8 @@ pub use movement::{
 };
 pub use node::{Node, NodeState};
 pub use options::{
-    Property, RateLimit, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy, TableConsistency,
-    TableOptions, TransactionalMode, check_staleness_bound, staleness_bound,
+    FeedOptions, Property, RateLimit, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy,
+    TableConsistency, TableOptions, TransactionalMode, check_staleness_bound, staleness_bound,
 };
 pub use quorate_ring::ReplicationStrategy;
 pub use quorum::QuorumPolicy;

@@ -63,6 +63,8 @@ pub struct Metadata {
     pub lineage: crate::Lineage,
     /// The transactional tables and their drains.
     pub transactions: crate::TransactionMetadata,
+    /// The change feeds.
+    pub feeds: crate::FeedMetadata,
     derived: Arc<Derived>,
 }
 
@@ -128,6 +130,7 @@ impl PartialEq for Metadata {
             && self.history == other.history
             && self.lineage == other.lineage
             && self.transactions == other.transactions
+            && self.feeds == other.feeds
     }
 }
 
@@ -154,6 +157,7 @@ impl Metadata {
             history: History::default(),
             lineage: crate::Lineage::default(),
             transactions: crate::TransactionMetadata::default(),
+            feeds: crate::FeedMetadata::default(),
             derived: Arc::default(),
         }
     }

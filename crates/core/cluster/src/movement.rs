@@ -202,6 +202,14 @@ impl Metadata {
         if access == Access::Write && self.views_since(table.id, epoch).next().is_some() {
             return true; // VW2
         }
+        // The write lacks its entry for the outbox.
+        if access == Access::Write
+            && self
+                .feed_of(table.id)
+                .is_some_and(|feed| epoch < feed.id.epoch)
+        {
+            return true;
+        }
         // These options change without a movement.
         let consistency = &table.options.consistency;
         let restricts_reads =

@@ -4,6 +4,7 @@
 //! `crc_check_chance`, …). The effect of each option is implemented by the code that reads it.
 
 mod consistency;
+mod feed;
 mod maps;
 mod property;
 mod rate_limit;
@@ -11,6 +12,7 @@ mod speculative_retry;
 mod transactional_mode;
 
 pub use consistency::{TableConsistency, check_staleness_bound, staleness_bound};
+pub use feed::FeedOptions;
 pub use property::Property;
 pub use rate_limit::RateLimit;
 pub use speculative_retry::{SpeculativeRetry, SpeculativeRetryPolicy};
@@ -54,8 +56,8 @@ pub struct TableOptions {
     pub bloom_filter_fp_chance: f64,
     /// `keys` and `rows_per_partition`.
     pub caching: BTreeMap<String, String>,
-    /// Change data capture; always false so far.
-    pub cdc: bool,
+    /// The change feed, if it is enabled.
+    pub cdc: Option<FeedOptions>,
     /// A free-form description.
     pub comment: String,
     /// `class` (full name) and its options.
@@ -99,7 +101,7 @@ impl Default for TableOptions {
             allow_auto_snapshot: true,
             bloom_filter_fp_chance: 0.01,
             caching: maps::default_caching(),
-            cdc: false,
+            cdc: None,
             comment: String::new(),
             compaction: maps::default_compaction(),
             compression: maps::default_compression(),
@@ -159,7 +161,7 @@ impl TableOptions {
                 Property::double(self.bloom_filter_fp_chance),
             ),
             ("caching", Property::Map(self.caching.clone())),
-            ("cdc", Property::bare(self.cdc)),
+            ("cdc", FeedOptions::to_property(self.cdc)),
             ("comment", Property::quoted(&self.comment)),
             ("compaction", Property::Map(self.compaction.clone())),
             ("compression", Property::Map(self.compression.clone())),
@@ -222,7 +224,7 @@ impl TableOptions {
             "allow_auto_snapshot" => self.allow_auto_snapshot = property.boolean(name)?,
             "bloom_filter_fp_chance" => self.bloom_filter_fp_chance = property.number(name)?,
             "caching" => self.caching = maps::caching(property.map(name)?)?,
-            "cdc" => self.cdc = property.boolean(name)?,
+            "cdc" => self.cdc = FeedOptions::parse(self.cdc, property)?,
             "comment" => property.text(name)?.clone_into(&mut self.comment),
             "compaction" => self.compaction = maps::compaction(property.map(name)?)?,
             "compression" => self.compression = maps::compression(property.map(name)?)?,
@@ -305,11 +307,6 @@ impl TableOptions {
             return refused(format!(
                 "max_index_interval must be greater than or equal to min_index_interval ({min}) (got {max})"
             ));
-        }
-        if self.cdc {
-            return refused(
-                "cdc cannot be enabled: change data capture is not supported".to_owned(),
-            );
         }
         Ok(())
     }

@@ -28,6 +28,8 @@ pub enum Transformation {
     Backup(BackupChange),
     /// Pauses of the transactions on some tables.
     Drain(DrainChange),
+    /// A record about change feeds.
+    Feed(crate::FeedChange),
     /// Sets or resets a live setting for the whole cluster.
     ChangeSetting {
         /// The name of the setting.
@@ -491,6 +493,8 @@ pub enum Change {
     Settings,
     /// The drain with this ID started, advanced or was cancelled.
     Drain(Epoch),
+    /// A record about change feeds was added.
+    Feeds,
     /// A keyspace, by name.
     KeyspaceCreated(String),
     /// A keyspace's replication or durability, by name.

@@ -27,6 +27,8 @@ pub enum EntryKind {
     Static = 0x30,
     /// A row. Suffix: kind, framed clustering (just `38` for a table without clustering columns).
     Row = 0x40,
+    /// An entry for the outbox of a change feed (see [`crate::change`]). It is never stored in the partition.
+    Change = 0x48,
     /// The partition's Paxos state (see [`crate::paxos_state`]). Suffix: the kind alone. It sorts after the rows that it
     /// refers to, so streaming in key order transfers those rows first.
     PaxosState = 0x50,
@@ -176,11 +178,12 @@ pub fn token_bounds(range: TokenRange) -> (Vec<u8>, Option<Vec<u8>>) {
 
 impl EntryKind {
     /// Every kind, in storage order.
-    pub const EVERY: [Self; 5] = [
+    pub const EVERY: [Self; 6] = [
         Self::Header,
         Self::RangeTombstone,
         Self::Static,
         Self::Row,
+        Self::Change,
         Self::PaxosState,
     ];
 
@@ -208,6 +211,8 @@ impl EntryKind {
             Self::RangeTombstone => split_range_tombstone(suffix).map(|_| kind),
             Self::Row if is_row_suffix(suffix) => Ok(kind),
             Self::Row => error("a framed clustering"),
+            Self::Change if crate::change::split_suffix(suffix).is_some() => Ok(kind),
+            Self::Change => error("an outbox and a change ID"),
         }
     }
 }

@@ -8,12 +8,15 @@
 //! lightweight transactions is in [`paxos_state`], and secondary indexes are in [`index`].
 
 pub mod analyzer;
+pub mod change;
 pub mod counter;
+pub mod field;
 pub mod fragment;
 pub mod index;
 pub mod key;
 pub mod memory;
 pub mod mutation;
+pub mod outbox;
 pub mod partition;
 pub mod paxos_state;
 mod range_tombstones;

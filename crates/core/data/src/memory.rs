@@ -5,6 +5,7 @@
 //! tests compare their results with it.
 
 use crate::key::{is_hidden, partition_prefix, split_key, split_range_tombstone, token_bounds};
+use crate::outbox::MemoryOutboxes;
 use crate::partition::{Pair, PairCursor, Pairs, RangeTombstones};
 use crate::paxos_state::is_purgeable;
 use crate::reconcile::{SweepVerdict, merge_or_quarantine, sweep};
@@ -20,6 +21,8 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemoryTable {
     entries: BTreeMap<Vec<u8>, Bytes>,
+    /// The unpublished changes. [`Self::apply`] leaves them alone.
+    pub outboxes: MemoryOutboxes,
 }
 
 /// The statistics of a sweep (tombstone GC).
@@ -46,7 +49,7 @@ impl MemoryTable {
     /// Merges a mutation in.
     pub fn apply(&mut self, mutation: &Mutation) {
         let prefix = partition_prefix(mutation.token(), &mutation.key);
-        for entry in &mutation.entries {
+        for entry in mutation.stored_entries() {
             let mut key = Vec::with_capacity(prefix.len() + entry.suffix.len());
             key.extend_from_slice(&prefix);
             key.extend_from_slice(&entry.suffix);
@@ -62,10 +65,11 @@ impl MemoryTable {
         }
     }
 
-    /// Removes the partitions outside a token range.
+    /// Removes the partitions outside a token range, and the outboxes.
     pub fn keep(&mut self, range: TokenRange) {
         let is_inside = is_inside(range);
         self.entries.retain(|key, _| is_inside(key));
+        self.outboxes = MemoryOutboxes::default();
     }
 
     /// Returns a copy that contains only the mutation's partition.
@@ -77,6 +81,7 @@ impl MemoryTable {
             .range::<[u8], _>((Included(&prefix[..]), Unbounded));
         let inside = from.take_while(|(key, _)| key.starts_with(&prefix));
         Self {
+            outboxes: MemoryOutboxes::default(),
             entries: inside
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect(),
@@ -180,7 +185,10 @@ fn sweep_partition(
                 let slice = split_range_tombstone(suffix)?;
                 ranges.extend(view.deletion().map(|tombstone| (slice, tombstone)));
             }
-            Some(EntryKind::Static | EntryKind::Row | EntryKind::PaxosState) | None => {}
+            Some(
+                EntryKind::Static | EntryKind::Row | EntryKind::Change | EntryKind::PaxosState,
+            )
+            | None => {}
         }
     }
     let ranges = RangeTombstones::new(ranges);
@@ -191,7 +199,7 @@ fn sweep_partition(
         let kind = EntryKind::of_suffix(suffix);
         let covering = match kind {
             // No tombstone covers Paxos state.
-            Some(EntryKind::PaxosState) => continue,
+            Some(EntryKind::Change | EntryKind::PaxosState) => continue,
             Some(EntryKind::Header) | None => None,
             Some(EntryKind::RangeTombstone | EntryKind::Static) => deletion,
             Some(EntryKind::Row) => {
@@ -256,7 +264,11 @@ impl Pairs for MemoryTable {
     type Cursor<'a> = MemoryCursor<'a>;
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Infallible> {
-        Ok(self.entries.get(key).cloned())
+        Ok(self
+            .entries
+            .get(key)
+            .or_else(|| self.outboxes.get(key))
+            .cloned())
     }
 
     fn cursor<'a>(&'a self, lower: &[u8], upper: Option<&[u8]>) -> MemoryCursor<'a> {

@@ -95,7 +95,7 @@ pub struct CorruptMutation {
 /// Halves an entry recursively until each part fits or is a single cell. Its tombstones go into the first part.
 fn split(entry: Entry, bytes_max: usize) -> Vec<Entry> {
     let is_paxos_state = EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::PaxosState);
-    if is_paxos_state || entry.fragment.len() <= bytes_max {
+    if is_paxos_state || entry.is_change() || entry.fragment.len() <= bytes_max {
         return vec![entry];
     }
     let Ok(mut first) = Row::decode(&entry.fragment) else {
@@ -246,15 +246,26 @@ impl Mutation {
     pub fn only_deletes(&self) -> bool {
         let is_deleted = |cell: &Cell| matches!(cell.state, CellState::Tombstone { .. });
         let only_deletes = |row: Row| row.liveness.is_none() && row.cells.iter().all(is_deleted);
-        let mut entries = self.entries.iter();
-        entries.all(|entry| Row::decode_shared(&entry.fragment).is_ok_and(only_deletes))
+        self.stored_entries()
+            .all(|entry| Row::decode_shared(&entry.fragment).is_ok_and(only_deletes))
     }
 
-    /// Returns whether the mutation changes the partition's Paxos state. Such a mutation is synced before it is
-    /// acknowledged, regardless of the commit log's sync mode.
+    /// Returns whether the mutation changes the partition's Paxos state.
     pub fn has_paxos_state(&self) -> bool {
         let last = self.entries.last();
         last.is_some_and(|last| last.suffix.first() == Some(&EntryKind::PaxosState.byte()))
+    }
+
+    /// Returns whether the mutation is synced before it is acknowledged, regardless of the commit log's sync mode.
+    #[inline]
+    pub fn must_sync(&self) -> bool {
+        self.has_paxos_state() || self.table.is_feed_log()
+    }
+
+    /// Returns the entries that are stored in the partition.
+    #[inline]
+    pub fn stored_entries(&self) -> impl Iterator<Item = &Entry> + Clone {
+        self.entries.iter().filter(|entry| !entry.is_change())
     }
 
     /// Returns the partition's token.
@@ -280,6 +291,8 @@ impl Mutation {
             match our.suffix.cmp(&their.suffix) {
                 Ordering::Less => entries.extend(ours.next()),
                 Ordering::Greater => entries.extend(theirs.next()),
+                // Two copies of one change.
+                Ordering::Equal if our.is_change() => drop(theirs.next()),
                 Ordering::Equal => {
                     entries.push(Entry {
                         suffix: our.suffix.clone(),
@@ -353,6 +366,14 @@ impl Mutation {
                 return Err(error("an entry after the one before it"));
             }
             let fragment = input.sized_shared(&bytes, "an entry's fragment")?;
+            if kind == EntryKind::Change {
+                let entry = Entry { suffix, fragment };
+                if !crate::change::is_valid(&entry) {
+                    return Err(error("a change, or the IDs of published changes"));
+                }
+                entries.push(entry);
+                continue;
+            }
             let start = input.offset().saturating_sub(fragment.len());
             let view = FragmentView::parse(&fragment).map_err(|corrupt| CorruptMutation {
                 offset: start.saturating_add(corrupt.offset),
@@ -366,6 +387,7 @@ impl Mutation {
                 EntryKind::RangeTombstone
                 | EntryKind::Static
                 | EntryKind::Row
+                | EntryKind::Change
                 | EntryKind::PaxosState => {}
             }
             if !is_valid_for_kind(kind, &view) {
@@ -418,6 +440,7 @@ fn read_head(input: &mut ByteReader<'_>) -> Result<(TableId, Epoch), CorruptMuta
 /// state holds only cells, and static rows have no liveness.
 fn is_valid_for_kind(kind: EntryKind, view: &FragmentView<'_>) -> bool {
     match kind {
+        EntryKind::Change => false,
         EntryKind::Row => !view.has_range_tombstones(),
         EntryKind::Static => view.liveness().is_none() && !view.has_range_tombstones(),
         EntryKind::Header => view.liveness().is_none() && view.is_without_columns(),

@@ -195,7 +195,10 @@ fn look_up<P: Pairs>(
     let prefix = partition_prefix(Token::of_key(key), key);
     let mut entries = Vec::with_capacity(suffixes.len());
     for suffix in suffixes {
-        let found = pairs.get(&[&prefix[..], suffix].concat());
+        let found = match crate::change::split_suffix(suffix) {
+            Some((outbox, Some(id))) => pairs.get(&outbox.key(id)),
+            _ => pairs.get(&[&prefix[..], suffix].concat()),
+        };
         let found = found.map_err(ReadError::Store)?;
         entries.extend(found.map(|fragment| Entry {
             suffix: suffix.clone(),

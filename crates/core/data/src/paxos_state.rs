@@ -10,9 +10,9 @@
 //!
 //! * **RE1** Decided Paxos state is never stored without the rows that it refers to.
 
-mod field;
 mod message;
 mod step;
+mod swap;
 mod transactions;
 
 pub use message::{
@@ -20,8 +20,10 @@ pub use message::{
     Propose, Reply, RequestKind, RoundReport, Statement,
 };
 pub use step::{Commit, CommittedWrite, Reads, Step, StepRequest, StepResult};
+pub use swap::Swap;
 pub use transactions::{ATTEMPT_AGE_MAX_MICROS, Lock, Record, TransactionState};
 
+use crate::field::Field;
 use crate::fragment::reader::{ByteReader, DecodeError};
 use crate::key::paxos_state_suffix;
 use crate::read::digest::murmur3;
@@ -30,7 +32,6 @@ use crate::{
     Mutation, Row,
 };
 use bytes::Bytes;
-use field::Field;
 use quorate_types::{Ballot, HostId, ProtocolBug};
 use std::fmt;
 use uuid::Uuid;
@@ -276,7 +277,17 @@ pub struct Proposal {
 impl Proposal {
     /// Returns the mutation that stores the proposal as accepted but undecided. It writes only the Paxos state.
     pub fn undecided(&self) -> Mutation {
-        self.with_paxos_state(false, Vec::new(), self.rows.entries.clone())
+        let mut applied = Vec::new();
+        if ProtocolBug::OutboxOnAccept.is_injected() {
+            applied.extend(
+                self.rows
+                    .entries
+                    .iter()
+                    .filter(|entry| entry.is_change())
+                    .cloned(),
+            );
+        }
+        self.with_paxos_state(false, applied, self.rows.entries.clone())
     }
 
     /// Returns the mutation that commits the proposal after a majority has accepted it: the rows, and Paxos state that

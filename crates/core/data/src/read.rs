@@ -95,7 +95,7 @@ impl Limits {
 }
 
 /// A position between two entries of a table, in read order. It is identified by the preceding entry.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     /// The partition's token.
     pub token: Token,

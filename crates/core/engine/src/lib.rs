@@ -29,6 +29,7 @@ pub use snapshots::{SnapshotRequest, StoredSnapshot};
 use bytes::Bytes;
 use journal::{ChangePage, Cursor, Visit};
 use quorate_cluster::TableSchema;
+use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::PartitionEstimate;
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
@@ -126,6 +127,17 @@ pub trait Engine: Send + Sync + 'static {
     ) -> impl Future<Output = Result<DataReply, EngineError>> + Send {
         self.read(command)
     }
+
+    /// Describes the outboxes of a table that may have changes. Does not read the disk.
+    fn outboxes(&self, table: TableId) -> Vec<OutboxSummary>;
+
+    /// Returns the first page of an outbox. Mutations add and remove its changes ([`quorate_data::change`]).
+    fn read_outbox(
+        &self,
+        table: TableId,
+        outbox: OutboxId,
+        query: OutboxQuery,
+    ) -> impl Future<Output = Result<OutboxPage, EngineError>> + Send;
 
     /// Applies the schema: empties truncated tables, creates new ones, drops absent ones and applies changed options.
     /// Takes milliseconds of disk I/O per changed table.

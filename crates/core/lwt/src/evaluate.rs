@@ -10,6 +10,7 @@ pub use transactions::{READ_LIMIT, TransactionGate};
 
 use crate::{Promises, RequestStatus, RoundError};
 use bytes::Bytes;
+use quorate_data::change::{ChangeId, FeedId};
 use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
 use quorate_data::paxos_state::{
@@ -134,6 +135,8 @@ pub struct Evaluation<'r> {
     transactions: Option<TransactionState>,
     /// Whether a step needs the proposal, even if it has no outcome.
     has_steps: bool,
+    /// The change feed of the table.
+    feed: Option<FeedId>,
 }
 
 impl<'r> Evaluation<'r> {
@@ -155,6 +158,7 @@ impl<'r> Evaluation<'r> {
             rows: empty,
             transactions: transactions::initial_state(snapshot, before),
             has_steps: false,
+            feed: None,
         };
         for merged in write_reads.filter_map(|read| snapshot.merged.get(read)) {
             let partitions = merged.reply.partitions.iter();
@@ -167,6 +171,12 @@ impl<'r> Evaluation<'r> {
             evaluation.load(undecided.entries.clone());
         }
         evaluation
+    }
+
+    /// Makes each write of the round a change in a feed.
+    #[must_use]
+    pub fn with_feed(self, feed: Option<FeedId>) -> Self {
+        Self { feed, ..self }
     }
 
     /// Makes entries visible to the conditions.
@@ -314,7 +324,13 @@ impl<'r> Evaluation<'r> {
     }
 
     /// Adds a write to the proposal, and makes it visible to the following requests.
-    fn write(&mut self, mutation: Mutation) {
+    fn write(&mut self, mut mutation: Mutation, timestamp: u64, request: RequestId) {
+        let transaction = mutation.take_tag();
+        if let Some(feed) = self.feed {
+            let id = ChangeId::of_request(timestamp, request.unique, &mutation.key);
+            mutation.epoch = self.rows.epoch;
+            feed.stamp_copy(&mut mutation, id, transaction);
+        }
         self.table.apply(&mutation);
         let empty = Mutation::new(self.rows.table, self.rows.epoch, self.rows.key.clone());
         self.rows = std::mem::replace(&mut self.rows, empty).merge(mutation);
@@ -356,7 +372,7 @@ impl<'r> Evaluation<'r> {
                 if let Some(transactions) = &mut self.transactions {
                     transactions.version = u64::try_from(check.timestamp.micros()).unwrap_or(0);
                 }
-                self.write(mutation);
+                self.write(mutation, check.timestamp.micros().unsigned_abs(), check.id);
                 self.evaluated.push((check.id, LwtOutcome::Applied));
                 Evaluated::Reply(RoundReply::Applied)
             }

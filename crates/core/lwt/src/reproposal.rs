@@ -2,9 +2,10 @@
 //! decided one if a replica lacks it.
 
 use crate::evaluate::Change;
+use quorate_data::change::{FeedId, split_suffix};
 use quorate_data::paxos_state::{Accepted, LwtOutcome, PaxosInstance, Proposal, RequestId};
 use quorate_data::{Entry, Mutation};
-use quorate_types::{Ballot, Epoch};
+use quorate_types::{Ballot, Epoch, ProtocolBug};
 use std::collections::BTreeMap;
 
 /// The maximum number of earlier outcomes that a round re-proposes.
@@ -16,6 +17,7 @@ pub struct Reproposal<'r> {
     instance: &'r PaxosInstance,
     rows: Mutation,
     outcomes: BTreeMap<RequestId, LwtOutcome>,
+    feed: Option<FeedId>,
 }
 
 /// A decided change that is too large to re-propose. It must be sent to the replicas that lack it, and then the round
@@ -42,7 +44,27 @@ impl<'r> Reproposal<'r> {
             instance,
             rows,
             outcomes,
+            feed: None,
         }
+    }
+
+    /// Adds an undecided change that predates the table's feed to that feed. Must precede [`Self::with_decided`].
+    #[must_use]
+    pub fn with_feed(mut self, feed: Option<FeedId>, mutation_bytes_max: usize) -> Self {
+        self.feed = feed;
+        match feed {
+            Some(feed) if !ProtocolBug::UndecidedWithoutChanges.is_injected() => {
+                feed.adopt(&mut self.rows);
+                // Without room for a copy, the entry stands for all rows of the proposal. One that exceeded the limit
+                // would block the partition forever.
+                if self.rows.encoded_len() < mutation_bytes_max / 3 {
+                    let changes = self.rows.detach_changes();
+                    self.rows = self.rows.merge(changes);
+                }
+            }
+            _ => self.rows.remove_changes(),
+        }
+        self
     }
 
     /// Adds the last decided change. `entries` are its rows as they are stored now.
@@ -52,9 +74,16 @@ impl<'r> Reproposal<'r> {
     pub fn with_decided(
         mut self,
         last: &Accepted,
-        entries: Vec<Entry>,
+        mut entries: Vec<Entry>,
         mutation_bytes_max: usize,
     ) -> Result<Self, CatchUp> {
+        let current_feed = self.feed.map(|feed| feed.epoch);
+        entries.retain(|entry| {
+            split_suffix(&entry.suffix).is_none_or(|(outbox, _)| {
+                Some(outbox.feed) == current_feed
+                    && !ProtocolBug::DecidedWithoutChanges.is_injected()
+            })
+        });
         let all = self.rows.entries.iter().chain(&entries);
         let bytes: usize = all
             .map(|entry| entry.suffix.len() + entry.fragment.len())
@@ -88,12 +117,16 @@ impl<'r> Reproposal<'r> {
 
     /// Returns the proposal of a round, from its own change and the re-proposed ones.
     pub fn into_proposal(self, ballot: Ballot, change: Change) -> Proposal {
+        let mut rows = change.rows.merge(self.rows);
+        if let Some(feed) = self.feed {
+            feed.exempt(&mut rows);
+        }
         Proposal {
             ballot,
             datacenter: self.instance.datacenter.clone(),
             evaluated: change.evaluated,
             reproposed: self.outcomes.into_iter().collect(),
-            rows: change.rows.merge(self.rows),
+            rows,
             transactions: change.transactions,
         }
     }

@@ -5,7 +5,11 @@ use quorate_types::{Permission, RequestError};
 
 /// Returns the resource whose permissions govern a table. For a view, this is its base table.
 pub(crate) fn of_table(table: &TableSchema) -> Resource {
-    let base = table.view.as_ref().map(|view| &view.base_name);
+    let base = table
+        .view
+        .as_ref()
+        .map(|view| view.base_name.as_str())
+        .or_else(|| table.feed_base_name());
     Resource::table(&table.keyspace, base.unwrap_or(&table.name))
 }
 

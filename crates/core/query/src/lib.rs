@@ -31,7 +31,8 @@
 //! | `write` | INSERT, UPDATE, DELETE, BATCH, transactions and bulk loads; IF is evaluated on rows as SELECT returns them |
 //! | `schema` | statements that change or describe the schema and roles |
 //!
-//! In addition, [`view`] maps base table rows to their entries in materialized views.
+//! In addition, [`view`] maps base table rows to their entries in materialized views, and [`changes`] decodes the
+//! writes in a change feed.
 //!
 //! # Invariants
 //!
@@ -44,6 +45,7 @@
 mod authorize;
 mod budget;
 mod calls;
+pub mod changes;
 mod digest;
 mod error;
 mod explanation;

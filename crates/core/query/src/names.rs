@@ -94,6 +94,7 @@ impl<'a> Names<'a> {
         let table = self.table_or_view(name)?;
         match table.view {
             Some(_) => Err(invalid(refusal)),
+            None if table.feed_base_name().is_some() => Err(invalid(table.read_only_log_message())),
             None => Ok(table),
         }
     }

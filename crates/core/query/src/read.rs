@@ -15,7 +15,7 @@ mod paging;
 mod planner;
 mod projection;
 mod pushdown;
-mod rows;
+pub(crate) mod rows;
 mod transaction;
 
 pub use execution::SelectExecution;

@@ -418,7 +418,7 @@ impl<'a> ViewMapping<'a> {
                     range.contains(clustering)
                 }
                 Some(EntryKind::Row) => entry.suffix.get(1..) == Some(clustering),
-                Some(EntryKind::Static | EntryKind::PaxosState) | None => false,
+                Some(EntryKind::Static | EntryKind::Change | EntryKind::PaxosState) | None => false,
             };
             if covers_row {
                 let row = Row::decode_shared(&entry.fragment).map_err(corrupt)?;

@@ -5,11 +5,13 @@
 //! and encodes the [`Response`] or [`Failure`]. The crate also accounts for the memory that clients use
 //! (`Memory`) and limits the requests in flight on a connection (`ResponseThrottle`). Start with [`Frontend`].
 
+mod changes;
 mod markers;
 mod memory;
 mod shedding;
 mod throttle;
 
+pub use changes::{ChangeEvent, ChangePage, LoggedChange, Subscription};
 pub use markers::{check_marker_digest, marker_digest};
 pub use memory::{
     FREE_BYTES, Memory, MemoryExhausted, PAGE_BYTES, RESULT_BYTES_MAX, Reservation, SLOW_AFTER,
@@ -360,6 +362,13 @@ pub trait Frontend: Clone + Send + Sync + 'static {
     /// Runs a bulk load.
     fn load_rows(&self, request: Load)
     -> impl Future<Output = Result<Loaded, RequestError>> + Send;
+
+    /// Returns the next page of a change feed. If there is no event for a few seconds, the page is empty. After an error or
+    /// a cancellation, the subscription must be discarded.
+    fn next_changes(
+        &self,
+        subscription: &mut Subscription,
+    ) -> impl Future<Output = Result<ChangePage, quorate_feed::FeedError>> + Send;
 
     /// Returns the reason why a starting node cannot serve clients yet, or `None` once it can.
     fn waits_for(&self) -> Option<Arc<String>>;

@@ -40,6 +40,24 @@ impl fmt::Display for ClusterId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TableId(pub Uuid);
 
+impl TableId {
+    /// The first 48 bits of the ID of every change feed's log.
+    const FEED_LOG_PREFIX: u128 = 0xfeed_106f_eed1;
+
+    /// Returns the ID of a change feed's log. `index` distinguishes the feeds that one epoch enables.
+    pub const fn of_feed_log(feed: Epoch, index: u16) -> Self {
+        Self(Uuid::from_u128(
+            Self::FEED_LOG_PREFIX << 80 | (index as u128) << 64 | feed.0 as u128,
+        ))
+    }
+
+    /// Returns whether this is the ID of a change feed's log.
+    #[inline]
+    pub const fn is_feed_log(self) -> bool {
+        self.0.as_u128() >> 80 == Self::FEED_LOG_PREFIX
+    }
+}
+
 impl fmt::Display for TableId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -103,6 +103,52 @@ pub enum ProtocolBug {
     ReplayIgnoresRecords,
     /// A backup reads the live rows of transactional tables.
     BackupReadsLiveTables,
+    /// An undecided proposal puts its changes into the outbox.
+    OutboxOnAccept,
+    /// A round re-proposes the rows of an undecided proposal without its changes.
+    UndecidedWithoutChanges,
+    /// A round re-proposes the rows of a decided proposal without its changes.
+    DecidedWithoutChanges,
+    /// A sequencer releases changes after an append that has failed.
+    ReleaseUnpublished,
+    /// A sequencer treats the changes of a failed append as published.
+    CacheUnpublishedIds,
+    /// A sequencer keeps its cached change IDs after an append has failed.
+    KeepIdsAfterConflict,
+    /// A sequencer does not read the change IDs in the log.
+    IdsOnlyInMemory,
+    /// An append does not check the head of its stream.
+    UnconditionalAppend,
+    /// A sequencer ignores the changes before its previous horizon.
+    PullAfterLastId,
+    /// A node leaves the cluster without handing over its outboxes.
+    LeaveWithOutbox,
+    /// A sequencer asks only the current replicas of its stream.
+    PullFromReplicasOnly,
+    /// A sequencer collects changes however recent they are.
+    NoHorizon,
+    /// A full page of an outbox does not lower the horizon.
+    IgnoreFullPage,
+    /// A sequencer publishes without the outboxes of a read quorum.
+    PassWithoutQuorum,
+    /// TRUNCATE does not wait for the outboxes to be empty.
+    TruncateWithOutbox,
+    /// A change from before a TRUNCATE is published after it.
+    PublishTruncated,
+    /// A sequencer uses the page of a replica that has newer metadata.
+    IgnoreNewerEpoch,
+    /// A write that is planned again after a TRUNCATE keeps its change ID.
+    KeepIdAcrossTruncate,
+    /// A consumer of a feed skips the segments that a replica lacks.
+    SkipHole,
+    /// A consumer of a feed skips the segments that have expired.
+    SkipExpired,
+    /// The feed time follows the sequencer's clock, even backwards.
+    FeedTimeFromClock,
+    /// A time window of a feed is answered before the log reaches its end.
+    WindowBeyondHead,
+    /// The current rows of a change are delivered although they lack the change.
+    RowsWithoutWriteBack,
 }
 
 impl ProtocolBug {

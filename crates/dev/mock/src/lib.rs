@@ -282,6 +282,7 @@ struct MockService {
 impl Quorate for MockService {
     type ExecuteStreamStream = ReceiverStream<Result<proto::ExecuteResponse, Status>>;
     type SessionStream = ReceiverStream<Result<proto::SessionResponse, Status>>;
+    type ChangesStream = ReceiverStream<Result<proto::ChangesResponse, Status>>;
     type WatchStream = ReceiverStream<Result<proto::ClusterSnapshot, Status>>;
 
     async fn execute(
@@ -368,6 +369,13 @@ impl Quorate for MockService {
             }
         });
         Ok(tonic::Response::new(ReceiverStream::new(outgoing)))
+    }
+
+    async fn changes(
+        &self,
+        _: tonic::Request<proto::ChangesRequest>,
+    ) -> Result<tonic::Response<Self::ChangesStream>, Status> {
+        Err(Status::unimplemented("the mock has no change feed"))
     }
 
     async fn watch(

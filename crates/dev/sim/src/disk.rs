@@ -61,6 +61,7 @@ impl Disk {
             return Err(EngineError::Stale(id));
         }
         table.apply(mutation);
+        table.outboxes.apply(mutation);
         self.journals.note(mutation);
         self.log_position += 1;
         Ok(())

@@ -24,6 +24,7 @@ use bytes::Bytes;
 use periodic_sync::PeriodicSync;
 use quorate_cluster::TableSchema;
 use quorate_data::memory::MemoryTable;
+use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::{PartitionEstimate, ReadError};
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget, partition};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
@@ -441,6 +442,35 @@ impl Engine for SimEngine {
             }
             reply
         }
+    }
+
+    fn outboxes(&self, table: TableId) -> Vec<OutboxSummary> {
+        let stored = lock(&self.0.disk);
+        stored
+            .tables
+            .get(&table)
+            .map_or_else(Vec::new, |table| table.outboxes.summaries())
+    }
+
+    async fn read_outbox(
+        &self,
+        table: TableId,
+        outbox: OutboxId,
+        query: OutboxQuery,
+    ) -> Result<OutboxPage, EngineError> {
+        if self
+            .outboxes(table)
+            .iter()
+            .any(|summary| summary.outbox == outbox)
+        {
+            self.0.executor.sleep(self.read_latency()).await;
+        }
+        let stored = lock(&self.0.disk);
+        let table = stored
+            .tables
+            .get(&table)
+            .ok_or(EngineError::UnknownTable(table))?;
+        Ok(table.outboxes.read(outbox, query))
     }
 
     async fn set_tables(&self, tables: Vec<Arc<TableSchema>>) -> Result<(), EngineError> {

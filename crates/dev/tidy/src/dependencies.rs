@@ -75,6 +75,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-verify",
         ],
     ),
+    ("quorate-feed", &["quorate-types", "quorate-data"]),
     ("quorate-lag", &["quorate-types", "quorate-cluster"]),
     ("quorate-verify", &["quorate-types", "quorate-data"]),
     (
@@ -107,6 +108,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "quorate-request",
         &[
+            "quorate-feed",
             "quorate-types",
             "quorate-diagnostics",
             "quorate-cluster",

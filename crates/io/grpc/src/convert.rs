@@ -190,7 +190,7 @@ fn rows_to_proto(set: ResultSet, format: ValueFormat) -> proto::Rows {
     }
 }
 
-fn column(spec: &ColumnSpec) -> proto::Column {
+pub(crate) fn column(spec: &ColumnSpec) -> proto::Column {
     proto::Column {
         keyspace: spec.keyspace.clone(),
         table: spec.table.clone(),

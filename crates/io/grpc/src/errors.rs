@@ -3,6 +3,7 @@
 use crate::{proto, receipt};
 use bytes::Bytes;
 use prost::Message;
+use quorate_feed::FeedError;
 use quorate_request::Failure;
 use quorate_types::RequestError;
 use tonic::{Code, Status};
@@ -20,6 +21,27 @@ const STATUS_BYTES_MAX: usize = 7 << 10;
 
 pub(crate) fn status(error: &RequestError) -> Status {
     encode_status(code(error), &detail(error))
+}
+
+/// Converts the error of a change feed's consumer.
+pub(crate) fn feed_status(error: &FeedError) -> Status {
+    let mut message = error.to_string();
+    let code = match error {
+        FeedError::Request(error) => return status(error),
+        FeedError::Expired { oldest_micros, .. } => {
+            if let Ok(oldest) =
+                jiff::Timestamp::from_second((oldest_micros / 1_000_000).cast_signed())
+            {
+                message = format!("{message} ({oldest})");
+            }
+            Code::OutOfRange
+        }
+        FeedError::MalformedCursor => Code::InvalidArgument,
+        FeedError::ForeignCursor | FeedError::Diverged | FeedError::Disabled(_) => {
+            Code::FailedPrecondition
+        }
+    };
+    encode_status(code, &detail(&RequestError::Invalid(message)))
 }
 
 /// Converts a failure to a status, with as much of its receipt as fits.

@@ -6,6 +6,7 @@
 
 mod admin_access;
 mod admission;
+mod changes;
 mod connection;
 mod convert;
 mod errors;

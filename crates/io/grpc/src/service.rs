@@ -3,7 +3,7 @@
 use crate::admission::{Caller, Unsent, UnsentResponses};
 use crate::proto::quorate_server::Quorate;
 use crate::values::{ValueFormat, decoded_bytes, parts_bytes};
-use crate::{convert, errors, load, proto, snapshot};
+use crate::{changes, convert, errors, load, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Stream, StreamExt};
 use prost::Message;
@@ -37,7 +37,7 @@ pub(crate) struct Service<F> {
 }
 
 /// A response with its memory reservation, which is kept until it is sent.
-type Outgoing<T> = (Result<T, Status>, Unsent);
+pub(crate) type Outgoing<T> = (Result<T, Status>, Unsent);
 
 /// A stream of responses.
 pub(crate) struct ResponseStream<T> {
@@ -101,6 +101,7 @@ async fn run_detached<T: Send + 'static>(
 impl<F: Frontend> Quorate for Service<F> {
     type ExecuteStreamStream = ResponseStream<proto::ExecuteResponse>;
     type SessionStream = ResponseStream<proto::SessionResponse>;
+    type ChangesStream = ResponseStream<proto::ChangesResponse>;
     type WatchStream = ResponseStream<proto::ClusterSnapshot>;
 
     // W1 receive.
@@ -181,6 +182,22 @@ impl<F: Frontend> Quorate for Service<F> {
             caller,
             request.into_inner(),
             responses,
+            self.stops.clone(),
+        ));
+        Ok(streaming_response(outgoing))
+    }
+
+    async fn changes(
+        &self,
+        request: Request<proto::ChangesRequest>,
+    ) -> Result<Response<Self::ChangesStream>, Status> {
+        let caller = Caller::of(&request)?;
+        let (pages, outgoing) = mpsc::channel(1);
+        tokio::spawn(changes::serve(
+            self.frontend.clone(),
+            request.into_inner(),
+            caller,
+            pages,
             self.stops.clone(),
         ));
         Ok(streaming_response(outgoing))

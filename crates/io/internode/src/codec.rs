@@ -51,6 +51,7 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
             epoch: epoch.0,
         }),
         PeerRequest::Lwt(message) => RequestBody::Lwt(message),
+        PeerRequest::Feed(message) => RequestBody::Feed(message),
         PeerRequest::Repair { mutation, read_at } => RequestBody::Repair(proto::Repair {
             mutation,
             read_at: read_at.0,
@@ -145,6 +146,7 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
             epoch: Epoch(hint.epoch),
         },
         RequestBody::Lwt(message) => PeerRequest::Lwt(message),
+        RequestBody::Feed(message) => PeerRequest::Feed(message),
         RequestBody::Repair(repair) => PeerRequest::Repair {
             mutation: repair.mutation,
             read_at: NowInSeconds(repair.read_at),
@@ -230,6 +232,7 @@ pub(crate) fn reply_to_proto(reply: PeerReply) -> ReplyBody {
         PeerReply::NotCounted => ReplyBody::NotCounted(proto::Nothing {}),
         PeerReply::Stale => ReplyBody::Stale(proto::Nothing {}),
         PeerReply::Lwt(reply) => ReplyBody::Lwt(reply),
+        PeerReply::Feed(reply) => ReplyBody::Feed(reply),
         PeerReply::Data(rows) => ReplyBody::Data(rows),
         PeerReply::Lag(bytes) => ReplyBody::Lag(bytes),
         PeerReply::Verify(bytes) => ReplyBody::Verify(bytes),
@@ -294,6 +297,7 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
         ReplyBody::NotCounted(_) => PeerReply::NotCounted,
         ReplyBody::Stale(_) => PeerReply::Stale,
         ReplyBody::Lwt(reply) => PeerReply::Lwt(reply),
+        ReplyBody::Feed(reply) => PeerReply::Feed(reply),
         ReplyBody::Data(rows) => PeerReply::Data(rows),
         ReplyBody::Lag(bytes) => PeerReply::Lag(bytes),
         ReplyBody::Verify(bytes) => PeerReply::Verify(bytes),

@@ -159,6 +159,8 @@ pub enum PeerRequest {
     },
     /// An encoded Paxos [`Message`](quorate_data::paxos_state::Message) for a partition.
     Lwt(Bytes),
+    /// An encoded message about the outboxes of change feeds.
+    Feed(Bytes),
 }
 
 /// A command that a replica executes before it reports the repair state of a range.
@@ -218,6 +220,8 @@ pub enum PeerReply {
     Data(Bytes),
     /// An encoded Paxos [`Reply`](quorate_data::paxos_state::Reply) for a partition.
     Lwt(Bytes),
+    /// An encoded message about the outboxes of change feeds.
+    Feed(Bytes),
     /// The result of a digest read.
     Digest(RowDigest),
     /// The digest of a compared page, and the encoded position at which it ends unless it is the
@@ -283,6 +287,7 @@ impl PeerRequest {
                 |reply| matches!(reply, PeerReply::Done | PeerReply::Counted)
             }
             Self::Lwt(_) => |reply| matches!(reply, PeerReply::Lwt(_)),
+            Self::Feed(_) => |reply| matches!(reply, PeerReply::Feed(_)),
             Self::Read(_) | Self::ReadFenced(_) => |reply| matches!(reply, PeerReply::Data(_)),
             Self::ReadDigest(_) => |reply| matches!(reply, PeerReply::Digest(_)),
             Self::Compare(_) => |reply| matches!(reply, PeerReply::Compared(..)),

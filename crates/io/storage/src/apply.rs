@@ -215,6 +215,7 @@ impl ApplySink {
             for touched in &self.touched {
                 note_dirty(&mut self.dirty, &touched.table, touched.first, end);
                 touched.table.publish_changes();
+                touched.table.outboxes.publish();
                 let counters = &touched.table.counters;
                 let earlier = counters.writes.fetch_add(touched.writes, Relaxed);
                 if earlier % BUSY_WRITES + touched.writes >= BUSY_WRITES {
@@ -326,7 +327,7 @@ impl Sink for ApplySink {
 
     fn must_sync(item: &Item) -> bool {
         match item {
-            Item::Write(write) => write.entries.mutation.has_paxos_state(),
+            Item::Write(write) => write.entries.mutation.must_sync(),
             // A control operation may rely on all earlier writes being durable.
             Item::Control(_) => true,
         }

@@ -23,11 +23,12 @@ use crate::table::Table;
 use crate::trim::{spawn_trimmer, trim};
 use crate::{
     Counts, EngineConfig, Space, bulk, corruption, deferred_exports, error, journal, log_hold,
-    maintenance, measurement, replay_floors, snapshot, stepwise, sweep, write_stall,
+    maintenance, measurement, outbox, replay_floors, snapshot, stepwise, sweep, write_stall,
 };
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{LogWriter, WriterConfig, spawn_writer};
+use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::PartitionEstimate;
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
@@ -516,6 +517,20 @@ impl Engine for DiskEngine {
         command: ReadCommand,
     ) -> impl Future<Output = Result<DataReply, EngineError>> + Send {
         read(&self.inner.state, &self.inner.readers, origin, command)
+    }
+
+    fn outboxes(&self, table: TableId) -> Vec<OutboxSummary> {
+        let table = self.inner.state.stored_table(table);
+        table.map_or_else(Vec::new, |table| table.outboxes.summaries())
+    }
+
+    fn read_outbox(
+        &self,
+        table: TableId,
+        outbox: OutboxId,
+        query: OutboxQuery,
+    ) -> impl Future<Output = Result<OutboxPage, EngineError>> + Send {
+        outbox::read(&self.inner.state, &self.inner.readers, table, outbox, query)
     }
 
     fn clear(

@@ -38,7 +38,7 @@ pub(crate) const ROWS_START: [u8; 8] = 1_u64.to_be_bytes();
 /// The key suffix, after a generation's prefix, that stores its centroids. No term begins with this byte.
 const CENTROIDS: &[u8] = &[0xFF];
 
-fn failed(stop: ReadStop) -> EngineError {
+pub(crate) fn failed(stop: ReadStop) -> EngineError {
     match stop {
         ReadStop::Failed(error) => error,
         ReadStop::WouldBlock => {
@@ -48,7 +48,10 @@ fn failed(stop: ReadStop) -> EngineError {
 }
 
 /// Returns a snapshot of a table.
-fn pairs_of<'db>(state: &'db State, table: &Table) -> Result<StoredPairs<'db>, EngineError> {
+pub(crate) fn pairs_of<'db>(
+    state: &'db State,
+    table: &Table,
+) -> Result<StoredPairs<'db>, EngineError> {
     let family = table.handle(&state.db).filter(|_| !table.is_dropped());
     let family = family.ok_or(EngineError::UnknownTable(table.id))?;
     let (tier, snapshot) = (Tier::Disk { fill_cache: false }, state.db.snapshot());
@@ -66,7 +69,7 @@ fn pairs_of<'db>(state: &'db State, table: &Table) -> Result<StoredPairs<'db>, E
 pub(crate) fn load_generations(state: &State, table: &Table) -> Result<(), EngineError> {
     let mut indexes = Indexes::default().with_schema(table.schema().as_deref());
     let pairs = pairs_of(state, table)?;
-    let mut cursor = pairs.scan(&INDEXES_START, Some(&ROWS_START));
+    let mut cursor = pairs.scan(&INDEXES_START, Some(&crate::outbox::SPANS_START));
     cursor.seek(&INDEXES_START);
     let mut batch = WriteBatch::default();
     while let Some((key, value)) = cursor.item().map_err(failed)? {
@@ -103,7 +106,7 @@ pub(crate) fn load_generations(state: &State, table: &Table) -> Result<(), Engin
     written.map_err(|error| error::rocksdb("write", &error))
 }
 
-/// Deletes all index entries of a table because some are unreadable, and has its indexes built again. Must run on the
+/// Deletes all index entries and outboxes of a table because some are unreadable, and has its indexes built again. Must run on the
 /// writer thread, or before that starts.
 pub(crate) fn drop_generations(state: &State, table: &Table) -> Result<(), EngineError> {
     let family = table.handle(&state.db).filter(|_| !table.is_dropped());
@@ -123,6 +126,7 @@ pub(crate) fn drop_generations(state: &State, table: &Table) -> Result<(), Engin
     written
         .map_err(|error| error::rocksdb("write", &error))
         .inspect_err(|error| state.health.poison(error))?;
+    table.outboxes.reset();
     state.indexer.request();
     Ok(())
 }

@@ -53,6 +53,7 @@ mod memtable_filters;
 mod non_row_tokens;
 mod open;
 mod operands;
+mod outbox;
 pub mod ownership;
 mod pacer;
 mod pairs;

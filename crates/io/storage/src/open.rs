@@ -122,7 +122,9 @@ pub(crate) fn open_files(
     journal::load(&state, start.segment);
     finish_truncations(&state, &mut report)?;
     for table in state.all_tables() {
-        match index::load_generations(&state, &table) {
+        match index::load_generations(&state, &table)
+            .and_then(|()| crate::outbox::load(&state, &table))
+        {
             Err(error) if state.health.corrupt_files.report(&error.to_string()) => {
                 index::drop_generations(&state, &table)?;
             }
@@ -495,6 +497,8 @@ impl<'a> Replayer<'a> {
                 let position = position_value(&table, end);
                 self.batch.put_cf(&family, POSITION_KEY, position);
             }
+            // Nothing reads during replay.
+            table.outboxes.publish();
             if let Some(dirty) = self.dirty.get_mut(&id) {
                 dirty.applied = end;
             }

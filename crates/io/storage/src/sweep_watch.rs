@@ -53,7 +53,7 @@ impl SweepWatch {
             Some(token) if !self.range.contains(Token::from_sorted_bytes(*token)) => {}
             Some(token) if self.written.len() < WRITTEN_MAX => {
                 let oldest = self.written.entry(*token).or_insert(i64::MAX);
-                for entry in &mutation.entries {
+                for entry in mutation.stored_entries() {
                     *oldest = oldest_timestamp(&entry.fragment)
                         .unwrap_or(i64::MIN)
                         .min(*oldest);

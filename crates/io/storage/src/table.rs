@@ -8,6 +8,7 @@ use crate::index_set::{CleanupQueue, Indexes};
 use crate::journal::TableJournal;
 use crate::large_partitions::LargePartitions;
 use crate::non_row_tokens::NonRowTokens;
+use crate::outbox::Outboxes;
 use crate::write_stall::QueueShare;
 use crate::write_tracker::WriteTracker;
 use quorate_cluster::TableSchema;
@@ -63,6 +64,7 @@ pub(crate) struct Table {
     pub(crate) queue_share: QueueShare,
     pub(crate) written: WriteTracker,
     pub(crate) journal: TableJournal,
+    pub(crate) outboxes: Outboxes,
     /// The table's indexes. Written only in commit batches.
     indexes: RwLock<Arc<Indexes>>,
     /// Whether the table has indexes, so that tables without any need not take the lock.
@@ -132,6 +134,7 @@ impl Table {
             queue_share: QueueShare::default(),
             written: WriteTracker::default(),
             journal: TableJournal::default(),
+            outboxes: Outboxes::default(),
             indexes: RwLock::default(),
             is_indexed: AtomicBool::new(false),
             suspects: CleanupQueue::default(),
@@ -179,6 +182,7 @@ impl Table {
         if replaced.is_ok() {
             *self.versions() = AllVersions::NONE;
             self.damage.files().clear();
+            self.outboxes.reset();
             self.large_partitions().clear(&[TokenRange::FULL]);
         }
         let rest = u64::from(replaced.is_err());

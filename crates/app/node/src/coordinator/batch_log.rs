@@ -98,7 +98,9 @@ impl<W: World> Writer<W> {
             // BL3
             let mutations = planned.iter().map(|one| Mutation::clone(&one.mutation));
             // Derive the view entries again, because views may have been created or dropped.
-            let mut mutations = mutations.filter(|one| !is_view_entry(first, one)).collect();
+            let mut mutations: Vec<_> =
+                mutations.filter(|one| !is_view_entry(first, one)).collect();
+            super::change_entries::replan(&request.metadata, &mut mutations);
             if self
                 .add_view_entries(&request.metadata, &mut mutations)
                 .is_err()

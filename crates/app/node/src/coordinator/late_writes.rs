@@ -119,6 +119,7 @@ impl<W: World> Writer<W> {
             self.context.lag.drop_late_write(mutation.table, token);
             return Ok(());
         }
+        let mutation = super::change_entries::adopt(&metadata, mutation);
         let (reply_tx, reply_rx) = oneshot::channel();
         // A broken connection cancels this future, but the write stays in the queue.
         self.replica

@@ -13,6 +13,7 @@ pub(crate) use receipt::combine_outcomes;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::AttemptError;
+use crate::coordinator::change_entries;
 use crate::coordinator::hints::{
     HintStore, PendingHint, accepts_late_writes, predates_legacy_truncation,
 };
@@ -153,6 +154,7 @@ impl<W: World> Writer<W> {
             && let Some(mut mutation) = mutations.pop()
         {
             mutation.epoch = request.metadata.epoch;
+            change_entries::stamp(&self.context, &request.metadata, &mut mutation);
             let written = self.write_one(
                 request,
                 self.plan_write(request, mutation.into(), self.context.clock.write_millis())?,
@@ -188,7 +190,10 @@ impl<W: World> Writer<W> {
         mutations
             .into_iter()
             .map(|mutation| Mutation { epoch, ..mutation })
-            .map(|mutation| self.plan_write(request, mutation.into(), created_millis))
+            .map(|mut mutation| {
+                change_entries::stamp(&self.context, &request.metadata, &mut mutation);
+                self.plan_write(request, mutation.into(), created_millis)
+            })
             .collect()
     }
 
@@ -231,6 +236,7 @@ impl<W: World> Writer<W> {
             let Ok(mut mutations) = running.mutation().map(|mutation| vec![mutation]) else {
                 return Err(timeout_error);
             };
+            change_entries::replan(&request.metadata, &mut mutations);
             match self.add_view_entries(&request.metadata, &mut mutations) {
                 Ok(false) => {}
                 // A view of the table was created in the meantime.
@@ -346,7 +352,7 @@ impl<W: World> Writer<W> {
         mutation: &EncodedMutation,
     ) -> Result<(), RequestError> {
         let (bytes, bytes_max) = (
-            mutation.bytes().len(),
+            mutation.bytes().len() + change_entries::headroom(mutation),
             self.context.config.mutation_bytes_max,
         );
         if bytes <= bytes_max {

@@ -26,6 +26,7 @@ use crate::replica::watermarks::RepairState;
 use crate::services::backup::BackupService;
 use crate::services::barriers::BarrierService;
 use crate::services::counters::{CounterService, Counters};
+use crate::services::feed::FeedService;
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
 use crate::services::movement_progress::ProgressTracker;
@@ -86,6 +87,7 @@ pub(super) struct DataServices<W: World> {
     pub(super) transactions: Arc<TransactionService<W>>,
     pub(super) reader: Arc<Reader<W>>,
     pub(super) counter_service: Arc<CounterService<W>>,
+    pub(super) feeds: Arc<FeedService<W>>,
     pub(super) views: Arc<ViewService<W>>,
     #[cfg(test)]
     pub(super) comparer: Arc<RangeComparer<W>>,
@@ -144,6 +146,7 @@ impl<W: World> Services<W> {
             &data.lwt,
             &data.transactions,
             &data.counter_service,
+            &data.feeds,
             &data.views,
             &data.movements,
             &access,
@@ -180,6 +183,7 @@ impl<W: World> Services<W> {
             replica: base.replica.clone(),
             writer: data.writer.clone(),
             lwt: data.lwt.clone(),
+            feeds: data.feeds.clone(),
             counter_service: data.counter_service.clone(),
             backups: data.backups.clone(),
             barriers: data.barriers.clone(),
@@ -196,6 +200,7 @@ impl<W: World> Services<W> {
             batch_replayer: data.batch_replayer.clone(),
             transactions: data.transactions.clone(),
             counter_service: data.counter_service.clone(),
+            feeds: data.feeds.clone(),
             views: data.views.clone(),
             backups: data.backups.clone(),
             barriers: data.barriers.clone(),
@@ -307,6 +312,14 @@ impl<W: World> DataServices<W> {
             &writer,
             &reader,
         );
+        let feeds = FeedService::new(
+            context,
+            &base.metadata_service,
+            &base.replica,
+            &writer,
+            &reader,
+            &lwt,
+        );
         let progress_tracker = ProgressTracker::new(context);
         let comparer = RangeComparer::new(context, &base.replica, &progress_tracker);
         let barriers = BarrierService::new(context, &base.metadata_service, &base.hint_store);
@@ -323,6 +336,7 @@ impl<W: World> DataServices<W> {
             &progress_tracker,
             &comparer,
             &verifier,
+            &feeds,
         );
         let recovery = RecoveryService::new(
             context,
@@ -343,6 +357,7 @@ impl<W: World> DataServices<W> {
             lwt,
             reader,
             counter_service,
+            feeds,
             views,
             #[cfg(test)]
             comparer,

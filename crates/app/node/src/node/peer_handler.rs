@@ -15,6 +15,7 @@ use crate::replica::LocalReplica;
 use crate::services::backup::BackupService;
 use crate::services::barriers::BarrierService;
 use crate::services::counters::CounterService;
+use crate::services::feed::{FeedService, outboxes};
 use crate::services::lwt::LwtService;
 use crate::services::verify;
 use crate::statements::system_tables::SystemTables;
@@ -40,6 +41,7 @@ pub(crate) struct PeerHandler<W: World> {
     pub(super) replica: Arc<LocalReplica<W>>,
     pub(super) writer: Arc<Writer<W>>,
     pub(super) lwt: Arc<LwtService<W>>,
+    pub(super) feeds: Arc<FeedService<W>>,
     pub(super) counter_service: Arc<CounterService<W>>,
     pub(super) backups: Arc<BackupService<W>>,
     pub(super) barriers: Arc<BarrierService<W>>,
@@ -354,6 +356,9 @@ impl<W: World> PeerHandler<W> {
             PeerRequest::Repair { mutation, read_at } => {
                 done(self.repair_for(from, mutation, read_at).await)
             }
+            PeerRequest::Feed(request) => outboxes::handle(&self.feeds, from, request)
+                .await
+                .unwrap_or_else(failed),
             PeerRequest::Lag(request) => self.lag_for(from, request).await,
             PeerRequest::Verify(request) => verify::answer(&self.context, &self.history, &request)
                 .await

@@ -30,6 +30,8 @@ use crate::replica::watermarks::RepairState;
 use crate::services::backup::BackupService;
 use crate::services::barriers::BarrierService;
 use crate::services::counters::{CounterService, Counters};
+use crate::services::feed::sequencer::Sequencer;
+use crate::services::feed::{FeedService, upkeep};
 use crate::services::movement::MovementService;
 use crate::services::recovery::{Recovery, RecoveryService};
 use crate::services::repair::RepairService;
@@ -151,6 +153,7 @@ pub(crate) struct Startup<W: World> {
     pub(super) batch_replayer: Arc<BatchReplayer<W>>,
     pub(super) transactions: Arc<TransactionService<W>>,
     pub(super) counter_service: Arc<CounterService<W>>,
+    pub(super) feeds: Arc<FeedService<W>>,
     pub(super) views: Arc<ViewService<W>>,
     pub(super) backups: Arc<BackupService<W>>,
     pub(super) barriers: Arc<BarrierService<W>>,
@@ -327,6 +330,8 @@ impl<W: World> Startup<W> {
             transactions,
             TransactionService::follow_markers,
         );
+        jobs.spawn("feed sequencer", &self.feeds, Sequencer::run);
+        jobs.spawn("feed outboxes", &self.feeds, upkeep::watch_outboxes);
         let mut heartbeats = HeartbeatWatch::new(context.now());
         if !context.current_metadata().nodes.contains_key(&context.me()) {
             self.join(&mut heartbeats).await?;
@@ -424,6 +429,8 @@ impl<W: World> Startup<W> {
             cancel_abandoned_drains,
         );
         jobs.spawn("loss records", &self.context, share_losses);
+        jobs.spawn("feed records", &self.feeds, upkeep::keep_records);
+        jobs.spawn("feed cleanup", &self.feeds, upkeep::remove_old_data);
         jobs.spawn("view builds", &self.views, ViewService::build_views);
         jobs.spawn("view cleanup", &self.views, ViewService::clean_views);
         jobs.spawn("backup jobs", &self.backups, BackupService::follow_jobs);

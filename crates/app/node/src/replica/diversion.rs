@@ -120,14 +120,26 @@ impl<W: World> LocalReplica<W> {
         guard: OwnedRwLockReadGuard<()>,
         on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
     ) {
+        let mut rows = mutation.bytes().clone();
+        // The diversion can outlast the time for which a feed recognizes a change as published.
+        let changes = mutation.has_changes().then(|| {
+            let mut mutation = quorate_data::Mutation::clone(mutation);
+            let changes = mutation.detach_changes();
+            rows = mutation.encode();
+            self.context.engine().apply(changes.into())
+        });
         let hint = Hint {
             created_millis: self.context.clock.write_millis(),
             gc_grace_secs: 0,
-            mutation: mutation.bytes().clone(),
+            mutation: rows,
         };
         let stored = self.context.engine().store_hint(self.context.me(), hint);
         self.context.world.spawn(async move {
-            on_complete(stored.await);
+            let mut result = stored.await;
+            if let Some(changes) = changes {
+                result = result.and(changes.await);
+            }
+            on_complete(result);
             drop(guard);
         });
     }

@@ -28,6 +28,7 @@ use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use crate::replica::cleanup::CleanupState;
 use crate::replica::storage_error::StorageError;
+use crate::services::feed::{FeedService, outboxes};
 use crate::services::movement_progress::ProgressTracker;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use crate::services::verify::Verifier;
@@ -71,6 +72,7 @@ pub struct MovementService<W: World> {
     progress_tracker: Arc<ProgressTracker<W>>,
     comparer: Arc<RangeComparer<W>>,
     verifier: Verifier<W>,
+    feeds: Arc<FeedService<W>>,
     /// Whether this node has left the cluster and delivered all its hints and batches.
     has_retired: AtomicBool,
     stalls: liveness::Stalls,
@@ -92,6 +94,7 @@ impl<W: World> MovementService<W> {
         progress_tracker: &Arc<ProgressTracker<W>>,
         comparer: &Arc<RangeComparer<W>>,
         verifier: &Verifier<W>,
+        feeds: &Arc<FeedService<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
@@ -103,6 +106,7 @@ impl<W: World> MovementService<W> {
             progress_tracker: progress_tracker.clone(),
             comparer: comparer.clone(),
             verifier: verifier.clone(),
+            feeds: feeds.clone(),
             has_retired: AtomicBool::new(false),
             stalls: liveness::Stalls::default(),
             distances: distance::Distances::default(),
@@ -230,7 +234,7 @@ impl<W: World> MovementService<W> {
         }
     }
 
-    /// Stops serving clients after a delay, and waits until all hints and batches are delivered.
+    /// Stops serving clients after a delay, and waits until all hints, batches and changes are delivered.
     pub(crate) async fn retire(&self) {
         if self.context.is_serving() {
             self.context.world.sleep(RETIREMENT_PAUSE).await;
@@ -256,6 +260,15 @@ impl<W: World> MovementService<W> {
             }
             self.hint_store.hints().dispatch_soon();
             self.context.world.sleep(RETRY_PAUSE).await;
+        }
+        while let Err(error) = outboxes::hand_over(&self.feeds).await {
+            let message = format!(
+                "this node has left the ring and is still handing over unpublished changes; do not stop it yet: {error}"
+            );
+            self.context.log_wait(&mut last_logged, message);
+            self.context.world.sleep(RETRY_PAUSE).await;
+            // The replicas may have changed.
+            self.metadata_service.catch_up().await;
         }
         self.departure_tracker.record_retired().await;
         tracing::info!(

@@ -37,7 +37,7 @@ use quorate_gossip::Generation;
 use quorate_repair::{first_part, remainder};
 use quorate_types::{Epoch, HostId, Monotonic, TableId, TokenRange};
 use sources::Sources;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -361,6 +361,13 @@ impl<W: World> Recovery<W> {
             .context
             .loss_store
             .persist(&service.context.world)
+            .await?;
+        let metadata = service.context.current_metadata();
+        let mut feeds: BTreeSet<TableId> = metadata.feeds.by_table.keys().copied().collect();
+        feeds.retain(|table| service.context.fence.covers(*table));
+        replica
+            .outboxes
+            .note_loss(&service.context.world, feeds)
             .await?;
         service.context.engine().flush(None).await?;
         replica.acceptor().assume_lost_promises(replica).await?;

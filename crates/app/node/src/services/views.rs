@@ -38,7 +38,7 @@ use tokio::sync::Semaphore;
 
 /// Returns the level that waits for every existing replica. `ALL` would wait for the replication factor,
 /// which may be larger.
-fn every_replica(metadata: &Metadata, table: &TableSchema) -> ConsistencyLevel {
+pub(super) fn every_replica(metadata: &Metadata, table: &TableSchema) -> ConsistencyLevel {
     let keyspace = metadata.keyspace(&table.keyspace);
     let lacking = keyspace.ok().and_then(|keyspace| {
         let count = metadata.replicas(keyspace, Token::MAX).natural.len();

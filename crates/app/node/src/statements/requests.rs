@@ -20,6 +20,7 @@ mod change;
 mod conditional;
 mod context;
 mod explain;
+pub(crate) mod feed;
 mod guardrails;
 mod load;
 mod modify;
@@ -41,6 +42,7 @@ use crate::membership::metadata_log::MetadataService;
 use crate::membership::readiness::ReadinessProbe;
 use crate::metrics::{Answered, Operation};
 use crate::services::counters::CounterService;
+use crate::services::feed::FeedService;
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
 use crate::services::prepared::{CachedStatement, PreparedStatements};
@@ -119,6 +121,7 @@ pub(crate) struct Executor<W: World> {
     lwt: Arc<LwtService<W>>,
     transactions: Arc<TransactionService<W>>,
     counter_service: Arc<CounterService<W>>,
+    feeds: Arc<FeedService<W>>,
     views: Arc<ViewService<W>>,
     movements: Arc<MovementService<W>>,
     access: Arc<AccessControl<W>>,
@@ -144,6 +147,7 @@ impl<W: World> Executor<W> {
         lwt: &Arc<LwtService<W>>,
         transactions: &Arc<TransactionService<W>>,
         counter_service: &Arc<CounterService<W>>,
+        feeds: &Arc<FeedService<W>>,
         views: &Arc<ViewService<W>>,
         movements: &Arc<MovementService<W>>,
         access: &Arc<AccessControl<W>>,
@@ -162,6 +166,7 @@ impl<W: World> Executor<W> {
             lwt: lwt.clone(),
             transactions: transactions.clone(),
             counter_service: counter_service.clone(),
+            feeds: feeds.clone(),
             views: views.clone(),
             movements: movements.clone(),
             access: access.clone(),

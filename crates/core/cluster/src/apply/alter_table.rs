@@ -29,6 +29,7 @@ impl Metadata {
         let Some((within, old)) = found else {
             return missing_table(keyspace, table, if_exists);
         };
+        self.check_is_not_log(keyspace, table)?;
         if old.view.is_some() {
             return invalid(
                 "Cannot use ALTER TABLE on a materialized view; use ALTER MATERIALIZED VIEW instead",
@@ -63,6 +64,7 @@ impl Metadata {
             }
             TableChange::SetOptions(properties) => {
                 self.check_rate_limit(properties)?;
+                self.check_feed_option(properties)?;
                 editor.set_options(properties)?;
             }
             TableChange::ConstrainColumn {

@@ -66,6 +66,7 @@ impl Metadata {
     pub(super) fn new_table(&self, definition: &TableDefinition) -> Result<TableSchema, Refused> {
         let mut table = TableSchema::from_definition(definition, self.epoch)?;
         self.check_rate_limit(&definition.options)?;
+        self.check_feed_option(&definition.options)?;
         self.check_consistency(&table, &definition.options)?;
         self.check_transactional_mode(&table, &definition.options)?;
         if self.level >= crate::Level::BACKUPS && definition.options.contains_key("id") {
@@ -97,6 +98,11 @@ impl Metadata {
 
     /// Rejects an ID that is in use, because two tables with one ID would share their rows.
     pub(super) fn check_id_is_free(&self, id: TableId) -> Result<(), Refused> {
+        if id.is_feed_log() && self.level >= crate::Level::FEEDS {
+            return invalid(format!(
+                "Table id {id} is reserved for the log of a change feed"
+            ));
+        }
         let own = [system_tables(self), self.staging_schemas()].concat();
         let mut others = own.iter().chain(self.table_by_id(id));
         match others.find(|other| other.id == id) {

@@ -160,6 +160,9 @@ impl Metadata {
         name: String,
         table: &TableSchema,
     ) -> Result<IndexSchema, Refused> {
+        if table.feed_base_name().is_some() {
+            return invalid(table.read_only_log_message());
+        }
         if table.view.is_some() {
             return invalid("Secondary indexes on materialized views aren't supported");
         }

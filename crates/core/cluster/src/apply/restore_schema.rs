@@ -64,6 +64,8 @@ impl Metadata {
                 "the restore would exceed the limit of {TABLES_MAX} tables"
             ));
         }
+        // The start of a restore tries this method, and so finds a conflict with a log table early.
+        self.clone().follow_feeds(&before)?;
         self.add_routines(&catalog)?;
         self.add_roles_and_grants(&before, &catalog, plan.adds_roles);
         self.check_size(&before)

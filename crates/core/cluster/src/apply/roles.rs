@@ -295,6 +295,7 @@ impl Metadata {
                 | Change::Backups
                 | Change::Settings
                 | Change::Drain(_)
+                | Change::Feeds
                 | Change::JobStarted(_)
                 | Change::Restored
                 | Change::TypeCreated { .. }

@@ -129,6 +129,9 @@ impl Metadata {
         if base.is_counter() {
             return invalid("Materialized views are not supported on counter tables");
         }
+        if base.feed_base_name().is_some() {
+            return invalid(base.read_only_log_message());
+        }
         if base.view.is_some() {
             return invalid(
                 "Materialized views cannot be created against other materialized views",
@@ -157,6 +160,7 @@ impl Metadata {
         let mut altered = view.clone();
         altered.options = view.options.with(options)?;
         self.check_rate_limit(options)?;
+        self.check_feed_option(options)?;
         self.check_consistency(&altered, options)?;
         self.check_transactional_mode(&altered, options)?;
         check_inherited(&altered, &view.options.consistency)?;

@@ -81,13 +81,13 @@ macro_rules! coded_struct {
         $crate::codec::wire::Coded::write(&$this.$field, $out);
     };
     (@write $this:ident, $out:ident, $field:ident + $extension:ident) => {
-        $crate::codec::consistency::write_extended($this.$field, &$this.$extension, $out);
+        $crate::codec::feeds::Flag::write_with($this.$field, &$this.$extension, $out);
     };
     (@read $reader:ident, $field:ident) => {
         let $field = $crate::codec::wire::Coded::read($reader)?;
     };
     (@read $reader:ident, $field:ident + $extension:ident) => {
-        let ($field, $extension) = $crate::codec::consistency::read_extended($reader)?;
+        let ($field, $extension) = $crate::codec::feeds::Flag::read_with($reader)?;
     };
     ($name:ident { $($field:ident $(+ $extension:ident)?),* $(,)? }) => {
         impl $crate::codec::wire::Coded for $name {

@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 /// A decoding failure: its byte offset and a description of the expected content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct DecodeError {
+pub struct DecodeError {
     pub(crate) offset: usize,
     pub(crate) what: &'static str,
 }
 
 /// A cursor that reads a byte slice once, from front to back.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ByteReader<'a> {
+pub struct ByteReader<'a> {
     bytes: &'a [u8],
     offset: usize,
 }

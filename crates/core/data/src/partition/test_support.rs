@@ -83,7 +83,7 @@ impl Store {
             let partition = &model.partitions[&(token, partition_key)];
             let covering = match EntryKind::of_suffix(suffix).unwrap() {
                 EntryKind::Header => None,
-                EntryKind::PaxosState => {
+                EntryKind::Change | EntryKind::PaxosState => {
                     self.pairs.insert(key, fragment);
                     continue;
                 }
@@ -243,7 +243,7 @@ impl Model {
                     .extend(row.deletion.map(|deletion| (slice, deletion)));
             }
             // Paxos state is invisible to reads.
-            EntryKind::PaxosState => {}
+            EntryKind::Change | EntryKind::PaxosState => {}
             EntryKind::Static => partition.static_row = merge_rows(&partition.static_row, &row),
             EntryKind::Row => {
                 let framed = Bytes::copy_from_slice(&suffix[1..]);

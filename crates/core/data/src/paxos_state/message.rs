@@ -3,9 +3,9 @@
 //! A coordinator sends a request to the partition's LWT leader, which runs Paxos rounds by sending `Prepare` and
 //! `Propose` to the replicas. Each message is encoded as a version byte followed by its fields in order.
 
-use super::field::{Field, fields, variants};
-use super::{LwtOutcome, RequestId, Step, StepRequest, StepResult};
+use super::{LwtOutcome, RequestId, Step, StepRequest, StepResult, Swap};
 use crate::Entry;
+use crate::field::{Field, fields, variants};
 use crate::fragment::reader::{ByteReader, DecodeError};
 use bytes::Bytes;
 use quorate_types::{Ballot, ConsistencyLevel, Epoch, HostId, NowInSeconds, TableId};
@@ -163,6 +163,8 @@ pub enum RequestKind {
     Settle,
     /// A step of a transaction.
     Step(Box<StepRequest>),
+    /// An internal compare-and-swap.
+    Swap(Box<Swap>),
 }
 
 impl RequestKind {
@@ -315,6 +317,7 @@ variants! {
         2 Write { now, now_millis, is_batch, statements },
         3 Settle,
         4 Step(request),
+        5 Swap(swap),
     }
     MarkerValue "Given" {
         0 Unset,

@@ -1,8 +1,8 @@
 //! The steps of a transaction, which its coordinator or a resolver sends to the leaders of its partitions.
 
-use super::field::{Field, fields, variants};
 use super::{Lock, PaxosInstance, Record, RequestId, Statement};
 use crate::ReadCommand;
+use crate::field::{Field, fields, variants};
 use crate::fragment::reader::{ByteReader, DecodeError};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;

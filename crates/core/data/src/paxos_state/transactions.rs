@@ -1,8 +1,8 @@
 //! The part of a partition's Paxos state that transactions across partitions use. Every proposal carries all of it.
 //! `quorate_lwt::steps` has the rules that change it.
 
-use super::field::{Field, fields};
 use super::{PaxosInstance, RequestId};
+use crate::field::{Field, fields};
 use crate::fragment::reader::{ByteReader, DecodeError};
 use bytes::Bytes;
 use quorate_types::{Epoch, HostId};

@@ -45,7 +45,13 @@ pub fn live_rows(
                     partition.rows.push((entry.suffix.slice(1..), row));
                 }
             }
-            Some(EntryKind::Header | EntryKind::RangeTombstone | EntryKind::PaxosState) | None => {}
+            Some(
+                EntryKind::Header
+                | EntryKind::RangeTombstone
+                | EntryKind::Change
+                | EntryKind::PaxosState,
+            )
+            | None => {}
         }
     }
     Ok(partition)

@@ -163,7 +163,7 @@ impl Change {
                 self.slices
                     .push(split_range_tombstone(suffix).unwrap_or(Slice::everything()));
             }
-            Some(EntryKind::Static) => {}
+            Some(EntryKind::Static | EntryKind::Change) => {}
             Some(EntryKind::PaxosState) => self.has_paxos_state = true,
             Some(EntryKind::Header) | None => {
                 self.slices.extend([Slice::everything(), Slice::hidden()]);

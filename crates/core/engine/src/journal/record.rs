@@ -31,7 +31,7 @@ impl<'a> Record<'a> {
         out.extend_from_slice(&[0; 4]);
         let start = out.len();
         put_sized(&mutation.key, out);
-        for entry in &mutation.entries {
+        for entry in mutation.stored_entries() {
             // A header stands for the whole partition, so omit one that only announces a range tombstone.
             let is_flag = entry.suffix.first() == Some(&EntryKind::Header.byte())
                 && FragmentView::parse(&entry.fragment).is_ok_and(|view| view.deletion().is_none());

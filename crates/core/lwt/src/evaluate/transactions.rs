@@ -285,7 +285,7 @@ impl Evaluation<'_> {
                 if let Some(write) = steps::finish(self.state(), *attempt, primary, write.as_ref())
                 {
                     let mutation = self.mutation_of(write)?;
-                    self.write(mutation);
+                    self.write(mutation, write.timestamp, *attempt);
                 }
                 done(Vec::new())
             }
@@ -385,7 +385,11 @@ pub const READ_LIMIT: &str = "A transaction may read at most 4 MiB, including to
 /// Moves the deletion and expiry times of a mutation forward to `secs`, which must be in the past. A repair watermark
 /// may have passed them while the write waited in its record, and some replicas could purge it before others have it.
 fn postpone_purging(mutation: &mut Mutation, secs: u32) -> Result<(), CorruptFragment> {
-    for entry in &mut mutation.entries {
+    for entry in mutation
+        .entries
+        .iter_mut()
+        .filter(|entry| !entry.is_change())
+    {
         let mut row = Row::decode_shared(&entry.fragment)?;
         let deletions = row
             .column_deletions

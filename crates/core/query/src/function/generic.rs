@@ -86,7 +86,7 @@ impl Generic {
 
 impl GenericCall {
     /// Calls the function. Most functions return null if an argument is null.
-    pub(super) fn call(
+    pub(crate) fn call(
         &self,
         name: &str,
         arguments: &[Option<Bytes>],

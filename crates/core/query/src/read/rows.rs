@@ -192,7 +192,7 @@ fn element_times(column: &Column, row: &LiveCells<'_>, now: NowInSeconds) -> Tim
 }
 
 /// Returns the index of the UDT field that a cell path refers to.
-fn field_of_path(path: &[u8]) -> Option<usize> {
+pub(crate) fn field_of_path(path: &[u8]) -> Option<usize> {
     let index = path.try_into().ok()?;
     Some(usize::from(u16::from_be_bytes(index)))
 }
@@ -216,7 +216,7 @@ pub(super) fn append_sized(
 
 /// Assembles a non-frozen collection or UDT from its cells, which are in element order. Returns `false` if it has none,
 /// and is therefore null. System tables store the whole value in one cell.
-pub(super) fn append_collection<'a>(
+pub(crate) fn append_collection<'a>(
     column: &Column,
     row: &LiveCells<'a>,
     now: NowInSeconds,

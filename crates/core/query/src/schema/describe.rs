@@ -331,10 +331,10 @@ fn all_keyspaces(metadata: &Metadata) -> impl Iterator<Item = &Arc<Keyspace>> {
     all.into_iter()
 }
 
-/// Returns the tables of a keyspace, without views.
+/// Returns the tables of a keyspace, without views and the logs of change feeds.
 fn tables_of(keyspace: &Keyspace) -> impl Iterator<Item = &Arc<TableSchema>> {
     let tables = keyspace.tables.values();
-    tables.filter(|table| table.view.is_none())
+    tables.filter(|table| table.view.is_none() && table.feed_base_name().is_none())
 }
 
 fn keyspace_named<'a>(metadata: &'a Metadata, name: &str) -> Option<&'a Arc<Keyspace>> {

@@ -34,7 +34,7 @@ fn entry_size(table: &TableSchema, entry: &Entry) -> Option<usize> {
     let row = Row::decode_shared(&entry.fragment).ok()?;
     Some(match EntryKind::of_suffix(&entry.suffix)? {
         EntryKind::Header if row.has_range_tombstones => RANGE_LIST_BYTES,
-        EntryKind::Header | EntryKind::PaxosState => 0,
+        EntryKind::Header | EntryKind::Change | EntryKind::PaxosState => 0,
         EntryKind::RangeTombstone => {
             let range = split_range_tombstone(&entry.suffix).ok()?;
             RANGE_BYTES

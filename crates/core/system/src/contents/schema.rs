@@ -129,7 +129,7 @@ fn options(table: &TableSchema) -> [(&'static str, WireValue); 21] {
             double(options.bloom_filter_fp_chance),
         ),
         ("caching", text_map(&options.caching)),
-        ("cdc", boolean(options.cdc)),
+        ("cdc", boolean(options.cdc.is_some())),
         ("comment", text(&options.comment)),
         ("compaction", text_map(&options.compaction)),
         ("compression", text_map(&options.compression)),

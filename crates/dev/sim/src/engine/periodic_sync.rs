@@ -38,7 +38,7 @@ impl PeriodicSync {
         }
         match effect {
             Effect::Write(mutation) if !self.tables.contains(&mutation.table) => {}
-            Effect::Write(mutation) if !mutation.has_paxos_state() => {
+            Effect::Write(mutation) if !mutation.must_sync() => {
                 if let Some(table) = disk.tables.get(&mutation.table) {
                     self.synced
                         .entry(mutation.table)

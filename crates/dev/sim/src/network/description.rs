@@ -23,6 +23,7 @@ pub(super) fn describe(request: &PeerRequest) -> (&'static str, u64) {
         },
         PeerRequest::ReadWithLag { command, .. } => ("read with lag", of(command)),
         PeerRequest::Lag(bytes) => (lag_kind(bytes), 0),
+        PeerRequest::Feed(_) => ("feed", 0),
         PeerRequest::Verify(_) => ("verify", 0),
         PeerRequest::Journal(..) => ("journal", 0),
         PeerRequest::Samples(_) => ("samples", 0),
@@ -75,6 +76,7 @@ pub(super) fn describe_lwt_request(
                 (_, Some(Step::Resolve { attempt })) => write!(f, "resolve {}", attempt.micros),
                 (_, Some(Step::Inspect)) => f.write_str("inspect"),
                 (RequestKind::Write { .. }, _) => f.write_str("write"),
+                (RequestKind::Swap(_), _) => f.write_str("swap"),
                 (RequestKind::Settle, _) => f.write_str("settle"),
                 _ => f.write_str("read"),
             }
@@ -187,6 +189,7 @@ pub(super) fn describe_reply(reply: &PeerReply) -> String {
             Some(reply) => format!("backlog {:?}, {:?}", reply.backlog, reply.losses),
             None => "gaps".to_owned(),
         },
+        PeerReply::Feed(_) => "feed".to_owned(),
         PeerReply::Verify(_) => "verify".to_owned(),
         PeerReply::Journal(_) => "journal".to_owned(),
         PeerReply::Samples(_) => "samples".to_owned(),

@@ -22,6 +22,7 @@ const LAG: u8 = 9;
 const FORWARD: u8 = 10;
 /// A claim has a kind of its own, so that compression compares it with the previous claim.
 const CLAIM: u8 = 11;
+const FEED: u8 = 12;
 
 const DONE: u8 = 1;
 const DATA: u8 = 2;
@@ -35,6 +36,7 @@ const DIGEST_WITH_LAG: u8 = 9;
 const LAG_REPLY: u8 = 10;
 const NOT_FORWARDED: u8 = 11;
 const PARTLY_FORWARDED: u8 = 12;
+const FEED_REPLY: u8 = 13;
 /// The bit of a reply's kind that announces a trailer.
 const HAS_TRAILER: u8 = 0x80;
 const TRAILER_BYTES: usize = 12;
@@ -123,6 +125,7 @@ fn payload_of(request: &PeerRequest) -> Option<(u8, &Bytes)> {
         PeerRequest::Read(command) => Some((READ, command)),
         PeerRequest::ReadDigest(command) => Some((READ_DIGEST, command)),
         PeerRequest::Lwt(message) => Some((LWT, message)),
+        PeerRequest::Feed(message) => Some((FEED, message)),
         PeerRequest::MutateChecked(mutation) => Some((MUTATE_CHECKED, mutation)),
         PeerRequest::ReadWithLag {
             command,
@@ -213,6 +216,7 @@ fn put_reply(
         PeerReply::Stale => put_head(STALE, id, header, 0, out),
         PeerReply::Data(rows) => put_payload(DATA, id, header, [rows], bytes_max, out),
         PeerReply::Lwt(reply) => put_payload(LWT_REPLY, id, header, [reply], bytes_max, out),
+        PeerReply::Feed(reply) => put_payload(FEED_REPLY, id, header, [reply], bytes_max, out),
         PeerReply::Lag(reply) => put_payload(LAG_REPLY, id, header, [reply], bytes_max, out),
         PeerReply::Digest(digest) => {
             put_head(DIGEST, id, header, 16, out);
@@ -372,6 +376,7 @@ pub(crate) fn read_request(mut frame: Bytes) -> Result<RequestFrame, Malformed> 
         READ => PeerRequest::Read(frame),
         READ_DIGEST => PeerRequest::ReadDigest(frame),
         LWT => PeerRequest::Lwt(frame),
+        FEED => PeerRequest::Feed(frame),
         MUTATE_CHECKED => PeerRequest::MutateChecked(frame),
         READ_WITH_LAG | READ_DIGEST_WITH_LAG => PeerRequest::ReadWithLag {
             command: frame,
@@ -422,6 +427,7 @@ pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed>
         STALE => PeerReply::Stale,
         DATA => PeerReply::Data(frame),
         LWT_REPLY => PeerReply::Lwt(frame),
+        FEED_REPLY => PeerReply::Feed(frame),
         LAG_REPLY => PeerReply::Lag(frame),
         SUPERSEDED if frame.len() == 16 => PeerReply::Superseded {
             written: frame.get_i64(),

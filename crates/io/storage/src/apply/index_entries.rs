@@ -21,7 +21,7 @@ impl DerivedEntries {
         for local in &of.0 {
             for stored in local.generations() {
                 let before = entries.count();
-                for entry in &mutation.entries {
+                for entry in mutation.stored_entries() {
                     let row = IndexedRow {
                         key: &mutation.key,
                         prefix,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub(crate) struct PreparedEntries {
     pub(super) prefix: Vec<u8>,
     pub(super) mutation: EncodedMutation,
-    /// One for each entry of the mutation.
+    /// One for each stored entry of the mutation.
     parsed: SmallVec<[ParsedEntry; 1]>,
     /// The index entries that were derived from the mutation.
     derived: Option<Box<DerivedEntries>>,
@@ -26,8 +26,9 @@ impl PreparedEntries {
     pub(crate) fn new(table: &Table, mutation: EncodedMutation) -> Self {
         let mut prefix = partition_prefix(mutation.token(), &mutation.key);
         let length = prefix.len();
-        let mut parsed = SmallVec::with_capacity(mutation.entries.len());
-        for entry in &mutation.entries {
+        let mut parsed =
+            SmallVec::with_capacity(mutation.entries.len() - usize::from(mutation.has_changes()));
+        for entry in mutation.stored_entries() {
             prefix.extend_from_slice(&entry.suffix);
             parsed.push(ParsedEntry::new(&prefix, entry));
             prefix.truncate(length);
@@ -41,6 +42,9 @@ impl PreparedEntries {
     }
 
     pub(crate) fn note_in_journal(&self, table: &Table, position: LogPosition) {
+        if self.parsed.is_empty() {
+            return;
+        }
         table
             .journal
             .note(&self.prefix, position.ordinal(), &self.mutation);
@@ -63,7 +67,7 @@ impl PreparedEntries {
         mut on_merge: impl FnMut(&[u8]),
     ) -> bool {
         let (row, paxos_state) = (EntryKind::Row.byte(), EntryKind::PaxosState.byte());
-        let mut entries = self.mutation.entries.iter();
+        let mut entries = self.mutation.stored_entries();
         // Row reads skip Paxos state, so it does not disable the rows-only optimization.
         if entries.any(|entry| ![Some(&row), Some(&paxos_state)].contains(&entry.suffix.first())) {
             table.note_non_row(self.mutation.token());
@@ -71,7 +75,7 @@ impl PreparedEntries {
         let (mut versions, mut skip_index) = (table.versions(), table.skip_index());
         let mut may_lose = false;
         key.clone_from(&self.prefix);
-        for (entry, parsed) in self.mutation.entries.iter().zip(&self.parsed) {
+        for (entry, parsed) in self.mutation.stored_entries().zip(&self.parsed) {
             key.truncate(self.prefix.len());
             key.extend_from_slice(&entry.suffix);
             skip_index.note_write(key);
@@ -89,6 +93,9 @@ impl PreparedEntries {
                 batch.merge_cf(family, key.as_slice(), &entry.fragment);
                 on_merge(key);
             }
+        }
+        if self.parsed.len() < self.mutation.entries.len() {
+            table.outboxes.stage(&self.mutation, family, batch, key);
         }
         // IX4: the indexes may have changed since the mutation was prepared.
         if let Some(derived) = self.derived.as_ref().filter(|it| it.is_current(table)) {

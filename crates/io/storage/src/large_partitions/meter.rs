@@ -95,7 +95,7 @@ impl Meter {
                     .max(tally.deletion)
             }
             // Queries never read these.
-            Some(EntryKind::Row | EntryKind::PaxosState) | None => return,
+            Some(EntryKind::Row | EntryKind::Change | EntryKind::PaxosState) | None => return,
         };
         self.scratch.clear();
         let now = NowInSeconds(self.unix_time.as_secs() as u32);

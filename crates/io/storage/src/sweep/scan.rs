@@ -249,7 +249,7 @@ impl Sweeper<'_> {
                 }
                 Ok(())
             }
-            None => Err("unknown entry kind".to_owned()),
+            Some(EntryKind::Change) | None => Err("unknown entry kind".to_owned()),
         };
         if let Err(what) = read {
             partition.unreadable = true;

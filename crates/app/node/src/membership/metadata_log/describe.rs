@@ -6,8 +6,8 @@ use super::MetadataService;
 use crate::World;
 use crate::membership::metadata_log::records::EntryHeader;
 use quorate_cluster::{
-    BackupChange, Change, DrainChange, JobOutcome, LegacyEntry, Metadata, MovementChange,
-    NodeChange, RoleChange, SchemaChange, Setting, Transformation,
+    BackupChange, Change, DrainChange, FeedChange, JobOutcome, LegacyEntry, Metadata,
+    MovementChange, NodeChange, RoleChange, SchemaChange, Setting, Transformation,
 };
 use quorate_diagnostics::events::Event;
 use std::collections::BTreeSet;
@@ -77,6 +77,7 @@ fn event_kind(request: Option<&Transformation>, change: &Change) -> Option<&'sta
             | Change::JobStarted(_)
             | Change::ViewBuilt
             | Change::Drain(_)
+            | Change::Feeds
             | Change::TruncatePrepared(_)
             | Change::TruncateCancelled(_),
         ) => None,
@@ -138,6 +139,12 @@ fn describe(request: Option<&Transformation>, change: &Change) -> String {
             DrainChange::Cancel { .. } => "cancelled a pause of transactions",
         }
         .to_owned(),
+        Some(Transformation::Feed(FeedChange::BeginGeneration { .. })) => {
+            "recorded the time of the first change feed".to_owned()
+        }
+        Some(Transformation::Feed(FeedChange::RecordLoss { host, .. })) => {
+            format!("recorded that node {host} may have lost unpublished changes")
+        }
         Some(Transformation::View(_)) => describe_change(change, "materialized view"),
         Some(
             Transformation::Schema(_) | Transformation::Backup(_) | Transformation::Authored { .. },
@@ -153,6 +160,7 @@ fn describe_change(change: &Change, table: &str) -> String {
         Change::Nodes => "changed the cluster's nodes".to_owned(),
         Change::Roles => "changed roles or permissions".to_owned(),
         Change::Settings => "changed a setting".to_owned(),
+        Change::Feeds => "updated the change feeds".to_owned(),
         Change::Drain(_) => "paused or resumed transactions".to_owned(),
         Change::KeyspaceCreated(name) => format!("created keyspace {name}"),
         Change::KeyspaceAltered(name) => format!("altered keyspace {name}"),

@@ -130,6 +130,7 @@ impl<W: World> MetadataService<W> {
                 transformation,
                 Transformation::Schema(SchemaChange::FinishTruncate { .. })
                     | Transformation::Drain(_)
+                    | Transformation::Feed(_)
             )
         {
             self.catch_up_with_responsive().await;

@@ -289,6 +289,7 @@ impl<W: World> Archiver<'_, W> {
                     .map_err(|_| Gap("a mutation in the commit log is corrupt"))?;
                 if id != batches_table_id()
                     && id != markers_table_id()
+                    && !id.is_feed_log()
                     && !is_written_by_restore(metadata, id, &bytes)
                     && metadata
                         .table_by_id(id)

@@ -117,7 +117,7 @@ impl<W: World> LwtService<W> {
             // is that this node's clock is behind, another leader may accept the request.
             return match request.kind {
                 RequestKind::Settle => Answer::Forgotten,
-                RequestKind::Read(_) | RequestKind::Write { .. } | RequestKind::Step(_) => {
+                RequestKind::Read(_) | RequestKind::Write { .. } | RequestKind::Step(_) | RequestKind::Swap(_) => {
                     Answer::Failed("the LWT's request ID has a timestamp in the future; check that the clocks of the clients and nodes are synchronized".to_owned())
                 }
             };

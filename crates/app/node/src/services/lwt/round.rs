@@ -293,7 +293,7 @@ impl<W: World> Rounds<W> {
         };
         let (undecided, lacking) = Promises(&promises).open_changes();
         let reproposal = self
-            .reproposal(epoch, undecided, lacking, &promises)
+            .reproposal(&round_context.metadata, undecided, lacking, &promises)
             .await?;
         let reproposes = !reproposal.is_empty();
         let proposal = reproposal.into_proposal(ballot, change);

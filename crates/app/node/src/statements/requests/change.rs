@@ -199,6 +199,7 @@ fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarge
         | Change::Backups
         | Change::Settings
         | Change::Drain(_)
+        | Change::Feeds
         | Change::JobStarted(_)
         | Change::Restored
         | Change::ViewBuilt => {

@@ -3,6 +3,7 @@
 use super::Executor;
 use crate::World;
 use crate::membership::metadata_log::CommitError;
+use crate::services::feed::outboxes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Level, Metadata, SchemaChange, TableSchema, Transformation};
@@ -104,6 +105,17 @@ impl<W: World> Executor<W> {
         if let Err(unavailable) = self.wait_for_majorities(&metadata, table, deadline).await {
             self.cancel_truncate(table.id, prepared).await;
             return Err(unavailable);
+        }
+        // The truncation deletes the outboxes.
+        let is_enough = |drained: &BTreeSet<HostId>| {
+            self.check_majorities(&metadata, table, &|host| drained.contains(&host))
+                .is_ok()
+        };
+        if !outboxes::drain(&self.feeds, table.id, deadline, is_enough).await {
+            self.cancel_truncate(table.id, prepared).await;
+            return Err(RequestError::Truncate(
+                "the table's change feed has changes that could not be published in time; the table was not truncated".to_owned(),
+            ));
         }
         Ok(prepared)
     }

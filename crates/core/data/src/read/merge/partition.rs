@@ -102,7 +102,9 @@ fn group_entries<'r>(
                 }
             }
             EntryKind::Static => grouped.static_row = Some(&entry.fragment),
-            EntryKind::PaxosState => return Err(error("an entry that reads show")),
+            EntryKind::Change | EntryKind::PaxosState => {
+                return Err(error("an entry that reads show"));
+            }
             EntryKind::Row => {
                 if grouped.rows.is_empty() {
                     grouped.rows = entries.get(index..).unwrap_or_default();

@@ -58,6 +58,7 @@ fn select(
     if mutation.has_paxos_state() {
         mutation.entries.pop();
     }
+    mutation.remove_changes();
     Ok(vec![mutation])
 }
 

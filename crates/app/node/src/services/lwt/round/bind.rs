@@ -55,6 +55,7 @@ impl<W: World> Rounds<W> {
                 conditional = Some(bound);
                 read_set.add(reads)
             }
+            RequestKind::Swap(swap) => read_set.add(vec![swap.read(&self.instance)]),
             RequestKind::Step(request) => match &request.step {
                 Step::Read { reads, .. } | Step::Lock { reads, .. } => {
                     read_set.add_step_reads(reads)?

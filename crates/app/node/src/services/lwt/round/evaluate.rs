@@ -6,9 +6,11 @@ use crate::World;
 use crate::context::live_settings::violation_message;
 use crate::context::value_sizes::largest_value;
 use crate::replica::acceptor::unix_micros;
+use crate::replica::outboxes;
 use crate::services::lwt::decode_rows;
 use quorate_cluster::{Guardrail, Metadata};
-use quorate_data::paxos_state::{Answer, Commit, Step};
+use quorate_data::change::TransactionTag;
+use quorate_data::paxos_state::{Answer, Commit, RequestKind, Step};
 use quorate_data::{DataReply, Mutation};
 use quorate_lwt::evaluate::{
     Change, ConditionCheck, Evaluated, Evaluation, EvaluationStep, READ_LIMIT, RoundReply,
@@ -62,7 +64,8 @@ impl<W: World> Rounds<W> {
             .iter()
             .filter(|item| !item.queued.request.kind.is_read());
         let write_reads = writes.flat_map(|item| &item.reads).copied();
-        let mut evaluation = Evaluation::new(snapshot, before, empty, write_reads);
+        let feed = metadata.feed_of(empty.table).map(|feed| feed.id);
+        let mut evaluation = Evaluation::new(snapshot, before, empty, write_reads).with_feed(feed);
         let mut replies = Vec::with_capacity(items.len());
         let deadline = OnceLock::new();
         for (index, item) in items.iter().enumerate() {
@@ -145,16 +148,16 @@ impl<W: World> Rounds<W> {
         let mutations = self.with_context(item.queued, deadline, check.timestamp, |context| {
             transaction.evaluate(&rows, metadata, context)
         })?;
-        let mutations = mutations.unwrap_or_default();
+        let mut mutations = mutations.unwrap_or_default();
         // A plain write to one partition may be as large as on any table.
         let is_explicit = |plan: &Plan| matches!(plan.rows(), Some(RowPlan::Transaction(_)));
-        if commit.attempt.is_some()
+        let is_transaction = commit.attempt.is_some()
             || item
                 .queued
                 .statements
                 .iter()
-                .any(|(cached, _)| is_explicit(&cached.prepared.plan))
-        {
+                .any(|(cached, _)| is_explicit(&cached.prepared.plan));
+        if is_transaction {
             let bytes = mutations.iter().map(Mutation::encoded_len).sum();
             check_written(bytes, self.lwt.context.config.mutation_bytes_max)?;
         }
@@ -173,7 +176,23 @@ impl<W: World> Rounds<W> {
             )));
         }
         self.check_view_entries(metadata, &mutations)?;
+        mutations
+            .iter()
+            .try_for_each(|mutation| self.check_outbox(metadata, mutation))?;
+        if is_transaction && !metadata.feeds.by_table.is_empty() {
+            tag_changes(metadata, commit, &mut mutations);
+        }
         Ok(mutations)
+    }
+
+    /// Refuses a write while the outbox of its table is full on this node.
+    fn check_outbox(&self, metadata: &Metadata, mutation: &Mutation) -> Result<(), RequestError> {
+        if metadata.feed_of(mutation.table).is_some()
+            && self.lwt.replica.outboxes.is_full(mutation.table)
+        {
+            return Err(RequestError::Overloaded(outboxes::FULL.to_owned()));
+        }
+        Ok(())
     }
 
     /// Checks that the views can store the entries for a transaction's writes, and that their replicas are up. A Finish
@@ -214,6 +233,16 @@ impl<W: World> Rounds<W> {
         check: &ConditionCheck,
         deadline: &OnceLock<Deadline>,
     ) -> Result<Option<Mutation>, RequestError> {
+        if let RequestKind::Swap(swap) = &item.queued.request.kind {
+            return Ok(swap.holds(&check.tested).then(|| Mutation {
+                entries: swap.entries.clone(),
+                ..Mutation::new(
+                    self.instance.table,
+                    metadata.epoch,
+                    self.instance.key.clone(),
+                )
+            }));
+        }
         let conditional = item
             .conditional
             .as_ref()
@@ -228,7 +257,31 @@ impl<W: World> Rounds<W> {
             self.lwt
                 .writer
                 .view_entries_of(metadata, std::slice::from_ref(&written))?;
+            self.check_outbox(metadata, &written)?;
             Ok(Some(written))
         })
+    }
+}
+
+/// Tells the consumers of change feeds which writes belong to one transaction.
+fn tag_changes(metadata: &Metadata, commit: &Commit, mutations: &mut [Mutation]) {
+    let written = mutations
+        .iter()
+        .filter(|mutation| !mutation.entries.is_empty());
+    let tables: Vec<_> = written.map(|mutation| mutation.table).collect();
+    for mutation in mutations {
+        if let Some(feed) = metadata.feed_of(mutation.table) {
+            let changes = tables
+                .iter()
+                .filter(|table| **table == mutation.table)
+                .count() as u32;
+            feed.id.tag(
+                mutation,
+                TransactionTag {
+                    id: commit.seed,
+                    changes,
+                },
+            );
+        }
     }
 }

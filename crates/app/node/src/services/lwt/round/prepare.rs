@@ -179,12 +179,14 @@ impl<W: World> Rounds<W> {
     /// change first and the round is retried.
     pub(super) async fn reproposal(
         &mut self,
-        epoch: Epoch,
+        metadata: &quorate_cluster::Metadata,
         undecided: Option<&Accepted>,
         lacking: Option<&Accepted>,
         promises: &[ReplicaPromise],
     ) -> Result<Reproposal<'_>, RoundError> {
-        let reproposal = Reproposal::new(&self.instance, epoch, undecided);
+        let feed = metadata.feed_of(self.instance.table).map(|feed| feed.id);
+        let reproposal = Reproposal::new(&self.instance, metadata.epoch, undecided)
+            .with_feed(feed, self.lwt.context.config.mutation_bytes_max);
         let Some(last) = lacking else {
             return Ok(reproposal);
         };

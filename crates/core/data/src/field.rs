@@ -1,19 +1,39 @@
-//! The field encoding that the Paxos state and the LWT messages share.
+//! The field encoding that the Paxos state, the LWT messages and change feeds share.
 
-use super::LwtOutcome;
-use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
+pub use crate::fields;
+pub use crate::fragment::reader::{ByteReader, DecodeError};
+
+use crate::Position;
+use crate::fragment::reader::{put_sized, put_varint};
+use crate::paxos_state::LwtOutcome;
 use bytes::Bytes;
 use quorate_types::{ConsistencyLevel, Epoch, HostId, NowInSeconds, TableId};
 use uuid::Uuid;
 
 /// A value that can be encoded as a field of a message.
-pub(super) trait Field: Sized {
+pub trait Field: Sized {
+    /// Appends the encoding.
     fn put(&self, out: &mut Vec<u8>);
     /// Decodes the field. Byte values are slices of `whole`, which must be the input being read.
     fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError>;
+
+    /// Returns the encoding of this field alone.
+    fn to_bytes(&self) -> Bytes {
+        let mut out = Vec::new();
+        self.put(&mut out);
+        out.into()
+    }
+
+    /// Reads [`Field::to_bytes`]. Returns `None` if the bytes are corrupt.
+    fn parse(bytes: &Bytes) -> Option<Self> {
+        let mut input = ByteReader::new(bytes);
+        let field = Self::take(&mut input, bytes).ok()?;
+        input.is_at_end().then_some(field)
+    }
 }
 
 /// Implements `Field` for structs, which are encoded as their fields in order.
+#[macro_export]
 macro_rules! fields {
     ($($name:ident { $($field:ident),* })*) => {$(
         impl Field for $name {
@@ -27,7 +47,15 @@ macro_rules! fields {
         }
     )*};
 }
-pub(super) use fields;
+
+impl Field for u8 {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(*self);
+    }
+    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
+        input.byte("a byte")
+    }
+}
 
 impl Field for u64 {
     fn put(&self, out: &mut Vec<u8>) {
@@ -175,6 +203,8 @@ macro_rules! as_field {
 
 as_field! {
     Uuid as [u8; 16]: |id| id.into_bytes(), |bytes| Some(Self::from_bytes(bytes));
+    crate::change::ChangeId as [u8; 16]: |id| id.to_array(), |bytes| Some(Self::from_array(bytes));
+    Position as Bytes: Self::encode, |bytes| Self::decode(bytes).ok();
     HostId as Uuid: |host| host.0, |id| Some(Self(id));
     TableId as Uuid: |table| table.0, |id| Some(Self(id));
     Epoch as u64: |epoch| epoch.0, |number| Some(Self(number));
@@ -216,4 +246,4 @@ macro_rules! variants {
         }
     )*};
 }
-pub(super) use variants;
+pub(crate) use variants;

@@ -1,0 +1,60 @@
+//! Adds the entry for the outbox to the plain writes of a table that has a change feed.
+
+use crate::World;
+use crate::context::NodeContext;
+use quorate_cluster::Metadata;
+use quorate_data::change::ChangeId;
+use quorate_data::{EncodedMutation, Mutation};
+
+/// Gives a new write its change ID. One that is planned again keeps its ID (**CF1**).
+#[inline]
+pub(super) fn stamp<W: World>(
+    context: &NodeContext<W>,
+    metadata: &Metadata,
+    mutation: &mut Mutation,
+) {
+    if let Some(feed) = metadata.feed_of(mutation.table)
+        && !mutation.has_changes()
+    {
+        let id = ChangeId {
+            micros: context.clock.next_timestamp().micros().unsigned_abs(),
+            unique: context.world.random(),
+        };
+        feed.id.stamp(mutation, id);
+    }
+}
+
+/// Updates the entries of writes that were sent under earlier metadata.
+pub(super) fn replan(metadata: &Metadata, mutations: &mut [Mutation]) {
+    for mutation in mutations {
+        match (
+            metadata.feed_of(mutation.table),
+            metadata.table_by_id(mutation.table),
+        ) {
+            (Some(feed), Some(table)) => feed.id.replan(mutation, table.truncated),
+            _ => mutation.remove_changes(),
+        }
+    }
+}
+
+/// Updates the entry of a late write that predates the table's feed.
+pub(super) fn adopt(metadata: &Metadata, late: EncodedMutation) -> EncodedMutation {
+    match metadata.feed_of(late.table) {
+        Some(feed) if late.epoch < feed.id.epoch => {
+            let mut mutation = Mutation::clone(&late);
+            feed.id.adopt(&mut mutation);
+            mutation.into()
+        }
+        _ => late,
+    }
+}
+
+/// Returns the bytes by which a write's change can exceed the write. A leaving node sends it on as a mutation.
+#[inline]
+pub(super) fn headroom(mutation: &Mutation) -> usize {
+    if mutation.has_changes() {
+        mutation.key.len() + 32
+    } else {
+        0
+    }
+}

@@ -1,0 +1,89 @@
+//! The conditions of this node's outboxes that other services than the change feed's need.
+
+use crate::World;
+use crate::context::world::BlobError;
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use quorate_data::field::Field;
+use quorate_types::TableId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+/// The reason why a write is refused while its outbox is full.
+pub(crate) const FULL: &str = "the table's unpublished changes exceed a quarter of the free disk space; run `quorate admin doctor` to see why its change feed is behind";
+/// The blob with the tables whose outboxes may have lost changes, until the metadata log records that.
+const LOSSES_BLOB: &str = "feed-losses";
+
+#[derive(Default)]
+pub(crate) struct OutboxState {
+    full: ArcSwap<BTreeSet<TableId>>,
+    /// Counts the calls of [`Self::note_loss`]. It is locked while the blob is used.
+    losses: Mutex<u64>,
+}
+
+/// Losses that the metadata log may not have recorded.
+pub(crate) struct Losses {
+    pub(crate) tables: BTreeSet<TableId>,
+    version: u64,
+}
+
+impl OutboxState {
+    pub(crate) fn is_full(&self, table: TableId) -> bool {
+        self.full.load().contains(&table)
+    }
+
+    pub(crate) fn set_full(&self, tables: BTreeSet<TableId>) {
+        self.full.store(Arc::new(tables));
+    }
+
+    /// Durably notes that the outboxes of some tables may have lost changes.
+    pub(crate) async fn note_loss<W: World>(
+        &self,
+        world: &W,
+        mut tables: BTreeSet<TableId>,
+    ) -> Result<(), BlobError> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let mut version = self.losses.lock().await;
+        *version += 1;
+        // An unreadable blob stands for all tables.
+        let Some(earlier) = stored_losses(world) else {
+            return Ok(());
+        };
+        tables.extend(earlier);
+        world
+            .persist_blob(LOSSES_BLOB, Vec::from_iter(tables).to_bytes())
+            .await
+    }
+
+    /// Returns the noted losses, or all tables with `feeds` if they are unreadable.
+    pub(crate) async fn losses<W: World>(&self, world: &W, feeds: BTreeSet<TableId>) -> Losses {
+        let version = self.losses.lock().await;
+        Losses {
+            tables: stored_losses(world).map_or(feeds, BTreeSet::from_iter),
+            version: *version,
+        }
+    }
+
+    /// Forgets losses that have been recorded, unless others were noted meanwhile.
+    pub(crate) async fn forget<W: World>(
+        &self,
+        world: &W,
+        recorded: &Losses,
+    ) -> Result<(), BlobError> {
+        let version = self.losses.lock().await;
+        if *version == recorded.version {
+            world.persist_blob(LOSSES_BLOB, Bytes::new()).await?;
+        }
+        Ok(())
+    }
+}
+
+fn stored_losses<W: World>(world: &W) -> Option<Vec<TableId>> {
+    match world.load_blob(LOSSES_BLOB).ok()? {
+        Some(bytes) if !bytes.is_empty() => Vec::parse(&bytes),
+        _ => Some(Vec::new()),
+    }
+}

@@ -1,0 +1,174 @@
+//! A consumer's reads of the base table: the initial scan, and the current rows of changes.
+
+use super::log::Log;
+use super::outboxes::barrier_request;
+use crate::World;
+use futures_util::future::try_join_all;
+use quorate_cluster::{ReadRepair, TableSchema};
+use quorate_coordinator::is_past_gc_grace;
+use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget, Slice};
+use quorate_feed::{Record, Resume};
+use quorate_query::changes::{lacks, touched_slices};
+use quorate_types::{ConsistencyLevel, HostId, NowInSeconds, ProtocolBug, RequestError};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The size of one reply.
+const REPLY_BYTES: u32 = 256 << 10;
+
+/// Reads the base table for one page.
+pub(super) struct BaseReads<'a, W: World> {
+    log: &'a Log<'a, W>,
+    /// The base table with blocking read repair, without which a later read could return an older row.
+    table: Arc<TableSchema>,
+    pub(super) now: NowInSeconds,
+}
+
+impl<'a, W: World> BaseReads<'a, W> {
+    pub(super) fn new(log: &'a Log<'a, W>) -> Self {
+        let mut table = log.base.clone();
+        if table.options.read_repair != ReadRepair::Blocking {
+            Arc::make_mut(&mut table).options.read_repair = ReadRepair::Blocking;
+        }
+        Self {
+            log,
+            table,
+            now: log.service.context.clock.now_in_seconds(),
+        }
+    }
+
+    fn command(
+        &self,
+        target: ReadTarget,
+        slices: Vec<Slice>,
+        after: Option<Position>,
+    ) -> ReadCommand {
+        ReadCommand {
+            slices,
+            after,
+            now: self.now,
+            ..self
+                .log
+                .service
+                .command(self.log.metadata, &self.table, target, REPLY_BYTES)
+        }
+    }
+
+    /// Waits until every replica knows the feed and has applied the writes that predate it.
+    pub(super) async fn pass_barrier(&self) -> Result<(), RequestError> {
+        let service = self.log.service;
+        let ranges = self.log.metadata.ranges_of(&self.table);
+        let hosts: BTreeSet<HostId> = ranges
+            .iter()
+            .flat_map(|(_, set)| set.all())
+            .map(|replica| replica.host_id)
+            .collect();
+        let replies = hosts.into_iter().map(|host| async move {
+            service
+                .ask(host, barrier_request(service, self.table.id))
+                .await
+                .map_err(|failure| {
+                    let name = service.context.cluster.named(host);
+                    RequestError::Overloaded(format!(
+                        "an initial scan needs every replica, but node {name} did not answer: {}",
+                        failure.message
+                    ))
+                })
+        });
+        try_join_all(replies).await.map(drop)
+    }
+
+    /// Reads a page of the initial scan. A write that only one replica has may have been published before the scan began.
+    pub(super) async fn scan(&self, resume: &Resume) -> Result<DataReply, RequestError> {
+        let target = ReadTarget::Range(self.log.feed.id.tokens_of(resume.stream));
+        let command = self.command(target, vec![Slice::everything()], resume.after.clone());
+        let level = crate::services::views::every_replica(self.log.metadata, &self.table);
+        self.log
+            .service
+            .read(self.log.metadata, &self.table, level, command)
+            .await
+    }
+
+    fn lookup_of(&self, record: &Record, after: Option<Position>) -> ReadCommand {
+        self.command(
+            ReadTarget::Partition(record.change.key.clone()),
+            touched_slices(&record.change.entries),
+            after,
+        )
+    }
+
+    /// Reads a page of the rows that a change affects.
+    pub(super) async fn look_up(
+        &self,
+        record: &Record,
+        after: Option<Position>,
+    ) -> Result<DataReply, RequestError> {
+        let level = match self.table.options.consistency.min_read_level {
+            Some(level @ (ConsistencyLevel::All | ConsistencyLevel::EachQuorum)) => level,
+            _ => ConsistencyLevel::Quorum,
+        };
+        self.log
+            .service
+            .read(
+                self.log.metadata,
+                &self.table,
+                level,
+                self.lookup_of(record, after),
+            )
+            .await
+    }
+
+    /// Returns the first page of current rows for each of some changes. Each reflects its change and all earlier ones.
+    pub(super) async fn current_rows(
+        &self,
+        records: &[(u8, Record)],
+    ) -> Result<Vec<DataReply>, RequestError> {
+        let mut checks = Vec::new();
+        for (_, record) in records {
+            checks.push(self.bring_to_quorum(record));
+        }
+        let mut keys = BTreeSet::new();
+        let mut reads = Vec::new();
+        for (reply, (_, record)) in try_join_all(checks).await?.into_iter().zip(records) {
+            let is_first = keys.insert(&record.change.key);
+            reads.push(async move {
+                match reply {
+                    Some(reply) if is_first => Ok(reply),
+                    // An earlier change to the partition may have reached a quorum only after that read.
+                    _ => self.look_up(record, None).await,
+                }
+            });
+        }
+        try_join_all(reads).await
+    }
+
+    /// Returns the rows of a change if a quorum has it, and otherwise writes it. No further change would correct a sink
+    /// that got the older rows.
+    async fn bring_to_quorum(&self, record: &Record) -> Result<Option<DataReply>, RequestError> {
+        let service = self.log.service;
+        let reply = self.look_up(record, None).await?;
+        let write = Mutation {
+            table: self.table.id,
+            // An earlier epoch would make the write a new change.
+            epoch: record.change.epoch.max(self.log.feed.id.epoch),
+            key: record.change.key.clone(),
+            entries: record.change.entries.clone(),
+        };
+        let created_millis = record.id.micros.min(record.end.time) / 1_000;
+        // The tombstone that has deleted an older write may be gone.
+        let is_too_old = is_past_gc_grace(
+            created_millis,
+            service.replica.grace_secs(&self.table),
+            service.context.clock.unix_millis(),
+        );
+        if is_too_old
+            || write.epoch < self.table.truncated
+            || !lacks(&self.lookup_of(record, None), &reply, &write)
+            || ProtocolBug::RowsWithoutWriteBack.is_injected()
+        {
+            return Ok(Some(reply));
+        }
+        service.write_late(&write, created_millis).await?;
+        Ok(None)
+    }
+}

@@ -1,0 +1,326 @@
+//! Opens a consumer's subscription, and waits for and builds its pages.
+
+mod page;
+
+use super::FeedService;
+use super::base_reads::BaseReads;
+use super::heads::HEAD_AGE_MAX;
+use super::log::Log;
+use super::sequencer::SKEW_MICROS;
+use crate::World;
+use futures_util::future::{join_all, select, try_join_all};
+use quorate_feed::{Cursor, FeedError, Follower, Place, Resume, Start};
+use quorate_request::{ChangePage, Subscription};
+use quorate_types::ConsistencyLevel::{LocalOne, Serial};
+use quorate_types::{Epoch, RequestError};
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// The interval at which a waiting consumer checks the metadata, and repeats its request for a head.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How far ahead a start time may be, to allow for the client's clock.
+const START_AHEAD_MAX_MICROS: u64 = 5_000_000;
+
+/// Waits until a subscription's next page may have an event, or is due as a heartbeat.
+pub(crate) async fn wait<W: World>(service: &FeedService<W>, subscription: &mut Subscription) {
+    let context = &service.context;
+    let Some(follower) = &mut subscription.follower else {
+        let is_known = {
+            let metadata = context.peek();
+            let table = metadata.table(&subscription.keyspace, &subscription.table);
+            table.is_ok_and(|table| table.options.cdc.is_some())
+                && !matches!(&subscription.start, Start::Cursor(cursor) if cursor.epoch > metadata.epoch)
+        };
+        if !is_known {
+            service.metadata_service.catch_up().await;
+        }
+        return;
+    };
+    let end = subscription
+        .stops_at_end
+        .then_some(subscription.opened_micros);
+    let started_at = context.now();
+    while context.now().since(started_at) < HEAD_AGE_MAX {
+        let advanced = pin!(service.heads.advanced.notified());
+        let metadata = context.current_metadata();
+        let log = match metadata.feed_of(follower.cursor.table) {
+            Some(feed) if metadata.epoch == follower.cursor.epoch => feed.log,
+            _ => return,
+        };
+        for (stream, _) in follower.heads() {
+            let head = service.heads.recent((log, stream), context.now());
+            if let Some(head) = head {
+                follower.on_head(stream, head);
+            }
+            if let Some(end) = end
+                && head.is_none_or(|head| head.horizon < end)
+            {
+                service.heads.request((log, stream), end);
+            }
+        }
+        if follower.has_work() || end.is_some() && follower.complete_before() >= end {
+            return;
+        }
+        select(advanced, pin!(context.world.sleep(POLL_INTERVAL))).await;
+    }
+}
+
+/// Returns the next page of an authorized subscription. The first page has only a cursor.
+pub(crate) async fn next_page<W: World>(
+    log: &Log<'_, W>,
+    subscription: &mut Subscription,
+) -> Result<ChangePage, FeedError> {
+    let mut page = page::PageBuilder::new(log, subscription);
+    let follower = if let Some(mut follower) = subscription.follower.take() {
+        check_feed(log, &follower.cursor)?;
+        if follower.cursor.scan.is_some() {
+            page.add_scan(&mut follower.cursor).await?;
+        } else {
+            let failure = refresh(log, &mut follower).await?;
+            page.add_next(&mut follower).await?;
+            // A stream without a majority does not hold up the others.
+            if let Some(error) = failure
+                && page.events.is_empty()
+            {
+                return Err(error.into());
+            }
+        }
+        follower
+    } else {
+        open(log, subscription).await?
+    };
+    let complete_before = follower.complete_before();
+    if let Some(time) = follower
+        .oldest_pending()
+        .or(complete_before.map(|_| log.service.now_micros()))
+    {
+        subscription.delivered_micros.fetch_max(time, Relaxed);
+    }
+    let is_caught_up = complete_before.is_some() && follower.cursor.epoch == log.metadata.epoch;
+    Ok(ChangePage {
+        table: log.base.clone(),
+        events: page.events,
+        held: page.held,
+        is_caught_up,
+        is_last: subscription.stops_at_end
+            && is_caught_up
+            && complete_before >= Some(subscription.opened_micros),
+        cursor: subscription.follower.insert(follower).cursor.clone(),
+    })
+}
+
+fn check_feed<W: World>(log: &Log<'_, W>, cursor: &Cursor) -> Result<(), FeedError> {
+    if cursor.table == log.base.id && cursor.epoch > log.metadata.epoch {
+        return Err(lacks_epoch(cursor.epoch).into());
+    }
+    let has_streams = cursor
+        .streams
+        .iter()
+        .all(|(stream, _)| *stream < log.feed.id.streams);
+    if (cursor.table, cursor.feed) == (log.base.id, log.feed.id.epoch) && has_streams {
+        Ok(())
+    } else {
+        Err(FeedError::ForeignCursor)
+    }
+}
+
+pub(super) fn lacks_epoch(epoch: Epoch) -> RequestError {
+    RequestError::Overloaded(format!(
+        "this node does not have metadata epoch {epoch} yet; retry, or use another node"
+    ))
+}
+
+async fn open<W: World>(
+    log: &Log<'_, W>,
+    subscription: &mut Subscription,
+) -> Result<Follower, FeedError> {
+    let service = log.service;
+    subscription.opened_micros = service
+        .context
+        .clock
+        .next_timestamp()
+        .micros()
+        .unsigned_abs()
+        + SKEW_MICROS;
+    let streams = chosen_streams(log, &subscription.streams)?;
+    let cursor = match &subscription.start {
+        Start::Cursor(cursor) => {
+            check_feed(log, cursor)?;
+            let own: Vec<u8> = cursor.streams.iter().map(|(stream, _)| *stream).collect();
+            if !subscription.streams.is_empty() && own != streams {
+                return Err(RequestError::Invalid(format!(
+                    "the cursor is for the streams {own:?}, not for {streams:?}"
+                ))
+                .into());
+            }
+            Cursor::clone(cursor)
+        }
+        start => new_cursor(log, start, streams).await?,
+    };
+    let mut follower = Follower::new(cursor);
+    // An expired cursor fails here. Other failures are reported with the next page.
+    refresh(log, &mut follower).await?;
+    subscription.delivered_micros.store(
+        follower
+            .oldest_pending()
+            .unwrap_or_else(|| service.now_micros()),
+        Relaxed,
+    );
+    service.note(log.base.id, |activity| {
+        activity
+            .consumers
+            .push(Arc::downgrade(&subscription.delivered_micros));
+    });
+    Ok(follower)
+}
+
+fn chosen_streams<W: World>(log: &Log<'_, W>, requested: &[u32]) -> Result<Vec<u8>, RequestError> {
+    let count = log.feed.id.streams;
+    let requested: BTreeSet<u32> = requested.iter().copied().collect();
+    match requested.last() {
+        Some(last) if *last >= u32::from(count) => Err(RequestError::Invalid(format!(
+            "the change feed of {} has no stream {last}: its streams are 0 to {}",
+            log.base.full_name(),
+            count - 1
+        ))),
+        _ => Ok((0..count)
+            .filter(|stream| requested.is_empty() || requested.contains(&u32::from(*stream)))
+            .collect()),
+    }
+}
+
+async fn new_cursor<W: World>(
+    log: &Log<'_, W>,
+    start: &Start,
+    streams: Vec<u8>,
+) -> Result<Cursor, FeedError> {
+    let time = match start {
+        Start::Time(time) if *time > log.service.now_micros() + START_AHEAD_MAX_MICROS => {
+            return Err(RequestError::Invalid(
+                "the start time of a change feed cannot be in the future".to_owned(),
+            )
+            .into());
+        }
+        Start::Time(time) => *time,
+        Start::Oldest => log.oldest_micros(),
+        Start::Now | Start::InitialScan | Start::Cursor(_) => u64::MAX,
+    };
+    let mut cursor = Cursor {
+        table: log.base.id,
+        feed: log.feed.id.epoch,
+        // The times of earlier schema changes and losses are unknown, so a start in the past reports them all.
+        epoch: if time == u64::MAX {
+            log.metadata.epoch
+        } else {
+            log.feed.id.epoch
+        },
+        truncated: Epoch::NONE,
+        streams: Vec::new(),
+        scan: None,
+        lookup: None,
+    };
+    if *start == Start::InitialScan {
+        BaseReads::new(log).pass_barrier().await?;
+        cursor.scan = streams.first().map(|stream| Resume {
+            stream: *stream,
+            after: None,
+        });
+    }
+    let located = try_join_all(
+        streams
+            .iter()
+            .copied()
+            .map(|stream| locate(log, stream, time)),
+    )
+    .await?;
+    for (stream, (place, truncated)) in streams.into_iter().zip(located) {
+        if place.offset > 0 && place.time >= time && *start != Start::Oldest {
+            return Err(log.expired());
+        }
+        cursor.streams.push((stream, place));
+        cursor.truncated = cursor.truncated.max(truncated);
+    }
+    Ok(cursor)
+}
+
+/// Returns the position before the first remaining change from a feed time on, and the last TRUNCATE before that time.
+async fn locate<W: World>(
+    log: &Log<'_, W>,
+    stream: u8,
+    time: u64,
+) -> Result<(Place, Epoch), RequestError> {
+    let head = log.read_head(stream).await?;
+    let mut segments = Vec::new();
+    if head.end.time >= time {
+        segments = log.segments_from(stream, time, Serial).await?;
+    }
+    let (place, truncation) = segments
+        .first()
+        .map_or((head.end, head.truncation), |segment| {
+            (segment.place_before(time), segment.truncation)
+        });
+    Ok((
+        place,
+        if truncation.time < time {
+            truncation.epoch
+        } else {
+            Epoch::NONE
+        },
+    ))
+}
+
+/// Updates the heads of a consumer's streams, and reads the segments that it needs next. Returns the error of a stream that
+/// cannot be read now.
+async fn refresh<W: World>(
+    log: &Log<'_, W>,
+    follower: &mut Follower,
+) -> Result<Option<RequestError>, FeedError> {
+    let mut failure = None;
+    let mut reads = Vec::new();
+    for (stream, known) in follower.heads() {
+        match (
+            known,
+            log.service
+                .heads
+                .recent(log.stream_id(stream), log.service.context.now()),
+        ) {
+            (Some(_), Some(head)) => follower.on_head(stream, head),
+            _ => reads.push(async move { (stream, log.read_head(stream).await) }),
+        }
+    }
+    for (stream, result) in join_all(reads).await {
+        match result {
+            Ok(head) => follower.on_current_head(stream, head)?,
+            Err(error) => failure = Some(error),
+        }
+    }
+    let mut missing = follower.missing();
+    for level in [LocalOne, Serial] {
+        let reads = std::mem::take(&mut missing)
+            .into_iter()
+            .map(|(stream, place)| async move {
+                (
+                    stream,
+                    place,
+                    log.segments_from(stream, place.time.saturating_add(1), level)
+                        .await,
+                )
+            });
+        for (stream, place, result) in join_all(reads).await {
+            let has_continued = match result {
+                Ok(segments) => Ok(follower.on_segments(stream, segments, level == Serial)?),
+                Err(error) => Err(error),
+            };
+            match has_continued {
+                Ok(true) => {}
+                _ if level == LocalOne => missing.push((stream, place)),
+                Ok(false) => return Err(log.expired()),
+                Err(error) => failure = Some(error),
+            }
+        }
+    }
+    Ok(failure)
+}

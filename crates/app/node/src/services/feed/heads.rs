@@ -1,0 +1,76 @@
+//! The newest known head of each stream, which tells consumers when to read.
+
+use quorate_feed::Head;
+use quorate_types::sync::lock;
+use quorate_types::{Monotonic, TableId};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The age at which a head is read again, because a sequencer can fail between an append and its announcement.
+pub(super) const HEAD_AGE_MAX: Duration = Duration::from_secs(2);
+
+/// A log table and one of its streams.
+pub(crate) type StreamId = (TableId, u8);
+
+#[derive(Default)]
+pub(crate) struct Heads {
+    streams: Mutex<BTreeMap<StreamId, Known>>,
+    /// Notifies all waiters when a head advances.
+    pub(crate) advanced: Notify,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The head, and the time at which it was last confirmed.
+    head: Option<(Head, Monotonic)>,
+    /// The earliest horizon that a consumer waits for.
+    wanted: Option<u64>,
+}
+
+impl Heads {
+    /// Records a decided head.
+    pub(super) fn note(&self, stream: StreamId, head: Head, now: Monotonic) {
+        let mut streams = lock(&self.streams);
+        let known = streams.entry(stream).or_default();
+        known.wanted.take_if(|wanted| *wanted <= head.horizon);
+        let earlier = known.head.map(|(earlier, _)| earlier.time);
+        if earlier <= Some(head.time) {
+            known.head = Some((head, now));
+        }
+        drop(streams);
+        if earlier < Some(head.time) {
+            self.advanced.notify_waiters();
+        }
+    }
+
+    /// Returns the head of a stream, if it was confirmed recently.
+    pub(crate) fn recent(&self, stream: StreamId, now: Monotonic) -> Option<Head> {
+        let (head, confirmed_at) = lock(&self.streams).get(&stream)?.head?;
+        (now.since(confirmed_at) < HEAD_AGE_MAX).then_some(head)
+    }
+
+    /// Asks the sequencer for one head whose horizon and time reach `micros`. The caller repeats this while it waits.
+    pub(crate) fn request(&self, stream: StreamId, micros: u64) {
+        let mut streams = lock(&self.streams);
+        let wanted = streams
+            .entry(stream)
+            .or_default()
+            .wanted
+            .get_or_insert(micros);
+        *wanted = micros.min(*wanted);
+    }
+
+    /// Returns whether a pass with this horizon would satisfy a request, and forgets the request if so.
+    pub(super) fn take_request(&self, stream: StreamId, horizon: u64) -> bool {
+        let mut streams = lock(&self.streams);
+        streams
+            .get_mut(&stream)
+            .is_some_and(|known| known.wanted.take_if(|wanted| *wanted <= horizon).is_some())
+    }
+
+    pub(super) fn retain(&self, exists: impl Fn(TableId) -> bool) {
+        lock(&self.streams).retain(|(log, _), _| exists(*log));
+    }
+}

@@ -1,0 +1,291 @@
+//! Reads and appends to the log of one stream.
+
+use super::FeedService;
+use super::heads::StreamId;
+use crate::World;
+use crate::context::world::random_bytes;
+use crate::coordinator::recorder::Recorder;
+use crate::services::lwt::{Outcome, SerialRequest};
+use bytes::Bytes;
+use quorate_cluster::{Feed, Metadata, Setting, TableSchema};
+use quorate_data::field::Field;
+use quorate_data::paxos_state::RequestKind;
+use quorate_data::{Mutation, ReadTarget, Slice};
+use quorate_feed::log::{RowName, stream_key, values_in};
+use quorate_feed::{
+    Append, AppendContext, Appender, Batch, ChangeId, FeedError, Head, Record, Segment,
+};
+use quorate_types::ConsistencyLevel::{self, All, LocalOne, Quorum, Serial};
+use quorate_types::{Epoch, RequestError, TableId};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The size of one reply from the log.
+const REPLY_BYTES: u32 = 1 << 20;
+/// The number of segments, and their size with inline bodies, that a consumer reads ahead in all streams together.
+const READ_AHEAD_SEGMENTS: u32 = 1_024;
+const READ_AHEAD_BYTES: usize = 256 << 10;
+
+/// The log of a feed, under one snapshot of the metadata.
+pub(crate) struct Log<'a, W: World> {
+    pub(super) service: &'a Arc<FeedService<W>>,
+    pub(crate) metadata: &'a Arc<Metadata>,
+    pub(crate) base: &'a Arc<TableSchema>,
+    pub(crate) feed: &'a Feed,
+    table: &'a Arc<TableSchema>,
+}
+
+impl<'a, W: World> Log<'a, W> {
+    /// Returns the log of a base table, if that has a feed.
+    pub(crate) fn of(
+        service: &'a Arc<FeedService<W>>,
+        metadata: &'a Arc<Metadata>,
+        base: TableId,
+    ) -> Option<Self> {
+        let feed = metadata.feed_of(base)?;
+        Some(Self {
+            service,
+            metadata,
+            base: metadata.table_by_id(base)?,
+            feed,
+            table: metadata.table_by_id(feed.log)?,
+        })
+    }
+
+    pub(crate) const fn stream_id(&self, stream: u8) -> StreamId {
+        (self.feed.log, stream)
+    }
+
+    pub(crate) fn ttl_secs(&self) -> u32 {
+        self.base.options.cdc.unwrap_or_default().ttl_secs
+    }
+
+    /// Returns the start of the retention period, in microseconds since 1970.
+    pub(crate) fn oldest_micros(&self) -> u64 {
+        self.service
+            .now_micros()
+            .saturating_sub(u64::from(self.ttl_secs()) * 1_000_000)
+    }
+
+    /// Returns the epoch of the last TRUNCATE since the feed was enabled.
+    pub(super) fn truncated(&self) -> Epoch {
+        if self.base.truncated > self.feed.id.epoch {
+            self.base.truncated
+        } else {
+            Epoch::NONE
+        }
+    }
+
+    pub(super) fn expired(&self) -> FeedError {
+        FeedError::Expired {
+            ttl_secs: self.ttl_secs(),
+            oldest_micros: self.oldest_micros(),
+        }
+    }
+
+    fn corrupt(&self) -> RequestError {
+        RequestError::Server(format!(
+            "the change feed of {} has a corrupt entry",
+            self.base.full_name()
+        ))
+    }
+
+    /// Returns the values of the first `rows_max` rows in some slices.
+    async fn values(
+        &self,
+        key: Bytes,
+        slices: Vec<Slice>,
+        rows_max: u32,
+        level: ConsistencyLevel,
+    ) -> Result<Vec<Bytes>, RequestError> {
+        let mut command = self.service.command(
+            self.metadata,
+            self.table,
+            ReadTarget::Partition(key),
+            REPLY_BYTES,
+        );
+        command.slices = slices;
+        command.limits.rows = rows_max;
+        let mut values = Vec::new();
+        loop {
+            let reply = self
+                .service
+                .read(self.metadata, self.table, level, command.clone())
+                .await?;
+            values.extend(values_in(&reply).ok_or_else(|| self.corrupt())?);
+            if reply.stopped_at.is_none() || values.len() >= rows_max as usize {
+                return Ok(values);
+            }
+            command.after = reply.stopped_at;
+        }
+    }
+
+    /// Reads the current head of a stream.
+    pub(crate) async fn read_head(&self, stream: u8) -> Result<Head, RequestError> {
+        let slices = vec![RowName::Head.through(RowName::Head)];
+        let head = match self
+            .values(stream_key(self.table.id, stream), slices, 1, Serial)
+            .await?
+            .first()
+        {
+            Some(value) => Head::parse(value).ok_or_else(|| self.corrupt())?,
+            None => Head::default(),
+        };
+        self.service
+            .heads
+            .note(self.stream_id(stream), head, self.service.context.now());
+        Ok(head)
+    }
+
+    /// Reads the first segments that end at or after a feed time. Below `SERIAL`, there can be holes between them.
+    pub(crate) async fn segments_from(
+        &self,
+        stream: u8,
+        time: u64,
+        level: ConsistencyLevel,
+    ) -> Result<Vec<Segment>, RequestError> {
+        let slices = vec![RowName::Segment(time).through(RowName::Segment(u64::MAX))];
+        let streams = self.feed.id.streams;
+        let values = self
+            .values(
+                stream_key(self.table.id, stream),
+                slices,
+                READ_AHEAD_SEGMENTS / u32::from(streams),
+                level,
+            )
+            .await?;
+        let mut segments = Vec::new();
+        let mut bytes = 0;
+        for value in values {
+            // The copy keeps a waiting segment from holding the whole reply.
+            segments.push(
+                Segment::parse(&Bytes::copy_from_slice(&value)).ok_or_else(|| self.corrupt())?,
+            );
+            bytes += value.len();
+            if bytes >= READ_AHEAD_BYTES / usize::from(streams) {
+                break;
+            }
+        }
+        Ok(segments)
+    }
+
+    /// Reads the changes of a segment from an offset on.
+    pub(crate) async fn records(
+        &self,
+        segment: &Segment,
+        from_offset: u64,
+    ) -> Result<Vec<Record>, FeedError> {
+        let decode = |body: &[u8]| {
+            Ok(segment
+                .records(body, from_offset)
+                .ok_or_else(|| self.corrupt())?)
+        };
+        let Some(last) = segment.parts.checked_sub(1) else {
+            return decode(&segment.body);
+        };
+        for level in [LocalOne, Quorum, All] {
+            let slices = vec![RowName::Part(0).through(RowName::Part(last))];
+            match self
+                .values(segment.body.clone(), slices, segment.parts, level)
+                .await
+            {
+                Ok(parts) if parts.len() == segment.parts as usize => {
+                    return decode(&parts.concat());
+                }
+                _ if level == LocalOne => {}
+                Ok(_) if segment.end.time < self.oldest_micros() => return Err(self.expired()),
+                result => drop(result?),
+            }
+        }
+        Err(FeedError::Diverged)
+    }
+
+    /// Appends the changes of a batch that the log lacks. Returns the new head, if there is one.
+    pub(super) async fn publish(
+        &self,
+        stream: u8,
+        appender: &mut Appender,
+        batch: &Batch,
+    ) -> Result<Option<Head>, RequestError> {
+        let context = &self.service.context;
+        if appender.head().is_none() {
+            appender.on_head(self.read_head(stream).await?);
+        }
+        let ids_of = |second| {
+            RowName::Ids { second, time: 0 }.through(RowName::Ids {
+                second,
+                time: u64::MAX,
+            })
+        };
+        let slices: Vec<Slice> = appender
+            .missing_seconds(batch)
+            .into_iter()
+            .map(ids_of)
+            .collect();
+        if !slices.is_empty() {
+            let values = self
+                .values(stream_key(self.table.id, stream), slices, u32::MAX, Serial)
+                .await?;
+            appender.on_ids(
+                values
+                    .iter()
+                    .flat_map(|value| ChangeId::decode_all(value))
+                    .collect(),
+            );
+        }
+        let circumstances = AppendContext {
+            now_micros: self.service.now_micros(),
+            epoch: self.metadata.epoch,
+            truncated: self.truncated(),
+            ttl_secs: self.ttl_secs(),
+            part_bytes: (REPLY_BYTES as usize).min(context.config.mutation_bytes_max / 2),
+            nonce: random_bytes(&context.world),
+        };
+        let Some(append) = appender.plan(batch, circumstances) else {
+            return Ok(None);
+        };
+        Box::pin(self.write(stream, &append)).await?;
+        self.service.note(self.base.id, |activity| {
+            activity.published += append.ids.len() as u64;
+        });
+        appender.on_applied(append);
+        Ok(appender.head())
+    }
+
+    async fn write(&self, stream: u8, append: &Append) -> Result<(), RequestError> {
+        let FeedService {
+            context,
+            writer,
+            lwt,
+            ..
+        } = &**self.service;
+        if !append.bodies.is_empty() {
+            let parts = append.bodies.iter().cloned().map(|(key, part)| Mutation {
+                entries: vec![part],
+                ..Mutation::new(self.table.id, self.metadata.epoch, key)
+            });
+            let parts = parts.collect();
+            writer
+                .write(&writer.internal_write_request(self.metadata, Quorum), parts)
+                .await?;
+        }
+        let request = SerialRequest {
+            metadata: self.metadata.clone(),
+            instance: lwt.instance_of(self.table, stream_key(self.table.id, stream), Serial),
+            serial_level: Serial,
+            level: Quorum,
+            started: context.now(),
+            compiled_after: Duration::ZERO,
+            deadline: self.service.deadline(Setting::WriteTimeout),
+            wants_receipt: false,
+            recorder: Recorder::default(),
+        };
+        let swap = RequestKind::Swap(Box::new(append.swap.clone()));
+        match lwt.decide_serially(&request, None, swap, &[]).await? {
+            (Outcome::Applied(_), _) => Ok(()),
+            (Outcome::Rows(_), _) => Err(RequestError::Overloaded(
+                "another node has appended to the stream".to_owned(),
+            )),
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Serves this node's outboxes to sequencers, and waits for those of other nodes.
+
+use super::FeedService;
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::future::{Either, join_all, select, try_join_all};
+use futures_util::stream::FuturesUnordered;
+use quorate_data::change::Change;
+use quorate_data::field::Field;
+use quorate_data::outbox::OutboxQuery;
+use quorate_data::{Entry, Mutation};
+use quorate_engine::{Engine, EngineError};
+use quorate_feed::{ChangeId, Offer, Pull, Reply, Request};
+use quorate_internode::PeerReply;
+use quorate_types::{Deadline, HostId, ProtocolBug, RequestError, TableId};
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A reply ends when it has the size of this many full pages.
+const REPLY_PAGES: usize = 4;
+/// The size of the changes that are handed over or discarded at once.
+const HANDOVER_BYTES: u32 = 32 << 10;
+/// The pause before a node is asked again whether its outboxes are empty.
+const DRAIN_PAUSE: Duration = Duration::from_millis(100);
+/// How long a drain that has enough nodes waits for the other live ones.
+const DRAIN_GRACE: Duration = Duration::from_secs(2);
+
+/// Answers an encoded request from a peer.
+pub(crate) async fn handle<W: World>(
+    service: &FeedService<W>,
+    from: HostId,
+    request: Bytes,
+) -> Result<PeerReply, PeerFailure> {
+    let request = Request::parse(&request)
+        .ok_or_else(|| PeerFailure::corrupt("malformed change feed request"))?;
+    Ok(PeerReply::Feed(
+        answer(service, from, request).await?.to_bytes(),
+    ))
+}
+
+pub(super) async fn answer<W: World>(
+    service: &FeedService<W>,
+    from: HostId,
+    request: Request,
+) -> Result<Reply, PeerFailure> {
+    let context = &service.context;
+    service
+        .metadata_service
+        .wait_for_plan_epoch(from, request.epoch, None)
+        .await?;
+    for announced in request.heads {
+        service.heads.note(
+            (announced.log, announced.stream),
+            announced.head,
+            context.now(),
+        );
+    }
+    let mut releases = Vec::new();
+    for pull in &request.pulls {
+        if !pull.release.is_empty() {
+            releases.push(release(
+                service,
+                pull.table,
+                Entry::of_release(pull.outbox, &pull.release),
+            ));
+        }
+    }
+    // The changes are offered again in a later pass. Doing so now would look like a backlog, and cause a busy loop.
+    if join_all(releases).await.iter().any(Result::is_err) {
+        return Ok(Reply::default());
+    }
+    let mut reply = Reply::default();
+    let mut bytes = 0;
+    for pull in &request.pulls {
+        reply.offers.push(offer(service, pull, &mut bytes).await);
+    }
+    if let Some(table) = request.barrier {
+        service.replica.sync_log().await?;
+        reply.is_drained = is_drained(service, table).await?;
+    }
+    reply.epoch = context.epoch();
+    Ok(reply)
+}
+
+/// Removes changes through the commit log, so that a replay does not bring them back after their IDs have expired.
+async fn release<W: World>(
+    service: &FeedService<W>,
+    table: TableId,
+    entry: Entry,
+) -> Result<(), EngineError> {
+    let mutation =
+        Mutation::of_outbox_entries(table, service.context.epoch(), Bytes::new(), vec![entry]);
+    service.context.engine().apply(mutation.into()).await
+}
+
+/// Reads one outbox, unless the reply has enough `bytes`.
+async fn offer<W: World>(
+    service: &FeedService<W>,
+    pull: &Pull,
+    bytes: &mut usize,
+) -> Option<Offer> {
+    let context = &service.context;
+    let query = pull.query?;
+    let log = context
+        .cluster
+        .with_metadata(|metadata| Some(metadata.feed_of(pull.table)?.log))?;
+    if *bytes >= REPLY_PAGES * query.bytes_max as usize {
+        return None;
+    }
+    let page = context
+        .engine()
+        .read_outbox(pull.table, pull.outbox, query)
+        .await;
+    let page = page
+        .inspect_err(|error| tracing::debug!(%error, "failed to read an outbox"))
+        .ok()?;
+    if context.fence.covers(pull.table) {
+        return None; // FN1
+    }
+    *bytes += page
+        .changes
+        .iter()
+        .map(|(_, change)| change.len())
+        .sum::<usize>();
+    Some(Offer {
+        page,
+        wants_head: service
+            .heads
+            .take_request((log, pull.outbox.stream), query.horizon),
+    })
+}
+
+async fn is_drained<W: World>(
+    service: &FeedService<W>,
+    table: TableId,
+) -> Result<bool, EngineError> {
+    let engine = service.context.engine();
+    let feed = service
+        .context
+        .peek()
+        .feed_of(table)
+        .map(|feed| feed.id.epoch);
+    for summary in engine.outboxes(table) {
+        if Some(summary.outbox.feed) == feed
+            && !engine
+                .read_outbox(table, summary.outbox, OutboxQuery::any(0))
+                .await?
+                .changes
+                .is_empty()
+        {
+            return Ok(false);
+        }
+    }
+    Ok(!service.context.fence.covers(table))
+}
+
+pub(super) fn barrier_request<W: World>(service: &FeedService<W>, table: TableId) -> Request {
+    Request {
+        epoch: service.context.epoch(),
+        barrier: Some(table),
+        ..Request::default()
+    }
+}
+
+/// Waits until the changes of a table whose writes are paused have been published. Returns whether enough nodes confirmed
+/// that by the deadline.
+pub(crate) async fn drain<W: World>(
+    service: &Arc<FeedService<W>>,
+    table: TableId,
+    mut deadline: Deadline,
+    is_enough: impl Fn(&BTreeSet<HostId>) -> bool,
+) -> bool {
+    let context = &service.context;
+    let metadata = context.current_metadata();
+    if metadata.feed_of(table).is_none() || ProtocolBug::TruncateWithOutbox.is_injected() {
+        return true;
+    }
+    let confirmation = |host| async move {
+        while !service
+            .ask(host, barrier_request(service, table))
+            .await
+            .is_ok_and(|reply| reply.is_drained)
+        {
+            context.world.sleep(DRAIN_PAUSE).await;
+        }
+        host
+    };
+    let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
+    let mut confirmations: FuturesUnordered<_> = hosts.iter().copied().map(confirmation).collect();
+    let mut drained = BTreeSet::new();
+    while let Either::Left((Some(host), _)) = select(
+        confirmations.next(),
+        pin!(context.world.sleep(deadline.remaining(context.now()))),
+    )
+    .await
+    {
+        drained.insert(host);
+        if is_enough(&drained) {
+            if hosts
+                .iter()
+                .all(|host| drained.contains(host) || !context.is_peer_up(*host))
+            {
+                break;
+            }
+            deadline.0 = deadline.0.min(context.now().after(DRAIN_GRACE));
+        }
+    }
+    is_enough(&drained)
+}
+
+/// Moves the changes of a node that has left to the outboxes of the current replicas, because sequencers no longer ask it.
+pub(crate) async fn hand_over<W: World>(service: &FeedService<W>) -> Result<(), RequestError> {
+    if ProtocolBug::LeaveWithOutbox.is_injected() {
+        return Ok(());
+    }
+    let context = &service.context;
+    let failed = |error: EngineError| RequestError::Server(error.to_string());
+    for (table, feed) in &context.current_metadata().feeds.by_table {
+        service.replica.sync_log().await.map_err(failed)?;
+        for stream in 0..feed.id.streams {
+            let outbox = feed.id.outbox(stream);
+            loop {
+                let page = context
+                    .engine()
+                    .read_outbox(*table, outbox, OutboxQuery::any(HANDOVER_BYTES))
+                    .await
+                    .map_err(failed)?;
+                let ids: Vec<ChangeId> = page.changes.iter().map(|(id, _)| *id).collect();
+                if ids.is_empty() {
+                    break;
+                }
+                let sent = page.changes.into_iter().map(|(id, encoded)| async move {
+                    let change = Change::parse(&encoded).ok_or_else(|| {
+                        RequestError::Server("a change in the outbox is corrupt".to_owned())
+                    })?;
+                    let entries = vec![Entry::of_change(outbox, id, encoded)];
+                    let mutation =
+                        Mutation::of_outbox_entries(*table, change.epoch, change.key, entries);
+                    service
+                        .write_late(&mutation, context.clock.write_millis())
+                        .await
+                });
+                try_join_all(sent).await?;
+                release(service, *table, Entry::of_release(outbox, &ids))
+                    .await
+                    .map_err(failed)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Empties the outboxes of a table's earlier feeds.
+pub(super) async fn discard_obsolete<W: World>(
+    service: &FeedService<W>,
+    table: TableId,
+) -> Result<(), EngineError> {
+    let engine = service.context.engine();
+    for summary in engine.outboxes(table) {
+        let outbox = summary.outbox;
+        // A node stores a change only after it has learned of its feed.
+        if service
+            .context
+            .peek()
+            .feed_of(table)
+            .is_some_and(|feed| feed.id.epoch == outbox.feed)
+        {
+            continue;
+        }
+        loop {
+            let page = engine
+                .read_outbox(table, outbox, OutboxQuery::any(HANDOVER_BYTES))
+                .await?;
+            let ids: Vec<ChangeId> = page.changes.iter().map(|(id, _)| *id).collect();
+            if ids.is_empty() {
+                break;
+            }
+            release(service, table, Entry::of_release(outbox, &ids)).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,187 @@
+//! The periodic work of change feeds: the limit on outboxes, records in the metadata log, and the removal of old data.
+
+use super::{FeedService, outboxes};
+use crate::World;
+use quorate_cluster::{FeedChange, Metadata, Transformation};
+use quorate_engine::{Engine, EngineError, PurgePolicy};
+use quorate_types::sync::lock;
+use quorate_types::{TableId, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
+/// The cluster's generation begins this long before a node learns of its first feed.
+const GENERATION_LEAD_MILLIS: u64 = 60_000;
+
+/// Waits until any table has had a feed.
+async fn first_feed<W: World>(service: &FeedService<W>) {
+    let mut last_change = service.context.last_change();
+    while !service.context.peek().feeds.is_used {
+        last_change = service.context.change_after(last_change).await;
+    }
+}
+
+/// Marks the outboxes that are full, until the node stops.
+pub(crate) async fn watch_outboxes<W: World>(service: Arc<FeedService<W>>) {
+    let context = &service.context;
+    first_feed(&service).await;
+    loop {
+        let metadata = context.current_metadata();
+        let bytes_max = context.world.free_bytes().map_or(u64::MAX, |free| free / 4);
+        let bytes_of = |table| {
+            context
+                .engine()
+                .outboxes(table)
+                .iter()
+                .map(|outbox| outbox.bytes)
+                .sum::<u64>()
+        };
+        let tables = metadata.feeds.by_table.keys().copied();
+        service.replica.outboxes.set_full(
+            tables
+                .filter(|table| bytes_of(*table) > bytes_max)
+                .collect(),
+        );
+        service
+            .heads
+            .retain(|log| metadata.table_by_id(log).is_some());
+        lock(&service.activity).retain(|table, activity| {
+            activity
+                .consumers
+                .retain(|consumer| consumer.strong_count() > 0);
+            context.peek().feed_of(*table).is_some()
+        });
+        context.world.sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Records the first feed's time and this node's losses in the metadata log, until the node stops.
+pub(crate) async fn keep_records<W: World>(service: Arc<FeedService<W>>) {
+    let context = &service.context;
+    first_feed(&service).await;
+    let first_seen_at = context.now();
+    let mut corrupt = BTreeSet::new();
+    loop {
+        let metadata = context.current_metadata();
+        let first_live = metadata
+            .metadata_replicas
+            .iter()
+            .find(|host| context.is_peer_up(**host));
+        if metadata.feeds.generation_millis.is_none() && first_live == Some(&context.me()) {
+            let millis = context.clock.unix_micros_at(first_seen_at).unsigned_abs() / 1_000;
+            commit(
+                &service,
+                FeedChange::BeginGeneration {
+                    millis: millis.saturating_sub(GENERATION_LEAD_MILLIS),
+                },
+            )
+            .await;
+        }
+        if let Err(error) = record_losses(&service, &metadata, &mut corrupt).await {
+            tracing::warn!(%error, "failed to record that unpublished changes may have been lost; will retry");
+        }
+        context.world.sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn commit<W: World>(service: &FeedService<W>, change: FeedChange) -> bool {
+    let result = service
+        .metadata_service
+        .commit(Transformation::Feed(change))
+        .await;
+    result
+        .inspect_err(|error| tracing::debug!(%error, "failed to record the state of change feeds"))
+        .is_ok()
+}
+
+/// `corrupt` has the tables whose corrupt files have been noted. One without another replica is never fenced.
+async fn record_losses<W: World>(
+    service: &FeedService<W>,
+    metadata: &Metadata,
+    corrupt: &mut BTreeSet<TableId>,
+) -> Result<(), crate::context::world::BlobError> {
+    let context = &service.context;
+    let state = &service.replica.outboxes;
+    let feeds: BTreeSet<TableId> = metadata.feeds.by_table.keys().copied().collect();
+    let corrupt_now = &BTreeSet::from_iter(context.engine().corrupt_tables()) & &feeds;
+    state
+        .note_loss(&context.world, &corrupt_now - corrupt)
+        .await?;
+    *corrupt = corrupt_now;
+    let losses = state.losses(&context.world, feeds).await;
+    if !losses.tables.is_empty()
+        && commit(
+            service,
+            FeedChange::RecordLoss {
+                host: context.me(),
+                tables: losses.tables.clone(),
+            },
+        )
+        .await
+    {
+        state.forget(&context.world, &losses).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the outboxes of disabled feeds, and the expired rows of logs whose retention period is too short for tombstone
+/// GC, until the node stops.
+pub(crate) async fn remove_old_data<W: World>(service: Arc<FeedService<W>>) {
+    let context = &service.context;
+    first_feed(&service).await;
+    let mut swept_at = BTreeMap::new();
+    loop {
+        context.world.sleep(CLEANUP_INTERVAL).await;
+        let metadata = context.current_metadata();
+        swept_at.retain(|log, _| metadata.table_by_id(*log).is_some());
+        for table in context.tables("", "") {
+            let mut result = outboxes::discard_obsolete(&service, table.id).await;
+            if let (Some(feed), Some(options)) = (metadata.feed_of(table.id), table.options.cdc) {
+                let interval = Duration::from_secs(options.ttl_secs.into()) / 2;
+                let last = swept_at.entry(feed.log).or_insert_with(|| context.now());
+                if interval < context.config.sweep_interval
+                    && context.now().since(*last) >= interval
+                {
+                    *last = context.now();
+                    result = result.and(sweep(&service, feed.log).await);
+                }
+            }
+            match result {
+                Ok(())
+                | Err(
+                    EngineError::Closed
+                    | EngineError::Cancelled
+                    | EngineError::UnknownTable(_)
+                    | EngineError::Stale(_),
+                ) => {}
+                Err(error) => {
+                    tracing::warn!(table = table.full_name(), %error, "failed to remove old data of a change feed; will retry");
+                }
+            }
+        }
+    }
+}
+
+async fn sweep<W: World>(service: &FeedService<W>, log: TableId) -> Result<(), EngineError> {
+    let Some(now) = service.context.clock.purge_time() else {
+        return Ok(());
+    };
+    let policy = PurgePolicy {
+        purge_before_secs: 0,
+        paxos_before_secs: 0,
+        is_background: true,
+        ..PurgePolicy::after_gc_grace(now)
+    };
+    let engine = service.context.engine();
+    if engine
+        .sweep(log, TokenRange::FULL, policy)
+        .await?
+        .entries_purged()
+        > 0
+    {
+        engine.reclaim(log, TokenRange::FULL).await?;
+    }
+    Ok(())
+}

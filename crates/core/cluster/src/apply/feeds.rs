@@ -1,0 +1,171 @@
+//! Keeps the change feeds and their log tables in step with the `cdc` options.
+
+use super::invalid;
+use crate::{
+    Change, Feed, FeedChange, Level, Metadata, NodeState, Property, Refused, TableSchema, log_table,
+};
+use quorate_data::change::FeedId;
+use quorate_types::{Epoch, HostId, TableId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The number of nodes whose losses a feed remembers.
+const LOSSES_MAX: usize = 16;
+
+impl Feed {
+    fn record_loss(&mut self, host: HostId, epoch: Epoch) {
+        self.losses.insert(host, epoch);
+        if self.losses.len() > LOSSES_MAX
+            && let Some((&oldest, _)) = self.losses.iter().min_by_key(|(_, epoch)| **epoch)
+        {
+            self.losses.remove(&oldest);
+        }
+    }
+}
+
+impl Metadata {
+    /// Refuses the map form of the `cdc` option while nodes may run builds that cannot parse it.
+    pub(super) fn check_feed_option(
+        &self,
+        properties: &BTreeMap<String, Property>,
+    ) -> Result<(), Refused> {
+        match properties.get("cdc") {
+            Some(Property::Map(_)) => self.require_level(Level::FEEDS, "The cdc option"),
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a schema change to the log of a change feed.
+    pub(super) fn check_is_not_log(&self, keyspace: &str, table: &str) -> Result<(), Refused> {
+        match self.table(keyspace, table) {
+            Ok(table) if table.feed_base_name().is_some() => invalid(table.read_only_log_message()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn change_feeds(&mut self, change: &FeedChange) -> Result<Change, Refused> {
+        self.require_level(Level::FEEDS, "A change feed")?;
+        match change {
+            FeedChange::BeginGeneration { .. } if self.feeds.generation_millis.is_some() => {
+                return Ok(Change::None);
+            }
+            FeedChange::BeginGeneration { millis } => self.feeds.generation_millis = Some(*millis),
+            FeedChange::RecordLoss { host, tables } => {
+                for (table, feed) in &mut self.feeds.by_table {
+                    if tables.contains(table) {
+                        feed.record_loss(*host, self.epoch);
+                    }
+                }
+            }
+        }
+        Ok(Change::Feeds)
+    }
+
+    /// Updates the feeds after any entry. The lookup of tables by ID is still that of `before`.
+    pub(super) fn follow_feeds(&mut self, before: &Self) -> Result<(), Refused> {
+        let bases: BTreeMap<TableId, Arc<TableSchema>> = self
+            .keyspaces
+            .values()
+            .flat_map(|keyspace| keyspace.tables.values())
+            .filter(|table| table.options.cdc.is_some())
+            .map(|table| (table.id, Arc::clone(table)))
+            .collect();
+        for (base, feed) in &before.feeds.by_table {
+            if !bases.contains_key(base) {
+                self.feeds.by_table.remove(base);
+                if let Some(log) = before.table_by_id(feed.log) {
+                    self.remove_log(log);
+                }
+            }
+        }
+        if bases.is_empty() {
+            return Ok(());
+        }
+        self.require_level(Level::FEEDS, "The cdc option")?;
+        for host in self.nodes_lost_since(before) {
+            for feed in self.feeds.by_table.values_mut() {
+                feed.record_loss(host, self.epoch);
+            }
+        }
+        for (index, base) in (0..=u16::MAX).zip(bases.values()) {
+            let is_unchanged = before
+                .keyspaces
+                .get(&base.keyspace)
+                .zip(self.keyspaces.get(&base.keyspace))
+                .is_some_and(|(old, new)| Arc::ptr_eq(old, new));
+            if !is_unchanged {
+                self.update_feed(base, index)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_log(&mut self, log: &TableSchema) {
+        if let Some(keyspace) = self.keyspaces.get_mut(&log.keyspace) {
+            Arc::make_mut(keyspace)
+                .tables
+                .retain(|_, table| table.id != log.id);
+        }
+        let resource = crate::Resource::table(&log.keyspace, &log.name);
+        self.remove_grants(|granted| *granted == resource);
+    }
+
+    fn update_feed(&mut self, base: &TableSchema, index: u16) -> Result<(), Refused> {
+        if base.view.is_some() {
+            return invalid(
+                "A materialized view cannot have a change feed: set cdc on the base table",
+            );
+        }
+        if base.is_counter() {
+            return invalid(format!(
+                "Table {} cannot have both counters and a change feed (cdc)",
+                base.full_name()
+            ));
+        }
+        self.feeds.is_used = true;
+        let feed = self.feeds.by_table.entry(base.id).or_insert(Feed {
+            id: FeedId {
+                epoch: self.epoch,
+                streams: base.options.cdc.unwrap_or_default().streams,
+            },
+            log: TableId::of_feed_log(self.epoch, index),
+            losses: BTreeMap::new(),
+        });
+        let log = log_table::schema_of(base, feed.log)?;
+        match self.table(&log.keyspace, &log.name) {
+            Ok(other) if other.id != log.id => {
+                return invalid(format!(
+                    "The change feed of {} needs the name {} for its log, but another table has that name",
+                    base.full_name(),
+                    log.name
+                ));
+            }
+            Ok(current) if **current == log => {}
+            _ => self.put_table(log),
+        }
+        Ok(())
+    }
+
+    /// Returns the nodes that this entry gives up, and that therefore may never hand over their outboxes.
+    fn nodes_lost_since(&self, before: &Self) -> Vec<HostId> {
+        let is_dead = |metadata: &Self, host: &HostId| {
+            metadata
+                .movement
+                .as_ref()
+                .is_some_and(|movement| movement.dead.contains(host))
+        };
+        before
+            .present_nodes()
+            .filter(|node| {
+                let has_left = self
+                    .nodes
+                    .get(&node.host_id)
+                    .is_none_or(|now| now.state == NodeState::Left);
+                !is_dead(before, &node.host_id)
+                    && (is_dead(self, &node.host_id)
+                        || has_left && node.state != NodeState::Leaving)
+            })
+            .map(|node| node.host_id)
+            .collect()
+    }
+}

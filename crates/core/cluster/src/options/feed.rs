@@ -1,0 +1,113 @@
+//! The `cdc` table option.
+
+use super::Property;
+use crate::Refused;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+/// The allowed retention periods, from one minute to 30 days.
+const TTL_SECS: RangeInclusive<u32> = 60..=30 * 86_400;
+
+/// The settings of a change feed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FeedOptions {
+    /// The time for which a published change is kept.
+    pub ttl_secs: u32,
+    /// The number of streams.
+    pub streams: u8,
+}
+
+impl Default for FeedOptions {
+    fn default() -> Self {
+        Self {
+            ttl_secs: 86_400,
+            streams: 8,
+        }
+    }
+}
+
+impl FeedOptions {
+    /// The maximum number of streams.
+    pub const STREAMS_MAX: u8 = 64;
+
+    pub(crate) const fn allows_streams(streams: u8) -> bool {
+        streams.is_power_of_two() && streams <= Self::STREAMS_MAX
+    }
+
+    /// Applies a value of the option. Settings that it omits keep their `current` values.
+    pub(super) fn parse(
+        current: Option<Self>,
+        property: &Property,
+    ) -> Result<Option<Self>, Refused> {
+        let mut options = current.unwrap_or_default();
+        let Property::Map(map) = property else {
+            return Ok(property.boolean("cdc")?.then_some(options));
+        };
+        let mut is_enabled = current.map(|_| true);
+        for (name, value) in map {
+            let invalid = |rule: &str| {
+                Refused::Config(format!(
+                    "Invalid value '{value}' for the cdc option '{name}': {rule}"
+                ))
+            };
+            let boolean = Property::bare(value).boolean(name).ok();
+            match name.as_str() {
+                "enabled" => {
+                    is_enabled = Some(boolean.ok_or_else(|| invalid("it must be true or false"))?);
+                }
+                "ttl" => {
+                    options.ttl_secs = value
+                        .parse()
+                        .ok()
+                        .filter(|secs| TTL_SECS.contains(secs))
+                        .ok_or_else(|| {
+                            invalid("it must be from 60 to 2592000 seconds (30 days)")
+                        })?;
+                }
+                "streams" => {
+                    options.streams = value
+                        .parse()
+                        .ok()
+                        .filter(|streams| Self::allows_streams(*streams))
+                        .ok_or_else(|| invalid("it must be 1, 2, 4, 8, 16, 32 or 64"))?;
+                    if current.is_some_and(|current| current.streams != options.streams) {
+                        return Err(invalid(
+                            "the streams of a feed cannot be altered; set cdc = false first, which deletes the feed",
+                        ));
+                    }
+                }
+                // ScyllaDB's DESCRIBE lists these defaults.
+                "preimage" | "postimage" if boolean == Some(false) => {}
+                "delta" if value == "full" => {}
+                "preimage" | "postimage" => {
+                    return Err(invalid(
+                        "images are not supported; `quorate changes --rows` adds the current rows",
+                    ));
+                }
+                "delta" => return Err(invalid("only 'full' is supported")),
+                _ => {
+                    return Err(Refused::Config(format!(
+                        "Unknown cdc option '{name}'; the options are 'enabled', 'ttl' and 'streams'"
+                    )));
+                }
+            }
+        }
+        let is_enabled = is_enabled.ok_or_else(|| {
+            Refused::Config(
+                "Missing cdc option 'enabled': the table has no change feed yet".to_owned(),
+            )
+        })?;
+        Ok(is_enabled.then_some(options))
+    }
+
+    pub(super) fn to_property(options: Option<Self>) -> Property {
+        match options {
+            Some(options) if options != Self::default() => Property::Map(BTreeMap::from([
+                ("enabled".to_owned(), "true".to_owned()),
+                ("streams".to_owned(), options.streams.to_string()),
+                ("ttl".to_owned(), options.ttl_secs.to_string()),
+            ])),
+            _ => Property::bare(options.is_some()),
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! Turns a batch into the rows of one append, without the changes that the log already has.
+//!
+//! The caller reads the head if [`Appender::head`] is unknown, then the IDs of [`Appender::missing_seconds`], both at
+//! `SERIAL` and in that order (**CF3**). It writes the bodies of [`Appender::plan`] at `QUORUM`, and then runs its swap.
+
+use crate::log::RowName;
+use crate::{Batch, ChangeId, Head, Place, Segment, Truncation};
+use bytes::Bytes;
+use quorate_data::Entry;
+use quorate_data::change::Change;
+use quorate_data::field::Field;
+use quorate_data::paxos_state::Swap;
+use quorate_types::{Epoch, ProtocolBug};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The size at which a segment ends. A consumer holds whole segments in memory.
+const SEGMENT_BYTES: usize = 256 << 10;
+/// A body up to this size is stored in the row of its segment, which saves a write.
+const INLINE_BYTES_MAX: usize = 2 << 10;
+/// Segments outlive the retention period by this much, so that a consumer can start at the oldest. Bodies and IDs outlive
+/// their segments by as much.
+const GRACE_SECS: u32 = 15;
+/// The number of recent seconds whose IDs stay cached.
+const CACHED_SECONDS: u64 = 5;
+
+/// The circumstances of an append.
+#[derive(Debug, Clone, Copy)]
+pub struct AppendContext {
+    /// The cluster time in microseconds since 1970.
+    pub now_micros: u64,
+    /// The sequencer's epoch, which is at least that of every node that has contributed to the batch.
+    pub epoch: Epoch,
+    /// The epoch of the last TRUNCATE since the feed was enabled.
+    pub truncated: Epoch,
+    /// The feed's retention period.
+    pub ttl_secs: u32,
+    /// The size of one part of a body.
+    pub part_bytes: usize,
+    /// Random bytes for the keys of the bodies.
+    pub nonce: [u8; 16],
+}
+
+/// The writes of one append.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Append {
+    /// The parts of the bodies, each with its partition key.
+    pub bodies: Vec<(Bytes, Entry)>,
+    /// The write to the stream's partition.
+    pub swap: Swap,
+    /// The head afterwards.
+    pub head: Head,
+    /// The changes that it publishes, in order.
+    pub ids: Vec<ChangeId>,
+}
+
+/// A sequencer's cache of one stream's log.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Appender {
+    head: Option<Head>,
+    /// For some seconds, the sorted IDs of all changes up to that head.
+    published: BTreeMap<u64, Vec<ChangeId>>,
+}
+
+impl Appender {
+    /// Returns the cached head.
+    pub const fn head(&self) -> Option<Head> {
+        self.head
+    }
+
+    /// Takes the head that was read.
+    pub const fn on_head(&mut self, head: Head) {
+        self.head = Some(head);
+    }
+
+    /// Returns the seconds whose IDs must be read for a batch, in order. The caller must pass them to [`Self::on_ids`], or
+    /// else call [`Self::on_failed`].
+    pub fn missing_seconds(&mut self, batch: &Batch) -> Vec<u64> {
+        let runs = batch.changes.chunk_by(|a, b| a.0.second() == b.0.second());
+        let mut needed: BTreeSet<u64> = runs
+            .filter_map(|run| Some(run.first()?.0.second()))
+            .collect();
+        let recent = batch.horizon.second().saturating_sub(CACHED_SECONDS)..=batch.horizon.second();
+        self.published
+            .retain(|second, _| needed.remove(second) || recent.contains(second));
+        self.published
+            .extend(needed.iter().map(|second| (*second, Vec::new())));
+        match self.head {
+            Some(head) if head.end.offset > 0 && !ProtocolBug::IdsOnlyInMemory.is_injected() => {
+                needed
+                    .range(..=head.newest_id_micros / 1_000_000)
+                    .copied()
+                    .collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Takes IDs that are in the log.
+    pub fn on_ids(&mut self, mut ids: Vec<ChangeId>) {
+        ids.sort_unstable();
+        for (second, run) in by_second(&ids) {
+            if let Some(published) = self.published.get_mut(&second) {
+                published.extend(run);
+                // This sort merges two sorted runs in linear time.
+                published.sort();
+            }
+        }
+    }
+
+    /// Returns the append for a batch, or `None` if there is nothing to write.
+    ///
+    /// # Panics
+    /// If the head or the IDs have not been read.
+    pub fn plan(&self, batch: &Batch, context: AppendContext) -> Option<Append> {
+        let before = self.head.expect("CF3: the head has been read");
+        let mut head = Head {
+            time: context.now_micros.max(before.time + 1), // CF6
+            horizon: before.horizon.max(batch.horizon.micros),
+            ..before
+        };
+        if ProtocolBug::FeedTimeFromClock.is_injected() {
+            head.time = context.now_micros;
+        }
+        if context.truncated > before.truncation.epoch {
+            head.truncation = Truncation {
+                epoch: context.truncated,
+                time: head.time,
+            };
+        }
+        let changes: Vec<_> = batch
+            .changes
+            .iter()
+            .filter(|(id, change)| self.is_new(*id) && !is_truncated(change, head.truncation))
+            .collect();
+        if changes.is_empty() && !batch.wants_head && head.truncation == before.truncation {
+            return None;
+        }
+        let mut append = Append {
+            bodies: Vec::new(),
+            swap: Swap {
+                expected: before.entry(),
+                entries: Vec::new(),
+            },
+            head,
+            ids: changes.iter().map(|(id, _)| *id).collect(),
+        };
+        let mut bytes = 0;
+        let mut first_time = head.time;
+        for run in changes.split_inclusive(|(_, change)| {
+            bytes = if bytes >= SEGMENT_BYTES { 0 } else { bytes }
+                + size_of::<ChangeId>()
+                + change.len();
+            bytes >= SEGMENT_BYTES
+        }) {
+            append.add_segment(run, first_time, context);
+            first_time = append.head.time + 1;
+        }
+        append.add_ids_and_head(context);
+        Some(append)
+    }
+
+    fn is_new(&self, id: ChangeId) -> bool {
+        let published = self.published.get(&id.second());
+        published
+            .expect("CF3: the IDs have been read")
+            .binary_search(&id)
+            .is_err()
+    }
+
+    /// Records that an append has been applied.
+    pub fn on_applied(&mut self, append: Append) {
+        self.head = Some(append.head);
+        self.on_ids(append.ids);
+    }
+
+    /// Discards the cache after any other result, because another append may have been applied (**CF3**).
+    pub fn on_failed(&mut self, batch: &Batch) {
+        self.head = None;
+        if ProtocolBug::CacheUnpublishedIds.is_injected() {
+            self.on_ids(batch.changes.iter().map(|(id, _)| *id).collect());
+        } else if !ProtocolBug::KeepIdsAfterConflict.is_injected() {
+            self.published.clear();
+        }
+    }
+}
+
+/// Returns whether a change was planned before a TRUNCATE. That waits for majorities to empty their outboxes, so the change
+/// is published or was never acknowledged by a quorum.
+fn is_truncated(change: &Bytes, truncation: Truncation) -> bool {
+    Change::peek_epoch(change).is_some_and(|epoch| epoch < truncation.epoch)
+        && !ProtocolBug::PublishTruncated.is_injected()
+}
+
+fn by_second(sorted: &[ChangeId]) -> impl Iterator<Item = (u64, &[ChangeId])> {
+    sorted
+        .chunk_by(|a, b| a.second() == b.second())
+        .filter_map(|run| Some((run.first()?.second(), run)))
+}
+
+impl Append {
+    fn add_segment(
+        &mut self,
+        changes: &[&(ChangeId, Bytes)],
+        first_time: u64,
+        context: AppendContext,
+    ) {
+        let count = changes.len() as u64;
+        let mut encoded = Vec::new();
+        count.put(&mut encoded);
+        for change in changes {
+            change.put(&mut encoded);
+        }
+        let end = Place {
+            offset: self.head.end.offset + count,
+            time: first_time + count - 1,
+        };
+        let mut segment = Segment {
+            start: self.head.end,
+            end,
+            truncation: self.head.truncation,
+            epoch: context.epoch,
+            bytes: encoded.len() as u32,
+            parts: 0,
+            body: lz4_flex::block::compress(&encoded).into(),
+        };
+        if segment.body.len() > INLINE_BYTES_MAX {
+            let body = std::mem::replace(&mut segment.body, (context.nonce, end.offset).to_bytes());
+            for part in body.chunks(context.part_bytes) {
+                let ttl_secs = Some(context.ttl_secs + 2 * GRACE_SECS);
+                let entry =
+                    RowName::Part(segment.parts).entry(body.slice_ref(part), end.time, ttl_secs);
+                self.bodies.push((segment.body.clone(), entry));
+                segment.parts += 1;
+            }
+        }
+        let ttl_secs = Some(context.ttl_secs + GRACE_SECS);
+        self.swap.entries.push(RowName::Segment(end.time).entry(
+            segment.to_bytes(),
+            end.time,
+            ttl_secs,
+        ));
+        self.head.end = end;
+        self.head.time = end.time;
+    }
+
+    fn add_ids_and_head(&mut self, context: AppendContext) {
+        let time = self.head.time;
+        let ttl_secs = Some(context.ttl_secs + 2 * GRACE_SECS);
+        for (second, run) in by_second(&self.ids) {
+            self.swap.entries.push(RowName::Ids { second, time }.entry(
+                ChangeId::encode_all(run),
+                time,
+                ttl_secs,
+            ));
+        }
+        if let Some(newest) = self.ids.last() {
+            self.head.newest_id_micros = self.head.newest_id_micros.max(newest.micros);
+        }
+        self.swap.entries.insert(0, self.head.entry());
+    }
+}

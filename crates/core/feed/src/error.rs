@@ -1,0 +1,37 @@
+//! The errors of a consumer.
+
+use quorate_types::RequestError;
+
+/// The reason why a change feed cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum FeedError {
+    /// Changes after the start or the cursor are no longer kept.
+    #[error(
+        "changes after this position have expired, because the feed keeps them for {ttl_secs} seconds; start again with an initial scan, or from the oldest change"
+    )]
+    Expired {
+        /// The feed's retention period.
+        ttl_secs: u32,
+        /// The earliest time from which the feed can be read, in microseconds since 1970.
+        oldest_micros: u64,
+    },
+    /// The cursor belongs to another table or feed.
+    #[error(
+        "the cursor belongs to another change feed: it was made for another table, or this table has been recreated or restored, or its feed has been disabled since; start again with an initial scan"
+    )]
+    ForeignCursor,
+    /// The cursor is not a position in the log.
+    #[error(
+        "the cursor does not match the change feed's log, which has lost data; start again with an initial scan"
+    )]
+    Diverged,
+    /// The text is not a cursor.
+    #[error("the cursor is malformed: it is incomplete, or was not returned by a change feed")]
+    MalformedCursor,
+    /// The table with this name has no feed.
+    #[error("table {0} has no change feed; enable one with: ALTER TABLE {0} WITH cdc = true")]
+    Disabled(String),
+    /// Any other error.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+}

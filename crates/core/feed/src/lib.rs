@@ -1,0 +1,31 @@
+//! The logic of change feeds (`docs/decisions/0081-change-feed.md`).
+//!
+//! 1. A replica stores each change in an *outbox*, atomically with the write ([`quorate_data::outbox`]).
+//! 2. The *sequencer* of a stream merges pages of all outboxes into a batch ([`Collector`]), removes the changes that
+//!    are in the log, and appends the others with a compare-and-swap on the stream's *head* ([`Appender`]).
+//! 3. A consumer follows the *segments* of that log ([`Follower`]) from its [`Cursor`].
+//!
+//! # Invariants
+//!
+//! * **CF2** A change leaves an outbox only when it is in the decided log, or was made obsolete by a TRUNCATE.
+//! * **CF3** An append succeeds only on the head against which its change IDs were checked.
+//! * **CF4** A batch includes every unpublished change that a quorum held before the batch's horizon.
+//! * **CF5** A consumer gets only the segment that continues its cursor.
+//! * **CF6** The feed time of a stream increases with every append.
+
+mod appender;
+mod collector;
+mod cursor;
+mod error;
+mod follower;
+pub mod log;
+mod message;
+
+pub use appender::{Append, AppendContext, Appender};
+pub use collector::{Batch, Collector};
+pub use cursor::{Cursor, Resume, Start};
+pub use error::FeedError;
+pub use follower::{Follower, Next};
+pub use log::{Head, Place, Record, Segment, Truncation};
+pub use message::{Announcement, Offer, Pull, Reply, Request};
+pub use quorate_data::change::{ChangeId, TransactionTag};
