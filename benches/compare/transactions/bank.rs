@@ -217,7 +217,12 @@ impl Bank {
     pub(super) fn check_total(&self) -> anyhow::Result<()> {
         let mut connection =
             Connection::open(&self.deployment.address(), ConsistencyLevel::Quorum)?;
-        let balances = numbers(&mut connection, "SELECT balance FROM bank.accounts")?;
+        // A range scan of a transactional table times out in Cassandra.
+        let mut balances = Vec::new();
+        for id in &self.accounts {
+            let select = format!("SELECT balance FROM bank.accounts WHERE id = {id}");
+            balances.extend(numbers(&mut connection, &select)?);
+        }
         let total: u64 = balances.iter().sum();
         let expected = ACCOUNTS as u64 * OPENING_BALANCE;
         ensure!(
