@@ -7,6 +7,7 @@ mod cassandra;
 mod check;
 mod copy;
 mod faults;
+mod feeds;
 mod files;
 mod load;
 mod rerun;

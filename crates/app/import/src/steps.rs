@@ -157,6 +157,10 @@ impl Steps<'_> {
         let created = schema::create(cx, client, &cx.schema.role_steps).await?;
         self.output
             .add_created("roles", "Roles and grants", created)?;
+        if !args.mode.schema_only {
+            let created = schema::create(cx, client, &cx.schema.feed_steps).await?;
+            self.output.add_created("feeds", "Change feeds", created)?;
+        }
         if args.mode.schema_only || args.mode.no_verify {
             return Ok(copied);
         }

@@ -12,6 +12,7 @@ mod catalog;
 mod ddl;
 mod description;
 mod existing;
+mod feeds;
 mod findings;
 mod model;
 mod planner;
@@ -88,6 +89,8 @@ pub struct ImportPlan {
     pub schema_steps: Vec<Step>,
     /// The steps for materialized views.
     pub view_steps: Vec<Step>,
+    /// The steps that enable change feeds, which must follow the copy.
+    pub feed_steps: Vec<Step>,
     /// The steps for roles, memberships and permissions.
     pub role_steps: Vec<Step>,
     /// The names of the tables that the target lacks.

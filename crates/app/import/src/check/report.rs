@@ -28,7 +28,11 @@ struct Table {
 
 impl Report {
     pub(super) fn new(source: &Cluster, schema: &ImportPlan) -> Self {
-        let steps = schema.schema_steps.iter().chain(&schema.view_steps);
+        let steps = schema
+            .schema_steps
+            .iter()
+            .chain(&schema.view_steps)
+            .chain(&schema.feed_steps);
         Self {
             source_cluster: source.name.clone(),
             source_version: source.release_version.clone(),

@@ -23,7 +23,7 @@ pub(super) fn list(items: impl Iterator<Item = String>) -> String {
     items.collect::<Vec<_>>().join(", ")
 }
 
-fn map_literal(map: &BTreeMap<String, String>) -> String {
+pub(super) fn map_literal(map: &BTreeMap<String, String>) -> String {
     let entries = map
         .iter()
         .map(|(key, value)| format!("{}: {}", quote_string(key), quote_string(value)));
@@ -253,6 +253,11 @@ fn options(row: &Row, losses: &mut Vec<String>) -> BTreeMap<String, Property> {
     }
     // Rows cannot be loaded into a transactional table.
     options.remove("transactional_mode");
+    // A change feed is a step of its own.
+    options.remove("cdc");
+    if let Some(Property::Map(extensions)) = options.get_mut("extensions") {
+        extensions.remove("cdc");
+    }
     if defaults.with(&options).is_ok() {
         return options;
     }

@@ -2,7 +2,7 @@
 
 use super::{
     Catalog, Findings, ImportPlan, Replication, Row, Selection, SourceTable, Step, ddl, existing,
-    model, replication,
+    feeds, model, replication,
 };
 use quorate_cluster::{Keyspace, Metadata, ReplicationStrategy};
 use std::collections::BTreeMap;
@@ -61,6 +61,7 @@ fn translate(
         metadata: model::empty(),
         schema_steps: Vec::new(),
         view_steps: Vec::new(),
+        feed_steps: Vec::new(),
         role_steps: Vec::new(),
         missing_tables: Vec::new(),
         findings: Findings::default(),
@@ -91,6 +92,9 @@ fn translate(
             if !catalog.is_index_view(row) {
                 planner.add_view(row);
             }
+        }
+        for row in catalog.all("tables") {
+            planner.add_feed(row);
         }
     }
     plan
@@ -292,7 +296,7 @@ impl<'a> Planner<'a> {
         if catalog.is_cdc_log(name) {
             self.plan.findings.approximate(
                 &object,
-                "this change log of ScyllaDB is not imported, and Quorate will not write one",
+                "this change log is not imported; a change feed in the target starts empty",
             );
         }
         if catalog.is_internal_table(name) {
@@ -362,6 +366,32 @@ impl<'a> Planner<'a> {
             && self.review(&step, name, losses)
         {
             self.plan.view_steps.push(step);
+        }
+    }
+
+    fn add_feed(&mut self, row: &Row) {
+        let name = row.text("table_name");
+        if self.plan.metadata.table(self.keyspace, name).is_err() {
+            // The table is not selected, or has a blocker.
+            return;
+        }
+        let table = format!("table {}.{name}", self.keyspace);
+        let exists = self
+            .existing
+            .table(self.keyspace, name)
+            .is_ok_and(|table| table.options.cdc.is_some());
+        let mut losses = Vec::new();
+        if !exists && let Some(cql) = feeds::statement(self.keyspace, row, &mut losses) {
+            match model::execute(&mut self.plan.metadata, &cql, Uuid::nil()) {
+                Ok(_) => self.plan.feed_steps.push(Step {
+                    object: format!("the change feed of {table}"),
+                    cql,
+                }),
+                Err(reason) => losses.push(format!("the option cdc is left off: {reason}")),
+            }
+        }
+        for loss in losses {
+            self.plan.findings.approximate(&table, loss);
         }
     }
 

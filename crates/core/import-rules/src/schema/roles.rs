@@ -284,12 +284,12 @@ fn resource_cql(path: &str, metadata: &Metadata, roles: &BTreeSet<&str>) -> Opti
         ["data"] => "ALL KEYSPACES".to_owned(),
         ["data", name] => format!("KEYSPACE {}", keyspace(name)?),
         ["data", name, "*"] => format!("ALL TABLES IN KEYSPACE {}", keyspace(name)?),
-        // A view has the permissions of its base table, so grants on it have no effect.
+        // A view or a change log has the permissions of its base table, so grants on it have no effect.
         ["data", name, table]
             if is_system(name)
                 || metadata
                     .table(name, table)
-                    .is_ok_and(|table| table.view.is_none()) =>
+                    .is_ok_and(|table| table.view.is_none() && !table.id.is_feed_log()) =>
         {
             format!("TABLE {}", ddl::qualified(name, table))
         }

@@ -88,18 +88,70 @@ fn hidden_columns_of_compact_tables_are_left_out() {
 
 #[test]
 fn unsupported_options_and_masks_fall_back_to_defaults() {
-    let options = r#""flags": ["compound"], "cdc": true, "compaction": {"class": "DateTieredCompactionStrategy"},
+    let options = r#""flags": ["compound"], "compaction": {"class": "DateTieredCompactionStrategy"},
         "speculative_retry": "99PERCENTILE", "read_repair_chance": 0.1, "default_time_to_live": 60"#;
     let mut catalog = with_table(options, &[VALUE]);
     catalog.add(Catalog::MASKS, vec![row(r#"{"table_name": "t", "column_name": "v", "function_keyspace": "ks", "function_name": "f"}"#)]);
     let plan = planned(catalog);
     assert_findings(
         &plan.findings.approximations,
-        &["mask of column v", "option cdc", "option compaction"],
+        &["mask of column v", "option compaction"],
     );
     let table = &plan.tables[0].schema;
     assert_eq!(table.options.default_time_to_live, 60);
     assert!(table.regulars()[0].mask.is_some());
+}
+
+#[test]
+fn cdc_is_a_separate_step_unless_the_table_has_counters() {
+    let attributes = format!(r#"{REGULAR}, "cdc": true"#);
+    let plan = planned(with_table(&attributes, &[VALUE]));
+    assert!(!plan.schema_steps[1].cql.contains("cdc"));
+    assert_eq!(
+        plan.feed_steps[0].cql,
+        "ALTER TABLE ks.t WITH cdc = {'enabled': 'true'}"
+    );
+    assert_findings(&plan.findings.approximations, &[]);
+    // A backup is written from the model.
+    assert!(
+        plan.metadata
+            .table("ks", "t")
+            .unwrap()
+            .options
+            .cdc
+            .is_some()
+    );
+
+    let plan = planned(with_table(&attributes, &[["v", "regular", "counter"]]));
+    assert_eq!(plan.feed_steps, []);
+    assert_findings(&plan.findings.approximations, &["cdc is left off"]);
+    assert_findings(&plan.findings.blockers, &[]);
+}
+
+#[test]
+fn cdc_extension_of_scylladb_keeps_the_supported_settings() {
+    let plan_of = |count: u32, strings: &[&str]| {
+        let mut bytes = count.to_le_bytes().to_vec();
+        for text in strings {
+            bytes.extend((text.len() as u32).to_le_bytes());
+            bytes.extend(text.bytes());
+        }
+        let blob = quorate_value::text::format_literal(&quorate_value::Scalar::Blob.into(), &bytes);
+        planned(with_table(
+            &format!(r#"{REGULAR}, "extensions": {{"cdc": "{blob}"}}"#),
+            &[VALUE],
+        ))
+    };
+    let plan = plan_of(3, &["enabled", "true", "preimage", "full", "ttl", "600"]);
+    assert_eq!(
+        plan.feed_steps[0].cql,
+        "ALTER TABLE ks.t WITH cdc = {'enabled': 'true', 'ttl': '600'}"
+    );
+    assert_findings(&plan.findings.approximations, &["cdc setting preimage"]);
+    assert!(plan.tables[0].schema.options.extensions.is_empty());
+    assert_eq!(plan_of(1, &["enabled", "false"]).feed_steps, []);
+    let truncated = plan_of(u32::MAX, &["enabled"]);
+    assert_findings(&truncated.findings.approximations, &["cannot be decoded"]);
 }
 
 #[test]
