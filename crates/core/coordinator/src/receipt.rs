@@ -8,6 +8,7 @@ pub use guarantees::{Flags, Guarantee, Guarantees, Scope};
 pub use transaction::{PartitionReceipt, PartitionRole, TransactionReceipt};
 
 use quorate_cluster::Replica;
+use quorate_data::change::ChangeId;
 use quorate_data::{ReplyTrailer, ScanCounts};
 use quorate_types::{Ballot, ConsistencyLevel, Epoch, FailureReason, HostId, WriteTimestamp};
 use quorate_verify::{RowRecord, Superseded};
@@ -41,6 +42,8 @@ pub struct Receipt {
     pub digests: Option<DigestVerdict>,
     /// The timestamp that a write carries.
     pub timestamp: Option<WriteTimestamp>,
+    /// The IDs of a plain write in change feeds, in no particular order.
+    pub change_ids: Vec<ChangeId>,
     /// The completion time of each step of the request path.
     pub steps: Vec<Step>,
     /// How many reads (partitions, ranges, pages) or mutations this sums up.
@@ -249,6 +252,7 @@ impl Receipt {
             replicas: Vec::new(),
             digests: None,
             timestamp: None,
+            change_ids: Vec::new(),
             steps: Vec::new(),
             parts: 1,
             decision: None,
@@ -289,11 +293,12 @@ impl Receipt {
                 u64::from(part.answered) * u64::from(rival.replication_factor),
             )
         };
-        let (weaker, stronger) = if rank(&other, &self) < rank(&self, &other) {
+        let (mut weaker, stronger) = if rank(&other, &self) < rank(&self, &other) {
             (other, self)
         } else {
             (self, other)
         };
+        weaker.change_ids.extend(stronger.change_ids);
         let superseded = weaker.superseded.into_iter().chain(stronger.superseded);
         Self {
             guarantees: weaker.guarantees.intersection(&stronger.guarantees),

@@ -63,6 +63,11 @@ pub(crate) fn to_proto(receipt: &Receipt) -> proto::Receipt {
             .as_deref()
             .map(transaction)
             .map(Box::new),
+        change_ids: receipt
+            .change_ids
+            .iter()
+            .map(|id| Bytes::copy_from_slice(&id.to_array()))
+            .collect(),
         truncated: false,
     }
 }

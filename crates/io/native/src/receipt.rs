@@ -42,6 +42,7 @@ fn to_json(receipt: &Receipt) -> Value {
         "replicas": receipt.replicas.iter().map(replica).collect::<Vec<_>>(),
         "digests": receipt.digests.map(|verdict| verdict.to_string()),
         "timestamp": receipt.timestamp.map(quorate_types::WriteTimestamp::micros),
+        "change_ids": receipt.change_ids.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "guarantee": receipt.guarantee(),
         "steps": steps.collect::<Vec<_>>(),
         "reads": receipt.parts,

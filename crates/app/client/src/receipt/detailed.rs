@@ -2,7 +2,7 @@
 
 use super::{Flag, Guarantee, GuaranteeKind, Outcome, Receipt, TransactionReceipt, json};
 use crate::session::SessionPosition;
-use crate::{convert, proto};
+use crate::{ChangeId, convert, proto};
 use quorate_types::{ConsistencyLevel, HostId};
 use std::ops::Deref;
 use std::{fmt, mem};
@@ -22,6 +22,7 @@ pub struct DetailedReceipt {
     rows_scanned: Option<u32>,
     tombstones_scanned: Option<u32>,
     transaction: Option<TransactionReceipt>,
+    change_ids: Vec<ChangeId>,
     /// The node's host ID and address.
     pub(super) lagging_node: Option<(HostId, String)>,
     /// A JSON object for the offline checker, or empty.
@@ -52,6 +53,11 @@ impl DetailedReceipt {
             session,
             rows_scanned: receipt.rows_scanned,
             tombstones_scanned: receipt.tombstones_scanned,
+            change_ids: receipt
+                .change_ids
+                .iter()
+                .filter_map(|id| Some(ChangeId(id.as_ref().try_into().ok()?)))
+                .collect(),
             basic: convert::receipt(receipt),
         }
     }
@@ -101,6 +107,12 @@ impl DetailedReceipt {
     /// Returns the attempts and partitions of a request that ran as a transaction.
     pub const fn transaction(&self) -> Option<&TransactionReceipt> {
         self.transaction.as_ref()
+    }
+
+    /// Returns the IDs that a plain write or batch has in change feeds: one for each partition whose table has a feed,
+    /// in no particular order. They cover only the last attempt. LWTs and transactions have none.
+    pub fn change_ids(&self) -> &[ChangeId] {
+        &self.change_ids
     }
 
     /// Returns the argument of `SETTLE` for an LWT or a transaction with an indeterminate outcome.
@@ -168,6 +180,9 @@ impl fmt::Display for DetailedReceipt {
                 f,
                 "\nunconfirmed  writes coordinated by {address} ({host_id})"
             )?;
+        }
+        if !self.change_ids.is_empty() {
+            write!(f, "\nchanges      {}", list(&self.change_ids))?;
         }
         if let Some(ticket) = self.ticket() {
             write!(f, "\nticket       {ticket}")?;

@@ -29,6 +29,7 @@ pub(super) fn receipt(receipt: &DetailedReceipt) -> String {
         ("replicas", array(&receipt.replicas, replica)),
         ("digests", or_null(non_empty(&receipt.digests).map(string))),
         ("timestamp", or_null(receipt.timestamp)),
+        ("change_ids", array(receipt.change_ids(), string)),
         ("steps", array(&receipt.steps, step)),
         ("reads", receipt.reads.to_string()),
         ("decision", or_null(receipt.decision.as_ref().map(decision))),

@@ -287,6 +287,11 @@ impl<W: World> Writer<W> {
         let mut details = request.wants_holders().then(|| {
             Box::new(WriteDetails {
                 partition: (planned.mutation.table, planned.mutation.token()),
+                change_id: if request.wants_receipt {
+                    planned.mutation.change_ids().next()
+                } else {
+                    None
+                },
                 planned_after: self.since(request),
                 sent_after: Duration::ZERO,
             })

@@ -7,6 +7,7 @@ use crate::coordinator::recorder::{any_unsynced, unplanned_receipt};
 use quorate_cluster::{Access, Metadata, Replica, ReplicaSet};
 use quorate_coordinator::{Answer, Guarantee, Guarantees, Receipt, ReplicaReceipt, Step};
 use quorate_data::ReplyTrailer;
+use quorate_data::change::ChangeId;
 use quorate_types::{FailureReason, HostId, RequestError, TableId, Token};
 use quorate_verify::Superseded;
 use std::time::Duration;
@@ -14,6 +15,8 @@ use std::time::Duration;
 /// The details of a write that only a receipt or a session needs.
 pub(super) struct WriteDetails {
     pub(super) partition: (TableId, Token),
+    /// The write's ID in its table's change feed.
+    pub(super) change_id: Option<ChangeId>,
     /// The times from the start of the request until the write was planned, and until it was sent.
     pub(super) planned_after: Duration,
     pub(super) sent_after: Duration,
@@ -82,6 +85,7 @@ impl<W: World> Writer<W> {
         let answered_after = self.since(request);
         Receipt {
             block_for: running.block_for(),
+            change_ids: Vec::from_iter(details.change_id),
             answered,
             replicas,
             steps: vec![
