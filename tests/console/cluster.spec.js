@@ -73,13 +73,15 @@ function differences(generated, real, path) {
 
 test("the preview server has the fields and the CSP of a real node", async ({ page }) => {
   await logIn(page);
-  const sections = "overview,tables,partitions,statements,slow_queries,clients,tasks,settings,history,events";
+  cql("CREATE TABLE shop.followed (k int PRIMARY KEY) WITH cdc = true;");
+  const sections = "overview,tables,partitions,feeds,statements,slow_queries,clients,tasks,settings,history,events";
   const ofTable = ["table_history", "staleness", "whatif"].map((name) => `${name}?table=shop.orders`);
   for (const path of ["session", sections, ...ofTable]) {
     const url = new URL(`${origin}/api/v1/${path}`);
     const real = await page.request.get(url.href);
     expect(differences(respond("broken", url), await real.json(), path)).toEqual([]);
   }
+  cql("DROP TABLE shop.followed;");
   expect((await page.reload()).headers()["content-security-policy"]).toBe(POLICY);
 });
 

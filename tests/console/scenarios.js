@@ -277,6 +277,36 @@ function tasks(scenario) {
   ];
 }
 
+function feed(scenario, index) {
+  const stall = { blocked_streams: 3, blocked_by: "no_log_majority", outbox_age_secs: 95 };
+  const faults = [
+    { ...stall, full_nodes: [address(0)], outbox_bytes: 3 * GIB, error: MARKUP },
+    { consumer_lag_secs: 72000 },
+    stall,
+    { outbox_age_secs: 70, consumers: 0, consumer_lag_secs: 0, consumer_node: null },
+  ];
+  const { keyspace, table: name } = table(scenario, index);
+  return {
+    keyspace,
+    table: name,
+    streams: 8,
+    ttl_secs: 86400,
+    outbox_changes: 900,
+    outbox_bytes: 250e3,
+    outbox_age_secs: 0,
+    full_nodes: [],
+    blocked_streams: 0,
+    blocked_by: null,
+    error: null,
+    published: 4e6,
+    delivered: 8e6,
+    consumers: 2,
+    consumer_lag_secs: 1,
+    consumer_node: address(1),
+    ...(scenario === "broken" && faults[index]),
+  };
+}
+
 function settings() {
   const setting = (name, value, fields) => ({
     name,
@@ -417,6 +447,7 @@ function sections(scenario, query) {
       rows_scanned: 52000,
       tombstones: 0,
     })),
+    feeds: some(4, 100, (index) => feed(scenario, index)).slice(0, query.has("table") ? 1 : undefined),
     clients: some(3, 48, (index) => ({
       address: `10.0.8.14:${50000 + index}`,
       protocol: "cql",

@@ -96,6 +96,17 @@ test("the charts of a node reach back to before a long outage", async ({ page })
   await expect(page.locator(".stats")).toContainText("the node will need a repair");
 });
 
+test("change feeds show their backlog, its cause and a lagging consumer", async ({ page }, { project }) => {
+  await open(page, "broken", "tables");
+  const feeds = rows(page, "Change feeds");
+  await expect(feeds).toContainText(["Outbox full3 GiB1.6 min", /Consumer lagging.*20 h of 1 d/, "Stalled", "Behind"]);
+  await button(feeds.first(), "Details").click();
+  await expect(feeds.first()).toContainText("The log lacks a majority of its replicas");
+  await expect(feeds.first()).toContainText(MARKUP);
+  await page.screenshot({ path: `${project.outputDir}/feeds.png`, fullPage: true });
+  await expectAccessible(page);
+});
+
 test("a table shows its schema and charts", async ({ page }) => {
   await open(page, "busy", "tables?table=shop.orders");
   await expect(page.locator(".schema code")).toContainText([MARKUP, "CREATE INDEX"]);

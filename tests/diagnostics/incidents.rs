@@ -398,6 +398,11 @@ fn doctor_and_alerts_use_the_same_thresholds() {
         ("BackupOverdue", format!("> {}", doctor::BACKUP_INTERVALS)),
         ("ArchiveLagging", format!("> {}", doctor::ARCHIVE_LAG_SECS)),
         ("LockStuck", format!("> {}", doctor::LOCK_AGE_SECS)),
+        ("FeedBacklog", format!("> {}", doctor::OUTBOX_AGE_SECS)),
+        (
+            "FeedConsumerLagging",
+            format!("> {}", doctor::CONSUMER_LAG_SHARE),
+        ),
         ("Refusing", format!("> {}", doctor::ERROR_SHARE)),
     ] {
         let when = ALERTS.iter().find(|alert| alert.name == name).unwrap().when;

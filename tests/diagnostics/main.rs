@@ -6,6 +6,7 @@ mod cli;
 mod console_server;
 mod events;
 mod explain;
+mod feeds;
 mod guardrails;
 mod incidents;
 mod logs;

@@ -309,3 +309,33 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="QuorateClockBehind",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: FeedOutboxFull
+    interval: 30m
+    input_series:
+      - {series: 'quorate_feed_outbox_full{table="bad",instance="a"}', values: 1x1}
+      - {series: 'quorate_feed_outbox_full{table="bad",instance="b"}', values: 1x1}
+      - {series: 'quorate_feed_outbox_full{table="good",instance="a"}', values: 0x1}
+    promql_expr_test:
+      - expr: count by (table) (ALERTS{alertname="QuorateFeedOutboxFull",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{table="bad"}', value: 1}]
+  - name: FeedBacklog
+    interval: 30m
+    input_series:
+      - {series: 'quorate_feed_outbox_age_seconds{table="bad",instance="a"}', values: 90x1}
+      - {series: 'quorate_feed_outbox_age_seconds{table="bad",instance="b"}', values: 90x1}
+      - {series: 'quorate_feed_outbox_age_seconds{table="good",instance="a"}', values: 2x1}
+    promql_expr_test:
+      - expr: count by (table) (ALERTS{alertname="QuorateFeedBacklog",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{table="bad"}', value: 1}]
+  - name: FeedConsumerLagging
+    interval: 30m
+    input_series:
+      - {series: 'quorate_feed_consumer_lag_ratio{table="bad",instance="a"}', values: 0.8x1}
+      - {series: 'quorate_feed_consumer_lag_ratio{table="bad",instance="b"}', values: 0.8x1}
+      - {series: 'quorate_feed_consumer_lag_ratio{table="good",instance="a"}', values: 0.5x1}
+    promql_expr_test:
+      - expr: count by (table) (ALERTS{alertname="QuorateFeedConsumerLagging",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{table="bad"}', value: 1}]

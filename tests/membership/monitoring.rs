@@ -278,6 +278,7 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
             let load = Load::begin(cluster).await?;
             cluster.admin(1, &["repair"]).await?;
             exercise_consistency(cluster).await?;
+            create_feed(cluster).await?;
             Load::fill(cluster).await?;
             cluster.add()?;
             until("it is paused", MINUTE, async || {
@@ -427,6 +428,16 @@ async fn exercise_consistency(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Makes the metrics of change feeds appear. `diagnostics/feeds.rs` tests their values.
+async fn create_feed(cluster: &Cluster) -> anyhow::Result<()> {
+    let create = "CREATE TABLE shop.followed (k int PRIMARY KEY) WITH cdc = true";
+    cluster
+        .direct(1)?
+        .execute(create, Vec::new(), Consistency::All)
+        .await?;
+    Ok(())
+}
+
 /// Runs an instant query in Prometheus.
 async fn ask(address: &str, query: &str) -> anyhow::Result<Value> {
     let encoded = query.bytes().map(|byte| format!("%{byte:02X}"));
@@ -533,6 +544,8 @@ mod real_time {
                 .await?;
             cluster.wait_until_ready().await?;
             exercise_backups(cluster, &mut seen, repository.path()).await?;
+            create_feed(cluster).await?;
+            seen.until(cluster, new, "quorate_feed_consumers{").await?;
             let text = seen.scrape(cluster, new).await?;
             seen.scrape(cluster, 1).await?;
             for metric in CATALOGUE.iter().filter(|metric| metric.name != CERTIFICATE) {

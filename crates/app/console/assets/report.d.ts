@@ -21,6 +21,7 @@ export interface Report {
   statements: Statement[];
   slow_queries: SlowQuery[];
   running_queries: RunningQuery[];
+  feeds: Feed[];
   clients: Client[];
   tasks: Task[];
   settings: Setting[];
@@ -254,6 +255,23 @@ export interface Task {
   ended_millis: number | null;
   message: string | null;
   cancellable: boolean;
+}
+
+export interface Feed extends InTable {
+  streams: number;
+  ttl_secs: number;
+  outbox_changes: number;
+  outbox_bytes: number;
+  outbox_age_secs: number;
+  full_nodes: string[];
+  blocked_streams: number;
+  blocked_by: string | null;
+  error: string | null;
+  published: number;
+  delivered: number;
+  consumers: number;
+  consumer_lag_secs: number;
+  consumer_node: string | null;
 }
 
 export interface Setting {

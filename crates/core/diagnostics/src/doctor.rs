@@ -5,6 +5,7 @@
 //! key if the report has it, so keys must be hidden before the checks run.
 
 mod cluster;
+mod feeds;
 mod locks;
 mod maintenance;
 mod nodes;
@@ -34,6 +35,10 @@ pub const ARCHIVE_LAG_SECS: u64 = 300;
 pub const ERROR_SHARE: f64 = 0.01;
 /// The age from which a transaction's lock is reported, as in `LockStuck`.
 pub const LOCK_AGE_SECS: u64 = 10;
+/// The age above which the outbox of a change feed is reported, as in `FeedBacklog`.
+pub const OUTBOX_AGE_SECS: u64 = 60;
+/// The share of a feed's retention period above which a consumer's lag is reported, as in `FeedConsumerLagging`.
+pub const CONSUMER_LAG_SHARE: f64 = 0.75;
 /// The size from which a partition is reported.
 pub const LARGE_PARTITION_BYTES: u64 = 100 << 20;
 /// The number of tombstones from which a partition is reported.
@@ -90,6 +95,7 @@ pub fn examine(report: &Report) -> Vec<Finding> {
     nodes::check(report, &mut findings);
     workload::check(report, &mut findings);
     locks::check(report, &mut findings);
+    feeds::check(report, &mut findings);
     maintenance::check(report, &mut findings);
     findings.finish()
 }

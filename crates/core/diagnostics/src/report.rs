@@ -5,6 +5,7 @@
 //! their defaults, so fields may be added but never renamed.
 
 mod cluster;
+mod feed;
 mod history;
 mod latency;
 mod lock;
@@ -20,6 +21,7 @@ mod task;
 pub use cluster::{
     ClusterSummary, DatacenterReplication, KeyspaceSummary, Margin, RepositorySummary, RingToken,
 };
+pub use feed::{FeedBlocker, FeedReport, OutboxAge};
 pub use history::{History, Series};
 pub use latency::Latency;
 pub use lock::{HeldPartition, LockReport};
@@ -74,6 +76,8 @@ pub struct Report {
     pub running_queries: Vec<RunningQuery>,
     /// The partitions that transactions have locked, oldest first, followed by those that have only commit records.
     pub locks: Vec<HeldPartition>,
+    /// The change feeds, beginning with those that need attention.
+    pub feeds: Vec<FeedReport>,
     /// The client connections, busiest first.
     pub clients: Vec<ClientReport>,
     /// The background work, followed by the recently finished jobs.

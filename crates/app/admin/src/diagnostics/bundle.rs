@@ -20,7 +20,7 @@ const OMISSIONS_BYTES_MAX: usize = 1 << 20;
 const TAR_END: [u8; 1024] = [0; 1024];
 
 /// The sections, in the order in which they get space. Clients are left out because they choose their own descriptions.
-const SECTIONS: [Section; 19] = [
+const SECTIONS: [Section; 20] = [
     Section::Findings,
     Section::Events,
     Section::Cluster,
@@ -33,6 +33,7 @@ const SECTIONS: [Section; 19] = [
     Section::SlowQueries,
     Section::RunningQueries,
     Section::Locks,
+    Section::Feeds,
     Section::Statements,
     Section::HotPartitions,
     Section::LargePartitions,

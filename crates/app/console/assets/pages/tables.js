@@ -1,4 +1,4 @@
-// The Tables page: the size and load of all tables or of one, with their hot and large partitions.
+// The Tables page: the size and load of all tables or of one, with their hot and large partitions and change feeds.
 
 import { liveReport, withQuery } from "../api.js";
 import { historyCharts } from "../chart.js";
@@ -6,6 +6,7 @@ import { el } from "../dom.js";
 import * as format from "../format.js";
 import { table } from "../table.js";
 import { card, link, meter, nodeLink, statement, stats, tableLink } from "../widgets.js";
+import { feedTable } from "./feeds.js";
 import { ofTable, statementTable } from "./statements.js";
 
 /** @import { Panel } from "../chart.js" */
@@ -158,11 +159,12 @@ function schema(row) {
 /** @param {{ query: URLSearchParams }} properties */
 export function Tables({ query }) {
   const name = query.get("table");
-  const path = name ? withQuery("tables,partitions,statements", { table: name }) : "tables,partitions";
+  const path = name ? withQuery("tables,partitions,feeds,statements", { table: name }) : "tables,partitions,feeds";
   return liveReport(path, (report) => [
     name ? [report.tables.map(summary), statementTable(ofTable(report.statements, name), 5)] : allTables(report.tables),
     name && report.tables.map(schema),
     hotTable(report),
     largeTable(report),
+    feedTable(report.feeds),
   ]);
 }

@@ -5,12 +5,15 @@ use crate::membership::readiness::ReadinessProbe;
 use crate::metrics::samples::Samples;
 use crate::metrics::{NAMED_MAX, OTHERS, catalogue};
 use crate::services::backup::BackupService;
+use crate::services::feed::FeedService;
+use crate::services::feed::status::feed_reports;
 use crate::services::movement_progress::CopyProgress;
 use crate::services::repair::RepairService;
 use crate::statements::system_tables::SystemTables;
 use crate::{Condition, World};
 use quorate_cluster::{Keyspace, Level, ReplicaSet, RepositoryState};
 use quorate_coordinator::BlockFor;
+use quorate_diagnostics::FeedReport;
 use quorate_engine::Engine;
 use quorate_gossip::ApplicationState;
 use quorate_types::ConsistencyLevel;
@@ -23,6 +26,7 @@ pub(crate) struct MetricsReader<W: World> {
     readiness_probe: Arc<ReadinessProbe<W>>,
     repairer: Arc<RepairService<W>>,
     backups: Arc<BackupService<W>>,
+    feeds: Arc<FeedService<W>>,
     system_tables: Arc<SystemTables<W>>,
 }
 
@@ -32,6 +36,7 @@ impl<W: World> MetricsReader<W> {
         readiness_probe: &Arc<ReadinessProbe<W>>,
         repairer: &Arc<RepairService<W>>,
         backups: &Arc<BackupService<W>>,
+        feeds: &Arc<FeedService<W>>,
         system_tables: &Arc<SystemTables<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -39,6 +44,7 @@ impl<W: World> MetricsReader<W> {
             readiness_probe: readiness_probe.clone(),
             repairer: repairer.clone(),
             backups: backups.clone(),
+            feeds: feeds.clone(),
             system_tables: system_tables.clone(),
         })
     }
@@ -67,6 +73,7 @@ impl<W: World> MetricsReader<W> {
         self.read_keyspaces(samples);
         self.read_backups(samples);
         self.read_locks(samples);
+        self.read_feeds(samples);
         if let Some(lag) = context.lag.delivery_lag().lag {
             samples.put(&catalogue::REPLICA_LAG, &[], lag.as_secs_f64());
         }
@@ -105,6 +112,48 @@ impl<W: World> MetricsReader<W> {
         let oldest = locks.iter().map(|marker| now.since(marker.since)).max();
         let age = oldest.unwrap_or_default().as_secs_f64();
         samples.put(&catalogue::TRANSACTION_LOCK_AGE, &[], age);
+    }
+
+    fn read_feeds(&self, samples: &mut Samples) {
+        // No metric contains the node's address.
+        let feeds = feed_reports(&self.feeds, "");
+        let mut put = |metric, join: fn(f64, f64) -> f64, value: fn(&FeedReport) -> f64| {
+            let mut values = LabeledValues::default();
+            for feed in &feeds {
+                values.put([&feed.keyspace, &feed.table], value(feed), join);
+            }
+            values.read(samples, metric);
+        };
+        let sum = |total, value| total + value;
+        put(&catalogue::FEED_OUTBOX_AGE, f64::max, |feed| {
+            feed.outbox_age_secs as f64
+        });
+        put(&catalogue::FEED_OUTBOX_BYTES, sum, |feed| {
+            feed.outbox_bytes as f64
+        });
+        put(&catalogue::FEED_OUTBOX_FULL, f64::max, |feed| {
+            f64::from(!feed.full_nodes.is_empty())
+        });
+        put(&catalogue::FEED_BLOCKED, sum, |feed| {
+            feed.blocked_streams.into()
+        });
+        put(&catalogue::FEED_PUBLISHED, sum, |feed| {
+            feed.published as f64
+        });
+        put(&catalogue::FEED_DELIVERED, sum, |feed| {
+            feed.delivered as f64
+        });
+        put(&catalogue::FEED_CONSUMERS, sum, |feed| {
+            feed.consumers as f64
+        });
+        put(&catalogue::FEED_CONSUMER_LAG, f64::max, |feed| {
+            feed.consumer_lag_secs as f64
+        });
+        put(
+            &catalogue::FEED_CONSUMER_LAG_SHARE,
+            f64::max,
+            FeedReport::consumer_lag_share,
+        );
     }
 
     fn read_backups(&self, samples: &mut Samples) {

@@ -29,7 +29,7 @@ use quorate_types::{HostId, RequestError};
 use std::sync::Arc;
 
 /// The sections that the health checks examine.
-const EXAMINED: [Section; 9] = [
+const EXAMINED: [Section; 10] = [
     Section::Cluster,
     Section::Nodes,
     Section::Tables,
@@ -37,6 +37,7 @@ const EXAMINED: [Section; 9] = [
     Section::LargePartitions,
     Section::Statements,
     Section::Locks,
+    Section::Feeds,
     Section::Tasks,
     Section::Settings,
 ];

@@ -18,6 +18,8 @@ pub enum MetricTopic {
     Movements,
     /// Is there a recent, intact backup?
     Backups,
+    /// Do change feeds and their consumers keep up?
+    Feeds,
 }
 
 impl MetricTopic {
@@ -31,6 +33,7 @@ impl MetricTopic {
             Self::LatencyCauses => "Causes of latency",
             Self::Movements => "Range movements",
             Self::Backups => "Snapshots and backups",
+            Self::Feeds => "Change feeds",
         }
     }
 }
@@ -181,6 +184,17 @@ catalogue! {
         JOBS: Gauge "quorate_jobs_running" [] "Backup, verification, pruning and restore jobs that are running or paused in the cluster.";
         SNAPSHOT_BYTES: Gauge "quorate_snapshot_bytes" [] "Total size of this node's snapshots. A file that snapshots or live tables share counts once for each snapshot.";
     }
+    Feeds {
+        FEED_OUTBOX_AGE: Gauge "quorate_feed_outbox_age_seconds" ["keyspace", "table"] "Estimated time for which changes have waited in this node's outboxes to be published. It excludes the time that they spent as hints, and starts at 0 after a restart.";
+        FEED_OUTBOX_BYTES: Gauge "quorate_feed_outbox_bytes" ["keyspace", "table"] "Estimated size of the changes in this node's outboxes.";
+        FEED_OUTBOX_FULL: Gauge "quorate_feed_outbox_full" ["keyspace", "table"] "1 while this node rejects a table's writes because its outboxes exceed a quarter of the free disk space.";
+        FEED_BLOCKED: Gauge "quorate_feed_streams_blocked" ["keyspace", "table"] "Streams that cannot publish with the replicas that this node sees as up.";
+        FEED_PUBLISHED: Counter "quorate_feed_changes_published_total" ["keyspace", "table"] "Changes that this node appended to a feed's log.";
+        FEED_DELIVERED: Counter "quorate_feed_changes_delivered_total" ["keyspace", "table"] "Changes that this node sent to gRPC consumers.";
+        FEED_CONSUMERS: Gauge "quorate_feed_consumers" ["keyspace", "table"] "Consumers that are connected to this node over gRPC.";
+        FEED_CONSUMER_LAG: Gauge "quorate_feed_consumer_lag_seconds" ["keyspace", "table"] "Approximate age of the position of this node's slowest gRPC consumer, or 0 if it has none. A few seconds are normal for an idle feed.";
+        FEED_CONSUMER_LAG_SHARE: Gauge "quorate_feed_consumer_lag_ratio" ["keyspace", "table"] "Lag of this node's slowest gRPC consumer, divided by the feed's ttl. Its cursor expires at about 1.";
+    }
 }
 
 /// An alert rule.
@@ -228,6 +242,14 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "A transaction's lock cannot be released, so requests to the locked partition fail. The transaction's primary partition, or the locked one, lacks a majority of its replicas.",
         cure: "`quorate admin doctor` names both partitions. Start the nodes that are down; the lock is then released automatically.",
+    },
+    Alert {
+        name: "FeedOutboxFull",
+        when: "max by (job, namespace, cluster, keyspace, table) (quorate_feed_outbox_full) == 1",
+        lasting: "1m",
+        pages: true,
+        meaning: "A replica is rejecting writes to {{ $labels.keyspace }}.{{ $labels.table }} because its unpublished changes exceed a quarter of the free disk space.",
+        cure: "Run `quorate admin doctor` to see why the change feed is behind. Writes resume when it catches up or the disk is enlarged.",
     },
     Alert {
         name: "DiskFull",
@@ -372,6 +394,22 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "A majority of the metadata replicas is down, so schema and topology changes fail.",
         cure: "Start the metadata replicas, which `quorate admin describecluster` lists. If they are permanently lost, run `quorate admin recover`.",
+    },
+    Alert {
+        name: "FeedBacklog",
+        when: "max by (job, namespace, cluster, keyspace, table) (quorate_feed_outbox_age_seconds) > 60",
+        lasting: "5m",
+        pages: false,
+        meaning: "Changes of {{ $labels.keyspace }}.{{ $labels.table }} wait for more than a minute before they are published.",
+        cure: "Run `quorate admin doctor` to see why the change feed is behind.",
+    },
+    Alert {
+        name: "FeedConsumerLagging",
+        when: "max by (job, namespace, cluster, keyspace, table) (quorate_feed_consumer_lag_ratio) > 0.75",
+        lasting: "1m",
+        pages: false,
+        meaning: "A consumer of the change feed of {{ $labels.keyspace }}.{{ $labels.table }} is behind by more than three quarters of the ttl, so its cursor may soon expire.",
+        cure: "Speed the consumer up. `quorate admin doctor` names the node to which it is connected.",
     },
     Alert {
         name: "RepairOld",

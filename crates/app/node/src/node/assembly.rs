@@ -134,6 +134,7 @@ impl<W: World> Services<W> {
             &base.readiness_probe,
             &data.repairer,
             &data.backups,
+            &data.feeds,
             &request_monitor,
         );
         let system_tables = SystemTables::new(&context, &tracer, prepared.clone(), &reporter);
@@ -167,6 +168,7 @@ impl<W: World> Services<W> {
             &base.readiness_probe,
             &data.repairer,
             &data.backups,
+            &data.feeds,
             &system_tables,
         );
         let reports = ReportService::new(

@@ -2,6 +2,8 @@
 //!
 //! `sequencer.rs` moves changes from the outboxes, which `outboxes.rs` serves, to the log, which `log.rs` reads and writes.
 //! `consumer.rs` builds pages from the log, with the help of `base_reads.rs`. `upkeep.rs` has the periodic work.
+//! `window.rs` reads the log for CQL clients.
+//! `status.rs` supplies metrics and reports.
 
 mod base_reads;
 pub(crate) mod consumer;
@@ -9,7 +11,9 @@ mod heads;
 pub(crate) mod log;
 pub(crate) mod outboxes;
 pub(crate) mod sequencer;
+pub(crate) mod status;
 pub(crate) mod upkeep;
+pub(crate) mod window;
 
 use crate::World;
 use crate::context::NodeContext;
@@ -26,12 +30,16 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_cluster::{Access, Metadata, Setting, TableSchema};
 use quorate_data::field::Field;
+use quorate_data::outbox::OutboxId;
 use quorate_data::{DataReply, Mutation, ReadCommand, ReadTarget};
+use quorate_diagnostics::OutboxAge;
 use quorate_engine::ReadOrigin;
 use quorate_feed::{Reply, Request};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::sync::lock;
-use quorate_types::{ConsistencyLevel, Deadline, HostId, ProtocolBug, RequestError, TableId};
+use quorate_types::{
+    ConsistencyLevel, Deadline, HostId, Monotonic, ProtocolBug, RequestError, TableId,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Weak};
@@ -57,6 +65,10 @@ pub(crate) struct Activity {
     pub(crate) delivered: u64,
     /// The `delivered_micros` of its subscriptions.
     pub(crate) consumers: Vec<Weak<AtomicU64>>,
+    /// The ages of its outboxes that have changes.
+    outbox_ages: BTreeMap<OutboxId, OutboxAge>,
+    /// The time and the text of the latest error of a stream that keeps failing.
+    last_error: Option<(Monotonic, String)>,
 }
 
 impl<W: World> FeedService<W> {

@@ -25,6 +25,8 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::membership::readiness::ReadinessProbe;
 use crate::services::backup::{BackupService, JobStatus};
+use crate::services::feed::FeedService;
+use crate::services::feed::status::feed_reports;
 use crate::services::repair::RepairService;
 use crate::services::request_monitor::RequestMonitor;
 use blocking::BlockingQueue;
@@ -46,6 +48,7 @@ pub(crate) struct LocalReporter<W: World> {
     readiness_probe: Arc<ReadinessProbe<W>>,
     repairer: Arc<RepairService<W>>,
     backups: Arc<BackupService<W>>,
+    feeds: Arc<FeedService<W>>,
     request_monitor: Arc<RequestMonitor<W>>,
     process: OnceLock<Arc<dyn ProcessSource>>,
     opened: Monotonic,
@@ -62,6 +65,7 @@ impl<W: World> LocalReporter<W> {
         readiness_probe: &Arc<ReadinessProbe<W>>,
         repairer: &Arc<RepairService<W>>,
         backups: &Arc<BackupService<W>>,
+        feeds: &Arc<FeedService<W>>,
         request_monitor: &Arc<RequestMonitor<W>>,
     ) -> Arc<Self> {
         let opened = context.now();
@@ -70,6 +74,7 @@ impl<W: World> LocalReporter<W> {
             readiness_probe: readiness_probe.clone(),
             repairer: repairer.clone(),
             backups: backups.clone(),
+            feeds: feeds.clone(),
             request_monitor: request_monitor.clone(),
             process: OnceLock::new(),
             opened,
@@ -175,6 +180,12 @@ impl<W: World> LocalReporter<W> {
                 Section::SlowQueries => report.slow_queries = monitor.slow_queries(),
                 Section::RunningQueries => report.running_queries = monitor.running_queries(),
                 Section::Locks => report.locks = locks::held_partitions(self, query),
+                Section::Feeds => {
+                    report.feeds = feed_reports(&self.feeds, &report.node);
+                    report
+                        .feeds
+                        .retain(|feed| query.selects(&feed.keyspace, &feed.table));
+                }
                 Section::Tasks => report.tasks = self.own_tasks(),
                 Section::Settings if query.node.is_some() => {
                     report.settings = self.context.live.setting_reports();

@@ -36,6 +36,10 @@ fn healthy() -> Value {
         "hot_partitions": [{"partition": partition, "reads_per_second": 300.0, "samples": 150}],
         "large_partitions": [{"partition": partition, "bytes": 99 << 20}],
         "locks": [{"partition": partition, "age_micros": 9_000_000, "lock": {"primary": partition}}],
+        "feeds": [{
+            "keyspace": "shop", "table": "orders", "streams": 8, "ttl_secs": 1_000, "outbox_age_secs": 60,
+            "consumer_lag_secs": 750, "consumer_node": "a",
+        }],
         "statements": [{"filtering": true, "calls": {"count": 10}, "rows_scanned": 50_000}],
         "settings": [{"name": "tombstone_warn_threshold", "value": "1000"}],
         "tasks": [{"kind": "movement", "state": "running", "stalled_secs": 60}],
@@ -102,6 +106,10 @@ large_partition    /large_partitions/0/bytes=104857600
 large_partition    /large_partitions/0/tombstones=100000
 filtering_scan     /statements/0/rows_scanned=500000
 lock_stuck         /locks/0/age_micros=10000000
+feed_backlog       /feeds/0/outbox_age_secs=61
+feed_stalled       /feeds/0/outbox_age_secs=10 /feeds/0/blocked_by="no_log_majority"
+feed_outbox_full   /feeds/0/outbox_age_secs=900 /feeds/0/full_nodes=["a"]
+feed_consumer_lagging /feeds/0/consumer_lag_secs=751
 "#;
 
 /// On each line, a situation that resembles a fault.
@@ -128,6 +136,7 @@ paused_movement    /tasks/0/stalled_secs=9000 /tasks/0/state="paused"
 ended_load         /nodes/0/stats/recent={} /nodes/1/stats/recent={} /nodes/2/stats/recent={}
 export             /statements/0/rows_scanned=500000 /statements/0/rows_returned=100000
 old_commit_record  /locks/0/age_micros=60000000 /locks/0/lock=null
+brief_feed_stall   /feeds/0/outbox_age_secs=9 /feeds/0/blocked_by="no_log_majority"
 short_filters      /statements/0/rows_scanned=500000 /statements/0/calls/count=50000
 "#;
 
@@ -188,6 +197,24 @@ fn stuck_lock_names_its_table_and_its_primary() {
         "A transaction has locked a partition of shop.orders for 45 s, and requests that need it fail. \
          The transaction is decided at its primary, the partition id=7 of shop.stock."
     );
+}
+
+#[test]
+fn full_outbox_is_critical_and_names_the_cause_of_the_backlog() {
+    for (change, cause) in [
+        (r#"blocked_by="too_few_nodes""#, "too few nodes"),
+        (r#"blocked_by="no_log_majority""#, "lacks a majority"),
+        (r#"blocked_by="no_read_quorum""#, "lacks a read quorum"),
+        (r#"error="timeout""#, "Publication fails: timeout."),
+    ] {
+        let findings = examine_with(&format!(r#"/feeds/0/full_nodes=["b"] /feeds/0/{change}"#));
+        assert_eq!(findings[0].severity, Severity::Critical);
+        let message = &findings[0].message;
+        assert!(
+            message.contains("refused on b,") && message.contains(cause),
+            "{message}"
+        );
+    }
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Combines the parts of a report, and limits the result.
 
 use super::{
-    HeldPartition, History, LargePartition, NodeReport, Partition, Report, SILENT, Section,
-    SettingValues, TableReport,
+    FeedReport, HeldPartition, History, LargePartition, NodeReport, Partition, Report, SILENT,
+    Section, SettingValues, TableReport,
 };
 use crate::events;
 use crate::history::MILLISECONDS;
@@ -35,6 +35,7 @@ impl Report {
         self.slow_queries.extend(other.slow_queries);
         self.running_queries.extend(other.running_queries);
         self.locks.extend(other.locks);
+        self.feeds.extend(other.feeds);
         self.clients.extend(other.clients);
         self.tasks.extend(other.tasks);
         self.settings.extend(other.settings);
@@ -90,6 +91,11 @@ impl Report {
             &mut self.locks,
             |a, b| compare(&a.partition, &b.partition),
             HeldPartition::keep_older,
+        );
+        combine(
+            &mut self.feeds,
+            |a, b| (&a.keyspace, &a.table).cmp(&(&b.keyspace, &b.table)),
+            FeedReport::merge,
         );
         combine(
             &mut self.statements,
@@ -169,7 +175,7 @@ impl Report {
         }
     }
 
-    /// Ranks the partitions, locks, statements, queries, clients and events, and keeps the first `limit` of each.
+    /// Ranks the partitions, locks, feeds, statements, queries, clients and events, and keeps the first `limit` of each.
     pub fn keep_top(&mut self, limit: usize) {
         self.hot_partitions
             .sort_by(|a, b| b.per_second().total_cmp(&a.per_second()));
@@ -183,6 +189,7 @@ impl Report {
         self.running_queries
             .sort_by_key(|one| Reverse(one.running_micros));
         self.locks.sort_by_key(|held| Reverse(held.rank()));
+        self.feeds.sort_by_key(|feed| Reverse(feed.rank()));
         self.clients.sort_by_key(|one| Reverse(one.requests));
         self.events.sort_by_key(|event| Reverse(event.time_millis));
         self.tasks.sort_by_key(|one| one.ended_millis.is_some());
@@ -199,6 +206,7 @@ impl Report {
                 cut(&mut self.running_queries, limit),
             ),
             (Section::Locks, cut(&mut self.locks, limit)),
+            (Section::Feeds, cut(&mut self.feeds, limit)),
             (Section::Clients, cut(&mut self.clients, limit)),
             (Section::Events, cut(&mut self.events, limit)),
             (Section::Tasks, cut(&mut self.tasks, TASKS_MAX)),
@@ -329,6 +337,24 @@ mod tests {
         );
         assert_eq!(report["hot_partitions"][1], Value::Null);
         assert_eq!(report["truncated"], json!(["hot_partitions"]));
+    }
+
+    #[test]
+    fn feed_has_the_sum_of_its_outboxes_and_its_slowest_consumer() {
+        let part = |node, age, lag| {
+            json!({"feeds": [
+                {"table": "idle"},
+                {"table": "late", "outbox_bytes": 10, "outbox_age_secs": age, "consumers": 1, "consumer_lag_secs": lag, "consumer_node": node},
+            ]})
+        };
+        let report = merged(&[part("a", 70, 1), part("b", 0, 9), part("c", 5, 2)], 1);
+        let feed = &report["feeds"][0];
+        assert_eq!(feed["outbox_bytes"], 30);
+        assert_eq!(feed["outbox_age_secs"], 70);
+        assert_eq!(feed["consumers"], 3);
+        assert_eq!(feed["consumer_lag_secs"], 9);
+        assert_eq!(feed["consumer_node"], "b");
+        assert_eq!(report["truncated"], json!(["feeds"]));
     }
 
     #[test]

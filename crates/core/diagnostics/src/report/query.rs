@@ -53,6 +53,7 @@ sections! {
     Events "events"
     TableHistory "table_history"
     Locks "locks"
+    Feeds "feeds"
 }
 
 /// A request for a report.
@@ -67,7 +68,7 @@ pub struct ReportQuery {
     pub keyspace: Option<String>,
     /// Restricts them to one table of that keyspace.
     pub table: Option<String>,
-    /// The maximum number of partitions, locks, statements, queries, clients or events.
+    /// The maximum number of partitions, locks, feeds, statements, queries, clients or events.
     pub limit: u32,
     /// Whether to hide all partition keys, whatever the viewer may see.
     pub hide_keys: bool,
@@ -233,6 +234,7 @@ impl ReportQuery {
                 | Section::LargePartitions
                 | Section::TableHistory
                 | Section::Locks
+                | Section::Feeds
         ) {
             query.keyspace.clone_from(&self.keyspace);
             query.table.clone_from(&self.table);

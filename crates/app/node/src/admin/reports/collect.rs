@@ -99,6 +99,8 @@ impl<W: World> ReportService<W> {
                     .into_iter()
                     .partition(|host| self.has_new_sections(*host));
             }
+            // A feed can exist only when no node runs a release that lacks this section.
+            Some(Section::Feeds) if self.context.peek().feeds.by_table.is_empty() => hosts.clear(),
             // An older release has no transactions, so nothing is missing without it.
             Some(Section::Locks) => hosts.retain(|host| self.has_new_sections(*host)),
             _ => {}

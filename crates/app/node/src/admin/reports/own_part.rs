@@ -23,7 +23,7 @@ impl<W: World> ReportService<W> {
         let call = PeerCall::from_json(&request).map_err(PeerFailure::corrupt)?;
         let walks_tables = matches!(&call, PeerCall::Collect(part) if matches!(
             part.query.sections.first(),
-            Some(Section::Tables | Section::LargePartitions | Section::Metrics)
+            Some(Section::Tables | Section::LargePartitions | Section::Feeds | Section::Metrics)
         ));
         let queue = if walks_tables {
             &self.table_queue

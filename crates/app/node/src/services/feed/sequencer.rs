@@ -12,8 +12,11 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_cluster::Metadata;
 use quorate_data::outbox::{OutboxId, OutboxQuery};
+use quorate_engine::Engine;
 use quorate_feed::log::stream_key;
-use quorate_feed::{Announcement, Appender, Batch, Collector, Head, Pull, Reply, Request};
+use quorate_feed::{
+    Announcement, Appender, Batch, Collector, Head, Pull, Reply, Request, Takeover,
+};
 use quorate_types::{Epoch, HostId, Monotonic, ProtocolBug, RequestError, TableId, Token};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -67,6 +70,8 @@ struct Appended {
 pub(crate) struct Sequencer<W: World> {
     service: Arc<FeedService<W>>,
     streams: BTreeMap<Key, Stream>,
+    /// One for each local outbox that has changes.
+    takeovers: BTreeMap<Key, Takeover>,
     running: FuturesUnordered<BoxFuture<'static, Event>>,
     /// The nodes that have a request, with the start of its pass. They get no other until they have answered.
     asked: BTreeMap<HostId, Monotonic>,
@@ -83,6 +88,7 @@ impl<W: World> Sequencer<W> {
         let mut sequencer = Self {
             service,
             streams: BTreeMap::new(),
+            takeovers: BTreeMap::new(),
             running: FuturesUnordered::new(),
             asked: BTreeMap::new(),
             pass_started: context.now(),
@@ -165,9 +171,34 @@ impl<W: World> Sequencer<W> {
             })
     }
 
+    /// Returns the streams whose local outbox no sequencer empties.
+    fn neglected_streams(&mut self, metadata: &Metadata) -> BTreeSet<Key> {
+        let context = &self.service.context;
+        let mut earlier = std::mem::take(&mut self.takeovers);
+        let mut neglected = BTreeSet::new();
+        for (table, feed) in &metadata.feeds.by_table {
+            for summary in context.engine().outboxes(*table) {
+                if summary.outbox.feed != feed.id.epoch || context.fence.covers(*table) {
+                    continue;
+                }
+                let key = (*table, summary.outbox);
+                let head_time = self
+                    .service
+                    .heads
+                    .last_time((feed.log, summary.outbox.stream));
+                let mut takeover = earlier.remove(&key).unwrap_or_default();
+                if takeover.is_due(summary.oldest_micros, head_time, context.now()) {
+                    neglected.insert(key);
+                }
+                self.takeovers.insert(key, takeover);
+            }
+        }
+        neglected
+    }
+
     /// Updates the streams that this node leads, and returns them.
     fn follow_leadership(&mut self, metadata: &Metadata) -> Vec<Key> {
-        let mut led = BTreeSet::new();
+        let mut led = self.neglected_streams(metadata);
         for (table, feed) in &metadata.feeds.by_table {
             let streams =
                 (0..feed.id.streams).filter(|stream| self.leads(metadata, feed.log, *stream));
@@ -274,6 +305,8 @@ impl<W: World> Sequencer<W> {
             let is_quorum = |has: &dyn Fn(HostId) -> bool| {
                 metadata.has_read_quorums(table, tokens, has, context.liveness_for(table))
             };
+            // A failed append leaves its bodies behind, and may have timed out because of its size.
+            let changes_max = changes_max >> stream.failures.min(8);
             if let Some(batch) = stream.collector.take_batch(changes_max, is_quorum)
                 && let Some(appender) = stream.appender.take()
             {
@@ -349,6 +382,9 @@ impl<W: World> Sequencer<W> {
                 stream.failures = stream.failures.saturating_add(1);
                 if stream.failures >= PROMPT_RETRIES {
                     stream.paused_until = context.now().after(RETRY_PAUSE);
+                    self.service.note(table, |activity| {
+                        activity.last_error = Some((context.now(), error.to_string()));
+                    });
                     let message = format!(
                         "cannot publish stream {} of the change feed of {}; will retry: {error}",
                         outbox.stream,

@@ -1,6 +1,6 @@
 //! The periodic work of change feeds: the limit on outboxes, records in the metadata log, and the removal of old data.
 
-use super::{FeedService, outboxes};
+use super::{FeedService, outboxes, status};
 use crate::World;
 use quorate_cluster::{FeedChange, Metadata, Transformation};
 use quorate_engine::{Engine, EngineError, PurgePolicy};
@@ -23,27 +23,21 @@ async fn first_feed<W: World>(service: &FeedService<W>) {
     }
 }
 
-/// Marks the outboxes that are full, until the node stops.
+/// Tracks the ages of the outboxes and marks those that are full, until the node stops.
 pub(crate) async fn watch_outboxes<W: World>(service: Arc<FeedService<W>>) {
     let context = &service.context;
     first_feed(&service).await;
     loop {
         let metadata = context.current_metadata();
         let bytes_max = context.world.free_bytes().map_or(u64::MAX, |free| free / 4);
-        let bytes_of = |table| {
-            context
-                .engine()
-                .outboxes(table)
-                .iter()
-                .map(|outbox| outbox.bytes)
-                .sum::<u64>()
-        };
-        let tables = metadata.feeds.by_table.keys().copied();
-        service.replica.outboxes.set_full(
-            tables
-                .filter(|table| bytes_of(*table) > bytes_max)
-                .collect(),
-        );
+        let mut full = BTreeSet::new();
+        for (table, feed) in &metadata.feeds.by_table {
+            let outboxes = status::observe_outboxes(&service, *table, feed);
+            if outboxes.iter().map(|outbox| outbox.bytes).sum::<u64>() > bytes_max {
+                full.insert(*table);
+            }
+        }
+        service.replica.outboxes.set_full(full);
         service
             .heads
             .retain(|log| metadata.table_by_id(log).is_some());

@@ -53,10 +53,12 @@ impl<W: World> LocalReporter<W> {
 
     fn table_counts(&self, table: &TableSchema, latencies: &RequestLatencies) -> TableReport {
         let context = &self.context;
-        let (stats, max_partition_bytes) = (
-            context.table_stats(table),
-            context.engine().max_partition_bytes(table.id),
-        );
+        let stats = context.table_stats(table);
+        let max_partition_bytes = if table.id.is_feed_log() {
+            None
+        } else {
+            context.engine().max_partition_bytes(table.id)
+        };
         let (now, zero, sampled) = (context.now(), RequestLatencies::default(), self.sampled());
         let (start, tables) = &sampled.tables;
         let before = tables.get(&table.id).unwrap_or(&zero);
@@ -108,6 +110,10 @@ impl<W: World> LocalReporter<W> {
     pub(super) fn large_partitions(&self, query: &ReportQuery) -> Vec<LargePartition> {
         let (node, mut partitions) = (self.shown_address(self.context.me()), Vec::new());
         for table in self.selected_tables(query) {
+            // The partition of a stream is large by design, and users cannot divide it.
+            if table.id.is_feed_log() {
+                continue;
+            }
             for large in self.context.engine().large_partitions(table.id) {
                 partitions.push(LargePartition {
                     partition: describe_partition(&table, large.token, large.key.as_deref()),

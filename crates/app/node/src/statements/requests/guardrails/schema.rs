@@ -85,7 +85,8 @@ impl<W: World> Checks<'_, W> {
             return Ok(());
         };
         if matches!(change, Change::TableCreated { .. }) {
-            let tables = after.table_count();
+            // The log table of each change feed does not count.
+            let tables = after.table_count() - after.feeds.by_table.len();
             self.check(Guardrail::Tables, tables as u64, || {
                 format!("the statement results in {tables} tables and views")
             })?;
