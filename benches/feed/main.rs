@@ -1,0 +1,34 @@
+//! Measures change feeds on three nodes with three replicas. `benches/README.md` describes the sections.
+
+mod backlog;
+mod costs;
+mod delay;
+mod retention;
+mod setup;
+
+use quorate_benches::Run;
+
+type Section = fn(&Run) -> anyhow::Result<()>;
+
+const SECTIONS: [(&str, Section); 5] = [
+    ("writes", costs::writes),
+    ("sparse", costs::sparse),
+    ("idle", costs::idle),
+    ("delay", delay::measure),
+    ("backlog", backlog::measure),
+];
+
+fn main() -> anyhow::Result<()> {
+    let Some(run) = Run::begin("feed") else {
+        return Ok(());
+    };
+    for (name, section) in SECTIONS {
+        if run.wants(name) {
+            section(&run)?;
+        }
+    }
+    if run.names("retention") {
+        retention::measure(&run)?;
+    }
+    Ok(())
+}
