@@ -40,6 +40,7 @@ PARTS = [
     "migration",
     "processor",
     "s3",
+    "scylla-cdc",
     "upgrade",
     "wasm",
 ]

@@ -7,7 +7,7 @@
 # CONTRIBUTING.md describes the parts.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly all=(lint stress process porcupine storage console drivers differential migration wasm processor upgrade latte s3 seeds fuzz driver-api budget containers kubernetes install size demo cargo)
+readonly all=(lint stress process porcupine storage console drivers scylla-cdc differential migration wasm processor upgrade latte kafka s3 seeds fuzz driver-api budget containers kubernetes install size demo cargo)
 readonly binary_bytes_max=64000000
 
 rust_tests() { # arguments of run_tests.py
@@ -68,6 +68,7 @@ run_part() {
         lint) scripts/setup.sh test && make doc && tests/scripts/lint.sh ;;
         stress | process | console | upgrade) rust_tests --part "$1" ;;
         drivers | migration | porcupine | wasm | s3) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
+        scylla-cdc) scripts/setup.sh go java && rust_tests --part scylla-cdc ;;
         storage) shipped_storage ;;
         processor) scripts/setup.sh processor && use_release_binary && rust_tests --part processor ;;
         latte) scripts/setup.sh build latte && scripts/latte.sh && rust_tests --part latte ;;
@@ -76,6 +77,7 @@ run_part() {
                 scripts/env.sh tests/differential/run.sh --at-least 50000 --others-at-least 20000 &&
                 scripts/env.sh tests/differential/run.sh transactions
             ;;
+        kafka) scripts/setup.sh test java && make server && scripts/env.sh tests/kafka/run.sh ;;
         seeds) fresh_seeds ;;
         driver-api) scripts/setup.sh test && scripts/env.sh scripts/driver-api.sh ;;
         fuzz | budget) make "$1" ;;

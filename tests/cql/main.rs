@@ -2,8 +2,10 @@
 
 mod bad_input;
 mod batch_size;
+mod feed;
 mod functions;
 mod indexes;
+mod log_tables;
 mod model;
 mod permissions;
 mod queries;

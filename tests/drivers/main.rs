@@ -21,6 +21,7 @@ mod paused_node;
 mod python;
 mod restarts;
 mod scylla;
+mod scylla_cdc;
 mod scylla_secured;
 mod secured;
 mod services;

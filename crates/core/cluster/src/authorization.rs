@@ -125,6 +125,10 @@ fn is_readable_by_all(permission: Permission, resource: &Resource) -> bool {
     permission == Permission::Select
         && match keyspace.as_str() {
             "system_schema" | "system_virtual_schema" | "system_traces" => true,
+            "system_distributed" => matches!(
+                name.as_str(),
+                "cdc_generation_timestamps" | "cdc_streams_descriptions_v2"
+            ),
             "system" => [
                 "local",
                 "peers",

@@ -1,7 +1,7 @@
 //! The keywords of CQL. Reserved keywords can be used as identifiers only when quoted.
 
 /// Every word with a meaning somewhere in CQL, upper case and sorted; for completion.
-pub const KEYWORDS: [&str; 157] = [
+pub const KEYWORDS: [&str; 159] = [
     "ACCESS",
     "ADD",
     "AGGREGATE",
@@ -22,6 +22,8 @@ pub const KEYWORDS: [&str; 157] = [
     "BLOB",
     "BOOLEAN",
     "BY",
+    "BYPASS",
+    "CACHE",
     "CALLED",
     "CAST",
     "CIDRS",

@@ -1,9 +1,13 @@
 //! Decodes the writes in a change feed under the current schema, with the masks that apply to the consumer. The cells of
 //! dropped columns are omitted.
 
+mod log_rows;
 mod lookup;
+mod window;
 
+pub use log_rows::LogLayout;
 pub use lookup::{lacks, touched_slices};
+pub use window::Window;
 
 use crate::Budget;
 use crate::authorize::of_table;

@@ -74,7 +74,7 @@ impl<'a> Names<'a> {
 
     /// Resolves a table to read from: a user table, a view or a system table.
     pub(crate) fn readable(&self, name: &QualifiedName) -> Result<Arc<TableSchema>, RequestError> {
-        match quorate_system::table(self.keyspace(name)?, &name.name) {
+        match quorate_system::table_in(self.metadata, self.keyspace(name)?, &name.name) {
             Some(table) => Ok(Arc::clone(table)),
             None => self.table_or_view(name),
         }
@@ -101,7 +101,7 @@ impl<'a> Names<'a> {
 
     fn table_or_view(&self, name: &QualifiedName) -> Result<Arc<TableSchema>, RequestError> {
         let keyspace = self.keyspace(name)?;
-        if quorate_system::table(keyspace, &name.name).is_some() {
+        if quorate_system::table_in(self.metadata, keyspace, &name.name).is_some() {
             return Err(RequestError::Unauthorized(format!(
                 "{keyspace} keyspace is not user-modifiable."
             )));

@@ -19,7 +19,7 @@ pub use memory::{
 };
 pub use quorate_cluster::Login;
 pub use quorate_diagnostics::trace_context::TraceParent;
-pub use quorate_system::{ClientView, SslView};
+pub use quorate_system::{ClientView, SslView, keyspaces_in as system_keyspaces};
 pub use shedding::{IN_FLIGHT_MAX, LoadShedder};
 pub use throttle::ResponseThrottle;
 

@@ -5,8 +5,10 @@
 //! * **Y4** A table's id is derived from its keyspace name and its own name, so it is the same on
 //!   every node and in every release.
 
-use crate::tables::{KEYSPACES, KeyspaceDefinition, SystemTable};
-use quorate_cluster::{ColumnDefinition, Keyspace, Property, TableDefinition, TableSchema};
+use crate::tables::{FEED_TABLES, KEYSPACES, KeyspaceDefinition, SystemTable};
+use quorate_cluster::{
+    ColumnDefinition, Keyspace, Metadata, Property, TableDefinition, TableSchema,
+};
 use quorate_types::{Epoch, TableId, murmur3_h1};
 use quorate_value::CqlType;
 use std::collections::BTreeMap;
@@ -16,17 +18,45 @@ static CATALOGUE: LazyLock<Catalogue> = LazyLock::new(Catalogue::new);
 
 struct Catalogue {
     keyspaces: Vec<Arc<Keyspace>>,
+    /// The same with [`FEED_TABLES`].
+    with_feeds: Vec<Arc<Keyspace>>,
     tables: BTreeMap<TableId, Arc<TableSchema>>,
 }
 
-/// Returns the system keyspaces with their tables.
+/// Returns the system keyspaces with the tables that always exist.
 pub fn keyspaces() -> &'static [Arc<Keyspace>] {
     &CATALOGUE.keyspaces
 }
 
-/// Returns the system table with this name, which is case-sensitive.
+/// Returns the system keyspaces with the tables that exist under this metadata.
+pub fn keyspaces_in(metadata: &Metadata) -> &'static [Arc<Keyspace>] {
+    if metadata.feeds.by_table.is_empty() {
+        keyspaces()
+    } else {
+        &CATALOGUE.with_feeds
+    }
+}
+
+/// Returns the table of [`keyspaces_in`] with this name, which is case-sensitive.
+pub fn table_in(
+    metadata: &Metadata,
+    keyspace: &str,
+    name: &str,
+) -> Option<&'static Arc<TableSchema>> {
+    find(keyspaces_in(metadata), keyspace, name)
+}
+
+/// Returns the table of [`keyspaces`] with this name, which is case-sensitive.
 pub fn table(keyspace: &str, name: &str) -> Option<&'static Arc<TableSchema>> {
-    keyspaces()
+    find(keyspaces(), keyspace, name)
+}
+
+fn find<'k>(
+    keyspaces: &'k [Arc<Keyspace>],
+    keyspace: &str,
+    name: &str,
+) -> Option<&'k Arc<TableSchema>> {
+    keyspaces
         .iter()
         .find(|known| known.name == keyspace)?
         .tables
@@ -42,6 +72,7 @@ impl Catalogue {
     fn new() -> Self {
         let mut catalogue = Self {
             keyspaces: Vec::new(),
+            with_feeds: Vec::new(),
             tables: BTreeMap::new(),
         };
         for definition in KEYSPACES {
@@ -57,13 +88,25 @@ impl Catalogue {
             self.tables.insert(table.id, Arc::clone(&table));
             tables.insert(table.name.clone(), table);
         }
-        self.keyspaces.push(Arc::new(Keyspace {
+        let mut keyspace = Arc::new(Keyspace {
             name: definition.name.to_owned(),
             replication: definition.replication,
             durable_writes: true,
             types: BTreeMap::new(),
             tables,
-        }));
+        });
+        self.keyspaces.push(Arc::clone(&keyspace));
+        for (_, declared) in FEED_TABLES
+            .iter()
+            .filter(|(name, _)| *name == definition.name)
+        {
+            let table = Arc::new(schema_of(definition.name, declared));
+            self.tables.insert(table.id, Arc::clone(&table));
+            Arc::make_mut(&mut keyspace)
+                .tables
+                .insert(table.name.clone(), table);
+        }
+        self.with_feeds.push(keyspace);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Generates the rows of each system table from a snapshot of the node's state.
 
+mod feeds;
 mod indexes;
 mod nodes;
 mod peers;
@@ -19,6 +20,7 @@ use crate::{Snapshot, table_by_id};
 use quorate_data::memory::MemoryTable;
 use quorate_types::TableId;
 
+pub use feeds::shows_generation;
 pub use reported::report_sections;
 pub use sizes::{primary_fraction, selects_size_estimate, shows_size_estimates};
 
@@ -39,6 +41,12 @@ pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> 
         ("system", "built_views") => schema::built_views(&mut rows, snapshot),
         ("system", "view_builds_in_progress") => schema::view_builds(&mut rows, snapshot),
         ("system_distributed", "view_build_status") => schema::view_status(&mut rows, snapshot),
+        ("system_distributed", "cdc_generation_timestamps") => {
+            feeds::generations(&mut rows, snapshot);
+        }
+        ("system_distributed", "cdc_streams_descriptions_v2") => {
+            feeds::streams(&mut rows, snapshot);
+        }
         ("system_schema", "keyspaces") => schema::keyspaces(&mut rows, snapshot),
         ("system_schema", "tables") => schema::tables(&mut rows, snapshot),
         ("system_schema", "views") => schema::views(&mut rows, snapshot),

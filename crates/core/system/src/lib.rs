@@ -14,9 +14,10 @@ mod rows;
 mod snapshot;
 mod tables;
 
-pub use catalogue::{keyspaces, table, table_by_id};
+pub use catalogue::{keyspaces, keyspaces_in, table, table_by_id, table_in};
 pub use contents::{
-    contents, primary_fraction, report_sections, selects_size_estimate, shows_size_estimates,
+    contents, primary_fraction, report_sections, selects_size_estimate, shows_generation,
+    shows_size_estimates,
 };
 pub use quorate_cluster::is_system_keyspace;
 pub use snapshot::{

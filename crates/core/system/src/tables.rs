@@ -1,9 +1,12 @@
 //! Definitions of the system keyspaces and tables, with the columns of Cassandra 5.0.9.
 
+mod feeds;
 mod others;
 mod schema;
 mod system;
 mod views;
+
+pub(crate) use feeds::FEED_TABLES;
 
 use quorate_cluster::ReplicationStrategy;
 

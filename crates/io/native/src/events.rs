@@ -8,7 +8,7 @@ use quorate_cluster::{Keyspace, Routines, changed_tables};
 use quorate_frame::{
     Event, SchemaChange, SchemaChangeKind, SchemaTarget, StatusChange, TopologyChange,
 };
-use quorate_request::Frontend;
+use quorate_request::{Frontend, system_keyspaces};
 use quorate_types::{HostId, Token};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -57,10 +57,15 @@ impl View {
         let placements = placements.filter(|node| nodes.contains_key(&node.host_id));
         let placements =
             placements.map(|node| (node.host_id, (node.rack.clone(), node.tokens.clone())));
+        let mut keyspaces = metadata.keyspaces.clone();
+        // The first change feed adds system tables.
+        for keyspace in system_keyspaces(&metadata) {
+            keyspaces.insert(keyspace.name.clone(), Arc::clone(keyspace));
+        }
         Self {
             placements: placements.collect(),
             nodes,
-            keyspaces: metadata.keyspaces.clone(),
+            keyspaces,
             routines: metadata.routines.clone(),
         }
     }

@@ -23,6 +23,7 @@ mod explain;
 pub(crate) mod feed;
 mod guardrails;
 mod load;
+mod log_table;
 mod modify;
 mod observe;
 mod prepare;

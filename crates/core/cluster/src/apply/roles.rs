@@ -343,6 +343,14 @@ impl Metadata {
         if !self.exists(resource) {
             return invalid(format!("Resource {resource} doesn't exist"));
         }
+        if let Resource::Table { keyspace, name } = resource
+            && let Ok(table) = self.table(keyspace, name)
+            && let Some(base) = table.feed_base_name()
+        {
+            return invalid(format!(
+                "Table {keyspace}.{name} is the log of a change feed, and has no permissions of its own; grant or revoke SELECT on {keyspace}.{base} instead"
+            ));
+        }
         let applicable = resource.applicable();
         if let Some(unsupported) = permissions.iter().find(|one| !applicable.contains(one)) {
             return invalid(format!(

@@ -22,6 +22,12 @@ pub const DELETED: &str = "cdc$deleted_";
 /// Precedes the name of a base column, to list its deleted elements.
 pub const DELETED_ELEMENTS: &str = "cdc$deleted_elements_";
 
+/// Returns the `cdc$stream_id` of a stream. Clients take its lowest 4 bits as a version, and query the IDs together that
+/// agree in the next 22.
+pub const fn stream_id(stream: u8) -> [u8; 16] {
+    ((stream as u128) << 4 | 1).to_be_bytes()
+}
+
 /// Returns the schema of the log of `base`.
 pub(crate) fn schema_of(base: &TableSchema, id: TableId) -> Result<TableSchema, Refused> {
     let refuse = |reason: &str| {

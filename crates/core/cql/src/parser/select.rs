@@ -41,6 +41,10 @@ impl Parser<'_> {
         if allow_filtering {
             self.expect("FILTERING")?;
         }
+        // ScyllaDB's clients send this clause. It has no effect, so errors and completion do not suggest it.
+        if self.word(0).eq_ignore_ascii_case("BYPASS") {
+            self.expect_all(&["BYPASS", "CACHE"])?;
+        }
         let max_staleness = self.max_staleness()?;
         Ok(Box::new(Select {
             json,

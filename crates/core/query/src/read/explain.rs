@@ -78,7 +78,7 @@ impl SelectPlan {
         shape.describe_filters(&filters, &mut description);
         let replicas_count = pushed.is_some_and(|it| it.wanted == ReadOutput::Count);
         shape.describe_result(replicas_count, &mut description);
-        if !quorate_system::is_system_keyspace(&table.keyspace) {
+        if !quorate_system::is_system_keyspace(&table.keyspace) && !table.id.is_feed_log() {
             description.targets.push((Arc::clone(table), target));
         }
         Ok(description)
@@ -173,6 +173,9 @@ impl Shape {
             parts.insert(0, format!("token range ({partitions})"));
         } else if parts.is_empty() {
             parts.push("scan of the whole table".to_owned());
+        }
+        if table.id.is_feed_log() {
+            parts.push("computed from the change feed by the coordinator".to_owned());
         }
         description.add("access", parts.join("; "));
         let slices = self.clause.describe_slices(table);

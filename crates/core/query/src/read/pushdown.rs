@@ -25,7 +25,7 @@ pub(super) fn of(
     filters: &[BoundFilter],
     nearest: Option<Box<Nearest>>,
 ) -> Option<(ReplicaFilter, bool)> {
-    if quorate_system::is_system_keyspace(&shape.table.keyspace) {
+    if quorate_system::is_system_keyspace(&shape.table.keyspace) || shape.table.id.is_feed_log() {
         return None;
     }
     // Indexes return rows in ascending order only.

@@ -201,7 +201,12 @@ impl DescribePlan {
 
     /// Describes a table with its indexes and views.
     fn table_rows(&self, within: &Keyspace, table: &TableSchema) -> Rows {
-        let text = create_table_cql(table, self.with_internals);
+        let mut text = create_table_cql(table, self.with_internals);
+        if table.feed_base_name().is_some() {
+            // A script that creates this table would keep the base table from having a feed.
+            text = format!("-- The cdc option of the base table creates this table.\n{text}")
+                .replace(['\n', '\r'], "\n-- ");
+        }
         let keyspace = quoted_name(&table.keyspace);
         let mut rows = vec![row(&[&keyspace, "table", &quoted_name(&table.name), &text])];
         let mut indexes: Vec<&IndexSchema> = table.indexes.iter().collect();
@@ -325,7 +330,7 @@ impl DescribePlan {
 
 /// Returns the user and system keyspaces, sorted by name.
 fn all_keyspaces(metadata: &Metadata) -> impl Iterator<Item = &Arc<Keyspace>> {
-    let own = quorate_system::keyspaces().iter();
+    let own = quorate_system::keyspaces_in(metadata).iter();
     let mut all: Vec<&Arc<Keyspace>> = metadata.keyspaces.values().chain(own).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     all.into_iter()

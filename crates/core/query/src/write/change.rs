@@ -62,7 +62,7 @@ pub(super) enum Change {
     Prepended(CqlType, Expr),
     /// Removes set elements or map keys, given as a set.
     Removed(CqlType, Expr),
-    /// Sets one map key or set element; null removes it.
+    /// Sets one map key, set element or list path; null removes it.
     Element {
         key_type: CqlType,
         key: Expr,

@@ -201,12 +201,34 @@ fn of_elements(
                 name: &format!("value({name})"),
                 cql_type: value_type,
             };
+            if let Some(path) = list_path(key) {
+                let key_type = Scalar::Timeuuid.into();
+                return Ok(Change::Element {
+                    key: element_key(compiler, column, &key_type, path)?,
+                    value: compiler.term(value, receiver)?,
+                    key_type,
+                });
+            }
             Ok(Change::At {
                 index: list_index(compiler, column, key)?,
                 value: compiler.term(value, receiver)?,
             })
         }
         _ => Err(refused(assignment, column)),
+    }
+}
+
+/// Returns the argument of `scylla_timeuuid_list_index`, which names a list element by its key in a log table.
+fn list_path(index: &Expression) -> Option<&Expression> {
+    match index {
+        Expression::Function { name, arguments }
+            if name.keyspace.is_none()
+                && name.name == "scylla_timeuuid_list_index"
+                && arguments.len() == 1 =>
+        {
+            arguments.first()
+        }
+        _ => None,
     }
 }
 

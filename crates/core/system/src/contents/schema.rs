@@ -17,7 +17,7 @@ fn is_virtual(keyspace: &Keyspace) -> bool {
 
 /// The keyspaces that `system_schema` describes.
 fn replicated<'a>(snapshot: &'a Snapshot<'_>) -> impl Iterator<Item = &'a Arc<Keyspace>> {
-    let systems = catalogue::keyspaces().iter();
+    let systems = catalogue::keyspaces_in(snapshot.metadata).iter();
     systems
         .filter(|keyspace| !is_virtual(keyspace))
         .chain(snapshot.metadata.keyspaces.values())
@@ -138,7 +138,7 @@ fn options(table: &TableSchema) -> [(&'static str, WireValue); 21] {
         ("dclocal_read_repair_chance", double(0.0)),
         ("read_repair_chance", double(0.0)),
         ("default_time_to_live", int(options.default_time_to_live)),
-        ("extensions", text_map(&options.extensions)),
+        ("extensions", super::feeds::extensions(options)),
         ("gc_grace_seconds", int(options.gc_grace_seconds)),
         ("incremental_backups", boolean(options.incremental_backups)),
         ("max_index_interval", int(options.max_index_interval)),

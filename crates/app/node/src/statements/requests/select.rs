@@ -1,5 +1,6 @@
 //! Executes `SELECT` on tables, views and system tables.
 
+use super::log_table::{log_reads, wait_for_generation};
 use super::transaction::{read_snapshot, reads_serially};
 use super::{Executor, Request};
 use crate::World;
@@ -78,7 +79,7 @@ impl<W: World> Executor<W> {
             }
             if let Some(table) = &mut system_table {
                 self.fill_system_table(request, plan, &commands, table)
-                    .await;
+                    .await?;
                 let replies = read_system_table(table, &commands)?;
                 if execution.calls_functions() {
                     execution = Box::pin(self.feed_calling(execution, replies, deadline)).await?;
@@ -93,7 +94,16 @@ impl<W: World> Executor<W> {
             }
             let is_single = commands.len() == 1;
             let read_one = |command| self.read_one(request, &read, command, is_single);
-            let reads = if is_single {
+            let reads = if read.table.id.is_feed_log() {
+                Box::pin(log_reads(
+                    self,
+                    request,
+                    &read,
+                    commands,
+                    execution.warnings_mut(),
+                ))
+                .await
+            } else if is_single {
                 vec![read_one(commands.swap_remove(0)).await]
             } else if needs_snapshot {
                 Box::pin(snapshot_reads(self, request, &read, commands)).await
@@ -241,15 +251,15 @@ impl<W: World> Executor<W> {
         Ok(execution)
     }
 
-    /// Adds the rows of a system table that must be fetched for these commands: the traces of other nodes, or size
-    /// estimates.
+    /// Adds the rows of a system table that must be fetched for these commands: the traces of other nodes, size
+    /// estimates, or the streams of change feeds.
     async fn fill_system_table(
         &self,
         request: &Request<'_>,
         plan: &SelectPlan,
         commands: &[ReadCommand],
         table: &mut MemoryTable,
-    ) {
+    ) -> Result<(), RequestError> {
         if plan.table().keyspace == traces::KEYSPACE {
             self.tracer
                 .gather_traces(
@@ -271,11 +281,20 @@ impl<W: World> Executor<W> {
             );
             *table = filled.unwrap_or_default();
         }
+        if quorate_system::shows_generation(plan.table()) {
+            let deadline = request.deadline(self.context.live.duration(Setting::ReadTimeout));
+            let metadata = Box::pin(wait_for_generation(&self.context, deadline)).await?;
+            *table = self
+                .system_tables
+                .system_table(plan.table(), &metadata, None, Vec::new())
+                .unwrap_or_default();
+        }
+        Ok(())
     }
 }
 
 /// The reply to one read, with its receipt and the memory that is reserved for it.
-type ReadResult = Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError>;
+pub(super) type ReadResult = Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError>;
 
 /// Reads several partitions of a transactional table on one snapshot.
 async fn snapshot_reads<W: World>(
@@ -357,7 +376,7 @@ fn read_request(
     }
 }
 
-/// Returns the staleness bound and the session of a page. A system table ignores those of the request.
+/// Returns the staleness bound and the session of a page. A computed table ignores those of the request.
 #[inline]
 fn freshness(
     request: &Request<'_>,
@@ -365,13 +384,17 @@ fn freshness(
     execution: &SelectExecution,
     is_system_table: bool,
 ) -> Result<Freshness, RequestError> {
-    match (is_system_table, execution.max_staleness()) {
+    let is_computed = is_system_table || read.table.id.is_feed_log();
+    match (is_computed, execution.max_staleness()) {
         (false, bound) => Freshness::of_select(
             read,
             bound.or(request.options.max_staleness),
             &request.session,
         ),
         (true, None) => Ok(Freshness::default()),
+        (true, Some(_)) if !is_system_table => Err(RequestError::Invalid(
+            "MAX_STALENESS cannot be used on the log of a change feed; give \"cdc$time\" an upper bound instead".to_owned(),
+        )),
         (true, Some(_)) => Err(RequestError::Invalid(
             "MAX_STALENESS cannot be used on a system table, which has no replicas".to_owned(),
         )),
@@ -380,7 +403,7 @@ fn freshness(
 
 /// Returns an empty reservation in the memory share of the request's connection.
 #[inline]
-fn empty_reservation(request: &Request<'_>) -> Reservation {
+pub(super) fn empty_reservation(request: &Request<'_>) -> Reservation {
     let share = request.options.share.as_ref();
     share.map(Share::nothing).unwrap_or_default()
 }

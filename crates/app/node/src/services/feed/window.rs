@@ -1,0 +1,243 @@
+//! Answers the reads of a log table from the segments of its feed.
+//!
+//! Clients never return to a time window that they have read. A window is therefore answered only when the head of its
+//! stream has reached its end, after which no change can enter it (**CF6**).
+
+use super::consumer::lacks_epoch;
+use super::log::Log;
+use crate::World;
+use futures_util::future::select;
+use quorate_cluster::TableSchema;
+use quorate_data::{DataReply, ReadCommand};
+use quorate_feed::{FeedError, Head, Segment};
+use quorate_query::changes::{ChangeDecoder, LogLayout, Window};
+use quorate_request::Reservation;
+use quorate_types::ConsistencyLevel::{LocalOne, Serial};
+use quorate_types::{Deadline, Epoch, ProtocolBug, RequestError};
+use std::pin::pin;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// How far in the future a window may end.
+const AHEAD_MAX: Duration = Duration::from_secs(5);
+/// The interval at which a waiting read repeats its request for a head.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A reply ends after segments of this size, so that decoding does not delay the thread's other requests.
+const DECODED_BYTES_MAX: usize = 256 << 10;
+/// The memory for each byte of a segment: the compressed body, the changes and their rows.
+const MEMORY_PER_BYTE: usize = 3;
+
+/// Reads a log table for one role.
+pub(crate) struct WindowReader<'a, W: World> {
+    log: &'a Log<'a, W>,
+    decoder: ChangeDecoder<'a>,
+    layout: LogLayout<'a>,
+    deadline: Deadline,
+    has_met_expiry: AtomicBool,
+}
+
+impl<'a, W: World> WindowReader<'a, W> {
+    pub(crate) fn new(
+        log: &'a Log<'a, W>,
+        table: &'a TableSchema,
+        actor: Option<&str>,
+        deadline: Deadline,
+    ) -> Self {
+        Self {
+            log,
+            decoder: ChangeDecoder::new(log.metadata, log.base, actor),
+            layout: LogLayout::new(log.base, table),
+            deadline,
+            has_met_expiry: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns the warning for the client, if a read has skipped expired changes.
+    pub(crate) fn warning(&self) -> Option<String> {
+        self.has_met_expiry.load(Relaxed).then(|| {
+            format!(
+                "The result may be incomplete: changes after the start of this time range have expired, because the change feed of {} keeps them for {} seconds",
+                self.log.base.full_name(),
+                self.log.ttl_secs()
+            )
+        })
+    }
+
+    /// Returns the next rows of a read. `held` then has the memory of the reply.
+    pub(crate) async fn read(
+        &self,
+        command: &ReadCommand,
+        held: &mut Reservation,
+    ) -> Result<DataReply, RequestError> {
+        let Some(mut window) = Window::next(command, self.log.feed.id.streams) else {
+            return Ok(DataReply::default());
+        };
+        let head = match Window::last_time(command, window.stream) {
+            Some(time) => self.wait_for_head(&window, time).await?,
+            None => self.log.read_head(window.stream).await?,
+        };
+        window.end_at(head.end.time);
+        if head.end.offset == 0 {
+            window.pass(head.end.time);
+        }
+        let mut decoded_bytes = 0;
+        for segment in self.next_segments(&mut window).await? {
+            held.resize(decoded_bytes + MEMORY_PER_BYTE * segment.bytes as usize)?;
+            self.add_segment(&mut window, &segment).await?;
+            decoded_bytes += segment.bytes as usize;
+            if window.is_full() || window.times.is_empty() || decoded_bytes >= DECODED_BYTES_MAX {
+                break;
+            }
+        }
+        let reply = window.finish();
+        held.resize(reply.bytes())?;
+        Ok(reply)
+    }
+
+    /// Returns a head of the window's stream that has reached a feed time.
+    async fn wait_for_head(&self, window: &Window<'_>, time: u64) -> Result<Head, RequestError> {
+        let log = self.log;
+        let context = &log.service.context;
+        let heads = &log.service.heads;
+        let ahead = Duration::from_micros(time.saturating_sub(log.service.now_micros()));
+        if ahead > AHEAD_MAX {
+            return Err(RequestError::Invalid(format!(
+                "The range of \"cdc$time\" ends {} seconds in the future, but may end at most {} seconds ahead; check the client's clock, or omit the upper bound to read all published changes",
+                ahead.as_secs_f64().ceil(),
+                AHEAD_MAX.as_secs()
+            )));
+        }
+        let deadline = Deadline(self.deadline.0.after(ahead));
+        loop {
+            let advanced = pin!(heads.advanced.notified());
+            let recent = heads.recent(log.stream_id(window.stream), context.now());
+            let head = match recent {
+                Some(head) => head,
+                None => log.read_head(window.stream).await?,
+            };
+            if head.time >= time || ProtocolBug::WindowBeyondHead.is_injected() {
+                return Ok(head);
+            }
+            let remaining = deadline.remaining(context.now());
+            if remaining.is_zero() {
+                return Err(RequestError::Overloaded(format!(
+                    "stream {} of the change feed of {} has not been published up to the end of the time range; retry later",
+                    window.stream,
+                    log.base.full_name()
+                )));
+            }
+            // One pass then serves all streams of a scan.
+            for stream in window.later_streams.iter().chain([&window.stream]) {
+                heads.request(log.stream_id(*stream), time);
+            }
+            select(
+                advanced,
+                pin!(context.world.sleep(remaining.min(POLL_INTERVAL))),
+            )
+            .await;
+        }
+    }
+
+    /// Returns the next segments of a window in reading order, without a hole (**CF5**). Skips what has expired.
+    async fn next_segments(&self, window: &mut Window<'_>) -> Result<Vec<Segment>, RequestError> {
+        if window.times.is_empty() {
+            return Ok(Vec::new());
+        }
+        let time = if window.is_reversed() {
+            window.times.end - 1
+        } else {
+            window.times.start
+        };
+        let continues = |segments: &[Segment]| {
+            segments
+                .first()
+                .is_some_and(|first| first.start.offset == 0 || first.start.time < time)
+        };
+        let mut segments = match self.log.segments_from(window.stream, time, LocalOne).await {
+            Ok(segments) if continues(&segments) => segments,
+            _ => self.log.segments_from(window.stream, time, Serial).await?,
+        };
+        if !continues(&segments) {
+            self.has_met_expiry.store(true, Relaxed);
+            if window.is_reversed() {
+                window.pass(0);
+                segments.clear();
+            } else if segments.is_empty() {
+                window.pass(u64::MAX);
+            }
+        }
+        let mut chains = segments.chunk_by(|a, b| a.end == b.start && !window.is_reversed());
+        let chained = chains.next().map_or(0, <[Segment]>::len);
+        segments.truncate(chained);
+        Ok(segments)
+    }
+
+    async fn add_segment(
+        &self,
+        window: &mut Window<'_>,
+        segment: &Segment,
+    ) -> Result<(), RequestError> {
+        let offsets = segment.place_before(window.times.start).offset
+            ..segment.place_before(window.times.end).offset;
+        let mut records = Vec::new();
+        if !offsets.is_empty() {
+            self.check_schema(segment.epoch).await?;
+            match self.log.records(segment, offsets.start).await {
+                Ok(read) => records = read,
+                Err(FeedError::Expired { .. }) => self.has_met_expiry.store(true, Relaxed),
+                Err(FeedError::Request(error)) => return Err(error),
+                Err(_) => {
+                    return Err(RequestError::Server(format!(
+                        "the change feed of {} has lost changes in this time range",
+                        self.log.base.full_name()
+                    )));
+                }
+            }
+        }
+        records.retain(|record| record.end.offset <= offsets.end);
+        if window.is_reversed() {
+            records.reverse();
+        }
+        for record in records {
+            let change = self
+                .decoder
+                .decode(&record.change.key, &record.change.entries)?;
+            window.add(&self.layout, record.end.time, &change)?;
+            if window.is_full() {
+                return Ok(());
+            }
+        }
+        window.pass(match segment.start {
+            _ if !window.is_reversed() => segment.end.time,
+            start if start.offset == 0 => 0,
+            start => start.time + 1,
+        });
+        Ok(())
+    }
+
+    /// Checks that the statement was planned with all columns of an epoch. It would omit a newer one like a dropped one.
+    async fn check_schema(&self, epoch: Epoch) -> Result<(), RequestError> {
+        let Log {
+            service,
+            metadata,
+            base,
+            ..
+        } = self.log;
+        if epoch <= metadata.epoch {
+            return Ok(());
+        }
+        if service.context.epoch() < epoch {
+            service.metadata_service.catch_up().await;
+        }
+        let current = service.context.current_metadata();
+        match current.table_by_id(base.id) {
+            _ if current.epoch < epoch => Err(lacks_epoch(epoch)),
+            Some(table) if table.columns() == base.columns() => Ok(()),
+            _ => Err(RequestError::Overloaded(format!(
+                "table {} was altered while its change feed was being read; retry",
+                base.full_name()
+            ))),
+        }
+    }
+}
