@@ -35,7 +35,7 @@ pub(crate) fn value_to_proto(value: Value) -> proto::Value {
     proto::Value { kind }
 }
 
-fn value_from_proto(value: proto::Value) -> Value {
+pub(crate) fn value_from_proto(value: proto::Value) -> Value {
     match value.kind {
         None => Value::Null,
         Some(Kind::Unset(_)) => Value::Unset,

@@ -32,6 +32,7 @@
 //!
 //! [`Client::cql`] runs a statement, and [`Client::cql_batch`] a batch. Values are tuples or structs
 //! that implement [`trait@Params`], and rows are tuples or structs that implement [`trait@FromRow`].
+//! [`Client::changes`] reads the change feed of a table.
 //!
 //! # Consistency
 //!
@@ -85,6 +86,7 @@ mod access;
 mod attempts;
 mod batch;
 mod builder;
+mod changes;
 mod client;
 mod clock;
 mod cluster;
@@ -127,6 +129,11 @@ mod tests;
 pub use access::{Access, Tls};
 pub use batch::Batch;
 pub use builder::ClientBuilder;
+pub use changes::{
+    CellChange, CellElement, Change, ChangeError, ChangeEvent, ChangeId, ChangePage, ChangeSchema,
+    ChangeStart, ChangeStream, ChangeTransaction, Changes, PartitionChange, RangeBound,
+    RangeDeletion, RowChange,
+};
 pub use client::Client;
 pub use cluster::{ClusterView, ColumnKind, ColumnView, KeyspaceView, NodeView, TableView};
 pub use cql::{Cql, CqlBatch, RowStream};

@@ -45,10 +45,10 @@ pub(crate) async fn next_snapshot(
 }
 
 /// An address at which to subscribe.
-struct Candidate {
-    address: String,
+pub(crate) struct Candidate {
+    pub(crate) address: String,
     /// `None` for a contact point.
-    advertised: Option<String>,
+    pub(crate) advertised: Option<String>,
 }
 
 impl Candidate {
@@ -278,7 +278,7 @@ async fn resubscribe(client: &Weak<Inner>) -> Option<Subscription> {
 }
 
 /// Returns the forwarded addresses, those of live nodes, those of other nodes, and then the other contact points.
-fn candidates(connector: &Connector) -> Vec<Candidate> {
+pub(crate) fn candidates(connector: &Connector) -> Vec<Candidate> {
     let view = connector.view.load();
     let (up, down): (Vec<_>, Vec<_>) = view.nodes.iter().partition(|node| node.up);
     let nodes = up.into_iter().chain(down).filter_map(|node| {

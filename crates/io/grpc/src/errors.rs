@@ -3,6 +3,7 @@
 use crate::{proto, receipt};
 use bytes::Bytes;
 use prost::Message;
+use proto::error::FeedReason;
 use quorate_feed::FeedError;
 use quorate_request::Failure;
 use quorate_types::RequestError;
@@ -26,7 +27,7 @@ pub(crate) fn status(error: &RequestError) -> Status {
 /// Converts the error of a change feed's consumer.
 pub(crate) fn feed_status(error: &FeedError) -> Status {
     let mut message = error.to_string();
-    let code = match error {
+    let (code, reason) = match error {
         FeedError::Request(error) => return status(error),
         FeedError::Expired { oldest_micros, .. } => {
             if let Ok(oldest) =
@@ -34,14 +35,16 @@ pub(crate) fn feed_status(error: &FeedError) -> Status {
             {
                 message = format!("{message} ({oldest})");
             }
-            Code::OutOfRange
+            (Code::OutOfRange, FeedReason::Expired)
         }
-        FeedError::MalformedCursor => Code::InvalidArgument,
-        FeedError::ForeignCursor | FeedError::Diverged | FeedError::Disabled(_) => {
-            Code::FailedPrecondition
-        }
+        FeedError::MalformedCursor => (Code::InvalidArgument, FeedReason::MalformedCursor),
+        FeedError::ForeignCursor => (Code::FailedPrecondition, FeedReason::ForeignCursor),
+        FeedError::Diverged => (Code::FailedPrecondition, FeedReason::Diverged),
+        FeedError::Disabled(_) => (Code::FailedPrecondition, FeedReason::NoFeed),
     };
-    encode_status(code, &detail(&RequestError::Invalid(message)))
+    let mut detail = detail(&RequestError::Invalid(message));
+    detail.set_feed_reason(reason);
+    encode_status(code, &detail)
 }
 
 /// Converts a failure to a status, with as much of its receipt as fits.

@@ -1,0 +1,181 @@
+//! Calls one node at a time, and resumes on another one from the cursor of the last page that was returned.
+
+use super::decode::Decoder;
+use super::error::is_transient;
+use super::{ChangeError, ChangePage, Changes};
+use crate::routing::RoutingHint;
+use crate::watch::{Candidate, candidates};
+use crate::{ClientError, proto};
+use proto::quorate_client::QuorateClient;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Streaming;
+
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The limit of protobuf. A lower one would stop a consumer for good at a change with very many cells.
+const PAGE_BYTES_MAX: usize = i32::MAX as usize;
+
+pub(super) struct Reader {
+    options: Changes,
+    call: Option<Call>,
+    /// The addresses that have been tried in this round, including that of `call`.
+    tried: Vec<String>,
+    has_started: bool,
+    has_ended: bool,
+}
+
+struct Call {
+    address: String,
+    responses: Streaming<proto::ChangesResponse>,
+    decoder: Option<Decoder>,
+}
+
+impl Reader {
+    pub(super) const fn new(options: Changes) -> Self {
+        Self {
+            options,
+            call: None,
+            tried: Vec::new(),
+            has_started: false,
+            has_ended: false,
+        }
+    }
+
+    pub(super) async fn next_page(&mut self) -> Result<Option<ChangePage>, ChangeError> {
+        let mut failed_at = None;
+        let mut refusal = None;
+        let mut backoff = BACKOFF_MIN;
+        while !self.has_ended {
+            let is_resuming = self.has_started && self.call.is_none();
+            let error = match self.receive().await {
+                // A node sends its first page even if it cannot read the log. Counting that as progress would hide an outage.
+                Ok(page) if is_resuming && page.events.is_empty() && !self.has_ended => continue,
+                Ok(page) => {
+                    self.options.cursor = Some(page.cursor.clone());
+                    self.has_started = true;
+                    self.tried.drain(..self.tried.len().saturating_sub(1));
+                    return Ok(Some(page));
+                }
+                Err(ChangeError::Client(error)) if is_transient(&error) => error,
+                Err(error) => return Err(error),
+            };
+            if matches!(error, ClientError::Request(_)) {
+                refusal = Some(error.clone());
+            }
+            let duration = failed_at.get_or_insert_with(Instant::now).elapsed();
+            if duration >= self.options.retry_timeout {
+                return Err(ChangeError::Stalled {
+                    duration,
+                    cause: refusal.unwrap_or(error),
+                });
+            }
+            let proto::ChangesRequest {
+                keyspace, table, ..
+            } = &self.options.request;
+            tracing::warn!(keyspace, table, %error, "failed to read a change feed; retrying");
+            if let Some(observer) = &self.options.on_retry {
+                observer.0(&error);
+            }
+            sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(2 * backoff);
+        }
+        Ok(None)
+    }
+
+    /// Reads one response. A failure closes the call.
+    async fn receive(&mut self) -> Result<ChangePage, ChangeError> {
+        if self.options.client.inner.closed.load(Ordering::Acquire) {
+            return Err(ClientError::Closed.into());
+        }
+        let mut call = match self.call.take() {
+            Some(call) => call,
+            None => self.connect().await?,
+        };
+        let response = reply(&self.options, &call.address, call.responses.message())
+            .await?
+            .ok_or_else(|| {
+                ChangeError::broken(&call.address, "the node ended the stream".to_owned())
+            })?;
+        self.has_ended = response.last;
+        let page = Decoder::page(&mut call.decoder, response).map_err(ClientError::from)?;
+        self.call = Some(call);
+        Ok(page)
+    }
+
+    async fn connect(&mut self) -> Result<Call, ChangeError> {
+        let Candidate {
+            address,
+            advertised,
+        } = self.next_candidate();
+        let connector = &self.options.client.inner.connector;
+        let link = connector
+            .dial(&address, advertised.as_deref())
+            .await
+            .map_err(|error| ClientError::NoHostAvailable {
+                tried: vec![(address.clone(), error)],
+            })?;
+        let mut service =
+            QuorateClient::new(link.channel).max_decoding_message_size(PAGE_BYTES_MAX);
+        let request = connector.call(self.options.to_request());
+        let responses = reply(&self.options, &address, async {
+            service.changes(request?).await
+        })
+        .await?;
+        Ok(Call {
+            address,
+            responses: responses.into_inner(),
+            decoder: None,
+        })
+    }
+
+    /// Chooses the best address that has not been tried in this round.
+    fn next_candidate(&mut self) -> Candidate {
+        let client = &self.options.client.inner;
+        let routing = client.routing.load();
+        let plan = routing.plan(RoutingHint {
+            datacenter: Some(&client.datacenter),
+            rack: client.settings.rack.as_deref(),
+            rotation: client.rotation.fetch_add(1, Ordering::Relaxed),
+            ..RoutingHint::default()
+        });
+        let position = |advertised: &String| {
+            plan.iter()
+                .filter_map(|index| routing.view.nodes.get(*index))
+                .position(|node| node.address == *advertised)
+                .unwrap_or(usize::MAX)
+        };
+        let candidates = candidates(&client.connector);
+        if candidates
+            .iter()
+            .all(|candidate| self.tried.contains(&candidate.address))
+        {
+            self.tried.clear();
+        }
+        // A forwarded address comes first, because no advertised one may be reachable.
+        let best = candidates
+            .into_iter()
+            .filter(|candidate| !self.tried.contains(&candidate.address))
+            .min_by_key(|candidate| candidate.advertised.as_ref().map(position))
+            .expect("a client has a contact point");
+        self.tried.push(best.address.clone());
+        best
+    }
+}
+
+/// Waits for a node's reply until the heartbeat timeout.
+async fn reply<T>(
+    options: &Changes,
+    address: &str,
+    pending: impl Future<Output = Result<T, tonic::Status>>,
+) -> Result<T, ChangeError> {
+    let limit = options.heartbeat_timeout;
+    match timeout(limit, pending).await {
+        Ok(result) => result.map_err(|status| ChangeError::from_status(&status, address)),
+        Err(_) => Err(ChangeError::broken(
+            address,
+            format!("the node sent no page for {limit:?}"),
+        )),
+    }
+}
