@@ -64,6 +64,8 @@ enum Command {
     CheckConfig(check_config::CheckArgs),
     /// Open the CQL shell
     Shell(Box<quorate_shell::ShellArgs>),
+    /// Print the change feed of a table as JSON Lines
+    Changes(Box<quorate_shell::ChangesArgs>),
     /// Inspect and manage a cluster (the equivalent of nodetool)
     Admin(Box<quorate_admin::AdminArgs>),
     /// Import data from another database
@@ -96,6 +98,7 @@ fn main() -> ExitCode {
         Command::Serve(args) => serve::run(&args),
         Command::CheckConfig(args) => check_config::run(&args),
         Command::Shell(args) => run(quorate_shell::run(*args)),
+        Command::Changes(args) => run(quorate_shell::run_changes(*args)),
         Command::Admin(args) => run(quorate_admin::run(*args)),
         Command::Import(args) => run(quorate_import::run(*args)),
         Command::Dev(args) => dev::run(&args),

@@ -11,6 +11,7 @@ mod width;
 
 pub(crate) use csv::write_record;
 pub(crate) use dialect::Dialect;
+pub(crate) use json::json as json_value;
 pub(crate) use style::Style;
 pub(crate) use width::{escape_controls, fit, printable, width};
 

@@ -11,8 +11,11 @@
 //!
 //! Exit codes: 0 on success, 1 if no node could be contacted or the shell itself failed, and 2 if a
 //! statement failed.
+//!
+//! The crate also has `quorate changes`, which shares the shell's JSON format for values.
 
 mod args;
+mod changes;
 mod command;
 mod commands;
 mod complete;
@@ -50,6 +53,7 @@ mod mock;
 mod tests;
 
 pub use args::ShellArgs;
+pub use changes::{ChangesArgs, run_changes};
 pub use habits::option_equivalent;
 
 use errors::ShellError;

@@ -65,7 +65,8 @@ fn without_controls(json: String, screen: Screen) -> String {
     escaped.collect()
 }
 
-fn json(value: &Value, cql_type: &CqlType) -> String {
+/// Formats a value as `SELECT JSON` does.
+pub(crate) fn json(value: &Value, cql_type: &CqlType) -> String {
     match value.to_wire(cql_type) {
         Ok(Some(wire)) => format_json(cql_type, &wire),
         Ok(None) => "null".to_owned(),

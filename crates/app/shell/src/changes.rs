@@ -1,0 +1,125 @@
+//! `quorate changes`: prints the change feed of a table as JSON Lines.
+//!
+//! A thread formats and writes the pages, so that a blocked pipe does not delay a signal.
+
+mod args;
+mod cursor_file;
+mod lines;
+mod sink;
+
+pub use args::ChangesArgs;
+
+use anyhow::Context;
+use cursor_file::CursorFile;
+use quorate_cli::terminal::note;
+use quorate_client::{Access, ChangeError, ChangePage, ChangeStart, Client};
+use sink::Sink;
+use std::pin::Pin;
+use std::process::ExitCode;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{mpsc, oneshot};
+
+/// The exit code for a cursor that will never work again.
+const POSITION_LOST: u8 = 3;
+/// The time after a signal in which the pages that have been received must be written.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Prints a change feed until it ends, a signal arrives or the output is closed.
+///
+/// # Errors
+/// The feed cannot be read, or the output or the cursor cannot be written.
+pub fn run_changes(args: ChangesArgs) -> Pin<Box<dyn Future<Output = anyhow::Result<ExitCode>>>> {
+    Box::pin(run(args))
+}
+
+async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
+    let access = args.access.access()?;
+    let file = args
+        .cursor_file
+        .as_deref()
+        .map(CursorFile::open)
+        .transpose()?;
+    let cursor = file
+        .as_ref()
+        .and_then(CursorFile::saved)
+        .or_else(|| args.cursor.clone());
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+
+    let sink = Sink::new(&args, file)?;
+    let (page_tx, pages) = mpsc::channel(1);
+    let (result_tx, mut written) = oneshot::channel();
+    std::thread::spawn(move || result_tx.send(sink.write_all(pages)));
+
+    let copying = async {
+        let result = tokio::select! {
+            result = read(&args, access, cursor, &page_tx) => result,
+            () = page_tx.closed() => Ok(()),
+        };
+        drop(page_tx);
+        (&mut written).await??;
+        match result {
+            Ok(()) => Ok(ExitCode::SUCCESS),
+            Err(error) if error.is_position_lost() => {
+                note(&format!("error: {error}"));
+                Ok(ExitCode::from(POSITION_LOST))
+            }
+            Err(error) => Err(error.into()),
+        }
+    };
+    let signal_code = tokio::select! {
+        result = copying => return result,
+        _ = interrupt.recv() => 130,
+        _ = terminate.recv() => 143,
+    };
+    tokio::time::timeout(STOP_TIMEOUT, written)
+        .await
+        .ok()
+        .context("stopped while the output was blocked; the last page is incomplete, and its cursor was not saved")???;
+    // A script must not take an interrupted export for a complete one.
+    Ok(ExitCode::from(if args.stop_at_end {
+        signal_code
+    } else {
+        0
+    }))
+}
+
+async fn read(
+    args: &ChangesArgs,
+    access: Access,
+    cursor: Option<String>,
+    pages: &mpsc::Sender<ChangePage>,
+) -> Result<(), ChangeError> {
+    let client = Client::builder()
+        .contact_points(args.nodes.host.iter().cloned())
+        .access(access)
+        .connect_timeout(args.connect_timeout)
+        .build()
+        .await?;
+    let mut changes = client
+        .changes(&args.table.keyspace, &args.table.name)
+        .start(if args.initial_scan {
+            ChangeStart::InitialScan
+        } else {
+            args.from
+        })
+        .resume(cursor)
+        .streams(args.streams.iter().cloned().flatten())
+        .heartbeat_timeout(args.request_timeout)
+        .retry_timeout(args.retry_timeout)
+        .on_retry(|error| note(&format!("warning: retrying after an error: {error}")));
+    if args.rows {
+        changes = changes.with_rows();
+    }
+    if args.stop_at_end {
+        changes = changes.stop_at_end();
+    }
+    let mut feed = changes.open().await?;
+    while let Ok(permit) = pages.reserve().await
+        && let Some(page) = feed.try_next().await?
+    {
+        permit.send(page);
+    }
+    Ok(())
+}

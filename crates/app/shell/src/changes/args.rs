@@ -1,0 +1,103 @@
+//! The command line of `quorate changes`.
+
+use crate::args::seconds;
+use crate::words::unquoted;
+use clap::Args;
+use quorate_cli::access::{AccessArgs, HostArgs};
+use quorate_client::ChangeStart;
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The arguments of `quorate changes`.
+#[derive(Debug, Clone, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub struct ChangesArgs {
+    /// A table that has cdc = true; as in CQL, only names in double quotes are case-sensitive
+    #[arg(value_name = "KEYSPACE.TABLE", value_parser = table)]
+    pub(super) table: Table,
+    /// Where to begin without a cursor: now, oldest, or a time such as 2026-05-04T13:30:00Z
+    #[arg(long, value_name = "START", default_value = "now", value_parser = start)]
+    pub(super) from: ChangeStart,
+    /// Without a cursor, print all stored rows, and then the changes since the scan began
+    #[arg(long, conflicts_with = "from")]
+    pub(super) initial_scan: bool,
+    /// Save the position in this file after each page of output, and resume from it if it exists
+    #[arg(long, value_name = "FILE")]
+    pub(super) cursor_file: Option<PathBuf>,
+    /// Print the position after each page, for a program that stores it together with the events
+    #[arg(long)]
+    pub(super) print_cursors: bool,
+    /// Resume from a position that --print-cursors has printed
+    #[arg(long, value_name = "CURSOR", conflicts_with = "cursor_file")]
+    pub(super) cursor: Option<String>,
+    /// Add the current contents of each changed row
+    #[arg(long)]
+    pub(super) rows: bool,
+    /// Read only these streams, such as 0-3,6
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = streams)]
+    pub(super) streams: Vec<RangeInclusive<u32>>,
+    /// Exit after the writes that a quorum had acknowledged when the command started
+    #[arg(long)]
+    pub(super) stop_at_end: bool,
+    #[command(flatten)]
+    pub(super) nodes: HostArgs,
+    #[command(flatten)]
+    pub(super) access: AccessArgs,
+    /// The connection timeout, in seconds
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
+    pub(super) connect_timeout: Duration,
+    /// Move to another node after this many seconds without a page or a heartbeat
+    #[arg(long, value_name = "SECONDS", default_value = "20", value_parser = page_timeout)]
+    pub(super) request_timeout: Duration,
+    /// Fail after retrying for this many seconds without progress
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
+    pub(super) retry_timeout: Duration,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Table {
+    pub(super) keyspace: String,
+    pub(super) name: String,
+}
+
+fn table(text: &str) -> Result<Table, &'static str> {
+    let fold = |name: &str| {
+        if name.starts_with('"') {
+            unquoted(name, '"')
+        } else {
+            name.to_lowercase()
+        }
+    };
+    match text.split_once('.') {
+        Some((keyspace, name)) if !keyspace.is_empty() && !name.is_empty() => Ok(Table {
+            keyspace: fold(keyspace),
+            name: fold(name),
+        }),
+        _ => Err("expected a keyspace and a table, such as shop.orders"),
+    }
+}
+
+fn start(text: &str) -> Result<ChangeStart, &'static str> {
+    match (text, text.parse::<jiff::Timestamp>()) {
+        ("now", _) => Ok(ChangeStart::Now),
+        ("oldest", _) => Ok(ChangeStart::Oldest),
+        (_, Ok(time)) => Ok(ChangeStart::Time(time.into())),
+        _ => Err("expected now, oldest, or a time with a UTC offset, such as 2026-05-04T13:30:00Z"),
+    }
+}
+
+fn streams(text: &str) -> Result<RangeInclusive<u32>, &'static str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse::<u8>(), last.parse::<u8>()) {
+        (Ok(first), Ok(last)) if first <= last => Ok(first.into()..=last.into()),
+        _ => Err("expected the number of a stream, or a range such as 0-3"),
+    }
+}
+
+fn page_timeout(text: &str) -> Result<Duration, String> {
+    match seconds(text)? {
+        timeout if timeout.as_secs() >= 3 => Ok(timeout),
+        _ => Err("expected at least 3 seconds, because heartbeats are 2 seconds apart".to_owned()),
+    }
+}

@@ -1,0 +1,237 @@
+//! Formats events as JSON Lines. `docs/develop/changes.md` describes the fields.
+
+use crate::format::json_value;
+use quorate_client::{
+    CellChange, CellElement, Change, ChangeEvent, ChangePage, ChangeSchema, ColumnKind, CqlType,
+    PartitionChange, RangeDeletion, Row, RowChange, Scalar, Value,
+};
+use serde::Serialize;
+use std::sync::Arc;
+
+/// A buffer for the text of one page. Each value is written with a comma after it, and the end of an object, an array or
+/// a line removes the last comma.
+pub(super) struct Lines {
+    text: Vec<u8>,
+    has_rows: bool,
+}
+
+impl Lines {
+    pub(super) const fn new(has_rows: bool) -> Self {
+        Self {
+            text: Vec::new(),
+            has_rows,
+        }
+    }
+
+    pub(super) fn format(&mut self, page: &ChangePage, with_cursor: bool) -> &[u8] {
+        self.text.clear();
+        let schema = &page.schema;
+        for event in &page.events {
+            match event {
+                ChangeEvent::Change(change) => {
+                    self.line("change", |out| out.change(change, schema));
+                }
+                ChangeEvent::Stored(partition) => {
+                    self.line("stored", |out| out.partition(partition, schema));
+                }
+                ChangeEvent::ScanFinished => self.line("scan_finished", |_| {}),
+                ChangeEvent::Truncate => self.line("truncate", |_| {}),
+                ChangeEvent::Schema => self.line("schema", |out| out.schema(schema)),
+                ChangeEvent::ReplicaLost(host) => self.line("replica_lost", |out| {
+                    out.key("host_id").put(host.0.to_string());
+                }),
+                _ => {}
+            }
+        }
+        if with_cursor {
+            self.line("cursor", |out| out.key("cursor").put(&page.cursor));
+        }
+        &self.text
+    }
+
+    fn schema(&mut self, schema: &ChangeSchema) {
+        self.key("columns").objects(
+            schema.columns.iter().zip(&schema.kinds),
+            |out, (column, kind)| {
+                out.key("name").put(&column.name);
+                out.key("type").put(column.cql_type.to_string());
+                out.key("kind").put(match kind {
+                    ColumnKind::PartitionKey => "partition_key",
+                    ColumnKind::Clustering => "clustering",
+                    ColumnKind::Static => "static",
+                    ColumnKind::Regular => "regular",
+                });
+            },
+        );
+    }
+
+    fn change(&mut self, change: &Change, schema: &ChangeSchema) {
+        let time = jiff::Timestamp::try_from(change.time).unwrap_or(jiff::Timestamp::MAX);
+        self.key("id").put(format_args!("{}", change.id));
+        self.key("stream").put(change.stream);
+        self.key("offset").put(change.offset);
+        self.key("time").put(format_args!("{time:.6}"));
+        if let Some(transaction) = change.transaction {
+            self.key("transaction").object(|out| {
+                out.key("id").put(format_args!("{}", transaction.id));
+                out.key("changes").put(transaction.changes);
+            });
+        }
+        self.partition(&change.partition, schema);
+        if change.has_more_rows {
+            self.key("more_rows").put(true);
+        }
+    }
+
+    fn partition(&mut self, partition: &PartitionChange, schema: &ChangeSchema) {
+        self.key("key").columns(&partition.key);
+        self.optional("deleted_at", partition.deleted_at);
+        if !partition.ranges.is_empty() {
+            self.key("ranges")
+                .objects(&partition.ranges, |out, range| out.range(range, schema));
+        }
+        self.key("rows").objects(&partition.rows, Self::row);
+    }
+
+    fn range(&mut self, range: &RangeDeletion, schema: &ChangeSchema) {
+        for (name, bound) in [("start", &range.start), ("end", &range.end)] {
+            if let Some(bound) = bound {
+                self.key(name).object(|out| {
+                    out.key("clustering").columns(&bound.prefix);
+                    out.key("inclusive").put(bound.is_inclusive);
+                });
+            }
+        }
+        if !schema.descending.is_empty() {
+            self.key("descending").put(&schema.descending);
+        }
+        self.key("deleted_at").put(range.deleted_at);
+    }
+
+    fn row(&mut self, row: &RowChange) {
+        match &row.clustering {
+            Some(clustering) => self.key("clustering").columns(clustering),
+            None => self.key("static").put(true),
+        }
+        self.optional("deleted_at", row.deleted_at);
+        self.optional("inserted_at", row.inserted_at);
+        self.optional("expires_at", row.expires_at);
+        self.key("cells").object(|out| {
+            for cells in row.cells.chunk_by(|a, b| Arc::ptr_eq(&a.column, &b.column)) {
+                out.column(cells);
+            }
+        });
+        match &row.current {
+            Some(current) => self.key("current").columns(current),
+            None if self.has_rows => self.key("current").put(()),
+            None => {}
+        }
+    }
+
+    /// Writes the cells of one column. One for the whole column precedes those for its elements.
+    fn column(&mut self, cells: &[CellChange]) {
+        let [first, rest @ ..] = cells else { return };
+        self.name(&first.column.name).object(|out| {
+            let mut elements = cells;
+            if first.element.is_none() {
+                out.cell(first);
+                elements = rest;
+            }
+            if !elements.is_empty() {
+                out.key("elements").objects(elements, Self::cell);
+            }
+        });
+    }
+
+    fn cell(&mut self, cell: &CellChange) {
+        match &cell.element {
+            Some(CellElement::Key(key, key_type)) => self.key("key").value(key, key_type),
+            Some(CellElement::Position(path)) => self.key("position").put(format_args!("{path:x}")),
+            Some(CellElement::Field(name)) => self.key("field").put(name),
+            None => {}
+        }
+        // A null value would be ambiguous, because it also stands for NaN.
+        if cell.value.is_null() {
+            self.key("deleted_at").put(cell.timestamp);
+        } else {
+            self.key("value").value(&cell.value, &cell.value_type);
+            self.key("timestamp").put(cell.timestamp);
+            self.optional("expires_at", cell.expires_at);
+        }
+    }
+
+    fn columns(&mut self, row: &Row) {
+        self.object(|out| {
+            for (column, value) in row.columns().iter().zip(row.values()) {
+                out.name(&column.name).value(value, &column.cql_type);
+            }
+        });
+    }
+
+    fn value(&mut self, value: &Value, cql_type: &CqlType) {
+        // The most common types need no allocation.
+        match (value, cql_type.scalar()) {
+            (Value::Integer(number), Some(Scalar::Int | Scalar::Bigint)) => self.put(number),
+            (Value::Text(text), Some(Scalar::Text)) => self.put(text),
+            _ => {
+                self.text
+                    .extend_from_slice(json_value(value, cql_type).as_bytes());
+                self.text.push(b',');
+            }
+        }
+    }
+
+    fn line(&mut self, event_type: &str, fields: impl FnOnce(&mut Self)) {
+        self.object(|out| {
+            out.key("type").put(event_type);
+            fields(out);
+        });
+        self.end(b"\n");
+    }
+
+    fn object(&mut self, fields: impl FnOnce(&mut Self)) {
+        self.text.push(b'{');
+        fields(self);
+        self.end(b"},");
+    }
+
+    fn objects<T>(&mut self, items: impl IntoIterator<Item = T>, fields: impl Fn(&mut Self, T)) {
+        self.text.push(b'[');
+        for item in items {
+            self.object(|out| fields(out, item));
+        }
+        self.end(b"],");
+    }
+
+    fn optional(&mut self, key: &'static str, value: Option<impl Serialize>) {
+        if let Some(value) = value {
+            self.key(key).put(value);
+        }
+    }
+
+    /// Writes a key that needs no escaping.
+    fn key(&mut self, key: &'static str) -> &mut Self {
+        self.text.push(b'"');
+        self.text.extend_from_slice(key.as_bytes());
+        self.text.extend_from_slice(b"\":");
+        self
+    }
+
+    /// Writes a column's name as a key.
+    fn name(&mut self, name: &str) -> &mut Self {
+        self.put(name);
+        self.end(b":");
+        self
+    }
+
+    fn put(&mut self, value: impl Serialize) {
+        serde_json::to_writer(&mut self.text, &value)
+            .expect("strings and numbers can be serialized");
+        self.text.push(b',');
+    }
+
+    fn end(&mut self, delimiter: &[u8]) {
+        self.text.pop_if(|byte| *byte == b',');
+        self.text.extend_from_slice(delimiter);
+    }
+}
