@@ -1,0 +1,94 @@
+//! Permissions, masks and the audit log apply to change feeds.
+
+use super::{NOTES, add_note, lines_of, next_changes, next_error, printed, quorate, run, shop};
+use anyhow::ensure;
+use quorate_client::{ChangeError, Client, ClientError, RequestError};
+use quorate_tests::{Setup, fails_with, with_cluster};
+use serde_json::{Value, json};
+
+#[test]
+fn feed_needs_select_for_each_page_and_is_masked_and_audited() -> anyhow::Result<()> {
+    let setup = Setup::nodes(1)
+        .secured()
+        .set("audit_log=audit.jsonl")
+        .set("audit_tables=shop.notes");
+    with_cluster(setup, async |cluster| {
+        let statements = [
+            NOTES,
+            "ALTER TABLE shop.notes ALTER v MASKED WITH mask_replace('hidden')",
+            "ALTER TABLE shop.notes ADD tags set<text> MASKED WITH DEFAULT",
+            "CREATE ROLE bob WITH PASSWORD = 'pass' AND LOGIN = true",
+            "INSERT INTO shop.notes (k, c, v, tags) VALUES (1, 1, 'secret', {'secret'})",
+        ];
+        let admin = shop(cluster, 1, &statements).await?;
+        let as_bob = async |flags: &str| {
+            lines_of(&mut quorate(
+                cluster,
+                &format!("changes shop.notes --stop-at-end --rows -u bob -p pass {flags}"),
+            )?)
+            .await
+        };
+        fails_with(as_bob("").await, "no SELECT permission")?;
+        run(&admin, &["GRANT SELECT ON shop.notes TO bob"]).await?;
+        for start in ["--from oldest", "--initial-scan"] {
+            let text = json!(as_bob(start).await?).to_string();
+            ensure!(
+                text.contains("hidden") && !text.contains("secret"),
+                "{text}"
+            );
+        }
+        ensure!(
+            json!(printed(cluster, "shop.notes --from oldest").await?)
+                .to_string()
+                .contains("secret")
+        );
+
+        let bob = Client::builder()
+            .contact_points([cluster.client_address(1)?])
+            .access(cluster.security()?.access()?.credentials("bob", "pass")?)
+            .build()
+            .await?;
+        let mut feed = bob.changes("shop", "notes").open().await?;
+        for (statement, expected) in [
+            ("GRANT UNMASK ON shop.notes TO bob", "secret"),
+            ("REVOKE UNMASK ON shop.notes FROM bob", "hidden"),
+        ] {
+            run(&admin, &[statement]).await?;
+            add_note(&admin, 2, 0, "secret").await?;
+            let changes = next_changes(&mut feed, 1).await?;
+            ensure!(
+                changes[0].partition.rows[0]
+                    .cell("v")
+                    .unwrap()
+                    .get::<String>()?
+                    == expected
+            );
+        }
+        run(&admin, &["REVOKE SELECT ON shop.notes FROM bob"]).await?;
+        add_note(&admin, 3, 0, "late").await?;
+        let error = next_error(&mut feed).await?;
+        ensure!(
+            matches!(
+                error,
+                ChangeError::Client(ClientError::Request(RequestError::Unauthorized(_)))
+            ),
+            "{error:?}"
+        );
+
+        cluster.stop(1).await?;
+        let text = std::fs::read_to_string(cluster.data_directory(1)?.join("audit.jsonl"))?;
+        let mut records: Vec<Value> = text
+            .lines()
+            .map(serde_json::from_str)
+            .collect::<Result<_, _>>()?;
+        records.retain(|record| {
+            record["operation"] == "CHANGES"
+                && record["role"] == "bob"
+                && record["resources"] == json!(["data/shop/notes"])
+        });
+        let mut outcomes: Vec<_> = records.iter().map(|record| &record["outcome"]).collect();
+        outcomes.dedup();
+        ensure!(outcomes == ["denied", "ok", "denied"], "{text}");
+        Ok(())
+    })
+}
