@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Tests examples/feed_to_kafka.py with a real broker, in a network namespace that has only a loopback interface.
+# Run it under scripts/env.sh. QUORATE_BIN names another binary than the development build.
+set -euo pipefail
+readonly kafka_version=4.1.1 client_version=2.16.2
+quorate=$(realpath -- "${QUORATE_BIN:-${CARGO_TARGET_DIR:?run this under scripts/env.sh}/debug/quorate}")
+cd "$(dirname "${BASH_SOURCE[0]}")"
+cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}
+jars=$cache/kafka-$kafka_version
+python=$cache/python-kafka/bin/python
+PATH=$PATH:/usr/sbin
+
+if [[ ! -d $jars ]]; then
+    mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
+        "-Dkafka.version=$kafka_version" "-DoutputDirectory=$jars.partial"
+    mv "$jars.partial" "$jars"
+fi
+if ! "$python" -c "import confluent_kafka as k; assert k.__version__ == '$client_version'" 2>/dev/null; then
+    python3 -m venv --clear "$cache/python-kafka"
+    "$python" -m pip install --quiet --disable-pip-version-check "confluent-kafka==$client_version"
+fi
+
+# The processes in these namespaces end with this script, however it ends.
+namespaces=(--net --pid --mount-proc)
+((EUID == 0)) || namespaces+=(--map-root-user)
+setpriv --pdeathsig KILL unshare "${namespaces[@]}" --fork --kill-child sh -ec 'ip link set lo up; "$@"' sh \
+    "$quorate" dev --temporary -- timeout 15m "$python" exactly_once.py "$quorate" "$jars"
