@@ -20,6 +20,7 @@ mod error;
 mod follower;
 pub mod log;
 mod message;
+mod takeover;
 
 pub use appender::{Append, AppendContext, Appender};
 pub use collector::{Batch, Collector};
@@ -29,3 +30,7 @@ pub use follower::{Follower, Next};
 pub use log::{Head, Place, Record, Segment, Truncation};
 pub use message::{Announcement, Offer, Pull, Reply, Request};
 pub use quorate_data::change::{ChangeId, TransactionTag};
+pub use takeover::Takeover;
+
+#[cfg(test)]
+mod tests;

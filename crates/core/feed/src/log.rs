@@ -100,6 +100,10 @@ impl Segment {
 
     /// Decodes the changes from an offset on, given the whole body. Returns `None` if it is corrupt.
     pub fn records(&self, body: &[u8], from_offset: u64) -> Option<Vec<Record>> {
+        // One byte of an LZ4 block yields at most 255.
+        if self.bytes as usize > body.len().saturating_mul(255) {
+            return None;
+        }
         let bytes = Bytes::from(lz4_flex::block::decompress(body, self.bytes as usize).ok()?);
         let changes = Vec::<(ChangeId, Bytes)>::parse(&bytes)?;
         if self.start.offset.checked_add(changes.len() as u64)? != self.end.offset {

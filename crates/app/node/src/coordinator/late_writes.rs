@@ -102,7 +102,8 @@ impl<W: World> Writer<W> {
             // A pending replica does not know which tombstones the others have purged.
             schema.options.gc_grace_secs()
         };
-        let can_resurrect = !accepts_late_writes(schema);
+        let can_resurrect =
+            !accepts_late_writes(schema) && mutation.stored_entries().next().is_some();
         if can_resurrect
             && is_past_gc_grace(created_millis, late_after, self.context.clock.unix_millis())
         {

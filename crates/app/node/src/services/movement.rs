@@ -236,6 +236,8 @@ impl<W: World> MovementService<W> {
 
     /// Stops serving clients after a delay, and waits until all hints, batches and changes are delivered.
     pub(crate) async fn retire(&self) {
+        // Later writes would overtake the changes during the pauses. The last step repeats this until it succeeds.
+        let _ = outboxes::hand_over(&self.feeds).await;
         if self.context.is_serving() {
             self.context.world.sleep(RETIREMENT_PAUSE).await;
             self.context.stop_serving();

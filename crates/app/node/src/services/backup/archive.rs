@@ -285,11 +285,13 @@ impl<W: World> Archiver<'_, W> {
                 lock(&self.service.archive).wanted_secs = object.name().to.secs.saturating_add(1);
             }
             LogRecord::Mutation(bytes) => {
-                let (id, ..) = Mutation::peek(&bytes)
+                let (id, key, _) = Mutation::peek(&bytes)
                     .map_err(|_| Gap("a mutation in the commit log is corrupt"))?;
                 if id != batches_table_id()
                     && id != markers_table_id()
                     && !id.is_feed_log()
+                    // Only the release of published changes has no partition.
+                    && !key.is_empty()
                     && !is_written_by_restore(metadata, id, &bytes)
                     && metadata
                         .table_by_id(id)

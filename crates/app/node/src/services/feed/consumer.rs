@@ -9,6 +9,7 @@ use super::log::Log;
 use super::sequencer::SKEW_MICROS;
 use crate::World;
 use futures_util::future::{join_all, select, try_join_all};
+use quorate_cluster::Metadata;
 use quorate_feed::{Cursor, FeedError, Follower, Place, Resume, Start};
 use quorate_request::{ChangePage, Subscription};
 use quorate_types::ConsistencyLevel::{LocalOne, Serial};
@@ -21,6 +22,8 @@ use std::time::Duration;
 
 /// The interval at which a waiting consumer checks the metadata, and repeats its request for a head.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time without an append after which a subscription stops waiting for its end.
+const STALL_MICROS: u64 = 30_000_000;
 /// How far ahead a start time may be, to allow for the client's clock.
 const START_AHEAD_MAX_MICROS: u64 = 5_000_000;
 
@@ -82,7 +85,7 @@ pub(crate) async fn next_page<W: World>(
             let failure = refresh(log, &mut follower).await?;
             page.add_next(&mut follower).await?;
             // A stream without a majority does not hold up the others.
-            if let Some(error) = failure
+            if let Some(error) = failure.or_else(|| stall_of(log, subscription, &follower))
                 && page.events.is_empty()
             {
                 return Err(error.into());
@@ -112,10 +115,45 @@ pub(crate) async fn next_page<W: World>(
     })
 }
 
-fn check_feed<W: World>(log: &Log<'_, W>, cursor: &Cursor) -> Result<(), FeedError> {
-    if cursor.table == log.base.id && cursor.epoch > log.metadata.epoch {
-        return Err(lacks_epoch(cursor.epoch).into());
+/// Returns the error for a subscription that cannot reach its end, because a stream does not advance.
+fn stall_of<W: World>(
+    log: &Log<'_, W>,
+    subscription: &Subscription,
+    follower: &Follower,
+) -> Option<RequestError> {
+    let end = subscription.opened_micros;
+    let long_ago = log.service.now_micros().saturating_sub(STALL_MICROS);
+    if !subscription.stops_at_end || end > long_ago || follower.has_work() {
+        return None;
     }
+    let (stream, _) = follower
+        .heads()
+        .into_iter()
+        .find(|(_, head)| head.is_some_and(|head| head.horizon < end && head.time < long_ago))?;
+    Some(RequestError::Overloaded(format!(
+        "stream {stream} of the change feed of {} does not advance; use another node, or run `quorate admin doctor`",
+        log.base.full_name()
+    )))
+}
+
+/// Fails with a retryable error if this node is behind the cursor. It might report the table or its feed as missing.
+pub(crate) fn check_epoch(
+    metadata: &Metadata,
+    subscription: &Subscription,
+) -> Result<(), RequestError> {
+    let table = metadata.table(&subscription.keyspace, &subscription.table);
+    match &subscription.start {
+        Start::Cursor(cursor)
+            if cursor.epoch > metadata.epoch
+                && !table.is_ok_and(|table| table.id != cursor.table) =>
+        {
+            Err(lacks_epoch(cursor.epoch))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_feed<W: World>(log: &Log<'_, W>, cursor: &Cursor) -> Result<(), FeedError> {
     let has_streams = cursor
         .streams
         .iter()

@@ -51,6 +51,14 @@ impl Heads {
         (now.since(confirmed_at) < HEAD_AGE_MAX).then_some(head)
     }
 
+    /// Returns the feed time of a stream's last known append.
+    pub(super) fn last_time(&self, stream: StreamId) -> u64 {
+        let head = lock(&self.streams)
+            .get(&stream)
+            .and_then(|known| known.head);
+        head.map_or(0, |(head, _)| head.time)
+    }
+
     /// Asks the sequencer for one head whose horizon and time reach `micros`. The caller repeats this while it waits.
     pub(crate) fn request(&self, stream: StreamId, micros: u64) {
         let mut streams = lock(&self.streams);

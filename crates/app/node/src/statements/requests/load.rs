@@ -233,7 +233,12 @@ impl<W: World> Executor<W> {
         let plain: Vec<Mutation> = accepted
             .plain
             .into_iter()
-            .flat_map(|mutation| mutation.pieces(bytes_max))
+            .flat_map(|mutation| {
+                // The entry of a change feed is added later.
+                let feed = request.metadata.feed_of(mutation.table);
+                let reserved = feed.map_or(0, |_| mutation.key.len() + BATCH_OVERHEAD_BYTES);
+                mutation.pieces(bytes_max.saturating_sub(reserved))
+            })
             .collect();
         let mut write = self.write_request(request, WriteType::UnloggedBatch, &[]);
         if is_counter && plain.iter().any(may_delete) {

@@ -1,0 +1,62 @@
+//! Decides when a node publishes a stream that it does not lead. Nodes can disagree about who is up, so a stream may have
+//! no sequencer, or one that does not ask this node.
+
+use quorate_types::Monotonic;
+use std::time::Duration;
+
+/// The time without progress after which a node takes over, and for which it then continues.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Watches one local outbox while it has changes.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Takeover {
+    oldest_micros: u64,
+    head_time: u64,
+    unchanged_since: Option<Monotonic>,
+    active_until: Monotonic,
+}
+
+impl Takeover {
+    /// Takes the time of the outbox's oldest change and that of the stream's head. Returns whether this node must publish.
+    pub fn is_due(&mut self, oldest_micros: u64, head_time: u64, now: Monotonic) -> bool {
+        if oldest_micros > self.oldest_micros || head_time != self.head_time {
+            self.unchanged_since = None;
+        }
+        self.oldest_micros = oldest_micros;
+        self.head_time = head_time;
+        if now.since(*self.unchanged_since.get_or_insert(now)) >= PATIENCE {
+            self.active_until = now.after(PATIENCE);
+        }
+        now < self.active_until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the seconds at which a node publishes, given the oldest change and the head at each second.
+    fn due_seconds(state_at: impl Fn(u64) -> (u64, u64)) -> Vec<u64> {
+        let mut takeover = Takeover::default();
+        (0..20)
+            .filter(|second| {
+                let (oldest, head) = state_at(*second);
+                takeover.is_due(
+                    oldest,
+                    head,
+                    Monotonic::default().after(Duration::from_secs(*second)),
+                )
+            })
+            .collect()
+    }
+
+    #[test]
+    fn node_takes_over_only_while_nobody_else_makes_progress() {
+        assert!(due_seconds(|second| (second, 1)).is_empty());
+        assert!(due_seconds(|second| (1, second)).is_empty());
+        assert_eq!(
+            due_seconds(|second| (second.max(6), 1)),
+            [5, 6, 7, 8, 9, 10]
+        );
+    }
+}
