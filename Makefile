@@ -100,7 +100,7 @@ compare: optimized ## Quorate and Cassandra under the same requests (several hou
 		cargo bench --profile dev --config profile.dev.package.quorate-benches.opt-level=2 \
 		--workspace --bench compare -- $(SECTIONS)'
 
-soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to; WORKLOAD=transactions runs only transactions
+soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to; WORKLOAD=transactions or feeds runs only that workload
 	@$(IN_ENV) scripts/soak.sh $(or $(SEEDS),10000..20000) $(WORKLOAD)
 
 fuzz: setup ## the parsers of untrusted input against a minute of malformed input per target

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Runs many seeds of the simulator, on all processors: soak.sh FROM..TO [transactions].
+# Runs many seeds of the simulator, on all processors: soak.sh FROM..TO [transactions|feeds].
 # Prints what failed, and how many did not.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 first=${1%..*} last=${1#*..}
 case ${2:-} in
     '') workload=--drawn-scenarios ;;
-    transactions) workload=--transactions ;;
-    *) echo "soak: WORKLOAD is '$2'; set it to 'transactions', or unset it" >&2 && exit 2 ;;
+    transactions | feeds) workload=--$2 ;;
+    *) echo "soak: WORKLOAD is '$2'; set it to 'transactions' or 'feeds', or unset it" >&2 && exit 2 ;;
 esac
 cargo build --quiet --profile soak -p quorate-sim
 logs=$(mktemp -d)

@@ -175,6 +175,46 @@ pub enum InjectedBug {
     ReplayIgnoresRecords,
     /// A backup reads the live rows of transactional tables.
     BackupReadsLiveTables,
+    /// An append does not check the head of its stream.
+    UnconditionalAppend,
+    /// An undecided proposal puts its changes into the outbox.
+    OutboxOnAccept,
+    /// A round re-proposes the rows of an undecided proposal without its changes.
+    UndecidedWithoutChanges,
+    /// A round re-proposes the rows of a decided proposal without its changes.
+    DecidedWithoutChanges,
+    /// A sequencer releases changes after an append that has failed.
+    ReleaseUnpublished,
+    /// A sequencer ignores the changes before its previous horizon.
+    PullAfterLastId,
+    /// A sequencer collects changes however recent they are.
+    NoHorizon,
+    /// TRUNCATE does not wait for the outboxes to be empty.
+    TruncateWithOutbox,
+    /// A write that is planned again after a TRUNCATE keeps its change ID.
+    KeepIdAcrossTruncate,
+    /// A sequencer uses the page of a replica that has newer metadata.
+    IgnoreNewerEpoch,
+    /// A node leaves the cluster without handing over its outboxes.
+    LeaveWithOutbox,
+    /// A sequencer asks only the current replicas of its stream.
+    PullFromReplicasOnly,
+    /// A consumer of a feed skips the segments that a replica lacks.
+    SkipHole,
+    /// A sequencer does not read the change IDs in the log.
+    IdsOnlyInMemory,
+    /// A consumer of a feed skips the segments that have expired.
+    SkipExpired,
+    /// The current rows of a change are delivered although they lack the change.
+    RowsWithoutWriteBack,
+    /// A time window of a feed is answered before the log reaches its end.
+    WindowBeyondHead,
+    /// A release removes all changes up to an ID, instead of the named ones.
+    ReleaseByTime,
+    /// The replay of the commit log does not restore the outboxes.
+    SkipOutboxReplay,
+    /// The cleanup after a movement deletes the outboxes.
+    CleanupEmptiesOutbox,
 }
 
 impl InjectedBug {
@@ -201,6 +241,7 @@ impl InjectedBug {
             Self::GapReportedDelivered => ProtocolBug::GapReportedDelivered,
             Self::RetrySupersedesItself => ProtocolBug::RetrySupersedesItself,
             Self::MajoritiesForQuorums => ProtocolBug::MajoritiesForQuorums,
+            _ if self.concerns_feeds() => return self.in_feeds(),
             _ => return self.in_transactions(),
         })
     }
@@ -224,6 +265,38 @@ impl InjectedBug {
         })
     }
 
+    const fn in_feeds(self) -> Option<ProtocolBug> {
+        Some(match self {
+            Self::UnconditionalAppend => ProtocolBug::UnconditionalAppend,
+            Self::OutboxOnAccept => ProtocolBug::OutboxOnAccept,
+            Self::UndecidedWithoutChanges => ProtocolBug::UndecidedWithoutChanges,
+            Self::DecidedWithoutChanges => ProtocolBug::DecidedWithoutChanges,
+            Self::ReleaseUnpublished => ProtocolBug::ReleaseUnpublished,
+            Self::PullAfterLastId => ProtocolBug::PullAfterLastId,
+            Self::NoHorizon => ProtocolBug::NoHorizon,
+            Self::TruncateWithOutbox => ProtocolBug::TruncateWithOutbox,
+            Self::KeepIdAcrossTruncate => ProtocolBug::KeepIdAcrossTruncate,
+            Self::IgnoreNewerEpoch => ProtocolBug::IgnoreNewerEpoch,
+            Self::LeaveWithOutbox => ProtocolBug::LeaveWithOutbox,
+            Self::PullFromReplicasOnly => ProtocolBug::PullFromReplicasOnly,
+            Self::SkipHole => ProtocolBug::SkipHole,
+            Self::IdsOnlyInMemory => ProtocolBug::IdsOnlyInMemory,
+            Self::SkipExpired => ProtocolBug::SkipExpired,
+            Self::RowsWithoutWriteBack => ProtocolBug::RowsWithoutWriteBack,
+            Self::WindowBeyondHead => ProtocolBug::WindowBeyondHead,
+            _ => return None,
+        })
+    }
+
+    /// Returns whether only the feed workload can detect the bug.
+    pub(crate) const fn concerns_feeds(self) -> bool {
+        self.in_feeds().is_some()
+            || matches!(
+                self,
+                Self::ReleaseByTime | Self::SkipOutboxReplay | Self::CleanupEmptiesOutbox
+            )
+    }
+
     /// Returns whether only the transaction workloads can detect the bug.
     pub(crate) const fn concerns_transactions(self) -> bool {
         self.in_transactions().is_some()
@@ -231,7 +304,7 @@ impl InjectedBug {
 
     /// Returns whether the bug tests the receipt checker.
     pub(crate) const fn concerns_receipts(self) -> bool {
-        self.in_protocol().is_some() && !self.concerns_transactions()
+        self.in_protocol().is_some() && !self.concerns_transactions() && !self.concerns_feeds()
             || matches!(self, Self::DropAcknowledgedWrite)
     }
 

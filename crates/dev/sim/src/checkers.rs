@@ -8,6 +8,7 @@ mod lww;
 
 pub mod availability;
 pub mod counters_add_up;
+pub(crate) mod feeds;
 pub mod linearizable;
 pub mod metadata_log_agreement;
 pub mod monotonic_quorum_reads;

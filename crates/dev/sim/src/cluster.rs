@@ -125,7 +125,7 @@ impl Cluster {
         let machines = (0..=plan.nodes).map(|index| {
             let clock = WallClock::default();
             clock.set(
-                rng.between(0, 160_000) as i64 - 80_000,
+                plan.clock_offset(rng.between(0, 160_000) as i64 - 80_000),
                 rng.between(0, 200) as i64 - 100,
             );
             Machine {

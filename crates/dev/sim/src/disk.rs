@@ -7,7 +7,9 @@
 mod exports;
 mod held_log;
 mod journals;
+mod outboxes;
 
+use crate::bugs::InjectedBug;
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
@@ -18,15 +20,13 @@ use std::collections::BTreeMap;
 
 /// One node's disk.
 #[derive(Debug, Clone, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent faults")]
 pub struct Disk {
     pub(crate) tables: BTreeMap<TableId, MemoryTable>,
     /// The flushed data of each table, which survives the loss of the commit log.
     flushed: BTreeMap<TableId, MemoryTable>,
     /// The epoch of each table's last truncation.
     pub(crate) truncated: BTreeMap<TableId, Epoch>,
-    /// Injected bug: accept writes that were planned before a truncation.
-    pub(crate) takes_old_plans: bool,
+    pub(crate) injected: Option<InjectedBug>,
     pub(crate) hints: BTreeMap<HostId, HintQueue>,
     pub(crate) blobs: BTreeMap<String, Bytes>,
     /// The number of writes in the commit log, including those that have been trimmed.
@@ -57,11 +57,16 @@ impl Disk {
         let id = mutation.table;
         let table = self.tables.get_mut(&id);
         let table = table.ok_or(EngineError::UnknownTable(id))?;
-        if self.truncated.get(&id) > Some(&mutation.epoch) && !self.takes_old_plans {
+        if self.truncated.get(&id) > Some(&mutation.epoch)
+            && self.injected != Some(InjectedBug::TakeOldPlans)
+        {
             return Err(EngineError::Stale(id));
         }
         table.apply(mutation);
         table.outboxes.apply(mutation);
+        if self.injected == Some(InjectedBug::ReleaseByTime) {
+            outboxes::release_by_time(table, mutation);
+        }
         self.journals.note(mutation);
         self.log_position += 1;
         Ok(())
@@ -105,6 +110,9 @@ impl Disk {
     /// Durably deletes the rows of the given ranges.
     pub(crate) fn clear(&mut self, id: TableId, ranges: &[TokenRange]) {
         self.journals.invalidate(id, ranges);
+        if self.injected == Some(InjectedBug::CleanupEmptiesOutbox) {
+            self.drop_outboxes(id);
+        }
         let tables = [self.tables.get_mut(&id), self.flushed.get_mut(&id)];
         for table in tables.into_iter().flatten() {
             for range in ranges {

@@ -10,6 +10,8 @@ mod periodic_sync;
 mod snapshots;
 mod write_queues;
 
+pub(crate) use periodic_sync::loses_unsynced_writes;
+
 use crate::bugs::InjectedBug;
 use crate::checkers::receipts::ReceiptChecker;
 use crate::checkers::stored_hints_arrive::HintRecord;
@@ -119,7 +121,10 @@ impl SimEngine {
             disk.journals
                 .begin_run(parts.incarnation, parts.executor.now_micros());
             disk.journals.overlooks_writes = parts.injected == Some(InjectedBug::OverlookWrites);
-            disk.takes_old_plans = parts.injected == Some(InjectedBug::TakeOldPlans);
+            disk.injected = parts.injected;
+            if parts.injected == Some(InjectedBug::SkipOutboxReplay) {
+                disk.skip_outbox_replay();
+            }
             if parts.injected == Some(InjectedBug::TruncateAgain) {
                 disk.truncated.clear();
             }
@@ -464,6 +469,7 @@ impl Engine for SimEngine {
             .any(|summary| summary.outbox == outbox)
         {
             self.0.executor.sleep(self.read_latency()).await;
+            lock(&self.0.disk).check_outboxes_readable(table)?;
         }
         let stored = lock(&self.0.disk);
         let table = stored
@@ -595,6 +601,11 @@ impl Engine for SimEngine {
         table: TableId,
         range: TokenRange,
     ) -> Result<WriteMark, EngineError> {
+        // The barrier of a change feed relies on this call to wait for the admitted writes.
+        let has_feed = lock(&self.0.disk).tables.keys().any(|id| id.is_feed_log());
+        if has_feed && self.batches_if_waiting().is_some() {
+            self.submit(QueueKind::Log, Effect::Sync).await?;
+        }
         let mut state = lock(&self.0.state);
         if let Some(log) = &mut state.periodic_sync {
             log.sync();

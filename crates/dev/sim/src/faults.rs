@@ -114,7 +114,9 @@ impl Nemesis {
                 Undo::Network
             }
             FaultKind::ClockJump => {
-                let offset = rng.between(0, 180_000) as i64 - 90_000;
+                let offset = cluster
+                    .plan()
+                    .clock_offset(rng.between(0, 180_000) as i64 - 90_000);
                 let drift = rng.between(0, 200) as i64 - 100;
                 cluster
                     .executor()

@@ -1,6 +1,7 @@
 //! The history of a run, which is the input of the checkers: client requests with their results, and
 //! observations of the nodes. Times are virtual microseconds since the start of the run.
 
+pub mod feeds;
 pub mod transactions;
 
 use crate::plan::COLUMNS;
@@ -98,7 +99,7 @@ pub struct Stored {
 
 /// Returns the first timestamp in a mutation. All cells of one request have the same timestamp.
 fn timestamp_of(mutation: &Mutation) -> Option<i64> {
-    mutation.entries.iter().find_map(|entry| {
+    mutation.stored_entries().find_map(|entry| {
         let row = Row::decode(&entry.fragment).ok()?;
         let liveness = row.liveness.map(|liveness| liveness.timestamp);
         let deletion = row.deletion.map(|deletion| deletion.deleted_at);
@@ -451,6 +452,7 @@ pub struct History {
     pub view_and_base: Option<(Table, Table)>,
     /// The requests on transactional tables.
     pub transactions: TransactionHistory,
+    pub(crate) feeds: feeds::FeedHistory,
     /// The results of restores.
     pub restored: Restored,
     /// The time at which a replica first lost acknowledged writes. At most one replica loses writes.
@@ -489,6 +491,7 @@ impl History {
 
     /// Records that a node has made a mutation durable, if the node is one of its replicas.
     pub fn note_stored(&mut self, mutation: &Mutation, host: HostId, at: u64) {
+        self.feeds.note_stored(mutation, host, at);
         let place = integer(&mutation.key).zip(timestamp_of(mutation));
         let Some((partition, timestamp)) = place else {
             return;

@@ -81,8 +81,10 @@ pub struct Report {
     pub restores: (u64, u64),
     /// The requests of the transaction workloads.
     pub transactions: TransactionCounts,
-    /// Whether the run had only the transaction workloads.
-    pub has_only_transactions: bool,
+    /// The number of changes in the feeds.
+    pub changes: usize,
+    /// See [`Plan::workload_option`].
+    pub workload_option: &'static str,
     /// The numbers of claims that the receipt checker examined.
     pub coverage: Coverage,
     /// The violated guarantees.
@@ -129,14 +131,15 @@ impl fmt::Display for Report {
                 ", transactions: {committed} committed, {unchanged} unchanged, {aborted} aborted, {unknown} unknown"
             )?;
         }
+        if self.changes > 0 {
+            write!(f, ", {} changes published", self.changes)?;
+        }
         for violation in &self.violations {
             write!(f, "\n  {violation}")?;
         }
         if !self.violations.is_empty() {
             write!(f, "\n  {}", replay_command(self.seed, self.injected))?;
-            if self.has_only_transactions {
-                f.write_str(" --transactions")?;
-            }
+            f.write_str(self.workload_option)?;
         }
         Ok(())
     }
@@ -203,6 +206,9 @@ pub fn run_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink
     if injected.is_some_and(InjectedBug::concerns_transactions) {
         return run_transaction_seed(seed, injected, sink);
     }
+    if injected.is_some_and(InjectedBug::concerns_feeds) {
+        return run_feed_seed(seed, injected, sink);
+    }
     run_plan(Plan::draw(seed), injected, sink)
 }
 
@@ -213,6 +219,11 @@ pub fn run_transaction_seed(
     sink: Option<TraceSink>,
 ) -> Report {
     run_plan(Plan::draw_for_transactions(seed), injected, sink)
+}
+
+/// Like [`run_seed`], but runs only the feed workload.
+pub fn run_feed_seed(seed: u64, injected: Option<InjectedBug>, sink: Option<TraceSink>) -> Report {
+    run_plan(Plan::draw_for_feeds(seed), injected, sink)
 }
 
 fn run_plan(plan: Plan, injected: Option<InjectedBug>, sink: Option<TraceSink>) -> Report {
@@ -259,7 +270,8 @@ fn run_plan(plan: Plan, injected: Option<InjectedBug>, sink: Option<TraceSink>) 
         read_repairs: history.read_repairs,
         restores: history.restored.jobs,
         transactions: history.transactions.counts(),
-        has_only_transactions: cluster.plan().has_only_transactions(),
+        changes: history.feeds.published,
+        workload_option: cluster.plan().workload_option(),
         coverage: std::mem::take(&mut receipts.coverage),
         violations,
     }

@@ -8,7 +8,7 @@ use quorate_sim::plan::Plan;
 use quorate_sim::scale::{Phase, run_large_cluster};
 use quorate_sim::scenarios::Scenario;
 use quorate_sim::trace::TraceSink;
-use quorate_sim::{replay_command, run_scenario, run_seed, run_transaction_seed};
+use quorate_sim::{replay_command, run_feed_seed, run_scenario, run_seed, run_transaction_seed};
 use std::io::Write;
 use std::process::ExitCode;
 use std::str::FromStr;
@@ -33,6 +33,9 @@ struct Args {
     /// Runs only the transaction workloads, in every seed.
     #[arg(long, conflicts_with_all = ["scenario", "only_tuned"])]
     transactions: bool,
+    /// Runs only the workload of change feeds, in every seed.
+    #[arg(long, conflicts_with_all = ["scenario", "only_tuned", "transactions"])]
+    feeds: bool,
     /// Runs a scripted scenario instead of the random workload.
     #[arg(long)]
     scenario: Option<Scenario>,
@@ -93,12 +96,15 @@ fn main() -> io::Result<ExitCode> {
     };
     let injected = args.inject;
     let mut failed = 0_u64;
+    let draw = if args.feeds {
+        Plan::draw_for_feeds
+    } else if args.transactions {
+        Plan::draw_for_transactions
+    } else {
+        Plan::draw
+    };
     let seeds = (from..to).filter(|seed| {
-        let plan = if args.transactions {
-            Plan::draw_for_transactions(*seed)
-        } else {
-            Plan::draw(*seed)
-        };
+        let plan = draw(*seed);
         (!args.only_backups || plan.backups) && (!args.only_tuned || plan.tuned.is_some())
     });
     let mut coverage = Coverage::default();
@@ -111,7 +117,9 @@ fn main() -> io::Result<ExitCode> {
             writeln!(io::stdout(), "seed {seed}: {result}")?;
             continue;
         }
-        let run = if args.transactions {
+        let run = if args.feeds {
+            run_feed_seed
+        } else if args.transactions {
             run_transaction_seed
         } else {
             run_seed
@@ -125,11 +133,7 @@ fn main() -> io::Result<ExitCode> {
         } else {
             failed += 1;
             writeln!(out, "seed {seed}: a task panicked")?;
-            let option = if args.transactions {
-                " --transactions"
-            } else {
-                ""
-            };
+            let option = draw(seed).workload_option();
             writeln!(out, "  {}{option}", replay_command(seed, injected))?;
         }
         if args.drawn_scenarios && seed.is_multiple_of(5) {

@@ -14,6 +14,7 @@ use crate::cluster::convergence::{check_converged, until};
 use crate::cluster::{Cluster, DiskCopy};
 use crate::disasters;
 use crate::disk_profile::DiskProfile;
+use crate::engine::loses_unsynced_writes;
 use crate::executor::Group;
 use crate::faults::Nemesis;
 use crate::history::WriteOutcome;
@@ -26,8 +27,8 @@ use crate::workload::topology::{change_topology, disrupt_movements};
 use crate::workload::transactions::{self, TransactionClient};
 use crate::workload::tuned::{self, TunedClient};
 use crate::workload::{
-    Client, counters, delivery, execute, full_selections, indexes, lwt, read_finally, summary,
-    truncation, views,
+    Client, counters, delivery, execute, feeds, full_selections, indexes, lwt, read_finally,
+    summary, truncation, views,
 };
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
@@ -80,16 +81,26 @@ async fn run_phases(
             operator.work(&stopped).await;
         }
     };
-    futures_util::future::join(work_under_faults(cluster, copy, stopped.clone()), operating).await;
+    let consuming = async {
+        match cluster.plan().feeds {
+            Some(plan) => feeds::work(cluster, plan, &stopped).await,
+            None => Vec::new(),
+        }
+    };
+    let working = work_under_faults(cluster, copy, stopped.clone());
+    let ((), (), consumers) = futures_util::future::join3(working, operating, consuming).await;
     converge(cluster, operator.as_mut()).await?;
     violations.extend(check_hints(cluster));
     delivery::check_all_lags(cluster);
-    if !cluster.plan().has_only_transactions() {
+    if cluster.plan().has_general_workload() {
         final_reads(cluster).await?;
     }
     record_final_tables(cluster);
     if let Some(plan) = cluster.plan().transactions {
         transactions::finish(cluster, plan).await?;
+    }
+    if let Some(plan) = cluster.plan().feeds {
+        violations.extend(feeds::finish(cluster, plan, consumers).await?);
     }
     violations.extend(compare_replicas(cluster, "ks"));
     if let Some(operator) = &mut operator {
@@ -129,7 +140,7 @@ fn check_hints(cluster: &Cluster) -> Vec<Violation> {
                 let may_be_lost = cluster.plan().periodic_sync
                     && metadata
                         .table_by_id(mutation.table)
-                        .is_some_and(|table| table.keyspace == tuned::KEYSPACE);
+                        .is_some_and(|table| loses_unsynced_writes(table));
                 !may_be_lost && replicas.is_none_or(|set| set.is_natural(*target))
             })
         });
@@ -179,7 +190,7 @@ async fn form_cluster(cluster: &Cluster, injected: Option<InjectedBug>) -> Resul
     let replication = cluster.plan().replication();
     let keyspace = format!("CREATE KEYSPACE IF NOT EXISTS ks WITH {replication}");
     execute_on_all_nodes(cluster, &keyspace).await?;
-    if !cluster.plan().has_only_transactions() {
+    if cluster.plan().has_general_workload() {
         create_tables(cluster, injected).await?;
     }
     if let Some(plan) = &cluster.plan().tuned {
@@ -196,6 +207,9 @@ async fn form_cluster(cluster: &Cluster, injected: Option<InjectedBug>) -> Resul
         set_disks(DiskProfile::HEALTHY);
         transactions::create(cluster, transactions::MODES).await?;
         set_disks(cluster.plan().disk);
+    }
+    if let Some(plan) = cluster.plan().feeds {
+        feeds::create(cluster, plan).await?;
     }
     let formed = cluster.node(0).map(|node| node.current_metadata());
     lock(cluster.history()).formed = formed;
@@ -456,14 +470,14 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
     // Creating the table also commits any metadata change that a crashed node left unfinished. That change
     // can start a range movement, so wait again.
     until(cluster, limit, what, check_converged).await?;
-    if cluster.plan().has_only_transactions() {
-        // A restarted replica delays its promises for this long, which exceeds the timeout of some plans.
-        cluster.executor().sleep(Duration::from_secs(2)).await;
-    } else {
+    if cluster.plan().has_general_workload() {
         let hints_delivered = cluster.executor().sleep(HINT_DELIVERY_WAIT);
         tuned::operator::check_recovery(cluster).await?;
         hints_delivered.await;
         many_tables_at_once(cluster).await?;
+    } else {
+        // A restarted replica delays its promises for this long, which exceeds the timeout of some plans.
+        cluster.executor().sleep(Duration::from_secs(2)).await;
     }
     until(cluster, CONVERGENCE_TIMEOUT, what, check_quiescent).await?;
     cluster.executor().note(format_args!("all is quiet"));

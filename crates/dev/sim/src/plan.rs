@@ -1,11 +1,13 @@
 //! The parameters of a run: cluster size, tables, request mix, and the kinds and rates of faults. They are
 //! all drawn from the seed at the start, so that runs differ widely.
 
+mod feeds;
 mod transactions;
 mod tuned;
 
 use crate::disk_profile::DiskProfile;
 use crate::rng::Rng;
+pub use feeds::FeedPlan;
 use quorate_types::ConsistencyLevel;
 use std::time::Duration;
 pub use transactions::TransactionPlan;
@@ -202,12 +204,14 @@ pub struct Plan {
     pub barrier_interval: Duration,
     /// The shortest time between barriers.
     pub barrier_interval_min: Duration,
-    /// Whether the commit log is synced periodically, so that a crash loses writes to the tuned keyspace.
+    /// Whether the commit log is synced periodically, so that a crash loses writes to the tuned or feed tables.
     pub periodic_sync: bool,
     /// The workload with staleness bounds, sessions and table options, if the run has it.
     pub tuned: Option<TunedPlan>,
     /// The workloads on transactional tables, if the run has them.
     pub transactions: Option<TransactionPlan>,
+    /// The feed workload. A run that has it has no other.
+    pub feeds: Option<FeedPlan>,
 }
 
 impl Plan {
@@ -310,6 +314,7 @@ impl Plan {
             periodic_sync: false,
             tuned: None,
             transactions: None,
+            feeds: None,
         };
         plan.with_drawn_retention()
             .with_drawn_tuning()
@@ -331,6 +336,17 @@ impl Plan {
             plan
         } else {
             self
+        }
+    }
+
+    /// Returns the command-line option that selects the workload of this plan, with a leading space.
+    pub fn workload_option(&self) -> &'static str {
+        if self.feeds.is_some() {
+            " --feeds"
+        } else if self.has_only_transactions() {
+            " --transactions"
+        } else {
+            ""
         }
     }
 

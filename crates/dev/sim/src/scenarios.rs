@@ -5,6 +5,7 @@
 mod availability;
 mod consistency;
 mod disk_faults;
+mod feeds;
 mod forks;
 mod machine_faults;
 mod outages;
@@ -186,6 +187,45 @@ pub enum Scenario {
     WriteDuringQuorumChange,
     /// The receipts of a quorum write and a later quorum read are checked offline.
     HistoryIsCheckedOffline,
+    // The scenarios from here on are in `feeds.rs`.
+    /// Two nodes act as the sequencer of one stream, while the table is written and truncated.
+    SequencersCompete,
+    /// Each of three datacenters is cut off in turn, and keeps taking writes.
+    FeedSpansDatacenters,
+    /// Two of five replicas are down at a time, under load.
+    FeedHasFiveReplicas,
+    /// An LWT that only its leader has accepted is superseded, and another is proposed again.
+    LwtIsAbandoned,
+    /// A retry brings an LWT to a quorum, and its first replica then loses its disk.
+    DecisionOutlastsDisk,
+    /// All nodes lose power while only the sequencer has accepted an append.
+    AppendIsUndecided,
+    /// A proposal, hints, a batch and a write from before a feed take effect after its initial scan.
+    WritesPrecedeFeed,
+    /// A write reaches its replicas after later ones were published.
+    ChangeArrivesLate,
+    /// Two writes fall between the reads of two outboxes.
+    WritesOvertakePass,
+    /// A write is published before a TRUNCATE, and planned again after it.
+    WriteSpansTruncate,
+    /// A sequencer with outdated metadata is offered a write from after a TRUNCATE.
+    SequencerMissesTruncate,
+    /// The only node that has a change is decommissioned.
+    OutboxOutlastsNode,
+    /// The only node that has a change stops being a replica.
+    OutboxOutlastsRange,
+    /// A replica that has missed segments and their bodies serves a consumer.
+    ReplicaLacksBodies,
+    /// A replica returns with a published change, within the retention period and after it.
+    ChangeIdsExpire,
+    /// The current row of a change is read while its only replica is down.
+    QuorumLacksChange,
+    /// An initial scan waits for a replica, and changes its node after each page.
+    ScanIsInterrupted,
+    /// A feed with unpublished changes is disabled and enabled again.
+    FeedIsReplaced,
+    /// Time windows of the CQL log are read before their changes are published.
+    WindowsPrecedeChanges,
 }
 
 impl Scenario {
@@ -267,6 +307,28 @@ impl Scenario {
             InjectedBug::ReplayIgnoresRecords | InjectedBug::BackupReadsLiveTables => {
                 Self::RestoresMeetTransactions
             }
+            InjectedBug::UnconditionalAppend => Self::SequencersCompete,
+            InjectedBug::OutboxOnAccept | InjectedBug::UndecidedWithoutChanges => {
+                Self::LwtIsAbandoned
+            }
+            InjectedBug::DecidedWithoutChanges => Self::DecisionOutlastsDisk,
+            InjectedBug::ReleaseUnpublished | InjectedBug::SkipOutboxReplay => {
+                Self::AppendIsUndecided
+            }
+            InjectedBug::ReleaseByTime | InjectedBug::PullAfterLastId => Self::ChangeArrivesLate,
+            InjectedBug::NoHorizon => Self::WritesOvertakePass,
+            InjectedBug::TruncateWithOutbox | InjectedBug::KeepIdAcrossTruncate => {
+                Self::WriteSpansTruncate
+            }
+            InjectedBug::IgnoreNewerEpoch => Self::SequencerMissesTruncate,
+            InjectedBug::LeaveWithOutbox => Self::OutboxOutlastsNode,
+            InjectedBug::PullFromReplicasOnly | InjectedBug::CleanupEmptiesOutbox => {
+                Self::OutboxOutlastsRange
+            }
+            InjectedBug::SkipHole => Self::ReplicaLacksBodies,
+            InjectedBug::IdsOnlyInMemory | InjectedBug::SkipExpired => Self::ChangeIdsExpire,
+            InjectedBug::RowsWithoutWriteBack => Self::QuorumLacksChange,
+            InjectedBug::WindowBeyondHead => Self::WindowsPrecedeChanges,
             _ => return None,
         })
     }
@@ -307,7 +369,9 @@ impl Scenario {
             transactions: None,
             ..Plan::draw(seed)
         };
-        if self >= Self::WriteOutlastsAnswer {
+        if self >= Self::SequencersCompete {
+            self.with_feeds(plan)
+        } else if self >= Self::WriteOutlastsAnswer {
             self.with_tuning(plan)
         } else if self >= Self::PartitionsAreHot {
             self.with_transaction_timing(plan)
@@ -392,6 +456,27 @@ impl Scenario {
             Self::WriteQuorumIsOne => runner.write_quorum_is_one().await,
             Self::WriteDuringQuorumChange => runner.write_during_quorum_change().await,
             Self::HistoryIsCheckedOffline => runner.history_is_checked_offline().await,
+            Self::SequencersCompete => runner.feeds().await?.sequencers_compete().await,
+            Self::FeedSpansDatacenters => runner.feeds().await?.feed_spans_datacenters().await,
+            Self::FeedHasFiveReplicas => runner.feeds().await?.feed_has_five_replicas().await,
+            Self::LwtIsAbandoned => runner.feeds().await?.lwt_is_abandoned().await,
+            Self::DecisionOutlastsDisk => runner.feeds().await?.decision_outlasts_disk().await,
+            Self::AppendIsUndecided => runner.feeds().await?.append_is_undecided().await,
+            Self::WritesPrecedeFeed => runner.feeds().await?.writes_precede_feed().await,
+            Self::ChangeArrivesLate => runner.feeds().await?.change_arrives_late().await,
+            Self::WritesOvertakePass => runner.feeds().await?.writes_overtake_pass().await,
+            Self::WriteSpansTruncate => runner.feeds().await?.write_spans_truncate().await,
+            Self::SequencerMissesTruncate => {
+                runner.feeds().await?.sequencer_misses_truncate().await
+            }
+            Self::OutboxOutlastsNode => runner.feeds().await?.outbox_outlasts_node().await,
+            Self::OutboxOutlastsRange => runner.feeds().await?.outbox_outlasts_range().await,
+            Self::ReplicaLacksBodies => runner.feeds().await?.replica_lacks_bodies().await,
+            Self::ChangeIdsExpire => runner.feeds().await?.change_ids_expire().await,
+            Self::QuorumLacksChange => runner.feeds().await?.quorum_lacks_change().await,
+            Self::ScanIsInterrupted => runner.feeds().await?.scan_is_interrupted().await,
+            Self::FeedIsReplaced => runner.feeds().await?.feed_is_replaced().await,
+            Self::WindowsPrecedeChanges => runner.feeds().await?.windows_precede_changes().await,
         }
     }
 }

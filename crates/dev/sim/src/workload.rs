@@ -5,6 +5,7 @@ pub(crate) mod backups;
 pub(crate) mod call;
 pub(crate) mod counters;
 pub(crate) mod delivery;
+pub(crate) mod feeds;
 pub(crate) mod indexes;
 pub(crate) mod lwt;
 pub(crate) mod schema;

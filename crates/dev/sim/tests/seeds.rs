@@ -1,5 +1,7 @@
 //! Runs simulated clusters under faults for many seeds, and tests the simulator itself.
 
+#[path = "seeds/feeds.rs"]
+mod feeds;
 #[path = "seeds/scale.rs"]
 mod scale;
 #[path = "seeds/transactions.rs"]
@@ -29,13 +31,16 @@ const SEARCHED_SEEDS: u64 = 200;
 /// The number of seeds for each scripted scenario. They vary the timing, not the sequence of events.
 const SCENARIO_SEEDS: u64 = 3;
 /// The scenarios that need too much CPU time for the fast tier.
-const LONG_SCENARIOS: [Scenario; 6] = [
+const LONG_SCENARIOS: [Scenario; 9] = [
     Scenario::PartitionsAreHot,
     Scenario::TransactionsMeetFaults,
     Scenario::ModeChangesUnderLoad,
     Scenario::CommitOutlastsPurge,
     Scenario::RecordsOutlastMovements,
     Scenario::ReplicasPurgeApart,
+    Scenario::FeedSpansDatacenters,
+    Scenario::FeedHasFiveReplicas,
+    Scenario::ChangeIdsExpire,
 ];
 /// The number of seeds that run in parallel.
 const THREADS: usize = 2;

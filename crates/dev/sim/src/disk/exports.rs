@@ -94,7 +94,9 @@ impl Disk {
         else {
             return Ok(false);
         };
-        self.tables.insert(id, export.rows.clone());
+        let mut rows = export.rows.clone();
+        rows.outboxes.0.clear();
+        self.tables.insert(id, rows);
         self.corrupt.remove(&id);
         self.corrupt.extend(export.corrupt.map(|range| (id, range)));
         self.flush(Some(id));

@@ -1,10 +1,11 @@
 //! A commit log that is synced periodically, so that a power failure loses acknowledged writes.
 //!
-//! Only the tables of the tuned keyspace lose writes, because the checkers of the other tables assume that an
+//! Only the tuned and feed tables lose writes, because the checkers of the other tables assume that an
 //! acknowledged write is durable.
 
 use super::write_queues::Effect;
 use crate::disk::Disk;
+use crate::history::feeds::FeedTable;
 use crate::workload::tuned::KEYSPACE;
 use quorate_cluster::TableSchema;
 use quorate_data::memory::MemoryTable;
@@ -14,6 +15,11 @@ use std::sync::Arc;
 
 /// The time after which a write is synced.
 const PERIOD_MICROS: u64 = 2_000_000;
+
+pub(crate) fn loses_unsynced_writes(table: &TableSchema) -> bool {
+    table.keyspace == KEYSPACE
+        || table.keyspace == "ks" && table.name.starts_with(FeedTable::PREFIX)
+}
 
 /// The writes that have not been synced yet.
 #[derive(Default)]
@@ -26,8 +32,8 @@ pub(super) struct PeriodicSync {
 
 impl PeriodicSync {
     pub(super) fn set_tables(&mut self, tables: &[Arc<TableSchema>]) {
-        let tuned = tables.iter().filter(|table| table.keyspace == KEYSPACE);
-        self.tables = tuned.map(|table| table.id).collect();
+        let affected = tables.iter().filter(|table| loses_unsynced_writes(table));
+        self.tables = affected.map(|table| table.id).collect();
     }
 
     /// Must be called before each change that goes through the log.

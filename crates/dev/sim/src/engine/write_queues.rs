@@ -140,6 +140,7 @@ impl Effect {
             } => *lock(&found) = disk.import(snapshot, source, target)?,
             Self::Ingest(target, partitions) => disk.ingest(target, partitions)?,
             Self::Discard(table, ranges) => {
+                disk.discard_outboxes(table, &ranges);
                 disk.clear(table, &ranges);
                 disk.corrupt.retain(|id, corrupt| {
                     *id != table

@@ -300,11 +300,14 @@ impl Operator {
                 period,
             };
             let is_whole = !matches!(source, Source::Truncation(_));
-            if !cluster.plan().has_only_transactions() {
+            if cluster.plan().has_general_workload() {
                 keyspace.record_truncated_table().await?;
                 if is_whole {
                     keyspace.record_tables().await?;
                 }
+            }
+            if let Some(plan) = cluster.plan().feeds {
+                super::feeds::check_restored(cluster, plan, node, name).await?;
             }
             if is_whole && cluster.plan().transactions.is_some() {
                 record_restored(cluster, node, name, source, period).await?;

@@ -5,7 +5,7 @@ mod bank;
 pub(crate) mod contents;
 mod lists;
 mod queue;
-mod request;
+pub(super) mod request;
 mod teams;
 
 pub(crate) use lists::ListRequest;

@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::convergence::until;
+use crate::history::feeds::FeedTable;
 use crate::plan::NodeIndex;
 use crate::store::REPOSITORY;
 use crate::workload::transactions::PAIRS;
@@ -191,7 +192,7 @@ impl Admin<'_> {
     ) -> Result<Option<Epoch>, String> {
         match self.request_restore(source, keyspace, false).await {
             Err(error)
-                if ["emptied", PAIRS]
+                if ["emptied", PAIRS, FeedTable::PREFIX]
                     .iter()
                     .any(|table| error.contains(&format!("omitted ks.{table}"))) =>
             {

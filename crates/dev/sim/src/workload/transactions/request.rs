@@ -25,7 +25,7 @@ pub(super) type Rows = Vec<Vec<Option<Bytes>>>;
 
 /// The way in which a response says whether a request has written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// A read at the given level, or a read-only transaction.
     Read(Option<ConsistencyLevel>),
     /// A transaction that writes. [`Response::applied`] says whether its condition held.
@@ -292,7 +292,7 @@ fn begins_with_true(rows: &Rows) -> bool {
     rows.first().and_then(|row| row.first()?.as_deref()) == Some(&[1])
 }
 
-fn outcome_of(
+pub(crate) fn outcome_of(
     answer: &Result<Result<Response, Failure>, NoAnswer>,
     kind: Kind,
     is_retry: bool,

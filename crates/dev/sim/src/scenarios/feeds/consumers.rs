@@ -1,0 +1,218 @@
+//! Feed scenarios about reading: bodies, expiry, current rows and the initial scan.
+
+use super::{FeedScript, PASSES, is_pass, is_write};
+use crate::history::feeds::{FeedTable, FeedWrite, WriteKind};
+use crate::plan::NodeIndex;
+use crate::scenarios::MOMENT;
+use crate::workload::feeds::{LARGE_BYTES, enabling_statement, wait_until_published};
+use crate::world::WALL_BEGIN_MICROS;
+use quorate_cluster::log_table::stream_id;
+use quorate_data::Mutation;
+use quorate_feed::{ChangeId, FeedError, Start};
+use quorate_internode::PeerRequest;
+use quorate_types::ConsistencyLevel::{All, One, Quorum};
+use quorate_types::RequestError;
+use quorate_types::sync::lock;
+use std::time::Duration;
+
+fn large_write(partition: i64, filler_bytes: usize) -> FeedWrite {
+    FeedWrite {
+        filler_bytes,
+        ..FeedWrite::new(WriteKind::Unlogged, partition, Quorum)
+    }
+}
+
+impl FeedScript {
+    /// Bodies first reach no quorum. They then miss a replica, which serves a consumer while the sequencer is down.
+    pub(crate) async fn replica_lacks_bodies(&self) -> Result<usize, String> {
+        let [sequencer, second, lagging] = self.log_replicas()?;
+        let network = self.cluster.network();
+        self.cluster.crash(lagging);
+        network.drop_if(|_, _, request| {
+            matches!(request, PeerRequest::Mutate(bytes) if Mutation::peek(bytes).is_ok_and(|(table, ..)| table.is_feed_log()))
+        });
+        // The last needs two parts.
+        for bytes in [LARGE_BYTES, 0, 700_000] {
+            self.send(large_write(0, bytes), &[second]).await?;
+            self.runner.sleep(2 * MOMENT).await;
+            network.drop_if(|_, _, _| false);
+        }
+        self.heal().await?;
+        self.cluster.crash(sequencer);
+        self.write(second, Quorum).await?;
+        self.runner.sleep(MOMENT).await;
+        let consumer = self.consumer(Start::Oldest, false);
+        consumer.catch_up(lagging).await?;
+        self.check(vec![consumer]).await
+    }
+
+    async fn published_ids(&self, node: NodeIndex) -> Result<Vec<ChangeId>, String> {
+        let consumer = self.consumer(Start::Oldest, false);
+        consumer.catch_up(node).await?;
+        Ok(consumer
+            .delivery()
+            .changes()
+            .map(|(_, change)| change.id)
+            .collect())
+    }
+
+    /// A replica returns with a published change in its outbox, first within the retention period and then after it.
+    pub(crate) async fn change_ids_expire(&self) -> Result<usize, String> {
+        let [sequencer, second, third] = self.log_replicas()?;
+        let early = self.consumer(Start::Oldest, false);
+        early.catch_up(second).await?;
+        self.write(sequencer, All).await?;
+        self.cluster.crash(sequencer);
+        self.runner.sleep(MOMENT).await;
+        let first = self.published_ids(second).await?;
+        self.runner.sleep(Duration::from_secs(35)).await;
+        self.heal().await?;
+        wait_until_published(&self.cluster).await?;
+        self.require(
+            first.len() == 1 && self.published_ids(second).await? == first,
+            "a change repeats within the retention period",
+        );
+
+        self.write(sequencer, All).await?;
+        self.cluster.crash(third);
+        self.runner.sleep(MOMENT).await;
+        let kept = self.published_ids(second).await?.pop();
+        let (log, disk) = (
+            self.log_table()?,
+            self.cluster.disk(second).ok_or("no disk")?,
+        );
+        self.runner.sleep(Duration::from_secs(90)).await;
+        // The head and the Paxos state remain.
+        self.wait_until("the log is not purged", || {
+            lock(&disk)
+                .tables
+                .get(&log)
+                .is_some_and(|log| log.len() <= 2)
+        })
+        .await?;
+        self.cluster.crash(sequencer);
+        self.heal().await?;
+        wait_until_published(&self.cluster).await?;
+        self.require(
+            self.published_ids(second).await? == Vec::from_iter(kept),
+            "the late change lacks its original ID",
+        );
+        let expired = early.read(second, 2, false, 5 * MOMENT).await;
+        self.require(
+            matches!(expired, Err(FeedError::Expired { .. })),
+            "an expired cursor is accepted",
+        );
+        Ok(self.failures())
+    }
+
+    /// The only replica that has a published write takes no part in the read of its current row.
+    pub(crate) async fn quorum_lacks_change(&self) -> Result<usize, String> {
+        let [sequencer, _, holder] = self.log_replicas()?;
+        let consumer = self.consumer(Start::InitialScan, true);
+        consumer.catch_up(sequencer).await?;
+        self.cluster
+            .network()
+            .drop_if(|_, _, request| is_write(request));
+        self.write(holder, One).await?;
+        self.runner.sleep(PASSES).await;
+        self.cluster.crash(holder);
+        self.runner.sleep(MOMENT).await;
+        consumer.catch_up(sequencer).await?;
+        self.check(vec![consumer]).await
+    }
+
+    /// A scan must wait for the only replica of an earlier write. It then changes its node after each page, under load.
+    pub(crate) async fn scan_is_interrupted(&self) -> Result<usize, String> {
+        for partition in 0..12 {
+            self.send(large_write(partition % 4, 100_000), &[0]).await?;
+        }
+        self.cluster
+            .network()
+            .drop_if(|from, _, request| from == 2 && is_write(request));
+        self.write(2, One).await?;
+        self.runner.sleep(PASSES).await;
+        self.cluster.crash(2);
+        let consumers = [false, true].map(|has_rows| self.consumer(Start::InitialScan, has_rows));
+        let refused = consumers[0].read(0, 2, false, 5 * MOMENT).await;
+        self.require(
+            matches!(
+                refused,
+                Err(FeedError::Request(RequestError::Overloaded(_)))
+            ),
+            "a scan begins without a replica",
+        );
+        self.heal().await?;
+        let mut pages = 0;
+        for consumer in &consumers {
+            while consumer.is_scanning() {
+                consumer
+                    .read(pages % 3, 2, false, MOMENT)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                pages += 1;
+                self.send(large_write(pages as i64 % 4, 0), &[0]).await?;
+            }
+        }
+        self.require(pages > 6, "the scans have too few pages");
+        // The current rows of this change fill several pages.
+        self.execute(0, "DELETE FROM ks.feed_plain USING TIMESTAMP 1 WHERE k = 1")
+            .await?;
+        self.check(consumers.into()).await
+    }
+
+    /// Each window of the CQL log is read once, while a change is about to enter it.
+    pub(crate) async fn windows_precede_changes(&self) -> Result<usize, String> {
+        let (mut start, mut rows) = (0, 0);
+        for node in self.cluster.indices() {
+            self.write(node, Quorum).await?;
+            let end = (WALL_BEGIN_MICROS as u64 + self.cluster.executor().now_micros()) / 1_000
+                + PASSES.as_millis() as u64;
+            let text = format!(
+                "SELECT c FROM ks.feed_plain_scylla_cdc_log WHERE \"cdc$stream_id\" = 0x{:032x} \
+                 AND \"cdc$time\" >= minTimeuuid({start}) AND \"cdc$time\" < minTimeuuid({end})",
+                u128::from_be_bytes(stream_id(0))
+            );
+            rows += self.execute(node, &text).await?;
+            start = end;
+        }
+        self.require(
+            rows == self.cluster.plan().nodes,
+            "the windows do not have each change once",
+        );
+        self.check(Vec::new()).await
+    }
+
+    /// A feed with unpublished changes is disabled and enabled again.
+    pub(crate) async fn feed_is_replaced(&self) -> Result<usize, String> {
+        let old = self.consumer(Start::Oldest, false);
+        self.write(0, All).await?;
+        old.catch_up(0).await?;
+        self.cluster
+            .network()
+            .drop_if(|_, _, request| is_pass(request));
+        self.write(0, All).await?;
+        self.cluster.crash(2);
+        self.execute(0, "ALTER TABLE ks.feed_plain WITH cdc = false")
+            .await?;
+        let disabled = old.read(1, 1, false, 5 * MOMENT).await;
+        self.require(
+            matches!(disabled, Err(FeedError::Disabled(_))),
+            "a disabled feed is read",
+        );
+        self.execute(0, &enabling_statement(self.plan, FeedTable::Plain))
+            .await?;
+        self.heal().await?;
+        let foreign = old.read(2, 1, false, 5 * MOMENT).await;
+        self.require(
+            foreign == Err(FeedError::ForeignCursor),
+            "the cursor of the old feed is accepted",
+        );
+        self.write(0, All).await?;
+        wait_until_published(&self.cluster).await?;
+        self.require(
+            self.published_ids(2).await?.len() == 1,
+            "the new feed has old changes",
+        );
+        Ok(self.failures())
+    }
+}

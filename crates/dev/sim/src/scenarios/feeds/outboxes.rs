@@ -1,0 +1,151 @@
+//! Feed scenarios in which a pass races with a write, a TRUNCATE or a movement.
+
+use super::{FeedScript, PASSES, TRUNCATE, is_pass, is_write};
+use crate::history::feeds::{FeedWrite, WriteKind};
+use crate::plan::NodeIndex;
+use crate::scenarios::MOMENT;
+use crate::workload::topology::remove_node;
+use futures_util::future::join;
+use quorate_internode::PeerRequest;
+use quorate_types::ConsistencyLevel::{One, Quorum};
+use std::time::Duration;
+
+impl FeedScript {
+    pub(super) async fn wait_for_held_message(&self) {
+        while self.cluster.network().held_back() == 0 {
+            self.runner.sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// A write reaches its replicas between the publication of later ones and their release.
+    pub(crate) async fn change_arrives_late(&self) -> Result<usize, String> {
+        let write = FeedWrite::new(
+            WriteKind::Unlogged,
+            self.partition(|replicas| !replicas.contains(&0))?,
+            Quorum,
+        );
+        self.cluster
+            .network()
+            .hold_back(|from, request| from == 0 && is_write(request));
+        let later_writes = async {
+            for _ in 0..16 {
+                self.send(write.clone(), &[1]).await?;
+                self.runner.sleep(Duration::from_millis(50)).await;
+            }
+            self.runner.release()
+        };
+        let (late, later) = join(self.send(write.clone(), &[0]), later_writes).await;
+        late.and(later)?;
+        self.check(Vec::new()).await
+    }
+
+    /// Two writes fall between the reads of two outboxes, and the second outbox has only the later write.
+    pub(crate) async fn writes_overtake_pass(&self) -> Result<usize, String> {
+        let [sequencer, second, third] = self.log_replicas()?;
+        let network = self.cluster.network();
+        network.hold_back(move |from, request| from == sequencer && is_pass(request));
+        self.wait_for_held_message().await;
+        network.drop_if(move |_, to, request| to == third && is_write(request));
+        self.write(sequencer, Quorum).await?;
+        self.runner.sleep(Duration::from_millis(1)).await;
+        network
+            .drop_if(move |_, to, request| to == second && (is_write(request) || is_pass(request)));
+        self.write(sequencer, Quorum).await?;
+        self.runner.release()?;
+        self.runner.sleep(PASSES).await;
+        self.check(Vec::new()).await
+    }
+
+    /// One replica's copy of a write is published before a TRUNCATE, and the write is planned again after it.
+    pub(crate) async fn write_spans_truncate(&self) -> Result<usize, String> {
+        self.write(0, Quorum).await?;
+        self.cluster
+            .network()
+            .hold_back(|_, request| is_write(request));
+        let truncate = async {
+            self.wait_for_held_message().await;
+            self.execute(1, TRUNCATE).await?;
+            self.runner.release()
+        };
+        let (written, truncated) = join(self.write(0, Quorum), truncate).await;
+        truncated.and(written)?;
+        self.check(Vec::new()).await
+    }
+
+    /// The sequencer does not learn of a TRUNCATE, but is offered a later write.
+    pub(crate) async fn sequencer_misses_truncate(&self) -> Result<usize, String> {
+        let [sequencer, second, _] = self.log_replicas()?;
+        let network = self.cluster.network();
+        self.write(second, Quorum).await?;
+        self.runner.sleep(PASSES).await;
+        network.drop_if(move |from, to, request| {
+            [from, to].contains(&sequencer)
+                && matches!(
+                    request,
+                    PeerRequest::Metadata(_) | PeerRequest::MetadataSnapshot
+                )
+        });
+        // The statement takes effect, but may report the node that has not confirmed it.
+        drop(self.execute(second, TRUNCATE).await);
+        if self
+            .execute(second, "SELECT c FROM ks.feed_plain WHERE k = 0")
+            .await?
+            > 0
+        {
+            return Err("the table was not truncated".to_owned());
+        }
+        self.write(second, Quorum).await?;
+        self.runner.sleep(2 * MOMENT).await;
+        self.check(Vec::new()).await
+    }
+
+    /// Stores a change only in the outbox of one node, and stalls the feed. A read copies its row to the other replicas.
+    async fn strand_change(&self, holder: NodeIndex) -> Result<(), String> {
+        let partition = self.partition(|replicas| replicas.contains(&holder))?;
+        self.cluster
+            .network()
+            .drop_if(|_, _, request| is_write(request) || is_pass(request));
+        // The sequencer must have no pages from before.
+        self.runner.sleep(PASSES).await;
+        self.send(
+            FeedWrite::new(WriteKind::Unlogged, partition, One),
+            &[holder],
+        )
+        .await?;
+        self.execute(
+            holder,
+            &format!("SELECT c FROM ks.feed_plain WHERE k = {partition}"),
+        )
+        .await?;
+        self.runner.sleep(2 * MOMENT).await;
+        Ok(())
+    }
+
+    pub(crate) async fn outbox_outlasts_node(&self) -> Result<usize, String> {
+        let [sequencer, _, holder] = self.log_replicas()?;
+        self.strand_change(holder).await?;
+        remove_node(&self.cluster, sequencer, holder, false).await;
+        self.wait_until("the node does not retire", || {
+            self.cluster
+                .node(holder)
+                .is_some_and(|node| node.movements().has_retired())
+        })
+        .await?;
+        self.cluster.crash(holder);
+        self.check(Vec::new()).await
+    }
+
+    pub(crate) async fn outbox_outlasts_range(&self) -> Result<usize, String> {
+        let holder = 1;
+        self.strand_change(holder).await?;
+        self.execute(0, "ALTER KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 2, 'dc2': 0}").await?;
+        self.runner.start(holder).await?;
+        self.wait_until("the node does not clean up", || {
+            self.cluster
+                .node(holder)
+                .is_some_and(|node| node.movements().has_cleaned_up())
+        })
+        .await?;
+        self.check(Vec::new()).await
+    }
+}
