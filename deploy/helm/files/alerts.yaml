@@ -25,6 +25,14 @@ groups:
         annotations:
           summary: "A transaction's lock cannot be released, so requests to the locked partition fail. The transaction's primary partition, or the locked one, lacks a majority of its replicas."
           description: "`quorate admin doctor` names both partitions. Start the nodes that are down; the lock is then released automatically."
+      - alert: QuorateFeedOutboxFull
+        expr: "max by (job, namespace, cluster, keyspace, table) (quorate_feed_outbox_full) == 1"
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "A replica is rejecting writes to {{ $labels.keyspace }}.{{ $labels.table }} because its unpublished changes exceed a quarter of the free disk space."
+          description: "Run `quorate admin doctor` to see why the change feed is behind. Writes resume when it catches up or the disk is enlarged."
       - alert: QuorateDiskFull
         expr: "quorate_disk_writes_refused == 1"
         for: 1m
@@ -169,6 +177,22 @@ groups:
         annotations:
           summary: "A majority of the metadata replicas is down, so schema and topology changes fail."
           description: "Start the metadata replicas, which `quorate admin describecluster` lists. If they are permanently lost, run `quorate admin recover`."
+      - alert: QuorateFeedBacklog
+        expr: "max by (job, namespace, cluster, keyspace, table) (quorate_feed_outbox_age_seconds) > 60"
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Changes of {{ $labels.keyspace }}.{{ $labels.table }} wait for more than a minute before they are published."
+          description: "Run `quorate admin doctor` to see why the change feed is behind."
+      - alert: QuorateFeedConsumerLagging
+        expr: "max by (job, namespace, cluster, keyspace, table) (quorate_feed_consumer_lag_ratio) > 0.75"
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A consumer of the change feed of {{ $labels.keyspace }}.{{ $labels.table }} is behind by more than three quarters of the ttl, so its cursor may soon expire."
+          description: "Speed the consumer up. `quorate admin doctor` names the node to which it is connected."
       - alert: QuorateRepairOld
         expr: "quorate_repair_age_seconds > ignoring (keyspace, table) group_left () (3 * quorate_repair_interval_seconds)"
         for: 1h
