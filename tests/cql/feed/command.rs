@@ -149,8 +149,8 @@ fn truncate_and_schema_events_precede_the_changes_that_follow_them() -> anyhow::
 fn large_change_arrives_whole_and_many_rows_continue_in_stored_events() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).with_default_sizes(), async |cluster| {
         let client = shop(cluster, 1, &[NOTES]).await?;
-        // Random text stays larger than a segment after compression.
-        let large: String = (0..140_000)
+        // Random text hardly compresses, so this change needs two bodies of 1 MiB.
+        let large: String = (0..45_000)
             .map(|_| uuid::Uuid::new_v4().to_string())
             .collect();
         add_note(&client, 1, 0, &large).await?;
