@@ -10,7 +10,7 @@
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 crate=$here/../tests/fuzz
-targets=(frame frame_sequence cql json csv layout session_token manifest)
+targets=(frame frame_sequence cql json csv layout session_token manifest feed)
 if [[ ! ${1:-60} =~ ^([1-9][0-9]*|merge)$ ]]; then
     echo "fuzz: seconds, or merge, not $1" >&2
     exit 1

@@ -368,3 +368,6 @@ impl FeedId {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,6 +2,7 @@
 
 mod backups;
 mod consistency;
+mod feeds;
 mod movements;
 mod nodes;
 mod roles;

@@ -82,11 +82,6 @@ fn constants_out_of_range_are_refused_with_their_range() {
             "0x2300 Invalid Speculative Retry Policy [soon]",
         ),
         (
-            "cdc",
-            "true",
-            "0x2300 cdc cannot be enabled: change data capture is not supported",
-        ),
-        (
             "gc_grace_seconds",
             "ten",
             "0x2000 Invalid integer value ten for 'gc_grace_seconds'",

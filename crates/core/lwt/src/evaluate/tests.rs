@@ -1,5 +1,7 @@
 //! Tests of the outcomes of reads, writes, retries and `SETTLE`.
 
+mod feeds;
+
 use super::*;
 use crate::prepare::merge_reads;
 use crate::test_support::{

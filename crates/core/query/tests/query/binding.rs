@@ -43,7 +43,10 @@ fn shown(mutations: &[Mutation]) -> String {
                     )
                     .unwrap();
                 }
-                EntryKind::Header | EntryKind::Static | EntryKind::PaxosState => {}
+                EntryKind::Header
+                | EntryKind::Static
+                | EntryKind::Change
+                | EntryKind::PaxosState => {}
             }
             row(&Row::decode(&entry.fragment).unwrap(), &mut out);
             out.push('\n');

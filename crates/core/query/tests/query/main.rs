@@ -11,6 +11,7 @@ mod authorize;
 mod binding;
 mod budget;
 mod cassandra;
+mod change_decoding;
 mod collections;
 mod composites;
 mod conditions;

@@ -136,6 +136,7 @@ fn plain_requests() -> Vec<PeerRequest> {
         PeerRequest::Mutate(value.clone()),
         PeerRequest::MutateChecked(value.clone()),
         PeerRequest::Lag(value.clone()),
+        PeerRequest::Feed(value.clone()),
         PeerRequest::ReadWithLag {
             command: value.clone(),
             digest_only: false,
@@ -252,6 +253,7 @@ fn plain_replies() -> Vec<PeerReply> {
             winner: 2,
         },
         PeerReply::Lag("lag".into()),
+        PeerReply::Feed("feed".into()),
         PeerReply::WithLag(Box::new((
             ReplicaLag::default(),
             PeerReply::Data("rows".into()),

@@ -488,6 +488,7 @@ mod tests {
                 payload.clone(),
             ),
             PeerRequest::Lag(payload.clone()),
+            PeerRequest::Feed(payload.clone()),
             PeerRequest::ReadWithLag {
                 command: payload.clone(),
                 digest_only: false,
@@ -524,6 +525,7 @@ mod tests {
                 winner: 2,
             },
             PeerReply::Lag("lag".into()),
+            PeerReply::Feed("feed".into()),
             PeerReply::WithLag(Box::new((
                 ReplicaLag::default(),
                 PeerReply::Data("rows".into()),

@@ -3,9 +3,11 @@
 use super::*;
 use crate::NativeConfig;
 use quorate_cluster::Metadata;
+use quorate_feed::FeedError;
 use quorate_net::{ConnectionLimiter, Cores};
 use quorate_request::{
-    Batch, Connected, Execute, Failure, Load, Loaded, Login, Memory, Options, PreparedStatement,
+    Batch, ChangePage, Connected, Execute, Failure, Load, Loaded, Login, Memory, Options,
+    PreparedStatement, Subscription,
 };
 use quorate_types::HostId;
 use std::net::IpAddr;
@@ -47,6 +49,10 @@ impl Frontend for FakeNode {
 
     async fn load_rows(&self, _: Load) -> Result<Loaded, RequestError> {
         unsupported().await
+    }
+
+    async fn next_changes(&self, _: &mut Subscription) -> Result<ChangePage, FeedError> {
+        Ok(unsupported().await?)
     }
 
     fn waits_for(&self) -> Option<Arc<String>> {

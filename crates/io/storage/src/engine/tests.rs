@@ -27,6 +27,7 @@ mod large_partitions;
 mod log_hold;
 mod lost_writes;
 mod model;
+mod outboxes;
 mod pipeline;
 mod reads;
 mod snapshots;

@@ -532,3 +532,27 @@ fn backup_keeps_a_snapshot_of_its_transactional_tables_until_it_ends() {
         assert!(cluster.0.snapshot_copy_schemas().is_empty());
     }
 }
+
+#[test]
+fn restored_table_has_a_new_feed_and_snapshots_omit_its_log() {
+    let mut cluster = Cluster::new();
+    cluster.apply(&super::feeds::enable(true));
+    cluster.apply(&cluster.truncation());
+    let catalog = cluster.0.snapshot_catalog(cluster.0.epoch).unwrap();
+    assert_eq!(catalog.table_count(), 1);
+    let replacing = RestoreOptions {
+        replaces: true,
+        ..options("k.t", None)
+    };
+    for (name, options) in [("u", options("k.t", Some("k.u"))), ("t", replacing)] {
+        let before = cluster.0.epoch;
+        cluster.undrop(&options).unwrap();
+        assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+        let base = testing::table(&cluster.0, name);
+        let log = testing::table(&cluster.0, &format!("{name}_scylla_cdc_log"));
+        let feed = cluster.0.feed_of(base.id).unwrap();
+        assert!(feed.id.epoch > before && feed.log == log.id);
+        assert_eq!(cluster.0.feeds.by_table.len(), 2);
+        testing::check_derived(&cluster.0);
+    }
+}

@@ -59,7 +59,7 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
             set_full(true);
             let reproposed = rounds
                 .reproposal(
-                    cluster.node(1).context().epoch(),
+                    &cluster.node(1).context().current_metadata(),
                     None,
                     Some(&last),
                     &promises,
@@ -75,7 +75,7 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
             set_full(false);
             let reproposed = rounds
                 .reproposal(
-                    cluster.node(1).context().epoch(),
+                    &cluster.node(1).context().current_metadata(),
                     None,
                     Some(&last),
                     &promises,

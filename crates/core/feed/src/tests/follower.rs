@@ -1,0 +1,134 @@
+//! Tests of the choice of segments, and of cursors that do not match the log.
+
+use super::*;
+
+/// Returns a log with one change for each feed time and epoch of the last TRUNCATE.
+fn log_of(appends: &[(u64, u64)]) -> Log {
+    let mut log = Log::default();
+    for &(now_micros, epoch) in appends {
+        log.publish(
+            &batch_of([change(now_micros, epoch, b"")]),
+            AppendContext {
+                now_micros,
+                truncated: Epoch(epoch),
+                ..CONTEXT
+            },
+        );
+    }
+    log
+}
+
+fn follow(cursor: Cursor, streams: [&[(u64, u64)]; 2]) -> Follower {
+    let mut follower = Follower::new(cursor);
+    for (stream, log) in (0..).zip(streams.map(log_of)) {
+        follower.on_head(stream, log.head());
+        assert_eq!(
+            follower.on_segments(stream, log.segments_after(0), false),
+            Ok(true)
+        );
+    }
+    follower
+}
+
+/// Delivers the next segments, and returns their feed times.
+fn deliver(follower: &mut Follower, bytes_max: usize) -> Vec<u64> {
+    let Next::Segments(segments) = follower.next(bytes_max) else {
+        panic!("the next event is a TRUNCATE")
+    };
+    for (stream, segment) in &segments {
+        follower.advance(*stream, segment.end);
+    }
+    segments
+        .iter()
+        .map(|(_, segment)| segment.end.time)
+        .collect()
+}
+
+#[test]
+fn oldest_segments_come_first_and_a_page_has_at_least_one() {
+    let mut follower = follow(first_cursor(2), [&[(20, 0), (40, 0)], &[(10, 0), (30, 0)]]);
+    assert_eq!(deliver(&mut follower, 0), [10]);
+    assert_eq!(follower.oldest_pending(), Some(20));
+    assert_eq!(deliver(&mut follower, usize::MAX), [20, 30, 40]);
+    assert_eq!(follower.oldest_pending(), None);
+}
+
+#[test]
+fn stream_waits_at_a_truncation_for_the_others() {
+    let mut follower = follow(first_cursor(2), [&[(10, 0), (20, 5)], &[(30, 0)]]);
+    assert_eq!(deliver(&mut follower, usize::MAX), [10, 30]);
+    assert_eq!(
+        (follower.has_work(), follower.complete_before()),
+        (false, None)
+    );
+    let mut idle = log_of(&[(30, 0)]);
+    let outdated = idle.head();
+    idle.publish(
+        &Batch::default(),
+        AppendContext {
+            truncated: Epoch(5),
+            ..CONTEXT
+        },
+    );
+    follower.on_head(1, idle.head());
+    follower.on_head(1, outdated);
+    assert_eq!(follower.next(0), Next::Truncate(Epoch(5)));
+    follower.cursor.truncated = Epoch(5);
+    assert_eq!(deliver(&mut follower, usize::MAX), [20]);
+}
+
+#[test]
+fn consumer_that_begins_after_a_truncation_skips_the_truncated_changes() {
+    let cursor = Cursor {
+        truncated: Epoch(5),
+        ..first_cursor(2)
+    };
+    assert_eq!(
+        deliver(
+            &mut follow(cursor, [&[(10, 5)], &[(20, 0), (30, 5)]]),
+            usize::MAX
+        ),
+        [10, 30]
+    );
+}
+
+#[test]
+fn unfinished_lookup_precedes_the_other_streams() {
+    let cursor = Cursor {
+        lookup: Some(Resume {
+            stream: 1,
+            after: None,
+        }),
+        ..first_cursor(2)
+    };
+    assert_eq!(
+        deliver(&mut follow(cursor, [&[(10, 0)], &[(20, 0)]]), usize::MAX),
+        [20]
+    );
+}
+
+#[test]
+fn cursor_from_a_lost_part_of_the_log_has_diverged() {
+    let log = log_of(&[(10, 0), (20, 0)]);
+    let at = |offset, time| {
+        Follower::new(Cursor {
+            streams: vec![(0, Place { offset, time })],
+            ..first_cursor(1)
+        })
+    };
+    assert_eq!(at(2, 20).on_current_head(0, log.head()), Ok(()));
+    assert_eq!(
+        at(3, 30).on_current_head(0, log.head()),
+        Err(FeedError::Diverged)
+    );
+    assert_eq!(
+        at(2, 19).on_current_head(0, log.head()),
+        Err(FeedError::Diverged)
+    );
+    for time in [5, 15] {
+        assert_eq!(
+            at(1, time).on_segments(0, log.segments_after(time), true),
+            Err(FeedError::Diverged)
+        );
+    }
+}

@@ -1,0 +1,325 @@
+//! Tests the decoding of the writes in a change feed, their masks, and the lookup of their current rows.
+
+use crate::support::TestDb;
+use bytes::Bytes;
+use quorate_cluster::{Column, TableSchema};
+use quorate_data::{Mutation, ReadCommand, ReadTarget};
+use quorate_query::changes::{
+    CellChange, ChangeDecoder, Element, PartitionChange, lacks, touched_slices,
+};
+use quorate_query::{Found, Plan, RowPlan};
+use quorate_types::NowInSeconds;
+use quorate_value::CqlType;
+use quorate_value::text::format_text;
+
+fn database() -> TestDb {
+    TestDb::with(&[
+        "CREATE TYPE pair (x int, y text)",
+        "CREATE TABLE t (k int, a int, b int, s int STATIC, l list<int>, m map<text, int>, n set<decimal>, u pair, v text, PRIMARY KEY (k, a, b)) WITH CLUSTERING ORDER BY (a ASC, b DESC) AND cdc = true",
+    ])
+}
+
+/// Returns the mutation of a statement without applying it.
+fn mutation(db: &mut TestDb, text: &str) -> Mutation {
+    db.micros += 1;
+    let plan = db.prepare(text).unwrap().plan;
+    let writes = db.in_context(&[], |context| match &plan {
+        Plan::Rows(RowPlan::Modify(modify)) => modify.bind(context, &Found::default()),
+        Plan::Rows(RowPlan::Batch(batch)) => batch.bind(context, &Found::default()),
+        _ => panic!("{text} is not a write"),
+    });
+    writes.unwrap().mutations.remove(0)
+}
+
+fn decode<'a>(
+    db: &'a TestDb,
+    write: &Mutation,
+) -> (&'a TableSchema, ChangeDecoder<'a>, PartitionChange) {
+    let table = db.metadata.table_by_id(write.table).unwrap();
+    let decoder = ChangeDecoder::new(&db.metadata, table, db.actor);
+    let change = decoder.decode(&write.key, &write.entries).unwrap();
+    (table, decoder, change)
+}
+
+fn value_text(cql_type: &CqlType, value: Option<&Bytes>) -> String {
+    value.map_or("null".to_owned(), |value| format_text(cql_type, value))
+}
+
+fn values_text(columns: &[Column], values: &[Option<Bytes>]) -> String {
+    let texts = columns
+        .iter()
+        .zip(values)
+        .map(|(column, value)| value_text(&column.cql_type, value.as_ref()));
+    texts.collect::<Vec<_>>().join(" ")
+}
+
+fn cell_text(column: &Column, cell: &CellChange) -> String {
+    let (element, value_type) = match (&cell.element, &column.cql_type) {
+        (Element::Whole, whole) => (String::new(), whole),
+        (Element::Key(key), CqlType::Map(of_key, value)) => {
+            (format!("[{}]", format_text(of_key, key)), &**value)
+        }
+        (Element::Key(key), CqlType::Set(element)) => {
+            (format!("[{}]", format_text(element, key)), &**element)
+        }
+        (Element::Position(_), CqlType::List(element)) => ("[]".to_owned(), &**element),
+        (Element::Field(index), CqlType::UserType(of)) => {
+            (format!(".{}", of.fields[*index].0), &of.fields[*index].1)
+        }
+        other => panic!("the element does not suit its column: {other:?}"),
+    };
+    format!(
+        "{}{element}={}",
+        column.name,
+        value_text(value_type, cell.value.as_ref())
+    )
+}
+
+fn shown(db: &TestDb, write: &Mutation) -> String {
+    let (table, _, change) = decode(db, write);
+    let mut words = vec![values_text(table.partition_key(), &change.key)];
+    words.extend(change.deleted_at.map(|_| "deleted".to_owned()));
+    for range in &change.ranges {
+        let [start, end] =
+            [&range.start, &range.end].map(|bound| values_text(table.clustering(), &bound.prefix));
+        let open = if range.start.is_inclusive { '[' } else { '(' };
+        let close = if range.end.is_inclusive { ']' } else { ')' };
+        words.push(format!("{open}{start}..{end}{close}"));
+    }
+    for row in &change.rows {
+        words.push(
+            row.clustering
+                .as_ref()
+                .map_or("static:".to_owned(), |values| {
+                    format!("<{}>", values_text(table.clustering(), values))
+                }),
+        );
+        words.extend(row.deleted_at.map(|_| "deleted".to_owned()));
+        words.extend(row.marker.map(|_| "inserted".to_owned()));
+        words.extend(
+            row.cells
+                .iter()
+                .map(|cell| cell_text(&table.columns()[cell.column], cell)),
+        );
+    }
+    words.join(" ")
+}
+
+/// Checks each line `statement => change`. `ROW` stands for the key of one row.
+fn check(db: &mut TestDb, script: &str) {
+    for line in script.lines() {
+        let (statement, expected) = line.split_once(" => ").unwrap();
+        let write = mutation(db, &statement.replace("ROW", "k = 1 AND a = 2 AND b = 3"));
+        assert_eq!(shown(db, &write), expected, "{statement}");
+    }
+}
+
+fn lookup(db: &TestDb, write: &Mutation) -> ReadCommand {
+    ReadCommand {
+        slices: touched_slices(&write.entries),
+        ..ReadCommand::all_of(
+            (write.table, write.epoch),
+            ReadTarget::Partition(write.key.clone()),
+            NowInSeconds(db.now),
+            u32::MAX,
+        )
+    }
+}
+
+fn current(db: &TestDb, write: &Mutation) -> String {
+    let (table, decoder, mut change) = decode(db, write);
+    for stored in &db.reply(&lookup(db, write)).partitions {
+        decoder
+            .add_current(&mut change, &stored.entries, NowInSeconds(db.now))
+            .unwrap();
+    }
+    let rows = change.rows.iter().map(|row| {
+        row.current.as_ref().map_or("absent".to_owned(), |values| {
+            values_text(table.columns(), values)
+        })
+    });
+    rows.collect::<Vec<_>>().join(" / ")
+}
+
+#[test]
+fn change_has_only_the_written_cells_and_elements() {
+    check(
+        &mut database(),
+        "INSERT INTO t (k, a, b) VALUES (1, 2, 3) => 1 <2 3> inserted
+         UPDATE t SET s = 4, v = null WHERE ROW => 1 static: s=4 <2 3> v=null
+         UPDATE t SET v = '' WHERE ROW => 1 <2 3> v=
+         UPDATE t SET l = [7, 6], m = {'p': 1} WHERE ROW => 1 <2 3> l=null l[]=7 l[]=6 m=null m[p]=1
+         UPDATE t SET l = l + [5], m = m - {'p'} WHERE ROW => 1 <2 3> l[]=5 m[p]=null
+         UPDATE t SET n = n + {1.50}, n = n - {2} WHERE ROW => 1 <2 3> n[1.50]=1.50 n[2]=null
+         UPDATE t SET u.y = 'z', u.x = null WHERE ROW => 1 <2 3> u.x=null u.y=z",
+    );
+}
+
+#[test]
+fn deletions_have_their_bounds_in_clustering_order() {
+    check(
+        &mut database(),
+        "DELETE FROM t WHERE k = 1 => 1 deleted
+         DELETE FROM t WHERE ROW => 1 <2 3> deleted
+         DELETE FROM t WHERE k = 1 AND a = 2 => 1 [2..2]
+         DELETE FROM t WHERE k = 1 AND a > 2 => 1 (2..]
+         DELETE FROM t WHERE k = 1 AND a < 2 => 1 [..2)
+         DELETE FROM t WHERE k = 1 AND a = 2 AND b > 3 AND b <= 9 => 1 [2 9..2 3)
+         DELETE FROM t WHERE k = 1 AND a = 2 AND b < 9 => 1 (2 9..2]",
+    );
+}
+
+#[test]
+fn keys_keep_their_written_form_and_cells_their_times() {
+    let mut db = TestDb::with(&[
+        "CREATE TABLE t (k int, j text, c decimal, m map<decimal, int>, PRIMARY KEY ((k, j), c))",
+    ]);
+    let write = mutation(
+        &mut db,
+        "INSERT INTO t (k, j, c, m) VALUES (1, 'j', 2.50, {1.0: 3}) USING TIMESTAMP 77 AND TTL 9",
+    );
+    assert_eq!(shown(&db, &write), "1 j <2.50> inserted m=null m[1.0]=3");
+    let cells = decode(&db, &write).2.rows.remove(0).cells;
+    let times: Vec<_> = cells
+        .iter()
+        .map(|cell| (cell.timestamp, cell.expiring.map(|it| it.expiry)))
+        .collect();
+    assert_eq!(times, [(76, None), (77, Some(db.now + 9))]);
+}
+
+#[test]
+fn dropped_column_is_omitted_even_after_it_is_added_again() {
+    let mut db = database();
+    let write = mutation(
+        &mut db,
+        "UPDATE t SET l = [1], v = 'x' WHERE k = 1 AND a = 2 AND b = 3",
+    );
+    for statement in ["ALTER TABLE t DROP l", "ALTER TABLE t ADD l list<int>"] {
+        db.ok(statement);
+        assert_eq!(shown(&db, &write), "1 <2 3> v=x");
+    }
+}
+
+#[test]
+fn masks_hide_keys_bounds_elements_and_current_rows() {
+    let mut db = database();
+    for column in ["k", "b", "m", "n", "u"] {
+        db.ok(&format!("ALTER TABLE t ALTER {column} MASKED WITH DEFAULT"));
+    }
+    db.ok("ALTER TABLE t ALTER v MASKED WITH mask_inner(1, null)");
+    db.ok("CREATE ROLE clerk WITH LOGIN = true");
+    db.actor = Some("clerk");
+    check(
+        &mut db,
+        "UPDATE t SET m = {'p': 1, 'q': 2}, l = l + [5] WHERE ROW => 0 <2 0> l[]=5 m={}
+         UPDATE t SET m = m - {'p'}, n = n + {1, 2} WHERE ROW => 0 <2 0> m={} n={}
+         UPDATE t SET u.x = 5 WHERE ROW => 0 <2 0> u={x: 0, y: '****'}
+         DELETE FROM t WHERE k = 1 AND a = 2 AND b < 9 => 0 (2 0..2]",
+    );
+    let write = mutation(
+        &mut db,
+        "UPDATE t USING TTL 9 SET v = 'secret' WHERE k = 1 AND a = 2 AND b = 3",
+    );
+    db.apply(std::slice::from_ref(&write));
+    assert_eq!(shown(&db, &write), "0 <2 0> v=s*****");
+    assert_eq!(current(&db, &write), db.rows("SELECT * FROM t"));
+    db.ok("GRANT UNMASK ON t TO clerk");
+    assert_eq!(shown(&db, &write), "1 <2 3> v=secret");
+}
+
+#[test]
+fn lookup_finds_a_missing_write_and_the_rows_that_survive_a_deletion() {
+    let mut db = TestDb::with(&[
+        "CREATE TABLE t (k int, c int, s int STATIC, v int, w int, PRIMARY KEY (k, c))",
+    ]);
+    for (statement, is_new, expected) in [
+        ("UPDATE t SET s = 9 WHERE k = 1", true, "1 null 9 null null"),
+        (
+            "UPDATE t SET v = 5 WHERE k = 1 AND c IN (1, 2)",
+            true,
+            "1 1 null 5 null / 1 2 null 5 null",
+        ),
+        (
+            "UPDATE t SET w = 6 WHERE k = 1 AND c = 2",
+            true,
+            "1 2 null 5 6",
+        ),
+        (
+            "UPDATE t USING TIMESTAMP 1 SET w = 7 WHERE k = 1 AND c = 2",
+            false,
+            "1 2 null 5 6",
+        ),
+        ("DELETE v FROM t WHERE k = 1 AND c = 1", true, "absent"),
+        (
+            "BEGIN BATCH USING TIMESTAMP 2 DELETE FROM t WHERE k = 1 AND c < 2; DELETE FROM t WHERE k = 1 AND c > 0; APPLY BATCH",
+            true,
+            "1 2 null 5 6",
+        ),
+        (
+            "DELETE FROM t USING TIMESTAMP 3 WHERE k = 1",
+            true,
+            "1 null 9 null null / 1 2 null 5 6",
+        ),
+        ("DELETE FROM t WHERE k = 1", true, ""),
+        (
+            "UPDATE t USING TIMESTAMP 4 SET w = 7 WHERE k = 1 AND c = 2",
+            false,
+            "absent",
+        ),
+    ] {
+        let write = mutation(&mut db, statement);
+        let command = lookup(&db, &write);
+        assert_eq!(
+            lacks(&command, &db.reply(&command), &write),
+            is_new,
+            "{statement}"
+        );
+        db.apply(std::slice::from_ref(&write));
+        assert!(!lacks(&command, &db.reply(&command), &write), "{statement}");
+        assert_eq!(current(&db, &write), expected, "{statement}");
+    }
+}
+
+#[test]
+fn altered_user_type_is_a_schema_change_of_the_feed() {
+    let mut db = database();
+    db.ok("ALTER TYPE pair ADD z int");
+    assert_eq!(
+        db.metadata.table("ks", "t").unwrap().epoch,
+        db.metadata.epoch
+    );
+    check(&mut db, "UPDATE t SET u.z = 4 WHERE ROW => 1 <2 3> u.z=4");
+    db.ok("DROP TABLE t");
+    db.ok("DROP TYPE pair");
+}
+
+#[test]
+fn log_is_read_only_and_counters_and_views_have_no_feed() {
+    let mut db = database();
+    db.ok("CREATE TABLE base (k int PRIMARY KEY, v int) WITH cdc = true");
+    db.ok("CREATE MATERIALIZED VIEW by_v AS SELECT * FROM base WHERE k IS NOT NULL AND v IS NOT NULL PRIMARY KEY (v, k)");
+    for (statement, expected) in [
+        (
+            "DELETE FROM t_scylla_cdc_log WHERE \"cdc$stream_id\" = 0x00",
+            "is read-only",
+        ),
+        ("TRUNCATE t_scylla_cdc_log", "is read-only"),
+        ("DROP TABLE t_scylla_cdc_log", "is read-only"),
+        (
+            "ALTER TABLE t_scylla_cdc_log WITH cdc = true",
+            "is read-only",
+        ),
+        ("CREATE INDEX ON t_scylla_cdc_log (v)", "is read-only"),
+        (
+            "CREATE TABLE c (k int PRIMARY KEY, n counter) WITH cdc = true",
+            "cannot have both counters and a change feed",
+        ),
+        (
+            "ALTER MATERIALIZED VIEW by_v WITH cdc = true",
+            "A materialized view cannot have a change feed",
+        ),
+    ] {
+        let error = db.error(statement);
+        assert!(error.contains(expected), "{statement}: {error}");
+    }
+}
