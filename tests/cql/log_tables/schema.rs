@@ -102,6 +102,8 @@ fn schema_dump_recreates_the_feed_and_its_read_only_log() -> anyhow::Result<()> 
             plan.concat().contains("computed from the change feed"),
             "{plan:?}"
         );
+        let explain = format!("EXPLAIN CONSISTENCY SELECT * FROM {LOG}");
+        fails_with(execute(&node, &explain).await, "cannot be used on the log")?;
         let estimates = select(
             &node,
             "* FROM system.size_estimates WHERE keyspace_name = 'ks'",

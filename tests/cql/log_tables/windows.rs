@@ -161,7 +161,7 @@ fn consecutive_windows_miss_no_change() -> anyhow::Result<()> {
         let writer = create_schema(
             cluster,
             3,
-            "CREATE TABLE ks.t (k int PRIMARY KEY) WITH cdc = true",
+            "CREATE TABLE ks.t (k int PRIMARY KEY) WITH cdc = {'enabled': true, 'streams': 2}",
         )
         .await?;
         let is_reading = Cell::new(true);

@@ -511,6 +511,11 @@ impl<W: World> Executor<W> {
                 "a load cannot run as a statement".to_owned(),
             )),
             Plan::Explain(plan) => Box::pin(self.explain(request, plan, values, names)).await,
+            Plan::ExplainConsistency(RowPlan::Select(select))
+                if select.table().id.is_feed_log() =>
+            {
+                Err(log_table::no_consistency())
+            }
             Plan::ExplainConsistency(rows) => {
                 let response =
                     Box::pin(self.run_rows(request, cached, rows, values, names)).await?;

@@ -55,6 +55,13 @@ pub(super) async fn log_reads<W: World>(
     results
 }
 
+/// Returns the error for `EXPLAIN CONSISTENCY`.
+pub(super) fn no_consistency() -> RequestError {
+    RequestError::Invalid(
+        "EXPLAIN CONSISTENCY cannot be used on the log of a change feed, whose rows do not depend on the consistency level".to_owned(),
+    )
+}
+
 /// Returns metadata that has the time of the generation, which is recorded just after the first feed. A Go client that
 /// once finds no generation ignores any that is dated before its start.
 pub(super) async fn wait_for_generation<W: World>(

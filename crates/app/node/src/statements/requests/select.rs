@@ -165,7 +165,11 @@ impl<W: World> Executor<W> {
                 held.resize(bytes)?;
             }
         }
-        if request.wants_receipt && receipt.is_none() && system_table.is_none() {
+        if request.wants_receipt
+            && receipt.is_none()
+            && system_table.is_none()
+            && !read.table.id.is_feed_log()
+        {
             // The statement selects no partition, as with `IN ()`.
             receipt = Some(Box::new(Receipt {
                 parts: 0,
