@@ -36,9 +36,9 @@ async fn create_feed(cluster: &Cluster, keyspace: &str, factor: u8) -> anyhow::R
     Ok(())
 }
 
-/// Overwrites one row with 2 MiB that cannot be compressed.
+/// Overwrites one row with 1.5 MiB that cannot be compressed.
 async fn write_large(cluster: &Cluster) -> anyhow::Result<()> {
-    let values = vec![wire(Random::new(1).bytes(2 << 20))];
+    let values = vec![wire(Random::new(1).bytes(3 << 19))];
     cluster
         .direct(1)?
         .execute(
