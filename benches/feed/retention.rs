@@ -1,12 +1,14 @@
 //! Disk space, memory and CPU time over ten retention periods.
 
 use crate::setup::Bench;
+use anyhow::Context;
 use quorate_benches::{Run, Table};
 use quorate_types::ConsistencyLevel::Quorum;
+use std::num::NonZeroU32;
 
 const TTL_SECS: u64 = 60;
 const PERIODS: usize = 10;
-const WRITES_PER_SECOND: f64 = 2_000.0;
+const WRITES_PER_SECOND: u32 = 2_000;
 /// The rows are overwritten, so that only the feed can grow.
 const ROWS: u64 = 10_000;
 /// Small caches and a small commit log are full after the first periods.
@@ -20,6 +22,11 @@ const MIB: f64 = 1_048_576.0;
 
 pub(crate) fn measure(run: &Run) -> anyhow::Result<()> {
     let period = run.seconds(TTL_SECS)?;
+    let rate = std::env::var("QUORATE_BENCH_RATE")
+        .map_or(Ok(WRITES_PER_SECOND), |text| {
+            text.parse().map(NonZeroU32::get)
+        })
+        .context("QUORATE_BENCH_RATE must be a positive number")?;
     let mut bench = Bench::start(SETTINGS)?;
     let cdc = format!("{{'enabled': true, 'ttl': {TTL_SECS}}}");
     let mut writer = bench.table("bench.feed", &cdc, Quorum)?;
@@ -37,7 +44,7 @@ pub(crate) fn measure(run: &Run) -> anyhow::Result<()> {
     );
     let mut samples = Vec::new();
     for number in 1..=PERIODS {
-        let cost = bench.cost(|| writer.pace(WRITES_PER_SECOND, period, |serial| serial % ROWS))?;
+        let cost = bench.cost(|| writer.pace(rate.into(), period, |serial| serial % ROWS))?;
         let cluster = &bench.cluster;
         let sample = [
             cluster.table_bytes("bench", "feed_scylla_cdc_log")? as f64 / MIB,
