@@ -19,6 +19,7 @@ pub(crate) async fn next_changes<W: World>(
     consumer::wait(&executor.feeds, subscription).await;
     let _guard = executor.admit(subscription.options.share.as_ref())?;
     let metadata = executor.context.current_metadata();
+    consumer::check_epoch(&metadata, subscription)?;
     let table = metadata
         .table(&subscription.keyspace, &subscription.table)
         .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
