@@ -51,12 +51,12 @@ impl Heads {
         (now.since(confirmed_at) < HEAD_AGE_MAX).then_some(head)
     }
 
-    /// Returns the feed time of a stream's last known append.
-    pub(super) fn last_time(&self, stream: StreamId) -> u64 {
+    /// Returns the horizon of a stream's last known head.
+    pub(super) fn last_horizon(&self, stream: StreamId) -> u64 {
         let head = lock(&self.streams)
             .get(&stream)
             .and_then(|known| known.head);
-        head.map_or(0, |(head, _)| head.time)
+        head.map_or(0, |(head, _)| head.horizon)
     }
 
     /// Asks the sequencer for one head whose horizon and time reach `micros`. The caller repeats this while it waits.

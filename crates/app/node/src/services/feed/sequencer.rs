@@ -182,12 +182,12 @@ impl<W: World> Sequencer<W> {
                     continue;
                 }
                 let key = (*table, summary.outbox);
-                let head_time = self
+                let horizon = self
                     .service
                     .heads
-                    .last_time((feed.log, summary.outbox.stream));
+                    .last_horizon((feed.log, summary.outbox.stream));
                 let mut takeover = earlier.remove(&key).unwrap_or_default();
-                if takeover.is_due(summary.oldest_micros, head_time, context.now()) {
+                if takeover.is_due(summary.oldest_micros, horizon, context.now()) {
                     neglected.insert(key);
                 }
                 self.takeovers.insert(key, takeover);
