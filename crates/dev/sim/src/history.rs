@@ -491,7 +491,6 @@ impl History {
 
     /// Records that a node has made a mutation durable, if the node is one of its replicas.
     pub fn note_stored(&mut self, mutation: &Mutation, host: HostId, at: u64) {
-        self.feeds.note_stored(mutation, host, at);
         let place = integer(&mutation.key).zip(timestamp_of(mutation));
         let Some((partition, timestamp)) = place else {
             return;

@@ -291,10 +291,10 @@ fn assert_most_restores_succeed(reports: &[Report]) {
 /// seeds, which takes longer. With `--nocapture`, it prints the seeds that it has found.
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
-        InjectedBug::TakeOldPlans | InjectedBug::SkipReadRepair | InjectedBug::FailedAfterSend => 2,
+        InjectedBug::TakeOldPlans | InjectedBug::FailedAfterSend => 2,
         InjectedBug::KeepRanges | InjectedBug::KeepShardId => 5,
         InjectedBug::DeleteViewEntriesNow => 6,
-        InjectedBug::CountReplicaTwice => 7,
+        InjectedBug::CountReplicaTwice => 3,
         InjectedBug::HideCorruptFile => 8,
         InjectedBug::SkipIndexCandidates
         | InjectedBug::DateWritesEarly
@@ -303,7 +303,7 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
         InjectedBug::CountAllDatacenters => 10,
         InjectedBug::ManifestWithoutData | InjectedBug::SkipDrain => 12,
         InjectedBug::DropIdempotencyKeys => 23,
-        InjectedBug::LosePromises => 28,
+        InjectedBug::LosePromises | InjectedBug::SkipReadRepair => 28,
         _ => 0,
     }
 }

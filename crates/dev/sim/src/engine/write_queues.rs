@@ -234,6 +234,7 @@ impl SimEngine {
         for job in jobs {
             if let Effect::Write(mutation) = &job.effect {
                 history.note_stored(mutation, self.0.host, now);
+                history.feeds.note_stored(mutation, self.0.host, now);
                 lock(&self.0.receipts)
                     .copies
                     .note_stored(self.0.host, mutation, now);

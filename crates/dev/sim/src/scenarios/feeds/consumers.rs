@@ -27,6 +27,9 @@ impl FeedScript {
     pub(crate) async fn replica_lacks_bodies(&self) -> Result<usize, String> {
         let [sequencer, second, lagging] = self.log_replicas()?;
         let network = self.cluster.network();
+        // A later start would repair the segments while it looks for the oldest.
+        let consumer = self.consumer(Start::Oldest, false);
+        consumer.catch_up(lagging).await?;
         self.cluster.crash(lagging);
         network.drop_if(|_, _, request| {
             matches!(request, PeerRequest::Mutate(bytes) if Mutation::peek(bytes).is_ok_and(|(table, ..)| table.is_feed_log()))
@@ -41,12 +44,11 @@ impl FeedScript {
         self.cluster.crash(sequencer);
         self.write(second, Quorum).await?;
         self.runner.sleep(MOMENT).await;
-        let consumer = self.consumer(Start::Oldest, false);
         consumer.catch_up(lagging).await?;
         self.check(vec![consumer]).await
     }
 
-    async fn published_ids(&self, node: NodeIndex) -> Result<Vec<ChangeId>, String> {
+    pub(super) async fn published_ids(&self, node: NodeIndex) -> Result<Vec<ChangeId>, String> {
         let consumer = self.consumer(Start::Oldest, false);
         consumer.catch_up(node).await?;
         Ok(consumer
@@ -199,8 +201,20 @@ impl FeedScript {
             matches!(disabled, Err(FeedError::Disabled(_))),
             "a disabled feed is read",
         );
+        self.heal().await?;
+        self.cluster
+            .network()
+            .drop_if(|from, to, _| from == 1 || to == 1);
         self.execute(0, &enabling_statement(self.plan, FeedTable::Plain))
             .await?;
+        self.runner.sleep(MOMENT).await;
+        let new = self.consumer(Start::Oldest, false);
+        new.catch_up(0).await?;
+        let behind = new.read(1, 1, false, 15 * MOMENT).await;
+        self.require(
+            matches!(behind, Err(FeedError::Request(RequestError::Overloaded(_)))),
+            "a node that does not know the feed yet stops its consumer",
+        );
         self.heal().await?;
         let foreign = old.read(2, 1, false, 5 * MOMENT).await;
         self.require(

@@ -6,9 +6,18 @@ use crate::plan::NodeIndex;
 use crate::scenarios::MOMENT;
 use crate::workload::topology::remove_node;
 use futures_util::future::join;
+use quorate_data::field::Field;
+use quorate_feed::Request;
 use quorate_internode::PeerRequest;
 use quorate_types::ConsistencyLevel::{One, Quorum};
 use std::time::Duration;
+
+/// Enough writes to span several passes.
+const LATER_WRITES: usize = 16;
+
+fn pulls_outboxes(request: &PeerRequest) -> bool {
+    matches!(request, PeerRequest::Feed(bytes) if Request::parse(bytes).is_some_and(|request| !request.pulls.is_empty()))
+}
 
 impl FeedScript {
     pub(super) async fn wait_for_held_message(&self) {
@@ -28,7 +37,7 @@ impl FeedScript {
             .network()
             .hold_back(|from, request| from == 0 && is_write(request));
         let later_writes = async {
-            for _ in 0..16 {
+            for _ in 0..LATER_WRITES {
                 self.send(write.clone(), &[1]).await?;
                 self.runner.sleep(Duration::from_millis(50)).await;
             }
@@ -36,6 +45,11 @@ impl FeedScript {
         };
         let (late, later) = join(self.send(write.clone(), &[0]), later_writes).await;
         late.and(later)?;
+        let published = self.published_ids(1).await?.len();
+        self.require(
+            published == 1 + LATER_WRITES,
+            "the next pass omits the late change",
+        );
         self.check(Vec::new()).await
     }
 
@@ -79,11 +93,13 @@ impl FeedScript {
         self.write(second, Quorum).await?;
         self.runner.sleep(PASSES).await;
         network.drop_if(move |from, to, request| {
-            [from, to].contains(&sequencer)
-                && matches!(
-                    request,
-                    PeerRequest::Metadata(_) | PeerRequest::MetadataSnapshot
-                )
+            // No other node may take over.
+            from != sequencer && pulls_outboxes(request)
+                || [from, to].contains(&sequencer)
+                    && matches!(
+                        request,
+                        PeerRequest::Metadata(_) | PeerRequest::MetadataSnapshot
+                    )
         });
         // The statement takes effect, but may report the node that has not confirmed it.
         drop(self.execute(second, TRUNCATE).await);

@@ -78,7 +78,7 @@ fn check_disk(cluster: &Cluster, index: NodeIndex, members: &[NodeIndex]) -> Res
     Ok(())
 }
 
-/// Reads every partition that a client has tried to write.
+/// Reads a whole table. A serial read cannot scan, so it visits each partition that a client has tried to write.
 async fn read_table(
     cluster: &Cluster,
     node: NodeIndex,
@@ -92,8 +92,16 @@ async fn read_table(
         .flat_map(|write| write.partitions.clone())
         .collect();
     let mut contents = Contents::new();
-    for k in partitions {
-        let text = format!("SELECT k, c, amount FROM ks.{} WHERE k = {k}", table.name());
+    let filters = if level.is_serial() {
+        partitions
+            .iter()
+            .map(|k| format!(" WHERE k = {k}"))
+            .collect()
+    } else {
+        vec![String::new()]
+    };
+    for filter in filters {
+        let text = format!("SELECT k, c, amount FROM ks.{}{filter}", table.name());
         let mut options = Options {
             consistency: Some(level),
             ..Options::default()
@@ -102,11 +110,12 @@ async fn read_table(
             let ask = |node| execute(node, false, text.clone(), Vec::new(), options.clone());
             let page = rows_of(cluster.request(node, CLIENT_TIMEOUT, ask).await)
                 .map_err(|why| format!("without faults, '{text}' ended as {why}"))?;
-            contents.extend(
-                page.rows
-                    .iter()
-                    .filter_map(|row| Some(((k, integer_at(row, 1)?), integer_at(row, AMOUNT)?))),
-            );
+            contents.extend(page.rows.iter().filter_map(|row| {
+                Some((
+                    (integer_at(row, 0)?, integer_at(row, 1)?),
+                    integer_at(row, AMOUNT)?,
+                ))
+            }));
             options.paging_state = page.paging_state;
             if options.paging_state.is_none() {
                 break;
