@@ -3,6 +3,7 @@
 mod access;
 mod command;
 mod driver;
+mod edges;
 mod mirror;
 mod replication;
 

@@ -44,6 +44,7 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
         .as_ref()
         .and_then(CursorFile::saved)
         .or_else(|| args.cursor.clone());
+    let is_resuming = cursor.is_some();
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
 
@@ -61,10 +62,19 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
         (&mut written).await??;
         match result {
             Ok(()) => Ok(ExitCode::SUCCESS),
-            Err(error) if error.is_position_lost() => {
+            Err(error)
+                if error.is_position_lost()
+                    || is_resuming && matches!(error, ChangeError::NoFeed(_)) =>
+            {
                 note(&format!("error: {error}"));
                 Ok(ExitCode::from(POSITION_LOST))
             }
+            Err(error @ ChangeError::MalformedCursor(_)) => match &args.cursor_file {
+                Some(path) => {
+                    Err(error).with_context(|| format!("cannot resume from {}", path.display()))
+                }
+                None => Err(error.into()),
+            },
             Err(error) => Err(error.into()),
         }
     };

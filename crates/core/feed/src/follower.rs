@@ -20,6 +20,8 @@ pub enum Next {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 struct Lane {
     head: Option<Head>,
+    /// The first head whose horizon has reached the end of the subscription.
+    goal: Option<Head>,
     /// The segments that continue the cursor (**CF5**).
     queue: VecDeque<Segment>,
 }
@@ -196,6 +198,24 @@ impl Follower {
             (is_done && lane.queue.is_empty() && self.cursor.scan.is_none()).then_some(head.horizon)
         });
         horizons.min().flatten()
+    }
+
+    /// Returns whether every write that a quorum has acknowledged before `micros` has been delivered. Later appends do not
+    /// move that goal, because a slow consumer would never reach it.
+    pub fn has_reached(&mut self, micros: u64) -> bool {
+        for lane in &mut self.lanes {
+            lane.goal = lane
+                .goal
+                .or(lane.head.filter(|head| head.horizon >= micros));
+        }
+        self.cursor.scan.is_none()
+            && self.cursor.lookup.is_none()
+            && self.lanes().all(|(_, place, lane)| {
+                lane.goal.is_some_and(|goal| {
+                    goal.end.offset <= place.offset
+                        && goal.truncation.epoch <= self.cursor.truncated
+                })
+            })
     }
 
     /// Returns the approximate feed time of the oldest change that is known and has not been delivered.

@@ -45,7 +45,7 @@ mod tests {
                 let (oldest, horizon) = state_at(*second);
                 takeover.is_due(
                     oldest,
-                    head,
+                    horizon,
                     Monotonic::default().after(Duration::from_secs(*second)),
                 )
             })

@@ -124,6 +124,11 @@ fn schema_of(table: &TableSchema) -> proto::ChangeSchema {
             .iter()
             .map(Column::is_descending)
             .collect(),
+        column_dropped_at: table
+            .dropped_columns
+            .iter()
+            .map(|column| column.dropped_at)
+            .max(),
         streams: table.options.cdc.unwrap_or_default().streams.into(),
     }
 }

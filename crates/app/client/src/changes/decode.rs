@@ -81,6 +81,7 @@ impl Decoder {
                 kinds,
                 descending,
                 streams: schema.streams,
+                column_dropped_at: schema.column_dropped_at,
             }),
         })
     }

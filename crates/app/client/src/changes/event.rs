@@ -37,6 +37,8 @@ pub struct ChangeSchema {
     pub descending: Vec<String>,
     /// The number of streams of the feed.
     pub streams: u32,
+    /// When a column was last dropped, in microseconds since 1970. It may have been added again.
+    pub column_dropped_at: Option<i64>,
 }
 
 /// An event of a change feed.

@@ -50,6 +50,9 @@ impl Lines {
     }
 
     fn schema(&mut self, schema: &ChangeSchema) {
+        if let Some(micros) = schema.column_dropped_at {
+            self.key("column_dropped_at").put(micros);
+        }
         self.key("columns").objects(
             schema.columns.iter().zip(&schema.kinds),
             |out, (column, kind)| {

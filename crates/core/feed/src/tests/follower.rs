@@ -54,6 +54,16 @@ fn oldest_segments_come_first_and_a_page_has_at_least_one() {
 }
 
 #[test]
+fn later_appends_do_not_move_the_end_of_a_subscription() {
+    let mut follower = follow(first_cursor(2), [&[(10, 0)], &[(20, 0)]]);
+    assert!(!follower.has_reached(u64::MAX));
+    assert!(!follower.has_reached(0));
+    follower.on_head(0, log_of(&[(10, 0), (30, 0)]).head());
+    assert_eq!(deliver(&mut follower, usize::MAX), [10, 20]);
+    assert!(follower.has_work() && follower.has_reached(0));
+}
+
+#[test]
 fn stream_waits_at_a_truncation_for_the_others() {
     let mut follower = follow(first_cursor(2), [&[(10, 0), (20, 5)], &[(30, 0)]]);
     assert_eq!(deliver(&mut follower, usize::MAX), [10, 30]);

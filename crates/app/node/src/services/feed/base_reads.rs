@@ -3,9 +3,11 @@
 use super::log::Log;
 use super::outboxes::barrier_request;
 use crate::World;
+use crate::services::views::every_replica;
 use futures_util::future::try_join_all;
 use quorate_cluster::{ReadRepair, TableSchema};
 use quorate_coordinator::is_past_gc_grace;
+use quorate_data::reconcile::oldest_timestamp;
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget, Slice};
 use quorate_feed::{Record, Resume};
 use quorate_query::changes::{lacks, touched_slices};
@@ -82,7 +84,7 @@ impl<'a, W: World> BaseReads<'a, W> {
     pub(super) async fn scan(&self, resume: &Resume) -> Result<DataReply, RequestError> {
         let target = ReadTarget::Range(self.log.feed.id.tokens_of(resume.stream));
         let command = self.command(target, vec![Slice::everything()], resume.after.clone());
-        let level = crate::services::views::every_replica(self.log.metadata, &self.table);
+        let level = every_replica(self.log.metadata, &self.table);
         self.log
             .service
             .read(self.log.metadata, &self.table, level, command)
@@ -142,8 +144,8 @@ impl<'a, W: World> BaseReads<'a, W> {
         try_join_all(reads).await
     }
 
-    /// Returns the rows of a change if a quorum has it, and otherwise writes it. No further change would correct a sink
-    /// that got the older rows.
+    /// Returns the rows of a change if a quorum has it, and otherwise brings it there. No further change would correct a
+    /// sink that got the older rows.
     async fn bring_to_quorum(&self, record: &Record) -> Result<Option<DataReply>, RequestError> {
         let service = self.log.service;
         let reply = self.look_up(record, None).await?;
@@ -154,21 +156,57 @@ impl<'a, W: World> BaseReads<'a, W> {
             key: record.change.key.clone(),
             entries: record.change.entries.clone(),
         };
-        let created_millis = record.id.micros.min(record.end.time) / 1_000;
-        // The tombstone that has deleted an older write may be gone.
-        let is_too_old = is_past_gc_grace(
-            created_millis,
-            service.replica.grace_secs(&self.table),
-            service.context.clock.unix_millis(),
-        );
-        if is_too_old
-            || write.epoch < self.table.truncated
-            || !lacks(&self.lookup_of(record, None), &reply, &write)
+        let command = self.lookup_of(record, None);
+        if write.epoch < self.table.truncated
+            || !lacks(&command, &reply, &write)
             || ProtocolBug::RowsWithoutWriteBack.is_injected()
         {
             return Ok(Some(reply));
         }
-        service.write_late(&write, created_millis).await?;
+        // The change may be absent because it was purged together with its tombstone. Read repair copies it only if a
+        // replica still has it.
+        let metadata = self.log.metadata;
+        let repaired = service
+            .read(
+                metadata,
+                &self.table,
+                every_replica(metadata, &self.table),
+                command,
+            )
+            .await;
+        let may_be_elsewhere = metadata.movement.is_some()
+            || metadata.layout.changed > write.epoch
+            || self
+                .log
+                .feed
+                .losses
+                .values()
+                .any(|epoch| *epoch > write.epoch);
+        if !may_be_elsewhere
+            && repaired
+                .as_ref()
+                .is_ok_and(|reply| reply.stopped_at.is_none())
+        {
+            return Ok(None);
+        }
+        // A tombstone that covers the write is at least as recent as its oldest timestamp.
+        let timestamps = write
+            .entries
+            .iter()
+            .filter_map(|entry| oldest_timestamp(&entry.fragment).ok());
+        let created_micros = timestamps
+            .map(|micros| u64::try_from(micros).unwrap_or(0))
+            .fold(record.id.micros.min(record.end.time), u64::min);
+        let created_millis = created_micros / 1_000;
+        if is_past_gc_grace(
+            created_millis,
+            service.replica.grace_secs(&self.table),
+            service.context.clock.unix_millis(),
+        ) {
+            repaired?;
+        } else {
+            service.write_late(&write, created_millis).await?;
+        }
         Ok(None)
     }
 }

@@ -7,6 +7,7 @@ use super::base_reads::BaseReads;
 use super::heads::HEAD_AGE_MAX;
 use super::log::Log;
 use super::sequencer::SKEW_MICROS;
+use super::status::blocker;
 use crate::World;
 use futures_util::future::{join_all, select, try_join_all};
 use quorate_cluster::Metadata;
@@ -64,7 +65,7 @@ pub(crate) async fn wait<W: World>(service: &FeedService<W>, subscription: &mut 
                 service.heads.request((log, stream), end);
             }
         }
-        if follower.has_work() || end.is_some() && follower.complete_before() >= end {
+        if follower.has_work() || end.is_some_and(|end| follower.has_reached(end)) {
             return;
         }
         select(advanced, pin!(context.world.sleep(POLL_INTERVAL))).await;
@@ -77,7 +78,7 @@ pub(crate) async fn next_page<W: World>(
     subscription: &mut Subscription,
 ) -> Result<ChangePage, FeedError> {
     let mut page = page::PageBuilder::new(log, subscription);
-    let follower = if let Some(mut follower) = subscription.follower.take() {
+    let mut follower = if let Some(mut follower) = subscription.follower.take() {
         check_feed(log, &follower.cursor)?;
         if follower.cursor.scan.is_some() {
             page.add_scan(&mut follower.cursor).await?;
@@ -85,8 +86,8 @@ pub(crate) async fn next_page<W: World>(
             let failure = refresh(log, &mut follower).await?;
             page.add_next(&mut follower).await?;
             // A stream without a majority does not hold up the others.
-            if let Some(error) = failure.or_else(|| stall_of(log, subscription, &follower))
-                && page.events.is_empty()
+            if page.events.is_empty()
+                && let Some(error) = failure.or_else(|| stall_of(log, subscription, &follower))
             {
                 return Err(error.into());
             }
@@ -109,29 +110,35 @@ pub(crate) async fn next_page<W: World>(
         held: page.held,
         is_caught_up,
         is_last: subscription.stops_at_end
-            && is_caught_up
-            && complete_before >= Some(subscription.opened_micros),
+            && follower.has_reached(subscription.opened_micros)
+            && follower.cursor.epoch == log.metadata.epoch,
         cursor: subscription.follower.insert(follower).cursor.clone(),
     })
 }
 
-/// Returns the error for a subscription that cannot reach its end, because a stream does not advance.
+/// Returns the error for a subscription that waits for a stream that does not advance.
 fn stall_of<W: World>(
     log: &Log<'_, W>,
     subscription: &Subscription,
     follower: &Follower,
 ) -> Option<RequestError> {
-    let end = subscription.opened_micros;
-    let long_ago = log.service.now_micros().saturating_sub(STALL_MICROS);
-    if !subscription.stops_at_end || end > long_ago || follower.has_work() {
+    if follower.has_work() {
         return None;
     }
-    let (stream, _) = follower
-        .heads()
-        .into_iter()
-        .find(|(_, head)| head.is_some_and(|head| head.horizon < end && head.time < long_ago))?;
+    let end = subscription.opened_micros;
+    let long_ago = log.service.now_micros().saturating_sub(STALL_MICROS);
+    let (stream, _) = follower.heads().into_iter().find(|&(stream, head)| {
+        let is_blocked = blocker(log.service, log.metadata, log.base, log.feed, stream).is_some();
+        match head {
+            Some(head) if subscription.stops_at_end => {
+                head.horizon < end
+                    && (is_blocked || log.has_range_down(stream) || end.max(head.time) < long_ago)
+            }
+            _ => is_blocked,
+        }
+    })?;
     Some(RequestError::Overloaded(format!(
-        "stream {stream} of the change feed of {} does not advance; use another node, or run `quorate admin doctor`",
+        "stream {stream} of the change feed of {} is stalled, probably because too few replicas are up; run `quorate admin doctor`",
         log.base.full_name()
     )))
 }

@@ -76,6 +76,19 @@ impl<'a, W: World> Log<'a, W> {
         }
     }
 
+    /// Returns whether all replicas of some of a stream's partitions are down, and with them all copies of their outboxes.
+    pub(super) fn has_range_down(&self, stream: u8) -> bool {
+        let is_up = self.service.context.liveness_for(self.base.id);
+        let mut sets = self
+            .metadata
+            .parts_of(self.feed.id.tokens_of(stream))
+            .filter_map(|part| self.metadata.replicas_in(self.base.id, part.end()));
+        self.metadata
+            .present_nodes()
+            .any(|node| !is_up(node.host_id))
+            && sets.any(|set| set.all().all(|replica| !is_up(replica.host_id)))
+    }
+
     pub(super) fn expired(&self) -> FeedError {
         FeedError::Expired {
             ttl_secs: self.ttl_secs(),

@@ -1,6 +1,7 @@
 //! Serves this node's outboxes to sequencers, and waits for those of other nodes.
 
 use super::FeedService;
+use super::status::blocker;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use bytes::Bytes;
@@ -178,6 +179,17 @@ pub(crate) async fn drain<W: World>(
     let metadata = context.current_metadata();
     if metadata.feed_of(table).is_none() || ProtocolBug::TruncateWithOutbox.is_injected() {
         return true;
+    }
+    let is_blocked = metadata
+        .table_by_id(table)
+        .zip(metadata.feed_of(table))
+        .is_some_and(|(base, feed)| {
+            (0..feed.id.streams)
+                .any(|stream| blocker(service, &metadata, base, feed, stream).is_some())
+        });
+    if is_blocked {
+        // Only outboxes that are already empty can confirm, and writes are paused meanwhile.
+        deadline.0 = deadline.0.min(context.now().after(DRAIN_GRACE));
     }
     let confirmation = |host| async move {
         while !service

@@ -15,7 +15,7 @@ use quorate_data::outbox::{OutboxId, OutboxQuery};
 use quorate_engine::Engine;
 use quorate_feed::log::stream_key;
 use quorate_feed::{
-    Announcement, Appender, Batch, Collector, Head, Pull, Reply, Request, Takeover,
+    Announcement, Appender, Batch, ChangeId, Collector, Head, Pull, Reply, Request, Takeover,
 };
 use quorate_types::{Epoch, HostId, Monotonic, ProtocolBug, RequestError, TableId, Token};
 use std::collections::{BTreeMap, BTreeSet};
@@ -307,9 +307,13 @@ impl<W: World> Sequencer<W> {
             };
             // A failed append leaves its bodies behind, and may have timed out because of its size.
             let changes_max = changes_max >> stream.failures.min(8);
-            if let Some(batch) = stream.collector.take_batch(changes_max, is_quorum)
+            if let Some(mut batch) = stream.collector.take_batch(changes_max, is_quorum)
                 && let Some(appender) = stream.appender.take()
             {
+                if log.has_range_down(outbox.stream) {
+                    // CF4: the other ranges go on, but the stream is not complete up to any new time.
+                    batch.horizon = ChangeId::default();
+                }
                 self.running.push(
                     append(self.service.clone(), metadata.clone(), key, appender, batch).boxed(),
                 );

@@ -113,7 +113,7 @@ fn feed_report<W: World>(
 }
 
 /// Returns why a stream cannot publish with the nodes that this node sees as up.
-fn blocker<W: World>(
+pub(super) fn blocker<W: World>(
     service: &FeedService<W>,
     metadata: &Metadata,
     table: &TableSchema,

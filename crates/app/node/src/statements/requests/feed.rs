@@ -46,6 +46,13 @@ pub(crate) async fn next_changes<W: World>(
         .authorize(&metadata, &subscription.options, &statement, &mut audit)?;
     let page = match Log::of(&executor.feeds, &metadata, table.id) {
         Some(log) => consumer::next_page(&log, subscription).await,
+        None if let Some(base) = metadata.base_of_log(table) => {
+            Err(RequestError::Invalid(format!(
+                "{name} is the log of a change feed; read the feed of {}",
+                base.full_name()
+            ))
+            .into())
+        }
         None => Err(FeedError::Disabled(name)),
     };
     match &page {
