@@ -70,9 +70,7 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
                 Ok(ExitCode::from(POSITION_LOST))
             }
             Err(error @ ChangeError::MalformedCursor(_)) => match &args.cursor_file {
-                Some(path) => {
-                    Err(error).with_context(|| format!("cannot resume from {}", path.display()))
-                }
+                Some(path) => Err(anyhow::anyhow!("{error} (in {})", path.display())),
                 None => Err(error.into()),
             },
             Err(error) => Err(error.into()),

@@ -17,6 +17,7 @@ pub const BLOBS: &[&str] = &[
     "copied",
     "counter-shard",
     "events",
+    "feed-losses",
     "fence",
     "generation",
     "host-id",
