@@ -371,6 +371,7 @@ pub fn format_json(cql_type: &CqlType, wire: &[u8]) -> String {
         | Value::Decimal { .. }
         | Value::Float(_)
         | Value::Double(_) => format_java(&value, ' '),
+        Value::Blob(bytes) => format!("\"0x{}\"", Hex(bytes)),
         other => quote_json(&format_java(other, ' ')),
     }
 }
