@@ -370,6 +370,7 @@ pub struct MetadataService<W: World> {
     listener: Box<dyn MetadataListener>,
     events: EventStore,
     transfers: fetch::Transfers,
+    own_drains: drain::OwnDrains,
 }
 
 impl<W: World> MetadataService<W> {
@@ -386,6 +387,7 @@ impl<W: World> MetadataService<W> {
             listener,
             events: EventStore::default(),
             transfers: fetch::Transfers::default(),
+            own_drains: drain::OwnDrains::default(),
         });
         let weak: Weak<Self> = Arc::downgrade(&service);
         context.set_epoch_listener(weak);

@@ -9,17 +9,18 @@ use futures_util::{StreamExt, stream};
 use quorate_cluster::{Change, DrainChange, DrainStep, Metadata, Refused, Transformation};
 use quorate_data::paxos_state::Message;
 use quorate_engine::{DiskAdmission, Engine};
+use quorate_types::sync::lock;
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, ProtocolBug, RequestError, TableId,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 /// The longest time for which an entry waits for its tables to be drained.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The time after which a drain is cancelled although its owner replies, because the owner has restarted.
+/// The time after which a drain is cancelled although its owner replies, because that cannot commit entries.
 const ABANDONED: Duration = Duration::from_secs(10);
 /// The longest time for which a snapshot waits for the flushes that precede its drain.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,6 +32,28 @@ const PAUSE: Duration = Duration::from_millis(20);
 const OBJECTION_TIME: Duration = Duration::from_millis(100);
 
 type Committed = Result<(Change, Arc<Metadata>), CommitError>;
+
+/// The drains that tasks of this process are running. An ID is unset until the drain's first entry is committed.
+#[derive(Debug, Default)]
+pub(super) struct OwnDrains(Mutex<Vec<Weak<OnceLock<Epoch>>>>);
+
+impl OwnDrains {
+    /// Registers a drain for as long as the result exists.
+    fn begin(&self) -> Arc<OnceLock<Epoch>> {
+        let id = Arc::default();
+        let mut drains = lock(&self.0);
+        drains.retain(|other| other.strong_count() > 0);
+        drains.push(Arc::downgrade(&id));
+        id
+    }
+
+    fn may_include(&self, id: Epoch) -> bool {
+        lock(&self.0)
+            .iter()
+            .filter_map(Weak::upgrade)
+            .any(|own| own.get().is_none_or(|own| *own == id))
+    }
+}
 
 /// Drains `tables`, and commits the transformation that has needed it.
 pub(super) async fn commit_after_drain<W: World>(
@@ -54,6 +77,7 @@ pub(super) async fn commit_after_drain<W: World>(
     let deadline = Deadline(context.now().after(TIMEOUT));
     loop {
         check_liveness(&tables)?;
+        let registration = service.own_drains.begin();
         let start = Transformation::Drain(DrainChange::Start {
             tables: tables.clone(),
             owner: context.me(),
@@ -61,6 +85,7 @@ pub(super) async fn commit_after_drain<W: World>(
         let (Change::Drain(id), _) = service.propose_once_confirmed(start).await? else {
             return Err(CommitError::Overtaken);
         };
+        registration.get_or_init(|| id);
         let drain = Drain {
             service,
             id,
@@ -304,7 +329,7 @@ async fn replies<W: World>(context: &Arc<NodeContext<W>>, host: HostId) -> bool 
     host == context.me() || context.ask_verdict(host, &question, until).await.is_ok()
 }
 
-/// Cancels the drains whose owners have failed. Runs forever.
+/// Cancels the drains whose owners have failed or restarted. Runs forever.
 pub(crate) async fn cancel_abandoned_drains<W: World>(service: Arc<MetadataService<W>>) {
     let context = &service.context;
     let (mut seen, mut first_seen) = (0, BTreeMap::new());
@@ -319,7 +344,9 @@ pub(crate) async fn cancel_abandoned_drains<W: World>(service: Arc<MetadataServi
         for (id, drain) in drains {
             let since = *first_seen.entry(*id).or_insert_with(|| context.now());
             let age = context.now().since(since);
-            if age >= ABANDONED || age >= ROUND && !replies(context, drain.owner).await {
+            let is_orphan = drain.owner == context.me() && !service.own_drains.may_include(*id);
+            if is_orphan || age >= ABANDONED || age >= ROUND && !replies(context, drain.owner).await
+            {
                 cancel(&service, *id).await;
             }
         }
