@@ -123,6 +123,8 @@ pub enum ProtocolBug {
     PullAfterLastId,
     /// A node leaves the cluster without handing over its outboxes.
     LeaveWithOutbox,
+    /// A process keeps serving and voting after a clone has replaced its addresses.
+    IgnoreClone,
     /// A sequencer asks only the current replicas of its stream.
     PullFromReplicasOnly,
     /// A sequencer collects changes however recent they are.

@@ -29,7 +29,9 @@ use quorate_gossip::{Generation, Lineage, Progress};
 use quorate_internode::PeerRequest;
 use quorate_paxos::Request;
 use quorate_types::sync::lock;
-use quorate_types::{Ballot, Epoch, FailureReason, HostId, RequestError, TableId, TokenRange};
+use quorate_types::{
+    Ballot, Epoch, FailureReason, HostId, ProtocolBug, RequestError, TableId, TokenRange,
+};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -57,6 +59,8 @@ pub(crate) struct Fence {
     checked_peers: ArcSwapOption<Vec<HostId>>,
     /// Whether an earlier process has used the data directory, which may therefore be a copy.
     pub(crate) is_restart: bool,
+    /// Whether the metadata has had this process's addresses since it last fenced itself because they were replaced.
+    pub(crate) was_registered: AtomicBool,
     state: Mutex<State>,
     /// Wakes the recovery service.
     pub(crate) work: Notify,
@@ -161,6 +165,7 @@ impl Fence {
             times_raised: AtomicU64::new((reason.is_some() || table.is_some()).into()),
             checked_peers: ArcSwapOption::from_pointee(is_restart.then(Vec::new)),
             is_restart,
+            was_registered: AtomicBool::new(false),
             state: Mutex::new(State {
                 attempt: 0,
                 unrepaired: None,
@@ -369,6 +374,31 @@ fn log_fence(reason: &str) {
 }
 
 impl<W: World> NodeContext<W> {
+    /// Returns whether the metadata has the addresses of this process.
+    pub(crate) fn is_registered(&self) -> bool {
+        let me = self.identity();
+        self.current_metadata()
+            .nodes
+            .get(&me.host_id)
+            .is_some_and(|node| {
+                (&node.internode, &node.client, &node.native)
+                    == (&me.internode, &me.client, &me.native)
+            })
+    }
+
+    /// Returns whether a clone has replaced this process's addresses, and this process has not fenced itself yet.
+    pub(crate) fn is_displaced(&self) -> bool {
+        self.fence.was_registered.load(Ordering::Acquire)
+            && !self.is_registered()
+            && !self.cluster.has_left(self.me())
+            && !ProtocolBug::IgnoreClone.is_injected()
+    }
+
+    /// Returns whether this process may vote in the metadata log. Two with one host ID could form separate majorities.
+    pub(crate) fn may_vote(&self) -> bool {
+        !self.is_displaced() && !self.fence.withholds_votes()
+    }
+
     /// Fails if the peers follow a clone of this node. They ask only the clone about undelivered writes, so a
     /// write through this process could break a staleness bound.
     #[inline]
@@ -396,7 +426,7 @@ impl<W: World> NodeContext<W> {
             PeerRequest::Metadata(Request::Prepare { ballot, .. }) if *ballot == Ballot::NONE => {
                 !fence.withholds_votes()
             }
-            PeerRequest::Metadata(_) => !fence.withholds_votes() && fence.has_checked(from),
+            PeerRequest::Metadata(_) => self.may_vote() && fence.has_checked(from),
             _ if fence.is_raised() || fence.covers_table_of(request) => {
                 self.passes_fence(from, request)
             }

@@ -51,8 +51,8 @@ pub(crate) struct Gossiper<W: World> {
     listener: Box<dyn GossipListener<W>>,
     /// Whether a member of the cluster has contacted this process.
     was_contacted: AtomicBool,
-    /// Whether the metadata had this process's addresses when that was last checked.
-    was_registered: AtomicBool,
+    /// Whether a clone has replaced this node's addresses, which it must register again after its recovery.
+    must_register: AtomicBool,
     /// Orders concurrent publications of this node's conditions.
     publishing: Mutex<()>,
 }
@@ -72,7 +72,7 @@ impl<W: World> Gossiper<W> {
             peer_progress,
             listener,
             was_contacted: AtomicBool::new(false),
-            was_registered: AtomicBool::new(false),
+            must_register: AtomicBool::new(false),
             publishing: Mutex::new(()),
         })
     }
@@ -458,22 +458,26 @@ impl<W: World> Gossiper<W> {
             .is_some_and(|mine| mine.value(state).is_some())
     }
 
-    /// Registers this node's addresses again if a clone has replaced them with its own. A fenced process waits, so
-    /// that two processes do not keep overwriting each other.
+    /// Fences this process if a clone has replaced its addresses, which can be long before gossip reports the clone.
+    /// It registers them again only after its recovery, so that two processes do not keep overwriting each other.
     fn restore_addresses(self: &Arc<Self>) {
-        if self.context.fence.is_raised() || self.context.cluster.has_left(self.context.me()) {
-            return;
-        }
-        let (metadata, me) = (self.context.current_metadata(), self.context.identity());
-        let is_registered = metadata.nodes.get(&me.host_id).is_some_and(|node| {
-            (&node.internode, &node.client, &node.native) == (&me.internode, &me.client, &me.native)
-        });
-        let was_registered = self.was_registered.swap(is_registered, Ordering::Relaxed);
-        if was_registered && !is_registered {
-            tracing::warn!(
-                "another process has registered its addresses under this node's host id; registering this node's addresses again"
-            );
-            self.context
+        let context = &self.context;
+        if context.is_registered() {
+            context.fence.was_registered.store(true, Ordering::Release);
+            self.must_register.store(false, Ordering::Relaxed);
+        } else if context.is_displaced() {
+            if !context.fence.withholds_votes() {
+                let reason =
+                    "another process has registered its addresses under this node's host id";
+                self.raise_fence(Cause::LostWrites(reason.to_owned()));
+            }
+            context.fence.was_registered.store(false, Ordering::Release);
+            self.must_register.store(true, Ordering::Relaxed);
+        } else if !context.fence.is_raised()
+            && !context.cluster.has_left(context.me())
+            && self.must_register.swap(false, Ordering::Relaxed)
+        {
+            context
                 .jobs()
                 .spawn("address registration", self, Self::announce_addresses);
         }
@@ -500,7 +504,7 @@ impl<W: World> Gossiper<W> {
             });
             match self.metadata_service.commit(update).await {
                 Ok(_) => {
-                    self.was_registered.store(true, Ordering::Relaxed);
+                    context.fence.was_registered.store(true, Ordering::Release);
                     return;
                 }
                 Err(error @ CommitError::Refused(_)) if is_same(&context.current_metadata()) => {

@@ -449,7 +449,7 @@ impl<W: World> MetadataService<W> {
         deadline: Deadline,
     ) -> Option<Reply> {
         if host == self.context.me() {
-            if self.context.fence.withholds_votes() {
+            if !self.context.may_vote() {
                 return None;
             }
             return self.answer_log(request).await.ok();
