@@ -18,6 +18,8 @@ pub struct FeedMetadata {
     pub generation_millis: Option<u64>,
     /// The feeds by base table.
     pub by_table: BTreeMap<TableId, Feed>,
+    /// The nodes that have left, but have not confirmed the handover of their outboxes.
+    pub departed: BTreeSet<HostId>,
 }
 
 /// The change feed of one table.
@@ -45,6 +47,13 @@ pub enum FeedChange {
         host: HostId,
         /// The base tables.
         tables: BTreeSet<TableId>,
+    },
+    /// Removes a node from [`FeedMetadata::departed`], if it is there.
+    EndDeparture {
+        /// The node.
+        host: HostId,
+        /// Whether its outboxes are empty. If not, every feed records a loss.
+        has_handed_over: bool,
     },
 }
 

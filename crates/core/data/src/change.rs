@@ -259,6 +259,8 @@ pub struct FeedId {
     pub epoch: Epoch,
     /// The number of streams, which is a power of two.
     pub streams: u8,
+    /// Keeps a reader of masked columns from testing guessed values against the IDs of [`Self::adopt`].
+    pub salt: u64,
 }
 
 impl FeedId {
@@ -330,7 +332,7 @@ impl FeedId {
         if mutation.has_changes() {
             return;
         }
-        let mut content = mutation.key.to_vec();
+        let mut content = [&self.salt.to_be_bytes(), &mutation.key[..]].concat();
         let mut newest = 0;
         for entry in rows_of(mutation) {
             entry.put(&mut content);

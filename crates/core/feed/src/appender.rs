@@ -115,7 +115,10 @@ impl Appender {
         let before = self.head.expect("CF3: the head has been read");
         let mut head = Head {
             time: context.now_micros.max(before.time + 1), // CF6
-            horizon: before.horizon.max(batch.horizon.micros),
+            horizon: before
+                .as_of(context.now_micros)
+                .horizon
+                .max(batch.horizon.micros),
             ..before
         };
         if ProtocolBug::FeedTimeFromClock.is_injected() {

@@ -8,6 +8,9 @@ use quorate_data::key::{hidden_clustering, row_suffix};
 use quorate_data::{Cell, CellState, ColumnId, DataReply, Entry, Expiring, Row, Slice};
 use quorate_types::{Epoch, TableId};
 
+/// A horizon that is further ahead than this comes from a wrong clock.
+const HORIZON_AHEAD_MAX_MICROS: u64 = 5_000_000;
+
 /// A position in a stream, between two changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Place {
@@ -192,6 +195,15 @@ impl RowName {
 }
 
 impl Head {
+    /// Returns the head without a horizon in the future, which would claim that later writes are already published.
+    #[must_use]
+    pub const fn as_of(mut self, now_micros: u64) -> Self {
+        if self.horizon > now_micros.saturating_add(HORIZON_AHEAD_MAX_MICROS) {
+            self.horizon = 0;
+        }
+        self
+    }
+
     /// Returns the stored row. Its fragment is empty for a stream without appends.
     pub(crate) fn entry(&self) -> Entry {
         let mut entry = RowName::Head.entry(self.to_bytes(), self.time, None);

@@ -30,9 +30,7 @@ pub(crate) fn feed_status(error: &FeedError) -> Status {
     let (code, reason) = match error {
         FeedError::Request(error) => return status(error),
         FeedError::Expired { oldest_micros, .. } => {
-            if let Ok(oldest) =
-                jiff::Timestamp::from_second((oldest_micros / 1_000_000).cast_signed())
-            {
+            if let Ok(oldest) = jiff::Timestamp::from_microsecond(oldest_micros.cast_signed()) {
                 message = format!("{message} ({oldest})");
             }
             (Code::OutOfRange, FeedReason::Expired)

@@ -18,6 +18,7 @@ pub const BLOBS: &[&str] = &[
     "counter-shard",
     "events",
     "feed-losses",
+    "feed-sync",
     "fence",
     "generation",
     "host-id",

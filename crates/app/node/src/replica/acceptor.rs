@@ -392,6 +392,7 @@ impl Acceptor {
         mutation: EncodedMutation,
     ) -> Result<(), Refusal> {
         let promise_lock = self.of(&instance, unix_micros(&replica.context));
+        let is_feed_log = instance.table.is_feed_log();
         let accept = {
             let replica = replica.clone();
             async move {
@@ -419,12 +420,15 @@ impl Acceptor {
         // RA3: the next message must see the write that this one has started.
         let accepted = DetachOnDrop::new(replica.context.world.clone(), accept).await;
         accepted.unwrap_or_else(|| Err(Refusal::Failed("the node is stopping".to_owned())))?;
-        // Later writes on this node must get later timestamps.
-        let micros = i64::try_from(ballot.micros).unwrap_or(i64::MAX);
-        replica
-            .context
-            .clock
-            .observe_timestamp(WriteTimestamp::saturating(micros));
+        // Later writes on this node must get later timestamps. The rows of a feed's log do not use the ballot, which is
+        // in the future after a restart and would then disorder the writes to all tables.
+        if !is_feed_log {
+            let micros = i64::try_from(ballot.micros).unwrap_or(i64::MAX);
+            replica
+                .context
+                .clock
+                .observe_timestamp(WriteTimestamp::saturating(micros));
+        }
         Ok(())
     }
 }

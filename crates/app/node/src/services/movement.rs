@@ -28,7 +28,7 @@ use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use crate::replica::cleanup::CleanupState;
 use crate::replica::storage_error::StorageError;
-use crate::services::feed::{FeedService, outboxes};
+use crate::services::feed::{FeedService, outboxes, upkeep};
 use crate::services::movement_progress::ProgressTracker;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use crate::services::verify::Verifier;
@@ -272,6 +272,7 @@ impl<W: World> MovementService<W> {
             // The replicas may have changed.
             self.metadata_service.catch_up().await;
         }
+        upkeep::confirm_handover(&self.feeds).await;
         self.departure_tracker.record_retired().await;
         tracing::info!(
             "this node has left the cluster: it can be stopped, and its data directory deleted"

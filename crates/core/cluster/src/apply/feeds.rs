@@ -50,6 +50,17 @@ impl Metadata {
                 return Ok(Change::None);
             }
             FeedChange::BeginGeneration { millis } => self.feeds.generation_millis = Some(*millis),
+            FeedChange::EndDeparture {
+                host,
+                has_handed_over,
+            } => {
+                if !self.feeds.departed.remove(host) {
+                    return Ok(Change::None);
+                }
+                if !has_handed_over {
+                    self.record_loss_in_all_feeds(*host);
+                }
+            }
             FeedChange::RecordLoss { host, tables } => {
                 for (table, feed) in &mut self.feeds.by_table {
                     if tables.contains(table) {
@@ -82,11 +93,7 @@ impl Metadata {
             return Ok(());
         }
         self.require_level(Level::FEEDS, "The cdc option")?;
-        for host in self.nodes_lost_since(before) {
-            for feed in self.feeds.by_table.values_mut() {
-                feed.record_loss(host, self.epoch);
-            }
-        }
+        self.follow_departures(before);
         for (index, base) in (0..=u16::MAX).zip(bases.values()) {
             let is_unchanged = before
                 .keyspaces
@@ -127,6 +134,7 @@ impl Metadata {
             id: FeedId {
                 epoch: self.epoch,
                 streams: base.options.cdc.unwrap_or_default().streams,
+                salt: self.history.head(),
             },
             log: TableId::of_feed_log(self.epoch, index),
             losses: BTreeMap::new(),
@@ -146,26 +154,34 @@ impl Metadata {
         Ok(())
     }
 
-    /// Returns the nodes that this entry gives up, and that therefore may never hand over their outboxes.
-    fn nodes_lost_since(&self, before: &Self) -> Vec<HostId> {
-        let is_dead = |metadata: &Self, host: &HostId| {
+    fn record_loss_in_all_feeds(&mut self, host: HostId) {
+        for feed in self.feeds.by_table.values_mut() {
+            feed.record_loss(host, self.epoch);
+        }
+    }
+
+    /// Records a loss for each node that this entry gives up, and expects a handover from each that it decommissions.
+    fn follow_departures(&mut self, before: &Self) {
+        let is_dead = |metadata: &Self, host: HostId| {
             metadata
                 .movement
                 .as_ref()
-                .is_some_and(|movement| movement.dead.contains(host))
+                .is_some_and(|movement| movement.dead.contains(&host))
         };
-        before
+        for node in before
             .present_nodes()
-            .filter(|node| {
-                let has_left = self
-                    .nodes
-                    .get(&node.host_id)
-                    .is_none_or(|now| now.state == NodeState::Left);
-                !is_dead(before, &node.host_id)
-                    && (is_dead(self, &node.host_id)
-                        || has_left && node.state != NodeState::Leaving)
-            })
-            .map(|node| node.host_id)
-            .collect()
+            .filter(|node| !is_dead(before, node.host_id))
+        {
+            let host = node.host_id;
+            let has_left = self
+                .nodes
+                .get(&host)
+                .is_none_or(|now| now.state == NodeState::Left);
+            if is_dead(self, host) || has_left && node.state != NodeState::Leaving {
+                self.record_loss_in_all_feeds(host);
+            } else if has_left {
+                self.feeds.departed.insert(host);
+            }
+        }
     }
 }

@@ -9,15 +9,21 @@ use quorate_data::change::FeedId;
 coded_struct!(FeedMetadata {
     is_used,
     generation_millis,
-    by_table
+    by_table,
+    departed
 });
 coded_struct!(Feed { id, log, losses });
-coded_struct!(FeedId { epoch, streams });
+coded_struct!(FeedId {
+    epoch,
+    streams,
+    salt
+});
 coded_struct!(FeedOptions { ttl_secs, streams });
 
 coded_enum!(FeedChange, "feed change" {
     73 => BeginGeneration { millis },
     74 => RecordLoss { host, tables },
+    75 => EndDeparture { host, has_handed_over },
 });
 
 /// A field that is stored as a boolean, together with an extension.

@@ -10,6 +10,7 @@ use quorate_types::NowInSeconds;
 const FEED: FeedId = FeedId {
     epoch: Epoch(3),
     streams: 1,
+    salt: 0,
 };
 const OUTBOX: OutboxId = FEED.outbox(0);
 const ID: ChangeId = ChangeId {
@@ -161,7 +162,7 @@ fn stamped_deletion_still_only_deletes() {
 }
 
 #[test]
-fn adopted_id_depends_only_on_the_key_and_the_rows() {
+fn adopted_id_depends_only_on_the_salt_the_key_and_the_rows() {
     let adopted = |mutation| {
         edited(mutation, |it| FEED.adopt(it))
             .change_ids()
@@ -169,6 +170,8 @@ fn adopted_id_depends_only_on_the_key_and_the_rows() {
     };
     let ids = adopted(write(1, 10));
     assert!(matches!(ids[..], [ChangeId { micros: 10, .. }]));
+    let salted = edited(write(1, 10), |it| FeedId { salt: 1, ..FEED }.adopt(it));
+    assert!(salted.change_ids().ne(ids.clone()));
     let earlier_feed = FeedId {
         epoch: Epoch(1),
         ..FEED

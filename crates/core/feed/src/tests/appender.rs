@@ -152,3 +152,21 @@ fn segment_locates_offsets_and_times_and_rejects_a_cut_body() {
     segment.end.offset += 1;
     assert_eq!(segment.records(&segment.body, 0), None);
 }
+
+#[test]
+fn horizon_of_a_wrong_clock_is_withdrawn() {
+    let mut log = Log::default();
+    for (now_secs, horizon_secs) in [(3_600, 3_600), (10, 10), (9, 10)] {
+        let mut batch = batch_of([change(now_secs, 1, b"k")]);
+        batch.horizon = ChangeId::first_at(now_secs * SECOND);
+        log.publish(
+            &batch,
+            AppendContext {
+                now_micros: now_secs * SECOND,
+                ..CONTEXT
+            },
+        );
+        assert_eq!(log.head().horizon, horizon_secs * SECOND);
+        assert!(log.head().as_of(10 * SECOND).horizon <= 10 * SECOND);
+    }
+}

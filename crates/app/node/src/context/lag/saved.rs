@@ -18,6 +18,11 @@ const BLOB: &str = "lag";
 const CLOCKS_BLOB: &str = "run-clocks";
 
 impl<W: World> Lag<W> {
+    /// Returns whether the previous run stopped cleanly. Must precede [`Self::open`].
+    pub(crate) fn was_saved(&self) -> bool {
+        matches!(self.world.load_blob(BLOB), Ok(Some(bytes)) if !bytes.is_empty())
+    }
+
     /// Restores and erases the saved state. This must precede all reads and writes.
     pub(crate) async fn open(&self, runs: &Runs) -> Result<(), BlobError> {
         let stored = self.world.load_blob(BLOB).map(Option::unwrap_or_default);

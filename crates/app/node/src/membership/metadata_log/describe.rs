@@ -142,7 +142,15 @@ fn describe(request: Option<&Transformation>, change: &Change) -> String {
         Some(Transformation::Feed(FeedChange::BeginGeneration { .. })) => {
             "recorded the time of the first change feed".to_owned()
         }
-        Some(Transformation::Feed(FeedChange::RecordLoss { host, .. })) => {
+        Some(Transformation::Feed(FeedChange::EndDeparture {
+            host,
+            has_handed_over: true,
+        })) => {
+            format!("node {host} handed over its unpublished changes")
+        }
+        Some(Transformation::Feed(
+            FeedChange::RecordLoss { host, .. } | FeedChange::EndDeparture { host, .. },
+        )) => {
             format!("recorded that node {host} may have lost unpublished changes")
         }
         Some(Transformation::View(_)) => describe_change(change, "materialized view"),

@@ -283,7 +283,7 @@ async fn new_cursor<W: World>(
     .await?;
     for (stream, (place, truncated)) in streams.into_iter().zip(located) {
         if place.offset > 0 && place.time >= time && *start != Start::Oldest {
-            return Err(log.expired());
+            return Err(log.expired(place.time + 1));
         }
         cursor.streams.push((stream, place));
         cursor.truncated = cursor.truncated.max(truncated);
@@ -355,6 +355,12 @@ async fn refresh<W: World>(
                 )
             });
         for (stream, place, result) in join_all(reads).await {
+            // After `ttl` was lowered and raised again, a gap can lie within the retention period.
+            let gap_end = result
+                .iter()
+                .flatten()
+                .next()
+                .map_or(0, |next| next.start.time + 1);
             let has_continued = match result {
                 Ok(segments) => Ok(follower.on_segments(stream, segments, level == Serial)?),
                 Err(error) => Err(error),
@@ -362,7 +368,7 @@ async fn refresh<W: World>(
             match has_continued {
                 Ok(true) => {}
                 _ if level == LocalOne => missing.push((stream, place)),
-                Ok(false) => return Err(log.expired()),
+                Ok(false) => return Err(log.expired(gap_end)),
                 Err(error) => failure = Some(error),
             }
         }

@@ -89,10 +89,11 @@ impl<'a, W: World> Log<'a, W> {
             && sets.any(|set| set.all().all(|replica| !is_up(replica.host_id)))
     }
 
-    pub(super) fn expired(&self) -> FeedError {
+    /// Returns the error for changes that have expired, and whose feed times are before `gap_end`.
+    pub(super) fn expired(&self, gap_end: u64) -> FeedError {
         FeedError::Expired {
             ttl_secs: self.ttl_secs(),
-            oldest_micros: self.oldest_micros(),
+            oldest_micros: self.oldest_micros().max(gap_end),
         }
     }
 
@@ -133,17 +134,22 @@ impl<'a, W: World> Log<'a, W> {
         }
     }
 
-    /// Reads the current head of a stream.
-    pub(crate) async fn read_head(&self, stream: u8) -> Result<Head, RequestError> {
+    async fn stored_head(&self, stream: u8) -> Result<Head, RequestError> {
         let slices = vec![RowName::Head.through(RowName::Head)];
-        let head = match self
+        let values = self
             .values(stream_key(self.table.id, stream), slices, 1, Serial)
+            .await?;
+        values.first().map_or(Ok(Head::default()), |value| {
+            Head::parse(value).ok_or_else(|| self.corrupt())
+        })
+    }
+
+    /// Reads the current head of a stream for a consumer.
+    pub(crate) async fn read_head(&self, stream: u8) -> Result<Head, RequestError> {
+        let head = self
+            .stored_head(stream)
             .await?
-            .first()
-        {
-            Some(value) => Head::parse(value).ok_or_else(|| self.corrupt())?,
-            None => Head::default(),
-        };
+            .as_of(self.service.now_micros());
         self.service
             .heads
             .note(self.stream_id(stream), head, self.service.context.now());
@@ -206,7 +212,9 @@ impl<'a, W: World> Log<'a, W> {
                     return decode(&parts.concat());
                 }
                 _ if level == LocalOne => {}
-                Ok(_) if segment.end.time < self.oldest_micros() => return Err(self.expired()),
+                Ok(_) if segment.end.time < self.oldest_micros() => {
+                    return Err(self.expired(segment.end.time + 1));
+                }
                 result => drop(result?),
             }
         }
@@ -222,7 +230,7 @@ impl<'a, W: World> Log<'a, W> {
     ) -> Result<Option<Head>, RequestError> {
         let context = &self.service.context;
         if appender.head().is_none() {
-            appender.on_head(self.read_head(stream).await?);
+            appender.on_head(self.stored_head(stream).await?);
         }
         let ids_of = |second| {
             RowName::Ids { second, time: 0 }.through(RowName::Ids {

@@ -56,7 +56,7 @@ pub(super) async fn answer<W: World>(
     for announced in request.heads {
         service.heads.note(
             (announced.log, announced.stream),
-            announced.head,
+            announced.head.as_of(service.now_micros()),
             context.now(),
         );
     }

@@ -2,16 +2,21 @@
 
 use super::{FeedService, outboxes, status};
 use crate::World;
+use crate::context::world::BlobError;
 use quorate_cluster::{FeedChange, Metadata, Transformation};
 use quorate_engine::{Engine, EngineError, PurgePolicy};
 use quorate_types::sync::lock;
-use quorate_types::{TableId, TokenRange};
+use quorate_types::{HostId, TableId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The blob that is not empty if the last run with a feed had periodic sync.
+const SYNC_BLOB: &str = "feed-sync";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
+/// A node that has left and is down for this long is not expected to hand over its outboxes.
+const HANDOVER_PATIENCE: Duration = Duration::from_secs(10);
 /// The cluster's generation begins this long before a node learns of its first feed.
 const GENERATION_LEAD_MILLIS: u64 = 60_000;
 
@@ -51,12 +56,14 @@ pub(crate) async fn watch_outboxes<W: World>(service: Arc<FeedService<W>>) {
     }
 }
 
-/// Records the first feed's time and this node's losses in the metadata log, until the node stops.
+/// Records the first feed's time and the losses of outboxes in the metadata log, until the node stops.
 pub(crate) async fn keep_records<W: World>(service: Arc<FeedService<W>>) {
     let context = &service.context;
     first_feed(&service).await;
     let first_seen_at = context.now();
+    store_sync_mode(&service).await;
     let mut corrupt = BTreeSet::new();
+    let mut down_since = BTreeMap::new();
     loop {
         let metadata = context.current_metadata();
         let first_live = metadata
@@ -73,10 +80,94 @@ pub(crate) async fn keep_records<W: World>(service: Arc<FeedService<W>>) {
             )
             .await;
         }
+        let is_missing = |host: &HostId| {
+            metadata.feeds.departed.contains(host) && !context.gossip().is_up(*host)
+        };
+        down_since.retain(|host, _| is_missing(host));
+        for host in metadata.feeds.departed.iter().copied().filter(is_missing) {
+            let since = *down_since.entry(host).or_insert_with(|| context.now());
+            if first_live == Some(&context.me()) && context.now().since(since) >= HANDOVER_PATIENCE
+            {
+                commit(
+                    &service,
+                    FeedChange::EndDeparture {
+                        host,
+                        has_handed_over: false,
+                    },
+                )
+                .await;
+            }
+        }
         if let Err(error) = record_losses(&service, &metadata, &mut corrupt).await {
             tracing::warn!(%error, "failed to record that unpublished changes may have been lost; will retry");
         }
         context.world.sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Notes a loss after a crash with periodic sync. The node is fenced only if a peer had heard of the lost writes.
+pub(crate) async fn note_unsynced_stop<W: World>(
+    service: &FeedService<W>,
+) -> Result<(), BlobError> {
+    let context = &service.context;
+    // The previous run may have ended before it stored its mode.
+    if (had_periodic_sync(service) || !context.config.log_syncs_before_ack)
+        && !context.lag.was_saved()
+    {
+        let feeds = context.peek().feeds.by_table.keys().copied().collect();
+        service
+            .replica
+            .outboxes
+            .note_loss(&context.world, feeds)
+            .await?;
+    }
+    Ok(())
+}
+
+fn had_periodic_sync<W: World>(service: &FeedService<W>) -> bool {
+    !service
+        .context
+        .world
+        .load_blob(SYNC_BLOB)
+        .is_ok_and(|stored| stored.unwrap_or_default().is_empty())
+}
+
+async fn store_sync_mode<W: World>(service: &FeedService<W>) {
+    let is_periodic = !service.context.config.log_syncs_before_ack;
+    let mode = if is_periodic { "periodic" } else { "" };
+    if is_periodic != had_periodic_sync(service)
+        && let Err(error) = service
+            .context
+            .world
+            .persist_blob(SYNC_BLOB, mode.into())
+            .await
+    {
+        tracing::warn!(%error, "failed to store the commit log's sync mode for change feeds");
+    }
+}
+
+/// Records that this node has left and emptied its outboxes, and whether they were complete.
+pub(crate) async fn confirm_handover<W: World>(service: &FeedService<W>) {
+    let (context, host) = (&service.context, service.context.me());
+    let metadata = context.current_metadata();
+    if !metadata.feeds.departed.contains(&host) {
+        return;
+    }
+    let feeds = metadata.feeds.by_table.keys().copied().collect();
+    let losses = service.replica.outboxes.losses(&context.world, feeds).await;
+    let has_handed_over = losses.tables.is_empty() && context.fence.cause().is_none();
+    if !commit(
+        service,
+        FeedChange::EndDeparture {
+            host,
+            has_handed_over,
+        },
+    )
+    .await
+    {
+        tracing::warn!(
+            "failed to confirm the handover of unpublished changes; consumers will get replica_lost when this node stops"
+        );
     }
 }
 
@@ -95,7 +186,7 @@ async fn record_losses<W: World>(
     service: &FeedService<W>,
     metadata: &Metadata,
     corrupt: &mut BTreeSet<TableId>,
-) -> Result<(), crate::context::world::BlobError> {
+) -> Result<(), BlobError> {
     let context = &service.context;
     let state = &service.replica.outboxes;
     let feeds: BTreeSet<TableId> = metadata.feeds.by_table.keys().copied().collect();

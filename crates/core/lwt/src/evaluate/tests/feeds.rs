@@ -12,6 +12,7 @@ use uuid::Uuid;
 const FEED: FeedId = FeedId {
     epoch: Epoch(3),
     streams: 8,
+    salt: 0,
 };
 const EPOCH: Epoch = Epoch(4);
 const BYTES_MAX: usize = 1 << 20;
