@@ -176,6 +176,16 @@ impl ApplySink {
         write.table.written.note(&write.entries.prefix);
         write.entries.note_in_journal(&write.table, position);
         let mutation = &write.entries.mutation;
+        if mutation.has_changes() {
+            let outboxes = &write.table.outboxes;
+            outboxes.stage(
+                (mutation, position),
+                &state.outbox_allowance,
+                family,
+                batch,
+                key,
+            );
+        }
         let (bytes, entries) = (mutation.bytes().len(), mutation.entries.len());
         if let Some((token, samples)) = self.sampler.note(&write.entries.prefix, bytes, entries) {
             let queue = &state.backlog.measurements;

@@ -556,7 +556,7 @@ impl Engine for DiskEngine {
         table: Option<TableId>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send {
         self.on_thread("flush", move |inner| match table {
-            Some(id) => inner.state.flush(&*inner.state.table(id)?),
+            Some(id) => inner.flush(&inner.state.table(id)?),
             None => inner.flush_all(),
         })
     }
@@ -753,9 +753,13 @@ async fn answered(answer: oneshot::Receiver<Result<(), EngineError>>) -> Result<
 }
 
 impl Inner {
+    fn flush(&self, table: &Arc<Table>) -> Result<(), EngineError> {
+        outbox::spill_and_flush(&self.state, &self.writer, table, u64::MAX)
+    }
+
     fn flush_all(&self) -> Result<(), EngineError> {
         for table in self.state.all_tables() {
-            self.state.flush(&table)?;
+            self.flush(&table)?;
         }
         Ok(())
     }
@@ -764,6 +768,7 @@ impl Inner {
     fn flush_for_close(&self) -> Result<(), EngineError> {
         let (begun, mut tables) = (Instant::now(), self.state.all_tables());
         tables.sort_by_cached_key(|table| table.dirty_segment.load(Relaxed));
+        let mut result = Ok(());
         for table in tables {
             if begun.elapsed() >= self.state.config.close_flush_time {
                 tracing::info!(
@@ -771,9 +776,10 @@ impl Inner {
                 );
                 break;
             }
-            self.state.flush(&table)?;
+            // If the log has failed, so does a spill, but the rows of every table can still be saved.
+            result = result.and(self.flush(&table));
         }
-        Ok(())
+        result
     }
 
     fn close(&self) -> Result<(), EngineError> {

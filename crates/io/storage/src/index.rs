@@ -106,7 +106,7 @@ pub(crate) fn load_generations(state: &State, table: &Table) -> Result<(), Engin
     written.map_err(|error| error::rocksdb("write", &error))
 }
 
-/// Deletes all index entries and outboxes of a table because some are unreadable, and has its indexes built again. Must run on the
+/// Deletes all index entries and stored changes of a table because some are unreadable, and has its indexes built again. Must run on the
 /// writer thread, or before that starts.
 pub(crate) fn drop_generations(state: &State, table: &Table) -> Result<(), EngineError> {
     let family = table.handle(&state.db).filter(|_| !table.is_dropped());
@@ -126,7 +126,7 @@ pub(crate) fn drop_generations(state: &State, table: &Table) -> Result<(), Engin
     written
         .map_err(|error| error::rocksdb("write", &error))
         .inspect_err(|error| state.health.poison(error))?;
-    table.outboxes.reset();
+    table.outboxes.reset_stored();
     state.indexer.request();
     Ok(())
 }

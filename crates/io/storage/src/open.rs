@@ -13,6 +13,7 @@ use crate::file_removal::FileRemover;
 use crate::health::{Health, corrupt_file_name};
 use crate::journal::{self, Journals};
 use crate::log_hold::{self, LogHold};
+use crate::outbox::Allowance;
 use crate::replay_floors::{self, ReplayFloors};
 use crate::rocks::{
     BackgroundListener, POSITION_KEY, Shared, load_contents_summary, position_value, write_options,
@@ -46,6 +47,8 @@ use std::time::{Duration, Instant};
 
 /// Bytes of records applied in one `WriteBatch` during replay.
 const REPLAY_BATCH_BYTES: usize = 1 << 20;
+/// The memory for the recent changes of all outboxes.
+const RECENT_CHANGES_BYTES_MAX: usize = 32 << 20;
 
 /// The results of opening the engine.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -227,6 +230,9 @@ fn open_rocksdb(
         replay_floors: ReplayFloors::load(config.replay_floors_file()),
         journals: Journals::new(config.journal_directory(), &health),
         log_hold: LogHold::new(config.log.is_held.then_some(0)),
+        outbox_allowance: Allowance::new(
+            (config.memory.write_buffer_bytes / 4).min(RECENT_CHANGES_BYTES_MAX),
+        ),
         config,
         db,
         shared,
@@ -399,6 +405,8 @@ struct Replayer<'a> {
     options: WriteOptions,
     /// The position at which replay starts for each table.
     files: BTreeMap<TableId, LogPosition>,
+    /// The earlier position at which it starts for the outboxes of some tables (**OB2**).
+    outboxes: BTreeMap<TableId, LogPosition>,
     dirty: DirtyTables,
     batch: WriteBatch,
     key: Vec<u8>,
@@ -416,6 +424,7 @@ impl<'a> Replayer<'a> {
             state,
             options: write_options(),
             files,
+            outboxes: BTreeMap::new(),
             dirty: DirtyTables::new(),
             batch: WriteBatch::default(),
             key: Vec::new(),
@@ -424,6 +433,13 @@ impl<'a> Replayer<'a> {
     }
 
     fn run(mut self, replay: Replay, report: &mut OpenReport) -> Result<DirtyTables, EngineError> {
+        for table in self.state.all_tables() {
+            if let Some(durable) = self.state.durable_positions(&table)?
+                && durable.outboxes < durable.rows
+            {
+                self.outboxes.insert(table.id, durable.outboxes);
+            }
+        }
         for record in replay {
             let record = record.map_err(|error| refused(&error))?;
             let end = after(record.position);
@@ -437,7 +453,29 @@ impl<'a> Replayer<'a> {
         if let Some(last) = self.touched.values().max().copied() {
             self.write(after(last))?;
         }
+        // If replay has stored the recent changes of an idle table, nothing else would release its log.
+        for id in std::mem::take(&mut self.outboxes).into_keys() {
+            if let Some(applied) = self.dirty.get(&id).map(|dirty| dirty.applied) {
+                self.touched.insert(id, applied);
+                self.write(applied)?;
+            }
+        }
         Ok(self.dirty)
+    }
+
+    fn stage_changes(&mut self, table: &Table, mutation: &Mutation, position: LogPosition) {
+        if mutation.has_changes()
+            && let Some(family) = table.handle(&self.state.db)
+        {
+            let allowance = &self.state.outbox_allowance;
+            table.outboxes.stage(
+                (mutation, position),
+                allowance,
+                &family,
+                &mut self.batch,
+                &mut self.key,
+            );
+        }
     }
 
     fn record(&mut self, record: ReplayRecord, report: &mut OpenReport) {
@@ -452,7 +490,15 @@ impl<'a> Replayer<'a> {
             report.records_of_unknown_tables += 1;
             return;
         };
-        if self.files.get(&id).is_some_and(|files| position < *files) {
+        if let Some(&files) = self.files.get(&id).filter(|files| position < **files) {
+            if self.outboxes.get(&id).is_some_and(|from| position >= *from) {
+                match EncodedMutation::decode(payload.clone()) {
+                    Ok(mutation) if mutation.epoch < table.truncated() => {}
+                    Ok(mutation) => self.stage_changes(&table, &mutation, position),
+                    Err(_) => corrupt(position, report),
+                }
+                note_dirty(&mut self.dirty, &table, position, files);
+            }
             if table
                 .journal
                 .last()
@@ -478,6 +524,7 @@ impl<'a> Replayer<'a> {
             report.records_durable += 1;
             return;
         }
+        self.stage_changes(&table, &mutation, position);
         if let Some(family) = table.handle(&self.state.db) {
             let entries = PreparedEntries::new(&table, mutation);
             entries.note_in_journal(&table, position);

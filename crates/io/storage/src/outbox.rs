@@ -1,21 +1,32 @@
-//! The outboxes of a table's change feed, which are stored in its column family (`docs/formats/feed.md`).
+//! The outboxes of a table's change feed (`docs/formats/feed.md`).
 //!
-//! Every published change leaves a RocksDB tombstone, and a late write can arrive far behind them. Reads therefore visit
-//! only *spans*: the periods in which an outbox may have changes.
+//! A change stays in memory (`recent`) if there is room, and is otherwise stored in the table's column family (`spans`).
+//! A *spill* moves the recent changes there, so that the commit log can be deleted. A change can be in both places.
 //!
 //! # Invariants
 //!
 //! * **OB1** The time of every stored change is in a span, both in memory and in the column family.
+//! * **OB2** With its log position, a table stores that of its oldest recent change. The commit log is kept, and replayed
+//!   into the outboxes, from there.
 
+mod recent;
+mod spans;
+
+pub(crate) use recent::Allowance;
+pub(crate) use spans::SPANS_START;
+
+use crate::apply::{ApplySink, WriterContext, run_on_writer};
+use crate::dirty::note_dirty;
 use crate::index::{failed, pairs_of};
 use crate::index_set::Family;
 use crate::read::Readers;
+use crate::rocks::{POSITION_KEY, stored_position_value};
 use crate::state::State;
 use crate::table::Table;
 use bytes::Bytes;
+use quorate_commitlog::{LogPosition, LogWriter};
 use quorate_data::Mutation;
 use quorate_data::change::ChangeId;
-use quorate_data::field::{ByteReader, DecodeError, Field, fields};
 use quorate_data::outbox::{
     KEY_PREFIX, OutboxId, OutboxPage, OutboxQuery, OutboxSummary, PageBuilder, for_each_write,
 };
@@ -23,132 +34,61 @@ use quorate_data::partition::PairCursor;
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_types::TableId;
 use quorate_types::sync::lock;
+use recent::Recent;
 use rocksdb::WriteBatch;
+use spans::Spans;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::{Arc, Mutex};
 
-/// The start of the key of every stored span. It sorts between the index entries and the changes.
-pub(crate) const SPANS_START: [u8; 9] = [0, 0, 0, 0, 0, 0, 0, 0, 0xFE];
-/// The length of a span in microseconds, while there are few.
-const SPAN_MICROS: u64 = 1 << 17;
-/// New spans grow by that length for each this many spans of the table, which limits the memory of a backlog.
-const SPANS_PER_STEP: u64 = 512;
-
-/// An outbox and the exclusive end of one of its spans.
-type SpanKey = (OutboxId, u64);
-
-/// The stored part of a span. Its counts include the changes that have been removed.
-#[derive(Debug, Clone, Copy)]
-struct Extent {
-    start: u64,
-    changes: u64,
-    bytes: u64,
-}
-
-fields! { Extent { start, changes, bytes } }
-
-#[derive(Debug, Clone, Copy)]
-struct Span {
-    extent: Extent,
-    /// No change in the span is earlier.
-    oldest: u64,
-    /// The value of `Outboxes::batches` from which all its changes are visible.
-    visible_from: u64,
-}
+/// A change is stored at once if its outbox has one this much older. A stalled feed would take the memory of the others.
+const BACKLOG_MICROS: u64 = 2_000_000;
 
 #[derive(Debug, Default)]
-struct Spans {
-    open: BTreeMap<SpanKey, Span>,
-    /// The empty spans that are still stored. The next batch deletes them.
-    closed: Vec<SpanKey>,
+struct Contents {
+    recent: Recent,
+    spans: Spans,
 }
 
-/// The spans of a table's outboxes.
+/// The outboxes of one table.
 #[derive(Debug, Default)]
 pub(crate) struct Outboxes {
-    spans: Mutex<Spans>,
+    contents: Mutex<Contents>,
     /// The number of write batches of the table that have become visible.
     batches: AtomicU64,
 }
 
-fn storage_key((outbox, end): SpanKey) -> Vec<u8> {
-    [&SPANS_START[..], &outbox.to_array(), &end.to_be_bytes()].concat()
-}
-
-impl Spans {
-    /// Returns the first span of an outbox that ends after a time.
-    fn first_after(&self, outbox: OutboxId, micros: u64) -> Option<(u64, Span)> {
-        let ((_, end), span) = self
-            .open
-            .range((outbox, micros.checked_add(1)?)..=(outbox, u64::MAX))
-            .next()?;
-        Some((*end, *span))
-    }
-
-    /// Returns the span that contains a time. Calls `store` for the spans that must be written.
-    fn covering(
-        &mut self,
-        outbox: OutboxId,
-        micros: u64,
-        mut store: impl FnMut(SpanKey, Extent),
-    ) -> &mut Span {
-        let length = SPAN_MICROS * (1 + self.open.len() as u64 / SPANS_PER_STEP);
-        let mut extent = Extent {
-            start: micros - micros % length,
-            changes: 0,
-            bytes: 0,
-        };
-        let end = match self.first_after(outbox, micros) {
-            Some((end, span)) if span.extent.start <= micros => end,
-            next => {
-                let limit = next.map_or(u64::MAX, |(_, span)| span.extent.start);
-                let end = extent.start.saturating_add(length).min(limit);
-                if let Some((key, previous)) =
-                    self.open.range((outbox, 0)..(outbox, end)).next_back()
-                {
-                    extent.start = extent.start.max(key.1);
-                    // Its counts are nearly final now.
-                    store(*key, previous.extent);
-                }
-                store((outbox, end), extent);
-                end
-            }
-        };
-        self.open.entry((outbox, end)).or_insert(Span {
-            extent,
-            oldest: micros,
-            visible_from: 0,
-        })
-    }
-}
-
 impl Outboxes {
-    /// Adds a mutation's writes to the outboxes to a batch.
+    /// Adds and removes the changes of a mutation that is logged at `position`, as part of a batch.
     pub(crate) fn stage(
         &self,
-        mutation: &Mutation,
+        (mutation, position): (&Mutation, LogPosition),
+        allowance: &Allowance,
         family: &Family<'_>,
         batch: &mut WriteBatch,
         buffer: &mut Vec<u8>,
     ) {
-        let mut spans = lock(&self.spans);
-        for key in spans.closed.drain(..) {
-            batch.delete_cf(family, storage_key(key));
-        }
+        let Contents { recent, spans } = &mut *lock(&self.contents);
+        let number = self.batches.load(Acquire) + 1;
+        spans.delete_closed(family, batch);
         for_each_write(mutation, buffer, |outbox, id, change| {
-            let Some(change) = change else {
-                return batch.delete_cf(family, outbox.key(id));
-            };
-            let span = spans.covering(outbox, id.micros, |key, extent| {
-                batch.put_cf(family, storage_key(key), extent.to_bytes());
-            });
-            span.extent.changes += 1;
-            span.extent.bytes += change.len() as u64;
-            span.oldest = span.oldest.min(id.micros);
-            span.visible_from = self.batches.load(Acquire) + 1;
-            batch.put_cf(family, outbox.key(id), change);
+            if let Some(change) = change {
+                let stored = spans.first_after(outbox, 0).map(|(_, span)| span.oldest);
+                let mut oldest = stored.into_iter().chain(recent.oldest_micros(outbox));
+                let has_backlog =
+                    oldest.any(|micros| micros < id.micros.saturating_sub(BACKLOG_MICROS));
+                if has_backlog
+                    || !recent.insert((outbox, id), change, (number, position), allowance)
+                {
+                    spans.put((outbox, id), change, number, family, batch);
+                }
+            } else {
+                recent.remove((outbox, id));
+                if spans.may_have(outbox, id) {
+                    batch.delete_cf(family, outbox.key(id));
+                }
+            }
         });
     }
 
@@ -157,40 +97,105 @@ impl Outboxes {
         self.batches.store(self.batches.load(Acquire) + 1, Release);
     }
 
-    /// Forgets all spans, because the outboxes have been deleted.
+    /// Forgets all changes, because the table has been emptied.
     pub(crate) fn reset(&self) {
-        *lock(&self.spans) = Spans::default();
+        *lock(&self.contents) = Contents::default();
+    }
+
+    /// Forgets the stored changes, which have been deleted.
+    pub(crate) fn reset_stored(&self) {
+        lock(&self.contents).spans = Spans::default();
+    }
+
+    /// **OB2**
+    pub(crate) fn logged_from(&self) -> Option<LogPosition> {
+        lock(&self.contents).recent.logged_from()
+    }
+
+    /// Returns a recent change, even if its batch is still being written.
+    pub(crate) fn recent(&self, key: (OutboxId, ChangeId)) -> Option<Bytes> {
+        lock(&self.contents).recent.get(key)
     }
 
     pub(crate) fn summaries(&self) -> Vec<OutboxSummary> {
-        let mut summaries = BTreeMap::new();
-        for (&(outbox, _), span) in &lock(&self.spans).open {
-            let summary = summaries.entry(outbox).or_insert(OutboxSummary {
+        let contents = lock(&self.contents);
+        let recent = contents
+            .recent
+            .iter()
+            .map(|(outbox, id, change)| OutboxSummary {
                 outbox,
-                oldest_micros: span.oldest,
+                oldest_micros: id.micros,
+                changes: 1,
+                bytes: change.len() as u64,
+            });
+        let mut summaries = BTreeMap::new();
+        for part in contents.spans.summaries().chain(recent) {
+            let summary = summaries.entry(part.outbox).or_insert(OutboxSummary {
                 changes: 0,
                 bytes: 0,
+                ..part
             });
-            summary.changes += span.extent.changes;
-            summary.bytes += span.extent.bytes;
+            summary.oldest_micros = summary.oldest_micros.min(part.oldest_micros);
+            summary.changes += part.changes;
+            summary.bytes += part.bytes;
         }
         summaries.into_values().collect()
     }
+}
 
-    /// Records the time of the first change that a read has found in a span, if it saw `batches` batches.
-    fn narrow(&self, key: SpanKey, batches: u64, oldest: Option<u64>) {
-        let mut spans = lock(&self.spans);
-        match (spans.open.get_mut(&key), oldest) {
-            // OB1: the read may have missed a change.
-            (Some(span), _) if span.visible_from > batches => {}
-            (Some(span), Some(oldest)) => span.oldest = oldest,
-            (Some(_), None) => {
-                spans.open.remove(&key);
-                spans.closed.push(key);
-            }
-            (None, _) => {}
-        }
+/// Flushes a table, so that neither its rows nor its outboxes need the log segment `last` or an earlier one.
+pub(crate) fn spill_and_flush(
+    state: &State,
+    writer: &LogWriter<ApplySink>,
+    table: &Arc<Table>,
+    last: u64,
+) -> Result<(), EngineError> {
+    let mut spilled = Ok(());
+    // On a full disk the writer thread may be blocked, and the flush fails anyway.
+    if table
+        .outboxes
+        .logged_from()
+        .is_some_and(|from| from.segment <= last)
+        && !state.health.disk_full.load(Acquire)
+    {
+        let table = Arc::clone(table);
+        spilled = run_on_writer(state, writer, move |context| spill(context, &table));
     }
+    spilled.and(state.flush(table))
+}
+
+fn spill(context: &mut WriterContext<'_>, table: &Arc<Table>) -> Result<(), EngineError> {
+    let (state, outboxes) = (context.state, &table.outboxes);
+    let (Some(family), Some(from)) = (
+        table.handle(&state.db).filter(|_| !table.is_dropped()),
+        outboxes.logged_from(),
+    ) else {
+        return Ok(());
+    };
+    let number = outboxes.batches.load(Acquire) + 1;
+    let mut batch = WriteBatch::default();
+    let contents = lock(&outboxes.contents);
+    // Reads go on during the write, which may block or fail.
+    let mut spans = contents.spans.clone();
+    spans.delete_closed(&family, &mut batch);
+    for (outbox, id, change) in contents.recent.iter() {
+        spans.put((outbox, id), change, number, &family, &mut batch);
+    }
+    drop(contents);
+    batch.put_cf(
+        &family,
+        POSITION_KEY,
+        stored_position_value(table, context.position),
+    );
+    let written = state.db.write_opt(&batch, context.options);
+    written.map_err(|error| state.health.rocksdb_failed("write", &error))?;
+    *lock(&outboxes.contents) = Contents {
+        recent: Recent::default(),
+        spans,
+    };
+    outboxes.publish();
+    note_dirty(context.dirty, table, from, context.position);
+    Ok(())
 }
 
 /// Loads the spans of a table before its writes are replayed.
@@ -199,19 +204,10 @@ pub(crate) fn load(state: &State, table: &Table) -> Result<(), EngineError> {
     let mut cursor = pairs.scan(&SPANS_START, Some(&KEY_PREFIX));
     cursor.seek(&SPANS_START);
     while let Some((key, value)) = cursor.item().map_err(failed)? {
-        let outbox = key.strip_prefix(&SPANS_START).and_then(<[u8]>::first_chunk);
-        let extent = Extent::parse(&Bytes::copy_from_slice(value));
-        let (Some(outbox), Some(end), Some(extent)) = (outbox, key.last_chunk(), extent) else {
-            return Err(corrupt(table, key));
-        };
-        lock(&table.outboxes.spans).open.insert(
-            (OutboxId::from_array(*outbox), u64::from_be_bytes(*end)),
-            Span {
-                extent,
-                oldest: extent.start,
-                visible_from: 0,
-            },
-        );
+        lock(&table.outboxes.contents)
+            .spans
+            .load(key, value)
+            .ok_or_else(|| corrupt(table, key))?;
         cursor.next();
     }
     Ok(())
@@ -226,16 +222,59 @@ pub(crate) async fn read(
     query: OutboxQuery,
 ) -> Result<OutboxPage, EngineError> {
     let table = state.table(table)?;
-    if lock(&table.outboxes.spans).first_after(outbox, 0).is_none() {
-        return Ok(PageBuilder::new(query).finish());
+    // The recent changes are read first, so that a concurrent spill cannot hide them.
+    let (recent, has_stored) = {
+        let contents = lock(&table.outboxes.contents);
+        (
+            contents
+                .recent
+                .select(outbox, query, table.outboxes.batches.load(Acquire)),
+            contents.spans.first_after(outbox, 0).is_some(),
+        )
+    };
+    let page = MergedPage {
+        page: PageBuilder::new(query),
+        recent: recent.into_iter().peekable(),
+    };
+    if !has_stored {
+        return Ok(page.finish());
     }
     let state = Arc::clone(state);
     let work = move || {
-        scan(&state, &table, outbox, query).inspect_err(|error| {
+        scan(&state, &table, outbox, query, page).inspect_err(|error| {
             state.health.corrupt_files.report(&error.to_string());
         })
     };
     readers.process_replies(ReadOrigin::Node, work).await?
+}
+
+/// Puts the recent changes between the stored ones.
+struct MergedPage {
+    page: PageBuilder,
+    recent: std::iter::Peekable<std::vec::IntoIter<(ChangeId, Bytes)>>,
+}
+
+impl MergedPage {
+    /// Adds the next stored change. Returns `false` if the page is full.
+    fn push(&mut self, id: ChangeId, change: &[u8]) -> bool {
+        while let Some((recent_id, recent)) = self.recent.next_if(|(other, _)| *other <= id) {
+            let fits = self.page.push(recent_id, &recent);
+            if !fits || recent_id == id {
+                return fits;
+            }
+        }
+        self.page.push(id, change)
+    }
+
+    /// Returns a page that the stored changes have not filled.
+    fn finish(mut self) -> OutboxPage {
+        for (id, change) in self.recent {
+            if !self.page.push(id, &change) {
+                break;
+            }
+        }
+        self.page.finish()
+    }
 }
 
 fn scan(
@@ -243,12 +282,12 @@ fn scan(
     table: &Table,
     outbox: OutboxId,
     query: OutboxQuery,
+    mut merged: MergedPage,
 ) -> Result<OutboxPage, EngineError> {
     let outboxes = &table.outboxes;
     let batches = outboxes.batches.load(Acquire);
     let pairs = pairs_of(state, table)?;
-    let first_after = |micros| lock(&outboxes.spans).first_after(outbox, micros);
-    let mut page = PageBuilder::new(query);
+    let first_after = |micros| lock(&outboxes.contents).spans.first_after(outbox, micros);
     for times in query.times() {
         let mut position = times.start;
         while let Some((end, span)) = first_after(position)
@@ -263,21 +302,23 @@ fn scan(
             while let Some((key, change)) = cursor.item().map_err(failed)? {
                 let (_, id) = OutboxId::split_key(key).ok_or_else(|| corrupt(table, key))?;
                 oldest.get_or_insert(id.micros);
-                is_full = id.micros < times.end && !page.push(id, change);
+                is_full = id.micros < times.end && !merged.push(id, change);
                 if is_full || id.micros >= times.end {
                     break;
                 }
                 cursor.next();
             }
             if span.oldest >= times.start {
-                outboxes.narrow((outbox, end), batches, oldest);
+                lock(&outboxes.contents)
+                    .spans
+                    .narrow((outbox, end), batches, oldest);
             }
             if is_full {
-                return Ok(page.finish());
+                return Ok(merged.page.finish());
             }
         }
     }
-    Ok(page.finish())
+    Ok(merged.finish())
 }
 
 fn corrupt(table: &Table, key: &[u8]) -> EngineError {

@@ -10,6 +10,7 @@ use crate::table::Table;
 use crate::work_budget::WorkBudget;
 use crate::work_queue::Backlog;
 use bytes::Bytes;
+use quorate_data::outbox::OutboxId;
 use quorate_data::partition::{PairCursor, Pairs};
 use quorate_data::skip_index::{Skip, SkippableSpan};
 use quorate_engine::EngineError;
@@ -225,9 +226,21 @@ impl Pairs for StoredPairs<'_> {
         if self.budget.is_some_and(WorkBudget::is_spent) {
             return Err(ReadStop::WouldBlock);
         }
+        let mut latest = None;
+        if let (Some(change), Some(skipping)) = (OutboxId::split_key(key), self.skipping) {
+            if let Some(recent) = skipping.table.outboxes.recent(change) {
+                return Ok(Some(recent));
+            }
+            // The change may have been spilled after the snapshot was taken.
+            latest = Some(options(self.tier, None));
+        }
         let value = self
             .db
-            .get_pinned_cf_opt(&self.family, key, &self.get_options)
+            .get_pinned_cf_opt(
+                &self.family,
+                key,
+                latest.as_ref().unwrap_or(&self.get_options),
+            )
             .map_err(|error| stop(self.table, key, &error))?
             .map(|value| Bytes::copy_from_slice(&value));
         if let Some(budget) = self.budget {

@@ -6,7 +6,8 @@
 //! ```text
 //! key in a column family                        value
 //! 00                                            log position (12) · 01 if all entries are rows, else 00 ·
-//!                                               versions of rows (16) · of Paxos state (16)
+//!                                               versions of rows (16) · of Paxos state (16) ·
+//!                                               if there are recent changes, their log position (12)
 //! 00 × 8 · index · …                            see `index`
 //! token (8) · 40 · partition key · 38 · suffix  row fragment
 //! ```
@@ -33,6 +34,7 @@ use rocksdb::{
     SstFileManager, WriteBufferManager, WriteOptions,
 };
 use rust_librocksdb_sys::sst::{self, Collector};
+use smallvec::SmallVec;
 use std::cell::Cell;
 use std::ffi::CStr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -42,6 +44,8 @@ use uuid::Uuid;
 /// The key that stores the log position up to which a column family has been applied. It is shorter than a token, so it
 /// differs from every entry's key, and it sorts before all of them.
 pub(crate) const POSITION_KEY: [u8; 1] = [0];
+/// The size of its value without recent changes.
+const POSITION_VALUE_BYTES: usize = 45;
 /// A lower bound for the keys of all entries. It sorts after [`POSITION_KEY`].
 pub(crate) const ENTRIES_START: [u8; 2] = [0, 0];
 /// The size of a data block before compression.
@@ -291,6 +295,9 @@ fn compression(schema: Option<&TableSchema>) -> (DBCompressionType, DBCompressio
     });
     if disabled {
         (DBCompressionType::None, DBCompressionType::None)
+    } else if schema.is_some_and(|schema| schema.id.is_feed_log()) {
+        // Most of a feed's log is compressed already, and expires soon.
+        (DBCompressionType::Lz4, DBCompressionType::Lz4)
     } else {
         (DBCompressionType::Lz4, DBCompressionType::Zstd)
     }
@@ -401,22 +408,46 @@ pub(crate) fn write_options() -> WriteOptions {
     options
 }
 
-/// Returns the log position that the column family's *files* have reached, or `None` if nothing was flushed yet.
+/// The log positions that a column family's *files* have reached.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DurablePosition {
+    pub(crate) rows: LogPosition,
+    /// At most `rows` (**OB2**).
+    pub(crate) outboxes: LogPosition,
+}
+
+/// Returns `None` if nothing was flushed yet.
 pub(crate) fn durable_position(
     db: &DB,
     family: &Arc<BoundColumnFamily<'_>>,
-) -> Result<Option<LogPosition>, rocksdb::Error> {
+) -> Result<Option<DurablePosition>, rocksdb::Error> {
     let mut options = ReadOptions::default();
     options.set_read_tier(ReadTier::Persisted);
     let stored = db.get_pinned_cf_opt(family, POSITION_KEY, &options)?;
-    let position = stored.as_deref().and_then(<[u8]>::first_chunk);
-    Ok(position.copied().map(LogPosition::from_bytes))
+    let at = |offset| {
+        Some(LogPosition::from_bytes(
+            *stored.as_deref()?.get(offset..)?.first_chunk()?,
+        ))
+    };
+    Ok(at(0).map(|rows| DurablePosition {
+        rows,
+        outboxes: at(POSITION_VALUE_BYTES).unwrap_or(rows),
+    }))
 }
 
-/// Returns the value of [`POSITION_KEY`] for a table that is applied up to `end`: the position, the rows-only flag and
-/// the version summaries.
-pub(crate) fn position_value(table: &Table, end: LogPosition) -> [u8; 45] {
-    let mut value = [0; 45];
+/// Returns the value of [`POSITION_KEY`] for a table that is applied up to `end`.
+pub(crate) fn position_value(table: &Table, end: LogPosition) -> SmallVec<[u8; 64]> {
+    let mut value = SmallVec::from_slice(&stored_position_value(table, end));
+    if let Some(from) = table.outboxes.logged_from() {
+        value.extend_from_slice(&from.to_bytes());
+    }
+    value
+}
+
+/// Like [`position_value`], for a table whose changes are all stored: the position, the rows-only flag and the version
+/// summaries.
+pub(crate) fn stored_position_value(table: &Table, end: LogPosition) -> [u8; POSITION_VALUE_BYTES] {
+    let mut value = [0; POSITION_VALUE_BYTES];
     let versions = table.versions();
     let parts: [&[u8]; 4] = [
         &end.to_bytes(),

@@ -6,6 +6,7 @@ use crate::deferred_exports::DeferredExports;
 use crate::health::Health;
 use crate::journal::Journals;
 use crate::log_hold::LogHold;
+use crate::outbox::Allowance;
 use crate::replay_floors::ReplayFloors;
 use crate::rocks::Shared;
 use crate::signal::Signal;
@@ -43,6 +44,7 @@ pub(crate) struct State {
     pub(crate) log: LogState,
     pub(crate) log_hold: LogHold,
     pub(crate) journals: Arc<Journals>,
+    pub(crate) outbox_allowance: Allowance,
     pub(crate) counts: Arc<Counts>,
     /// One sweep at a time.
     pub(crate) sweep_lock: Mutex<()>,
@@ -183,6 +185,14 @@ impl State {
         &self,
         table: &Table,
     ) -> Result<Option<LogPosition>, EngineError> {
+        Ok(self.durable_positions(table)?.map(|durable| durable.rows))
+    }
+
+    /// Like [`Self::durable_position`], with the position of the outboxes.
+    pub(crate) fn durable_positions(
+        &self,
+        table: &Table,
+    ) -> Result<Option<rocks::DurablePosition>, EngineError> {
         let Some(family) = table.handle(&self.db) else {
             return Ok(None);
         };

@@ -4,6 +4,7 @@
 //! thread determines which segments can be deleted.
 
 use crate::apply::{ApplySink, WriterContext, publish_segments, run_on_writer};
+use crate::outbox::spill_and_flush;
 use crate::signal::Signal;
 use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::table::CLEAN;
@@ -70,7 +71,7 @@ pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), E
         && let Some(last) = drops.into_iter().max()
     {
         run_on_writer(state, writer, move |context| close_segment(context, last))?;
-        flush_through(state, last)?;
+        flush_through(state, writer, last)?;
         needed = discard(state, writer)?;
     }
     let cap = state.config.log.bytes_max;
@@ -82,7 +83,7 @@ pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), E
     let excess = bytes - cap / 4 * 3;
     let segments = excess.div_ceil(u64::from(state.config.log.segment_bytes).max(1));
     let last = needed.first().map_or(0, |oldest| oldest.id) + segments.saturating_sub(1);
-    flush_through(state, last)?;
+    flush_through(state, writer, last)?;
     discard(state, writer).map(drop)
 }
 
@@ -106,10 +107,14 @@ fn close_segment(context: &mut WriterContext<'_>, segment: u64) -> Result<(), En
 }
 
 /// Flushes the tables that need the segment `last` or an earlier one. A shutdown limits its flushes itself.
-fn flush_through(state: &State, last: u64) -> Result<(), EngineError> {
+fn flush_through(
+    state: &State,
+    writer: &LogWriter<ApplySink>,
+    last: u64,
+) -> Result<(), EngineError> {
     for table in state.all_tables() {
         if table.dirty_segment.load(Relaxed) <= last && !state.health.is_closing() {
-            state.flush(&table)?;
+            spill_and_flush(state, writer, &table, last)?;
         }
     }
     Ok(())
@@ -169,8 +174,8 @@ fn durable_positions(state: &State) -> Result<Vec<(TableId, LogPosition)>, Engin
         if table.dirty_segment.load(Relaxed) == CLEAN {
             continue;
         }
-        if let Some(position) = state.durable_position(&table)? {
-            positions.push((table.id, position));
+        if let Some(durable) = state.durable_positions(&table)? {
+            positions.push((table.id, durable.outboxes)); // OB2
         }
     }
     Ok(positions)

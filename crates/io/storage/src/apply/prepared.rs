@@ -94,9 +94,6 @@ impl PreparedEntries {
                 on_merge(key);
             }
         }
-        if self.parsed.len() < self.mutation.entries.len() {
-            table.outboxes.stage(&self.mutation, family, batch, key);
-        }
         // IX4: the indexes may have changed since the mutation was prepared.
         if let Some(derived) = self.derived.as_ref().filter(|it| it.is_current(table)) {
             put_all(&derived.entries, family, batch);

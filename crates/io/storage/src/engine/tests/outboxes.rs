@@ -9,6 +9,7 @@ use quorate_random::Random;
 const FEED: FeedId = FeedId {
     epoch: Epoch(1),
     streams: 1,
+    salt: 0,
 };
 const OUTBOX: OutboxId = FEED.outbox(0);
 const SECOND: u64 = 1_000_000;
@@ -47,6 +48,22 @@ fn release(outbox: OutboxId, times: impl IntoIterator<Item = u64>) -> Mutation {
     )
 }
 
+/// Flushes as RocksDB does by itself, which leaves the recent changes in memory.
+fn flush_rows(engine: &DiskEngine) {
+    let state = &engine.inner.state;
+    state.flush(&state.table(table_id(1)).unwrap()).unwrap();
+}
+
+/// Fills log segments with flushed writes to the other table, and deletes those that are obsolete.
+fn advance_log(engine: &DiskEngine, segments: i32) -> u64 {
+    for c in 0..4 * segments {
+        apply(engine, insert(2, b"k", c, &vec![0; 250_000], 1));
+    }
+    block_on(engine.flush(Some(table_id(2)))).unwrap();
+    crate::trim::trim(&engine.inner.state, &engine.inner.writer).unwrap();
+    engine.inner.state.log.oldest_segment.load(Relaxed)
+}
+
 /// Returns the times of the changes in the first page.
 fn times(engine: &DiskEngine, table: u128) -> Vec<u64> {
     let page =
@@ -71,6 +88,7 @@ fn outboxes_match_the_model_through_late_writes_flushes_and_crashes() {
         let feed = FeedId {
             epoch: Epoch(1 + random.below(2)),
             streams: 2,
+            salt: 0,
         };
         let outbox = feed.outbox(random.below(2) as u8);
         let query = OutboxQuery {
@@ -102,6 +120,9 @@ fn outboxes_match_the_model_through_late_writes_flushes_and_crashes() {
         apply(&engine, mutation.into());
         if step % 150 == 0 {
             block_on(engine.flush(None)).unwrap();
+        }
+        if step % 70 == 0 {
+            flush_rows(&engine);
         }
         if step % 100 == 0 {
             drop(engine);
@@ -143,6 +164,9 @@ fn concurrent_reads_never_hide_a_late_write() {
         let writer = scope.spawn(|| {
             for micros in (0..200).rev() {
                 write(&engine, [micros]);
+                if micros % 8 == 0 {
+                    block_on(engine.flush(None)).unwrap();
+                }
                 assert_eq!(publish(&engine), [micros]);
             }
         });
@@ -162,6 +186,59 @@ fn replay_does_not_restore_released_changes() {
     apply(&engine, release(OUTBOX, [1, 3]).into());
     drop(engine);
     assert_eq!(times(&open_at(&dir), 1), [2, 4]);
+}
+
+#[test]
+fn recent_change_holds_the_log_until_that_is_too_large() {
+    let dir = temp_dir();
+    let mut engine = open_at(&dir);
+    write(&engine, [1]);
+    let first = advance_log(&engine, 0);
+    for _ in 0..2 {
+        flush_rows(&engine);
+        assert_eq!(advance_log(&engine, 1), first);
+        drop(engine);
+        engine = open_at(&dir);
+        assert_eq!(times(&engine, 1), [1]);
+    }
+    assert!(advance_log(&engine, 9) > first);
+    drop(engine);
+    assert_eq!(times(&open_at(&dir), 1), [1]);
+}
+
+#[test]
+fn change_that_is_released_in_time_never_reaches_rocksdb() {
+    let dir = temp_dir();
+    let engine = open_at(&dir);
+    let deletions = || {
+        let state = &engine.inner.state;
+        let family = state.table(table_id(1)).unwrap().handle(&state.db).unwrap();
+        state
+            .db
+            .property_int_value_cf(&family, "rocksdb.num-deletes-active-mem-table")
+            .unwrap()
+            .unwrap()
+    };
+    // Each round takes over half of the memory for recent changes.
+    for round in 0..2 {
+        write(&engine, (0..6_000).map(|index| round * SECOND + index));
+        assert_eq!((publish(&engine).len(), deletions()), (6_000, 0));
+    }
+    flush_rows(&engine);
+    write(&engine, 0..12_000);
+    assert!(publish(&engine).into_iter().eq(0..12_000));
+    assert!(times(&engine, 1).is_empty());
+}
+
+#[test]
+fn lookup_finds_a_recent_change() {
+    let dir = temp_dir();
+    let engine = open_at(&dir);
+    write(&engine, [1]);
+    let change = write_to(FEED, 1).detach_changes();
+    let target = ReadTarget::Entries(change.key, vec![change.entries[0].suffix.clone()]);
+    let reply = block_on(engine.read(command(1, target, Vec::new()))).unwrap();
+    assert_eq!(reply.partitions[0].entries, change.entries);
 }
 
 #[test]
@@ -195,7 +272,9 @@ fn truncation_empties_the_outbox_durably() {
 fn sweeps_cleanup_and_compaction_keep_the_outbox() {
     let dir = temp_dir();
     let engine = open_at(&dir);
-    write(&engine, [1, 2]);
+    write(&engine, [1]);
+    block_on(engine.flush(None)).unwrap();
+    write(&engine, [2]);
     let report = block_on(engine.sweep(
         table_id(1),
         TokenRange::FULL,
@@ -220,6 +299,7 @@ fn imported_snapshot_has_the_rows_without_the_outbox() {
     let dir = temp_dir();
     let engine = open_at(&dir);
     write(&engine, [1]);
+    block_on(engine.flush(None)).unwrap();
     block_on(engine.set_snapshots(vec![snapshot_request(5, 1, 0)]));
     assert_eq!(
         block_on(engine.import_snapshot(Epoch(5), table_id(1), (table_id(2), Epoch(1)))),
@@ -259,10 +339,12 @@ fn read_does_not_step_over_the_tombstones_of_published_changes() {
         skipped_keys(&engine) - before
     };
     write(&engine, (0..2_000).map(|index| SECOND + index * 1_000));
+    block_on(engine.flush(None)).unwrap();
     assert_eq!(publish(&engine).len(), 2_000);
     // The first read finds that the spans are empty.
     assert!(skipped_by_read(&[]) >= 2_000);
     write(&engine, [1, 4 * SECOND]);
+    block_on(engine.flush(None)).unwrap();
     assert!(skipped_by_read(&[1, 4 * SECOND]) < 10);
 }
 
