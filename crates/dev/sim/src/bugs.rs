@@ -278,6 +278,7 @@ impl InjectedBug {
             Self::KeepIdAcrossTruncate => ProtocolBug::KeepIdAcrossTruncate,
             Self::IgnoreNewerEpoch => ProtocolBug::IgnoreNewerEpoch,
             Self::LeaveWithOutbox => ProtocolBug::LeaveWithOutbox,
+            Self::IgnoreClone => ProtocolBug::IgnoreClone,
             Self::PullFromReplicasOnly => ProtocolBug::PullFromReplicasOnly,
             Self::SkipHole => ProtocolBug::SkipHole,
             Self::IdsOnlyInMemory => ProtocolBug::IdsOnlyInMemory,

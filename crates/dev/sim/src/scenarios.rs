@@ -75,6 +75,8 @@ pub enum Scenario {
     WritesPrecedeDetection,
     /// A clone acknowledges writes in place of its original, which then coordinates reads.
     CloneTakesWrites,
+    /// An original learns of its clone from the metadata log, and not from gossip.
+    CloneOutrunsGossip,
     /// The clock of one replica jumps past the expiry of live rows, and is corrected later.
     ClockJumpsAhead,
     /// Up to all but one of the clocks are ahead or behind, while every node coordinates requests.
@@ -136,6 +138,8 @@ pub enum Scenario {
     PrimaryLosesMajority,
     /// A transactional table is truncated beside an open transaction, with one replica down and with two.
     DrainNeedsMajorities,
+    /// A node restarts while it has paused transactions.
+    DrainOutlastsOwner,
     /// A node joins and another leaves while committed transactions are unfinished.
     RecordsOutlastMovements,
     /// Replicas purge transaction state at different times, while one transaction stays unfinished.
@@ -212,6 +216,10 @@ pub enum Scenario {
     SequencerMissesTruncate,
     /// The only node that has a change is decommissioned.
     OutboxOutlastsNode,
+    /// A decommissioned node dies before it has handed over its outbox.
+    HandoverIsCutShort,
+    /// A node with periodic sync crashes before its peers have heard of its last write.
+    OutboxIsNotSynced,
     /// The only node that has a change stops being a replica.
     OutboxOutlastsRange,
     /// A replica that has missed segments and their bodies serves a consumer.
@@ -364,7 +372,7 @@ impl Scenario {
             disaster: None,
             has_wrong_clocks: false,
             barrier_interval: REQUEST_TIMEOUT,
-            periodic_sync: self == Self::PowerFailure,
+            periodic_sync: matches!(self, Self::PowerFailure | Self::OutboxIsNotSynced),
             tuned: None,
             transactions: None,
             ..Plan::draw(seed)
@@ -401,6 +409,7 @@ impl Scenario {
             Self::CopyOutlastsDeletion => runner.copy_outlasts_deletion().await,
             Self::WritesPrecedeDetection => runner.writes_precede_detection().await,
             Self::CloneTakesWrites => runner.clone_takes_writes().await,
+            Self::CloneOutrunsGossip => runner.clone_outruns_gossip().await,
             Self::ClockJumpsAhead => runner.clock_jumps_ahead().await,
             Self::ClocksAreWrong => runner.clocks_are_wrong().await,
             Self::CopiesHaveWrongTimestamps => runner.copies_have_wrong_timestamps().await,
@@ -431,6 +440,7 @@ impl Scenario {
             Self::CommitOutlastsPurge => runner.commit_outlasts_purge().await,
             Self::PrimaryLosesMajority => runner.primary_loses_majority().await,
             Self::DrainNeedsMajorities => runner.drain_needs_majorities().await,
+            Self::DrainOutlastsOwner => runner.drain_outlasts_owner().await,
             Self::RecordsOutlastMovements => runner.records_outlast_movements().await,
             Self::ReplicasPurgeApart => runner.replicas_purge_apart().await,
             Self::RestoresMeetTransactions => runner.restores_meet_transactions().await,
@@ -470,6 +480,8 @@ impl Scenario {
                 runner.feeds().await?.sequencer_misses_truncate().await
             }
             Self::OutboxOutlastsNode => runner.feeds().await?.outbox_outlasts_node().await,
+            Self::HandoverIsCutShort => runner.feeds().await?.handover_is_cut_short().await,
+            Self::OutboxIsNotSynced => runner.feeds().await?.outbox_is_not_synced().await,
             Self::OutboxOutlastsRange => runner.feeds().await?.outbox_outlasts_range().await,
             Self::ReplicaLacksBodies => runner.feeds().await?.replica_lacks_bodies().await,
             Self::ChangeIdsExpire => runner.feeds().await?.change_ids_expire().await,

@@ -154,6 +154,8 @@ impl FeedCheck<'_> {
         // A write that is planned again after a TRUNCATE takes effect again.
         let repeated_writes = published
             .iter()
+            // Proposals from before the feed have merged the rows of their requests, and can overlap.
+            .filter(|one| one.write.follows_enabling || !one.write.uses_paxos())
             .filter(|one| !writes.insert((one.number, one.partition, one.truncated)));
         repeated_ids
             .map(|(_, change)| format!("{:?} repeats at {:?}", change.id, change.end))
@@ -248,9 +250,14 @@ impl FeedCheck<'_> {
         // Within the skew, the later write can have the lower timestamp, in the table as in the feed.
         let clocks_suffice = second.write.invoked - acknowledged > skew
             || self.feeds.has_close_clocks && has_lower_id;
-        let has_future_timestamp = first.write.uses_paxos()
-            && !has_lower_id
-            && virtual_time(first.change.id.micros) > acknowledged;
+        // A plain write inherits an LWT's future timestamp through the hybrid clock, and is then ahead of every clock.
+        let lead_max = if first.write.uses_paxos() {
+            0
+        } else {
+            skew / 2
+        };
+        let has_future_timestamp =
+            !has_lower_id && virtual_time(first.change.id.micros) > acknowledged + lead_max;
         let holders = || {
             self.stored(first.change)
                 .into_iter()

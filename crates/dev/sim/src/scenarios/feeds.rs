@@ -33,9 +33,10 @@ impl Scenario {
             Self::FeedHasFiveReplicas => (5, 1, 5),
             Self::FeedSpansDatacenters => (4, 3, 4),
             Self::OutboxOutlastsRange => (3, 2, 3),
-            Self::OutboxOutlastsNode | Self::ChangeArrivesLate | Self::WritesPrecedeFeed => {
-                (4, 1, 3)
-            }
+            Self::OutboxOutlastsNode
+            | Self::HandoverIsCutShort
+            | Self::ChangeArrivesLate
+            | Self::WritesPrecedeFeed => (4, 1, 3),
             _ => (3, 1, 3),
         };
         let is_enabled_late = self == Self::WritesPrecedeFeed;

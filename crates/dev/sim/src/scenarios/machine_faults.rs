@@ -7,7 +7,9 @@ use super::{
 use crate::cluster::Cluster;
 use crate::cluster::convergence::until;
 use crate::disk_profile::DiskProfile;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, join3};
+use quorate_internode::PeerRequest;
+use quorate_request::Frontend;
 use quorate_types::ConsistencyLevel::{All, LocalQuorum, One, Quorum};
 use std::time::Duration;
 
@@ -77,6 +79,41 @@ impl ScenarioRunner {
         join(self.0.run_clone(copy, true, CLIENT_TIMEOUT), requests)
             .await
             .1
+    }
+
+    /// Returns 1 if the original does not fence itself. Both processes would then vote in the metadata log.
+    pub(super) async fn clone_outruns_gossip(&self) -> Result<usize, String> {
+        self.create_cluster(3).await?;
+        let copy = self.0.copy_disk(LAGGING_NODE).await?;
+        let original = self.0.node(LAGGING_NODE).ok_or("the original is down")?;
+        self.0.network().drop_if(|_, to, request| {
+            to == LAGGING_NODE && matches!(request, PeerRequest::Gossip { .. })
+        });
+        let requests = async {
+            self.sleep(4 * REQUEST_TIMEOUT).await;
+            // This makes the original fetch the metadata, whether or not it succeeds.
+            drop(
+                self.query(LAGGING_NODE, "ALTER TABLE ks.t ADD v int".to_owned(), One)
+                    .await,
+            );
+        };
+        let fenced = until(
+            &self.0,
+            CLIENT_TIMEOUT,
+            "the original is not fenced",
+            |cluster| {
+                (!original.is_up(cluster.host(LAGGING_NODE)))
+                    .then_some(())
+                    .ok_or_else(String::new)
+            },
+        );
+        let ((), (), fenced) = join3(
+            self.0.run_clone(copy, true, CLIENT_TIMEOUT),
+            requests,
+            fenced,
+        )
+        .await;
+        Ok(fenced.is_err().into())
     }
 
     pub(super) async fn clock_jumps_ahead(&self) -> Result<usize, String> {

@@ -7,7 +7,7 @@ use crate::scenarios::MOMENT;
 use crate::workload::topology::remove_node;
 use futures_util::future::join;
 use quorate_data::field::Field;
-use quorate_feed::Request;
+use quorate_feed::{Request, Start};
 use quorate_internode::PeerRequest;
 use quorate_types::ConsistencyLevel::{One, Quorum};
 use std::time::Duration;
@@ -148,7 +148,41 @@ impl FeedScript {
         })
         .await?;
         self.cluster.crash(holder);
-        self.check(Vec::new()).await
+        self.check_loss(sequencer, false).await
+    }
+
+    pub(crate) async fn handover_is_cut_short(&self) -> Result<usize, String> {
+        let [sequencer, _, holder] = self.log_replicas()?;
+        self.strand_change(holder).await?;
+        self.cluster.network().drop_if(|_, _, request| {
+            is_pass(request) || matches!(request, PeerRequest::Hint { .. })
+        });
+        remove_node(&self.cluster, sequencer, holder, false).await;
+        self.wait_until("the node does not leave", || self.cluster.has_left(holder))
+            .await?;
+        self.cluster.die(holder);
+        self.check_loss(sequencer, true).await
+    }
+
+    pub(crate) async fn outbox_is_not_synced(&self) -> Result<usize, String> {
+        self.cluster.network().drop_if(|_, _, _| true);
+        self.write(0, One).await?;
+        self.cluster.crash(0);
+        self.heal().await?;
+        self.runner.sleep(2 * MOMENT).await;
+        self.check_loss(1, true).await
+    }
+
+    /// Like [`Self::check`], and also requires that a consumer on `node` gets `replica_lost`, or that it does not.
+    async fn check_loss(&self, node: NodeIndex, is_expected: bool) -> Result<usize, String> {
+        self.check(Vec::new()).await?;
+        let consumer = self.consumer(Start::Oldest, false);
+        consumer.catch_up(node).await?;
+        self.require(
+            consumer.delivery().reports_loss() == is_expected,
+            "replica_lost is missing, or has no cause",
+        );
+        Ok(self.failures())
     }
 
     pub(crate) async fn outbox_outlasts_range(&self) -> Result<usize, String> {

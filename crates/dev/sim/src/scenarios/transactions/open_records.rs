@@ -81,6 +81,26 @@ impl ScenarioRunner {
         self.check_transactions().await
     }
 
+    /// The restarted owner replies to its peers, so only it can tell that its drain is abandoned.
+    pub(in crate::scenarios) async fn drain_outlasts_owner(&self) -> Result<usize, String> {
+        self.create_transactional_cluster().await?;
+        let is_paused = || {
+            self.0
+                .newest_metadata()
+                .is_some_and(|metadata| !metadata.transactions.drains.is_empty())
+        };
+        let restart = async {
+            while !is_paused() {
+                self.sleep(Duration::from_micros(100)).await;
+            }
+            self.0.crash(0);
+            self.0.start(0, false);
+        };
+        join(truncate(&self.0, 0), restart).await;
+        self.sleep(Duration::from_secs(3)).await;
+        Ok(is_paused().into())
+    }
+
     /// Sends a `TRUNCATE` that must fail soon. It is not recorded, so the checkers require all rows to remain.
     async fn truncate_must_fail(&self, when: &str, message: &str) {
         let began = self.0.executor().now_micros();

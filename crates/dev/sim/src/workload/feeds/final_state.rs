@@ -3,8 +3,8 @@
 use super::{Consumer, define, enabling_statement};
 use crate::checkers::feeds::FeedCheck;
 use crate::checkers::{Violation, full_scan};
-use crate::cluster::Cluster;
 use crate::cluster::convergence::until;
+use crate::cluster::{Cluster, index_of};
 use crate::history::feeds::{AMOUNT, Contents, FeedTable, integer_at};
 use crate::plan::{FeedPlan, NodeIndex};
 use crate::rng::Rng;
@@ -32,6 +32,17 @@ pub(crate) async fn wait_until_published(cluster: &Cluster) -> Result<(), String
                 .is_some_and(|node| !node.movements().has_retired())
             {
                 check_disk(cluster, index, &members)?;
+            }
+        }
+        for node in members.iter().filter_map(|index| cluster.node(*index)) {
+            let metadata = node.current_metadata();
+            if let Some(host) = metadata
+                .feeds
+                .departed
+                .iter()
+                .find(|host| cluster.node(index_of(**host)).is_none())
+            {
+                return Err(format!("the loss of node {host} is not recorded"));
             }
         }
         members
