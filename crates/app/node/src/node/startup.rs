@@ -229,7 +229,7 @@ impl<W: World> Node<W> {
             peer_progress: PeerProgress::load(&world),
         };
         let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
-        upkeep::note_unsynced_stop(&node.0.startup.feeds).await?;
+        upkeep::note_unsynced_stop(&node.0.startup.feeds).await;
         node.0.context.lag.open(&node.0.context.runs).await?;
         node.0.startup.refuse_if_cloned().await?;
         node.0.base.gossiper.publish_conditions();

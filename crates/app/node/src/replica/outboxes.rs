@@ -18,13 +18,15 @@ const LOSSES_BLOB: &str = "feed-losses";
 #[derive(Default)]
 pub(crate) struct OutboxState {
     full: ArcSwap<BTreeSet<TableId>>,
-    /// Counts the calls of [`Self::note_loss`]. It is locked while the blob is used.
-    losses: Mutex<u64>,
+    /// The losses that this run has noted, even if the disk is full. It is locked while the blob is used.
+    losses: Mutex<Losses>,
 }
 
 /// Losses that the metadata log may not have recorded.
+#[derive(Default)]
 pub(crate) struct Losses {
     pub(crate) tables: BTreeSet<TableId>,
+    /// Counts the calls of [`OutboxState::note_loss`].
     version: u64,
 }
 
@@ -46,8 +48,9 @@ impl OutboxState {
         if tables.is_empty() {
             return Ok(());
         }
-        let mut version = self.losses.lock().await;
-        *version += 1;
+        let mut noted = self.losses.lock().await;
+        noted.version += 1;
+        noted.tables.extend(&tables);
         // An unreadable blob stands for all tables.
         let Some(earlier) = stored_losses(world) else {
             return Ok(());
@@ -60,10 +63,10 @@ impl OutboxState {
 
     /// Returns the noted losses, or all tables with `feeds` if they are unreadable.
     pub(crate) async fn losses<W: World>(&self, world: &W, feeds: BTreeSet<TableId>) -> Losses {
-        let version = self.losses.lock().await;
+        let noted = self.losses.lock().await;
         Losses {
-            tables: stored_losses(world).map_or(feeds, BTreeSet::from_iter),
-            version: *version,
+            tables: &stored_losses(world).map_or(feeds, BTreeSet::from_iter) | &noted.tables,
+            version: noted.version,
         }
     }
 
@@ -73,8 +76,9 @@ impl OutboxState {
         world: &W,
         recorded: &Losses,
     ) -> Result<(), BlobError> {
-        let version = self.losses.lock().await;
-        if *version == recorded.version {
+        let mut noted = self.losses.lock().await;
+        if noted.version == recorded.version {
+            noted.tables.clear();
             world.persist_blob(LOSSES_BLOB, Bytes::new()).await?;
         }
         Ok(())

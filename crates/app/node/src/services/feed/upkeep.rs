@@ -106,22 +106,22 @@ pub(crate) async fn keep_records<W: World>(service: Arc<FeedService<W>>) {
 }
 
 /// Notes a loss after a crash with periodic sync. The node is fenced only if a peer had heard of the lost writes.
-pub(crate) async fn note_unsynced_stop<W: World>(
-    service: &FeedService<W>,
-) -> Result<(), BlobError> {
+pub(crate) async fn note_unsynced_stop<W: World>(service: &FeedService<W>) {
     let context = &service.context;
     // The previous run may have ended before it stored its mode.
     if (had_periodic_sync(service) || !context.config.log_syncs_before_ack)
         && !context.lag.was_saved()
     {
         let feeds = context.peek().feeds.by_table.keys().copied().collect();
-        service
+        if let Err(error) = service
             .replica
             .outboxes
             .note_loss(&context.world, feeds)
-            .await?;
+            .await
+        {
+            tracing::warn!(%error, "failed to store that unpublished changes may have been lost; this run will report it");
+        }
     }
-    Ok(())
 }
 
 fn had_periodic_sync<W: World>(service: &FeedService<W>) -> bool {

@@ -60,7 +60,7 @@ fn advance_log(engine: &DiskEngine, segments: i32) -> u64 {
         apply(engine, insert(2, b"k", c, &vec![0; 250_000], 1));
     }
     block_on(engine.flush(Some(table_id(2)))).unwrap();
-    crate::trim::trim(&engine.inner.state, &engine.inner.writer).unwrap();
+    trim(&engine.inner.state, &engine.inner.writer).unwrap();
     engine.inner.state.log.oldest_segment.load(Relaxed)
 }
 
