@@ -7,7 +7,8 @@ use quorate_types::ConsistencyLevel::Quorum;
 use std::thread;
 use std::time::{Duration, Instant};
 
-const ROUNDS: usize = 3;
+/// A compaction falls into one round in four, so only the total of several is meaningful.
+const ROUNDS: usize = 5;
 /// At 40 writes per second and with 64 streams, nine in ten changes are alone in their append.
 const SPARSE_PAUSE: Duration = Duration::from_millis(25);
 const IDLE_FEEDS: usize = 100;
@@ -38,20 +39,37 @@ pub(crate) fn writes(run: &Run) -> anyhow::Result<()> {
         "CPU ratio",
     ];
     let mut table = Table::new("Busy writes (target: a CPU ratio of at most 1.7)", &columns);
-    for number in 1..=ROUNDS {
-        let without = round(&mut plain)?;
-        let with = round(&mut feed)?;
+    let mut report = |name: String, without: Cost, with: Cost| {
         table.row([
-            number.to_string(),
+            name,
             format!("{:.1}", without.cpu_micros),
             format!("{:.0}", without.per_second),
             format!("{:.1}", with.cpu_micros),
             format!("{:.0}", with.per_second),
             format!("{:.2}", with.cpu_micros / without.cpu_micros),
         ]);
+    };
+    let (mut plain_costs, mut feed_costs) = (Vec::new(), Vec::new());
+    for number in 1..=ROUNDS {
+        let (without, with) = (round(&mut plain)?, round(&mut feed)?);
+        report(number.to_string(), without, with);
+        plain_costs.push(without);
+        feed_costs.push(with);
     }
+    report("All".to_owned(), total(&plain_costs), total(&feed_costs));
     table.print();
     Ok(())
+}
+
+/// Combines rounds of equal length.
+fn total(rounds: &[Cost]) -> Cost {
+    let sum = |term: fn(&Cost) -> f64| rounds.iter().map(term).sum::<f64>();
+    let writes: u64 = rounds.iter().map(|round| round.writes).sum();
+    Cost {
+        writes,
+        cpu_micros: sum(|round| round.cpu_micros * round.writes as f64) / writes as f64,
+        per_second: sum(|round| round.per_second) / rounds.len() as f64,
+    }
 }
 
 /// Returns the number of cores that all nodes together use without requests.
