@@ -14,6 +14,7 @@
 //!   [`Lineage`] against the progress that this peer remembers.
 
 mod blocked;
+pub(crate) mod clones;
 mod tables;
 
 use super::NodeContext;
@@ -29,9 +30,7 @@ use quorate_gossip::{Generation, Lineage, Progress};
 use quorate_internode::PeerRequest;
 use quorate_paxos::Request;
 use quorate_types::sync::lock;
-use quorate_types::{
-    Ballot, Epoch, FailureReason, HostId, ProtocolBug, RequestError, TableId, TokenRange,
-};
+use quorate_types::{Ballot, Epoch, FailureReason, HostId, RequestError, TableId, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -374,31 +373,6 @@ fn log_fence(reason: &str) {
 }
 
 impl<W: World> NodeContext<W> {
-    /// Returns whether the metadata has the addresses of this process.
-    pub(crate) fn is_registered(&self) -> bool {
-        let me = self.identity();
-        self.current_metadata()
-            .nodes
-            .get(&me.host_id)
-            .is_some_and(|node| {
-                (&node.internode, &node.client, &node.native)
-                    == (&me.internode, &me.client, &me.native)
-            })
-    }
-
-    /// Returns whether a clone has replaced this process's addresses, and this process has not fenced itself yet.
-    pub(crate) fn is_displaced(&self) -> bool {
-        self.fence.was_registered.load(Ordering::Acquire)
-            && !self.is_registered()
-            && !self.cluster.has_left(self.me())
-            && !ProtocolBug::IgnoreClone.is_injected()
-    }
-
-    /// Returns whether this process may vote in the metadata log. Two with one host ID could form separate majorities.
-    pub(crate) fn may_vote(&self) -> bool {
-        !self.is_displaced() && !self.fence.withholds_votes()
-    }
-
     /// Fails if the peers follow a clone of this node. They ask only the clone about undelivered writes, so a
     /// write through this process could break a staleness bound.
     #[inline]
@@ -426,7 +400,7 @@ impl<W: World> NodeContext<W> {
             PeerRequest::Metadata(Request::Prepare { ballot, .. }) if *ballot == Ballot::NONE => {
                 !fence.withholds_votes()
             }
-            PeerRequest::Metadata(_) => self.may_vote() && fence.has_checked(from),
+            PeerRequest::Metadata(_) => clones::may_vote(self) && fence.has_checked(from),
             _ if fence.is_raised() || fence.covers_table_of(request) => {
                 self.passes_fence(from, request)
             }

@@ -4,7 +4,7 @@ mod forks;
 pub(crate) mod peer_progress;
 
 use crate::context::NodeContext;
-use crate::context::fence::Cause;
+use crate::context::fence::{Cause, clones};
 use crate::context::world::BlobError;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::{CommitError, MetadataService};
@@ -462,10 +462,10 @@ impl<W: World> Gossiper<W> {
     /// It registers them again only after its recovery, so that two processes do not keep overwriting each other.
     fn restore_addresses(self: &Arc<Self>) {
         let context = &self.context;
-        if context.is_registered() {
+        if clones::is_registered(context) {
             context.fence.was_registered.store(true, Ordering::Release);
             self.must_register.store(false, Ordering::Relaxed);
-        } else if context.is_displaced() {
+        } else if clones::is_displaced(context) {
             if !context.fence.withholds_votes() {
                 let reason =
                     "another process has registered its addresses under this node's host id";

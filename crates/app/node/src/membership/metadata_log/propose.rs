@@ -10,6 +10,7 @@
 use super::drain::{commit_after_drain, has_confirmed_drain};
 use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
+use crate::context::fence::clones;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
@@ -449,7 +450,7 @@ impl<W: World> MetadataService<W> {
         deadline: Deadline,
     ) -> Option<Reply> {
         if host == self.context.me() {
-            if !self.context.may_vote() {
+            if !clones::may_vote(&self.context) {
                 return None;
             }
             return self.answer_log(request).await.ok();
