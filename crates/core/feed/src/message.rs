@@ -17,6 +17,8 @@ pub struct Request {
     pub pulls: Vec<Pull>,
     /// Asks the node to finish the writes that it has admitted, and then whether this table's outboxes are empty.
     pub barrier: Option<TableId>,
+    /// Whether the barrier precedes an initial scan. It then fails while the node holds late writes from before a loss.
+    pub precedes_scan: bool,
 }
 
 /// A decided head of a stream.
@@ -64,7 +66,7 @@ pub struct Offer {
 }
 
 fields! {
-    Request { epoch, heads, pulls, barrier }
+    Request { epoch, heads, pulls, barrier, precedes_scan }
     Announcement { log, stream, head }
     Pull { table, outbox, release, query }
     Reply { epoch, offers, is_drained }

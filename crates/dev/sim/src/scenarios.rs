@@ -230,6 +230,8 @@ pub enum Scenario {
     QuorumLacksChange,
     /// An initial scan waits for a replica, and changes its node after each page.
     ScanIsInterrupted,
+    /// A published write loses its only replica, and returns from a hint.
+    HintOutlastsLoss,
     /// A feed with unpublished changes is disabled and enabled again.
     FeedIsReplaced,
     /// Time windows of the CQL log are read before their changes are published.
@@ -487,6 +489,7 @@ impl Scenario {
             Self::ChangeIdsExpire => runner.feeds().await?.change_ids_expire().await,
             Self::QuorumLacksChange => runner.feeds().await?.quorum_lacks_change().await,
             Self::ScanIsInterrupted => runner.feeds().await?.scan_is_interrupted().await,
+            Self::HintOutlastsLoss => runner.feeds().await?.hint_outlasts_loss().await,
             Self::FeedIsReplaced => runner.feeds().await?.feed_is_replaced().await,
             Self::WindowsPrecedeChanges => runner.feeds().await?.windows_precede_changes().await,
         }

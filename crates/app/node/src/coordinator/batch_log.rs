@@ -433,6 +433,19 @@ impl<W: World> BatchReplayer<W> {
         Ok(true)
     }
 
+    /// Returns whether this node's log has a write to a table that was planned before an epoch.
+    pub(crate) async fn has_write_before(
+        &self,
+        table: TableId,
+        epoch: Epoch,
+    ) -> Result<bool, BatchLogError> {
+        let mut scan = Some(every_batch(self.context.clock.now_in_seconds()));
+        self.find_batch(&mut scan, |row| {
+            has_write(row, |written, planned| written == table && planned < epoch)
+        })
+        .await
+    }
+
     /// Returns whether this node's log still holds unfinished batches.
     pub(crate) async fn has_stored_batches(&self) -> Result<bool, BatchLogError> {
         let mut scan = Some(every_batch(self.context.clock.now_in_seconds()));

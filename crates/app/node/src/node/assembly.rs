@@ -321,6 +321,7 @@ impl<W: World> DataServices<W> {
             &writer,
             &reader,
             &lwt,
+            &batch_replayer,
         );
         let progress_tracker = ProgressTracker::new(context);
         let comparer = RangeComparer::new(context, &base.replica, &progress_tracker);

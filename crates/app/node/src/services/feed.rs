@@ -1,13 +1,15 @@
 //! Runs change feeds. The decisions are made in [`quorate_feed`].
 //!
 //! `sequencer.rs` moves changes from the outboxes, which `outboxes.rs` serves, to the log, which `log.rs` reads and writes.
-//! `consumer.rs` builds pages from the log, with the help of `base_reads.rs`. `upkeep.rs` has the periodic work.
+//! `consumer.rs` builds pages from the log, with the help of `base_reads.rs` and `late_writes.rs`.
+//! `upkeep.rs` has the periodic work.
 //! `window.rs` reads the log for CQL clients.
 //! `status.rs` supplies metrics and reports.
 
 mod base_reads;
 pub(crate) mod consumer;
 mod heads;
+mod late_writes;
 pub(crate) mod log;
 pub(crate) mod outboxes;
 pub(crate) mod sequencer;
@@ -18,6 +20,7 @@ pub(crate) mod window;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::read_path::{Freshness, ReadRequest, Reader};
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::write_path::Writer;
@@ -52,6 +55,7 @@ pub(crate) struct FeedService<W: World> {
     writer: Arc<Writer<W>>,
     reader: Arc<Reader<W>>,
     lwt: Arc<LwtService<W>>,
+    batch_replayer: Arc<BatchReplayer<W>>,
     pub(crate) heads: heads::Heads,
     activity: Mutex<BTreeMap<TableId, Activity>>,
 }
@@ -69,6 +73,7 @@ pub(crate) struct Activity {
     outbox_ages: BTreeMap<OutboxId, OutboxAge>,
     /// The time and the text of the latest error of a stream that keeps failing.
     last_error: Option<(Monotonic, String)>,
+    last_loss: Option<Arc<late_writes::LastLoss>>,
 }
 
 impl<W: World> FeedService<W> {
@@ -79,6 +84,7 @@ impl<W: World> FeedService<W> {
         writer: &Arc<Writer<W>>,
         reader: &Arc<Reader<W>>,
         lwt: &Arc<LwtService<W>>,
+        batch_replayer: &Arc<BatchReplayer<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
@@ -87,6 +93,7 @@ impl<W: World> FeedService<W> {
             writer: writer.clone(),
             reader: reader.clone(),
             lwt: lwt.clone(),
+            batch_replayer: batch_replayer.clone(),
             heads: heads::Heads::default(),
             activity: Mutex::default(),
         })

@@ -124,6 +124,7 @@ fn messages_round_trip_and_fail_if_cut_or_extended() {
             query: Some(OutboxQuery::any(9)),
         }],
         barrier: Some(TABLE),
+        precedes_scan: true,
     });
     check_encoding(&Reply {
         epoch: Epoch(3),

@@ -35,6 +35,7 @@ impl Scenario {
             Self::OutboxOutlastsRange => (3, 2, 3),
             Self::OutboxOutlastsNode
             | Self::HandoverIsCutShort
+            | Self::HintOutlastsLoss
             | Self::ChangeArrivesLate
             | Self::WritesPrecedeFeed => (4, 1, 3),
             _ => (3, 1, 3),
@@ -67,7 +68,7 @@ impl Scenario {
             late: Some(0),
             hang_up_share: 0.0,
             write_levels: vec![Quorum, Quorum, LocalQuorum, One],
-            hint_window: if is_enabled_late {
+            hint_window: if is_enabled_late || self == Self::HintOutlastsLoss {
                 plan.hint_window
             } else {
                 Duration::ZERO

@@ -60,22 +60,26 @@ impl<'a, W: World> BaseReads<'a, W> {
     pub(super) async fn pass_barrier(&self) -> Result<(), RequestError> {
         let service = self.log.service;
         let ranges = self.log.metadata.ranges_of(&self.table);
-        let hosts: BTreeSet<HostId> = ranges
+        let mut hosts: BTreeSet<HostId> = ranges
             .iter()
             .flat_map(|(_, set)| set.all())
             .map(|replica| replica.host_id)
             .collect();
+        if !self.log.feed.losses.is_empty() {
+            // Any node can hold hints and logged batches.
+            let members = self.log.metadata.present_nodes().map(|node| node.host_id);
+            hosts.extend(members.filter(|host| service.context.is_peer_up(*host)));
+        }
         let replies = hosts.into_iter().map(|host| async move {
-            service
-                .ask(host, barrier_request(service, self.table.id))
-                .await
-                .map_err(|failure| {
-                    let name = service.context.cluster.named(host);
-                    RequestError::Overloaded(format!(
-                        "an initial scan needs every replica, but node {name} did not answer: {}",
-                        failure.message
-                    ))
-                })
+            let mut request = barrier_request(service, self.table.id);
+            request.precedes_scan = true;
+            service.ask(host, request).await.map_err(|failure| {
+                let name = service.context.cluster.named(host);
+                RequestError::Overloaded(format!(
+                    "an initial scan needs every replica, but node {name} is not ready: {}",
+                    failure.message
+                ))
+            })
         });
         try_join_all(replies).await.map(drop)
     }

@@ -80,6 +80,9 @@ pub(super) async fn answer<W: World>(
         reply.offers.push(offer(service, pull, &mut bytes).await);
     }
     if let Some(table) = request.barrier {
+        if request.precedes_scan {
+            super::late_writes::check_delivered(service, table).await?;
+        }
         service.replica.sync_log().await?;
         reply.is_drained = is_drained(service, table).await?;
     }

@@ -37,6 +37,7 @@ pub(crate) async fn watch_outboxes<W: World>(service: Arc<FeedService<W>>) {
         let bytes_max = context.world.free_bytes().map_or(u64::MAX, |free| free / 4);
         let mut full = BTreeSet::new();
         for (table, feed) in &metadata.feeds.by_table {
+            super::late_writes::observe_loss(&service, *table);
             let outboxes = status::observe_outboxes(&service, *table, feed);
             if outboxes.iter().map(|outbox| outbox.bytes).sum::<u64>() > bytes_max {
                 full.insert(*table);

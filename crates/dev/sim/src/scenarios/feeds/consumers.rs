@@ -123,6 +123,32 @@ impl FeedScript {
         self.check(vec![consumer]).await
     }
 
+    /// A mirror is rebuilt after `replica_lost`, while only hints have a published write.
+    pub(crate) async fn hint_outlasts_loss(&self) -> Result<usize, String> {
+        let (coordinator, holder) = (0, 1);
+        let partition = self.partition(|replicas| !replicas.contains(&coordinator))?;
+        self.cluster.network().drop_if(move |_, to, request| {
+            to != holder && is_write(request) || matches!(request, PeerRequest::Hint { .. })
+        });
+        self.send(
+            FeedWrite::new(WriteKind::Unlogged, partition, One),
+            &[coordinator],
+        )
+        .await?;
+        self.runner.sleep(PASSES).await;
+        self.cluster.crash(holder);
+        self.cluster.lose_log(holder);
+        self.runner.start(holder).await?;
+        self.runner.sleep(2 * MOMENT).await;
+        let consumer = self.consumer(Start::InitialScan, false);
+        let early = consumer.catch_up(coordinator).await;
+        self.require(
+            early.is_err_and(|error| error.contains("delivering hints")),
+            "the scan does not wait for the hints",
+        );
+        self.check(vec![consumer]).await
+    }
+
     /// A scan must wait for the only replica of an earlier write. It then changes its node after each page, under load.
     pub(crate) async fn scan_is_interrupted(&self) -> Result<usize, String> {
         for partition in 0..12 {
