@@ -38,8 +38,8 @@ use recent::Recent;
 use rocksdb::WriteBatch;
 use spans::Spans;
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 /// A change is stored at once if its outbox has one this much older. A stalled feed would take the memory of the others.
@@ -57,6 +57,8 @@ pub(crate) struct Outboxes {
     contents: Mutex<Contents>,
     /// The number of write batches of the table that have become visible.
     batches: AtomicU64,
+    /// Whether the table has ever had a change. Otherwise, its commit batches need not take the lock.
+    is_used: AtomicBool,
 }
 
 impl Outboxes {
@@ -69,6 +71,7 @@ impl Outboxes {
         batch: &mut WriteBatch,
         buffer: &mut Vec<u8>,
     ) {
+        self.is_used.store(true, Release);
         let Contents { recent, spans } = &mut *lock(&self.contents);
         let number = self.batches.load(Acquire) + 1;
         spans.delete_closed(family, batch);
@@ -109,6 +112,9 @@ impl Outboxes {
 
     /// **OB2**
     pub(crate) fn logged_from(&self) -> Option<LogPosition> {
+        if !self.is_used.load(Acquire) {
+            return None;
+        }
         lock(&self.contents).recent.logged_from()
     }
 

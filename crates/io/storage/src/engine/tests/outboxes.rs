@@ -231,6 +231,28 @@ fn change_that_is_released_in_time_never_reaches_rocksdb() {
 }
 
 #[test]
+fn recent_change_does_not_keep_rows_from_being_flushed_after_a_log_failure() {
+    let dir = temp_dir();
+    let engine = open_at(&dir);
+    write(&engine, [1]);
+    for table in [1, 2] {
+        apply(&engine, insert(table, b"saved", 0, b"v", 1));
+    }
+    fs::remove_dir_all(dir.path().join("commitlog")).unwrap();
+    assert!(
+        (0..100).any(|c| block_on(engine.apply(insert(2, b"k", c, &vec![0; 250_000], 1))).is_err())
+    );
+    assert!(block_on(engine.close()).is_err());
+    drop(engine);
+    let (engine, report) = open(dir.path(), &[schema(1, 0), truncated(&schema(2, 0), 1)]);
+    for table in [1, 2] {
+        assert!(value(&engine, table, b"saved", 0).is_some(), "{table}");
+    }
+    // The node fences itself, which reports the lost change.
+    assert!(report.lost_writes.is_some());
+}
+
+#[test]
 fn lookup_finds_a_recent_change() {
     let dir = temp_dir();
     let engine = open_at(&dir);
