@@ -387,6 +387,7 @@ impl Cluster {
                 .flatten(),
             ..self.config()
         };
+        let engine = quorate_node::World::engine(&world).clone();
         let node = match Node::open(world, identity, config).await {
             Ok(node) => node,
             Err(error) if clone_of.is_some() => {
@@ -410,6 +411,7 @@ impl Cluster {
                 return self.record_failure(format!("node {index} does not open: {error}"));
             }
         };
+        engine.end_startup();
         let network = &self.0.network;
         network.listen(address, index, group, node.clone());
         self.with(index, |machine| {

@@ -67,6 +67,8 @@ struct State {
     rng: Rng,
     queues: WriteQueues,
     closed: bool,
+    /// Whether the node is being opened, and can use the space of the reserve file.
+    is_starting: bool,
     counters: BTreeMap<TableId, Counters>,
     /// The number of writes in this incarnation.
     writes: u64,
@@ -169,12 +171,17 @@ impl SimEngine {
                 rng: parts.rng,
                 queues: WriteQueues::default(),
                 closed: false,
+                is_starting: true,
                 counters: BTreeMap::new(),
                 unsynced_view,
                 hidden_from_repair: BTreeSet::new(),
                 periodic_sync,
             }),
         }))
+    }
+
+    pub(crate) fn end_startup(&self) {
+        lock(&self.0.state).is_starting = false;
     }
 
     /// Simulates a power failure. A random prefix of each sync in progress reaches the disk.
@@ -235,7 +242,7 @@ impl SimEngine {
             profile.is_full || profile.is_at_reserve && !matches!(effect, Effect::Blob(..));
         let answer = if lock(&self.0.state).closed {
             Err(EngineError::Closed)
-        } else if is_full && effect.needs_disk_space() {
+        } else if is_full && effect.needs_disk_space(lock(&self.0.state).is_starting) {
             Err(EngineError::DiskFull(DISK_FULL.to_owned()))
         } else {
             Ok(self.enqueue(kind, effect))

@@ -106,10 +106,11 @@ impl WriteQueues {
 impl Effect {
     /// Returns true if a full disk rejects this change. The files that startup writes have reserved space,
     /// because no node can start without them.
-    pub(super) fn needs_disk_space(&self) -> bool {
+    pub(super) fn needs_disk_space(&self, is_starting: bool) -> bool {
         match self {
             Self::Write(_) | Self::Ingest(..) | Self::StoreHint { .. } => true,
             Self::Blob(name, bytes) if name == "lag" => !bytes.is_empty(),
+            Self::Blob(name, _) if name == "movement" || name == "proofs" => !is_starting,
             Self::Blob(name, _) => name != "generation" && name != "lineage",
             Self::Truncate(_)
             | Self::Clear(..)
