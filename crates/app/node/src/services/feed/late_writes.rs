@@ -62,16 +62,30 @@ pub(super) async fn check_delivered<W: World>(
         // A search that outlasts this request serves the next one.
         let search = async move {
             let found = batches.has_write_before(table, loss.epoch).await;
-            loss.has_replayed
-                .fetch_or(matches!(found, Ok(false)), Relaxed);
+            found.map(|found| loss.has_replayed.fetch_or(!found, Relaxed))
         };
-        context.on_own_task(search).await;
+        if let Some(Err(error)) = context.on_own_task(search).await {
+            let message = format!("it cannot read its batch log: {error}");
+            return Err(PeerFailure::new(FailureReason::Unknown, &message));
+        }
     }
-    // A member that is down is no replica of the table, or else the scan fails anyway.
+    let metadata = context.current_metadata();
+    let ranges = metadata
+        .table_by_id(table)
+        .map(|schema| metadata.ranges_of(schema));
+    let is_replica = |host| {
+        ranges
+            .iter()
+            .flatten()
+            .any(|(_, replicas)| replicas.all().any(|replica| replica.host_id == host))
+    };
+    // A member that is down and has none of the table must not block the scan.
     let has_hints = context.engine().hint_summary().iter().any(|queue| {
         queue.hints > 0
             && queue.oldest_millis <= Some(loss.seen_millis)
-            && (context.is_peer_up(queue.target) || context.cluster.has_left(queue.target))
+            && (context.is_peer_up(queue.target)
+                || context.cluster.has_left(queue.target)
+                || is_replica(queue.target))
     });
     if has_hints || !loss.has_replayed.load(Relaxed) {
         let message =
