@@ -17,6 +17,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 /// A node that has left and is down for this long is not expected to hand over its outboxes.
 const HANDOVER_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a node that has left tries to confirm its handover.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_mins(1);
 /// The cluster's generation begins this long before a node learns of its first feed.
 const GENERATION_LEAD_MILLIS: u64 = 60_000;
 
@@ -157,7 +159,8 @@ pub(crate) async fn confirm_handover<W: World>(service: &FeedService<W>) {
     let feeds = metadata.feeds.by_table.keys().copied().collect();
     let losses = service.replica.outboxes.losses(&context.world, feeds).await;
     let has_handed_over = losses.tables.is_empty() && context.fence.cause().is_none();
-    if !commit(
+    let started = context.now();
+    while !commit(
         service,
         FeedChange::EndDeparture {
             host,
@@ -166,9 +169,15 @@ pub(crate) async fn confirm_handover<W: World>(service: &FeedService<W>) {
     )
     .await
     {
-        tracing::warn!(
-            "failed to confirm the handover of unpublished changes; consumers will get replica_lost when this node stops"
-        );
+        if context.now().since(started) >= CONFIRMATION_TIMEOUT {
+            tracing::warn!(
+                "failed to confirm the handover of unpublished changes; consumers will get replica_lost when this node stops"
+            );
+            return;
+        }
+        context.world.sleep(CHECK_INTERVAL).await;
+        // The metadata replicas may have changed.
+        service.metadata_service.catch_up().await;
     }
 }
 
