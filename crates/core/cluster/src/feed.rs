@@ -116,4 +116,10 @@ impl Metadata {
                         .all(|scope| is_met(scope) || !set.intersects_write_quorums(scope, &is_up))
         })
     }
+
+    /// Returns whether a TRUNCATE may discard a change that was planned at `epoch` and enters an outbox only now.
+    pub fn may_discard_changes(&self, table: TableId, epoch: Epoch) -> bool {
+        (self.truncating.contains_key(&table) || self.is_outdated(table, epoch))
+            && self.feed_of(table).is_some()
+    }
 }

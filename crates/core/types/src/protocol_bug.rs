@@ -141,6 +141,8 @@ pub enum ProtocolBug {
     IgnoreNewerEpoch,
     /// A write that is planned again after a TRUNCATE keeps its change ID.
     KeepIdAcrossTruncate,
+    /// A leader acknowledges an LWT that it has applied after confirming an empty outbox to a TRUNCATE.
+    AcknowledgeAfterDrain,
     /// A consumer of a feed skips the segments that a replica lacks.
     SkipHole,
     /// A consumer of a feed skips the segments that have expired.

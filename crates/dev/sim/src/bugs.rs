@@ -193,6 +193,8 @@ pub enum InjectedBug {
     TruncateWithOutbox,
     /// A write that is planned again after a TRUNCATE keeps its change ID.
     KeepIdAcrossTruncate,
+    /// A leader acknowledges an LWT that it has applied after confirming an empty outbox to a TRUNCATE.
+    AcknowledgeAfterDrain,
     /// A sequencer uses the page of a replica that has newer metadata.
     IgnoreNewerEpoch,
     /// A node leaves the cluster without handing over its outboxes.
@@ -276,6 +278,7 @@ impl InjectedBug {
             Self::NoHorizon => ProtocolBug::NoHorizon,
             Self::TruncateWithOutbox => ProtocolBug::TruncateWithOutbox,
             Self::KeepIdAcrossTruncate => ProtocolBug::KeepIdAcrossTruncate,
+            Self::AcknowledgeAfterDrain => ProtocolBug::AcknowledgeAfterDrain,
             Self::IgnoreNewerEpoch => ProtocolBug::IgnoreNewerEpoch,
             Self::LeaveWithOutbox => ProtocolBug::LeaveWithOutbox,
             Self::IgnoreClone => ProtocolBug::IgnoreClone,

@@ -212,6 +212,12 @@ pub enum Scenario {
     WritesOvertakePass,
     /// A write is published before a TRUNCATE, and planned again after it.
     WriteSpansTruncate,
+    /// An LWT is decided after its leader has confirmed an empty outbox to a TRUNCATE.
+    LwtSpansTruncate,
+    /// A table is truncated while only a former replica has a change.
+    TruncateFollowsMovement,
+    /// A table is truncated while a node that has left cannot hand over its outbox.
+    TruncatePrecedesHandover,
     /// A sequencer with outdated metadata is offered a write from after a TRUNCATE.
     SequencerMissesTruncate,
     /// The only node that has a change is decommissioned.
@@ -330,6 +336,7 @@ impl Scenario {
             InjectedBug::TruncateWithOutbox | InjectedBug::KeepIdAcrossTruncate => {
                 Self::WriteSpansTruncate
             }
+            InjectedBug::AcknowledgeAfterDrain => Self::LwtSpansTruncate,
             InjectedBug::IgnoreNewerEpoch => Self::SequencerMissesTruncate,
             InjectedBug::LeaveWithOutbox => Self::OutboxOutlastsNode,
             InjectedBug::PullFromReplicasOnly | InjectedBug::CleanupEmptiesOutbox => {
@@ -478,6 +485,13 @@ impl Scenario {
             Self::ChangeArrivesLate => runner.feeds().await?.change_arrives_late().await,
             Self::WritesOvertakePass => runner.feeds().await?.writes_overtake_pass().await,
             Self::WriteSpansTruncate => runner.feeds().await?.write_spans_truncate().await,
+            Self::LwtSpansTruncate => runner.feeds().await?.lwt_spans_truncate().await,
+            Self::TruncateFollowsMovement => {
+                runner.feeds().await?.truncate_follows_movement().await
+            }
+            Self::TruncatePrecedesHandover => {
+                runner.feeds().await?.truncate_precedes_handover().await
+            }
             Self::SequencerMissesTruncate => {
                 runner.feeds().await?.sequencer_misses_truncate().await
             }

@@ -8,6 +8,7 @@ use quorate_types::{Epoch, TableId, TokenRange};
 /// The metadata under which a plan was admitted. It is checked again after the request has been executed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AdmittedPlan {
+    access: Access,
     table: TableId,
     epoch: Epoch,
     pub(super) layout: Epoch,
@@ -27,6 +28,7 @@ impl<W: World> LocalReplica<W> {
             let is_plan_stale =
                 metadata.is_plan_stale(self.context.me(), access, (table, epoch), range);
             (!is_plan_stale).then_some(AdmittedPlan {
+                access,
                 table,
                 epoch,
                 layout: metadata.layout.changed,
@@ -39,6 +41,7 @@ impl<W: World> LocalReplica<W> {
     pub(crate) fn is_still_valid(&self, admitted: AdmittedPlan) -> bool {
         let metadata = self.context.peek();
         let AdmittedPlan {
+            access,
             table,
             epoch,
             layout,
@@ -52,6 +55,9 @@ impl<W: World> LocalReplica<W> {
         // A drain may have been confirmed without this request's lock or record (TD1).
         let transactions = &metadata.transactions;
         let is_drained = transactions.is_fenced(table, epoch) || transactions.is_frozen(table);
-        !has_moved && !is_drained && !metadata.is_outdated(table, epoch)
+        // Likewise, an empty outbox may have been confirmed before this write was queued.
+        let may_be_discarded =
+            access == Access::Write && metadata.may_discard_changes(table, epoch);
+        !has_moved && !is_drained && !may_be_discarded && !metadata.is_outdated(table, epoch)
     }
 }

@@ -8,6 +8,7 @@
 
 mod base_reads;
 pub(crate) mod consumer;
+pub(crate) mod drain;
 mod heads;
 mod late_writes;
 pub(crate) mod log;

@@ -13,8 +13,9 @@ use crate::history::transactions::TransactionOutcome;
 use crate::plan::{FeedPlan, NodeIndex, Plan};
 use crate::workload::feeds::{self, Consumer, FeedWriter};
 use futures_util::future::join;
-use quorate_feed::Start;
+use quorate_data::field::Field;
 use quorate_feed::log::stream_key;
+use quorate_feed::{Request, Start};
 use quorate_internode::PeerRequest;
 use quorate_types::ConsistencyLevel::{self, LocalQuorum, One, Quorum};
 use quorate_types::sync::lock;
@@ -32,9 +33,10 @@ impl Scenario {
         let (nodes, datacenters, replication_factor) = match self {
             Self::FeedHasFiveReplicas => (5, 1, 5),
             Self::FeedSpansDatacenters => (4, 3, 4),
-            Self::OutboxOutlastsRange => (3, 2, 3),
+            Self::OutboxOutlastsRange | Self::TruncateFollowsMovement => (3, 2, 3),
             Self::OutboxOutlastsNode
             | Self::HandoverIsCutShort
+            | Self::TruncatePrecedesHandover
             | Self::HintOutlastsLoss
             | Self::ChangeArrivesLate
             | Self::WritesPrecedeFeed => (4, 1, 3),
@@ -90,6 +92,17 @@ const fn is_write(request: &PeerRequest) -> bool {
 
 const fn is_pass(request: &PeerRequest) -> bool {
     matches!(request, PeerRequest::Feed(_))
+}
+
+fn pulls_outboxes(request: &PeerRequest) -> bool {
+    matches!(request, PeerRequest::Feed(bytes) if Request::parse(bytes).is_some_and(|request| !request.pulls.is_empty()))
+}
+
+const fn is_metadata(request: &PeerRequest) -> bool {
+    matches!(
+        request,
+        PeerRequest::Metadata(_) | PeerRequest::MetadataSnapshot
+    )
 }
 
 /// A cluster that has the tables of the feed workload. The scripts use the plain table.

@@ -1,13 +1,10 @@
-//! Serves this node's outboxes to sequencers, and waits for those of other nodes.
+//! Serves this node's outboxes to sequencers, and hands them over when it leaves.
 
 use super::FeedService;
-use super::status::blocker;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::future::{Either, join_all, select, try_join_all};
-use futures_util::stream::FuturesUnordered;
+use futures_util::future::{join_all, try_join_all};
 use quorate_data::change::Change;
 use quorate_data::field::Field;
 use quorate_data::outbox::OutboxQuery;
@@ -15,20 +12,12 @@ use quorate_data::{Entry, Mutation};
 use quorate_engine::{Engine, EngineError};
 use quorate_feed::{ChangeId, Offer, Pull, Reply, Request};
 use quorate_internode::PeerReply;
-use quorate_types::{Deadline, HostId, ProtocolBug, RequestError, TableId};
-use std::collections::BTreeSet;
-use std::pin::pin;
-use std::sync::Arc;
-use std::time::Duration;
+use quorate_types::{FailureReason, HostId, ProtocolBug, RequestError, TableId};
 
 /// A reply ends when it has the size of this many full pages.
 const REPLY_PAGES: usize = 4;
 /// The size of the changes that are handed over or discarded at once.
 const HANDOVER_BYTES: u32 = 32 << 10;
-/// The pause before a node is asked again whether its outboxes are empty.
-const DRAIN_PAUSE: Duration = Duration::from_millis(100);
-/// How long a drain that has enough nodes waits for the other live ones.
-const DRAIN_GRACE: Duration = Duration::from_secs(2);
 
 /// Answers an encoded request from a peer.
 pub(crate) async fn handle<W: World>(
@@ -85,6 +74,12 @@ pub(super) async fn answer<W: World>(
         }
         service.replica.sync_log().await?;
         reply.is_drained = is_drained(service, table).await?;
+        if !request.precedes_scan && context.fence.covers(table) {
+            return Err(PeerFailure::new(
+                FailureReason::Unknown,
+                "this replica is fenced",
+            )); // FN1
+        }
     }
     reply.epoch = context.epoch();
     Ok(reply)
@@ -159,7 +154,7 @@ async fn is_drained<W: World>(
             return Ok(false);
         }
     }
-    Ok(!service.context.fence.covers(table))
+    Ok(true)
 }
 
 pub(super) fn barrier_request<W: World>(service: &FeedService<W>, table: TableId) -> Request {
@@ -168,63 +163,6 @@ pub(super) fn barrier_request<W: World>(service: &FeedService<W>, table: TableId
         barrier: Some(table),
         ..Request::default()
     }
-}
-
-/// Waits until the changes of a table whose writes are paused have been published. Returns whether enough nodes confirmed
-/// that by the deadline.
-pub(crate) async fn drain<W: World>(
-    service: &Arc<FeedService<W>>,
-    table: TableId,
-    mut deadline: Deadline,
-    is_enough: impl Fn(&BTreeSet<HostId>) -> bool,
-) -> bool {
-    let context = &service.context;
-    let metadata = context.current_metadata();
-    if metadata.feed_of(table).is_none() || ProtocolBug::TruncateWithOutbox.is_injected() {
-        return true;
-    }
-    let is_blocked = metadata
-        .table_by_id(table)
-        .zip(metadata.feed_of(table))
-        .is_some_and(|(base, feed)| {
-            (0..feed.id.streams)
-                .any(|stream| blocker(service, &metadata, base, feed, stream).is_some())
-        });
-    if is_blocked {
-        // Only outboxes that are already empty can confirm, and writes are paused meanwhile.
-        deadline.0 = deadline.0.min(context.now().after(DRAIN_GRACE));
-    }
-    let confirmation = |host| async move {
-        while !service
-            .ask(host, barrier_request(service, table))
-            .await
-            .is_ok_and(|reply| reply.is_drained)
-        {
-            context.world.sleep(DRAIN_PAUSE).await;
-        }
-        host
-    };
-    let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
-    let mut confirmations: FuturesUnordered<_> = hosts.iter().copied().map(confirmation).collect();
-    let mut drained = BTreeSet::new();
-    while let Either::Left((Some(host), _)) = select(
-        confirmations.next(),
-        pin!(context.world.sleep(deadline.remaining(context.now()))),
-    )
-    .await
-    {
-        drained.insert(host);
-        if is_enough(&drained) {
-            if hosts
-                .iter()
-                .all(|host| drained.contains(host) || !context.is_peer_up(*host))
-            {
-                break;
-            }
-            deadline.0 = deadline.0.min(context.now().after(DRAIN_GRACE));
-        }
-    }
-    is_enough(&drained)
 }
 
 /// Moves the changes of a node that has left to the outboxes of the current replicas, because sequencers no longer ask it.

@@ -325,7 +325,7 @@ impl Item<'_> {
     }
 
     /// Answers a write that an earlier round has applied. It is known only to be on the replicas that have promised,
-    /// and is not acknowledged if its table requires more than a majority (**QP2**).
+    /// and is not acknowledged if its table requires more than a majority (**QP2**), or if its change may have been discarded.
     #[cold]
     fn reply_applied_earlier(&self, metadata: &Metadata, promises: &[ReplicaPromise]) {
         let request = &self.queued.request;
@@ -334,11 +334,13 @@ impl Item<'_> {
         let set = metadata.replicas_in(instance.table, Token::of_key(&instance.key));
         let is_policy_met =
             set.is_none_or(|set| set.majority_satisfies_policy(serial_scope.as_deref()));
+        let can_acknowledge =
+            is_policy_met && !metadata.may_discard_changes(instance.table, request.epoch);
         let holders: Vec<HostId> = promises.iter().map(|one| one.host).collect();
         let datacenter = Arc::from(&*String::from_utf8_lossy(&request.datacenter));
         let shortfall = shortfall(metadata, instance, request.level, &datacenter, &holders);
         self.queued
-            .answer(|state| state.on_applied_earlier(holders, shortfall, is_policy_met));
+            .answer(|state| state.on_applied_earlier(holders, shortfall, can_acknowledge));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::Executor;
 use crate::World;
 use crate::membership::metadata_log::CommitError;
-use crate::services::feed::outboxes;
+use crate::services::feed::drain;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Level, Metadata, SchemaChange, TableSchema, Transformation};
@@ -92,6 +92,9 @@ impl<W: World> Executor<W> {
         table: &TableSchema,
         deadline: Deadline,
     ) -> Result<Epoch, RequestError> {
+        if !drain::wait_for_handovers(&self.feeds, table.id, deadline).await {
+            return Err(RequestError::Truncate("a decommissioned node has not yet handed over its unpublished changes; the table was not truncated".to_owned()));
+        }
         let prepare = Transformation::Schema(SchemaChange::PrepareTruncate { table: table.id });
         let (metadata, prepared) = loop {
             let committed = self.metadata_service.commit(prepare.clone()).await;
@@ -111,7 +114,7 @@ impl<W: World> Executor<W> {
             self.check_majorities(&metadata, table, &|host| drained.contains(&host))
                 .is_ok()
         };
-        if !outboxes::drain(&self.feeds, table.id, deadline, is_enough).await {
+        if !drain::wait_for_outboxes(&self.feeds, table.id, deadline, is_enough).await {
             self.cancel_truncate(table.id, prepared).await;
             return Err(RequestError::Truncate(
                 "the table's change feed has changes that could not be published in time; the table was not truncated".to_owned(),

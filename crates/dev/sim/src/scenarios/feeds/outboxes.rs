@@ -1,23 +1,18 @@
 //! Feed scenarios in which a pass races with a write, a TRUNCATE or a movement.
 
-use super::{FeedScript, PASSES, TRUNCATE, is_pass, is_write};
+use super::{FeedScript, PASSES, TRUNCATE, is_metadata, is_pass, is_write, pulls_outboxes};
 use crate::history::feeds::{FeedWrite, WriteKind};
 use crate::plan::NodeIndex;
 use crate::scenarios::MOMENT;
 use crate::workload::topology::remove_node;
 use futures_util::future::join;
-use quorate_data::field::Field;
-use quorate_feed::{Request, Start};
+use quorate_feed::Start;
 use quorate_internode::PeerRequest;
 use quorate_types::ConsistencyLevel::{One, Quorum};
 use std::time::Duration;
 
 /// Enough writes to span several passes.
 const LATER_WRITES: usize = 16;
-
-fn pulls_outboxes(request: &PeerRequest) -> bool {
-    matches!(request, PeerRequest::Feed(bytes) if Request::parse(bytes).is_some_and(|request| !request.pulls.is_empty()))
-}
 
 impl FeedScript {
     pub(super) async fn wait_for_held_message(&self) {
@@ -95,11 +90,7 @@ impl FeedScript {
         network.drop_if(move |from, to, request| {
             // No other node may take over.
             from != sequencer && pulls_outboxes(request)
-                || [from, to].contains(&sequencer)
-                    && matches!(
-                        request,
-                        PeerRequest::Metadata(_) | PeerRequest::MetadataSnapshot
-                    )
+                || [from, to].contains(&sequencer) && is_metadata(request)
         });
         // The statement takes effect, but may report the node that has not confirmed it.
         drop(self.execute(second, TRUNCATE).await);
@@ -151,15 +142,39 @@ impl FeedScript {
         self.check_loss(sequencer, false).await
     }
 
-    pub(crate) async fn handover_is_cut_short(&self) -> Result<usize, String> {
-        let [sequencer, _, holder] = self.log_replicas()?;
+    /// Decommissions the only node that has a change, and blocks its handover.
+    async fn strand_handover(&self, sequencer: NodeIndex, holder: NodeIndex) -> Result<(), String> {
         self.strand_change(holder).await?;
         self.cluster.network().drop_if(|_, _, request| {
-            is_pass(request) || matches!(request, PeerRequest::Hint { .. })
+            pulls_outboxes(request) || matches!(request, PeerRequest::Hint { .. })
         });
         remove_node(&self.cluster, sequencer, holder, false).await;
         self.wait_until("the node does not leave", || self.cluster.has_left(holder))
-            .await?;
+            .await
+    }
+
+    pub(crate) async fn truncate_precedes_handover(&self) -> Result<usize, String> {
+        let [sequencer, _, holder] = self.log_replicas()?;
+        self.strand_handover(sequencer, holder).await?;
+        self.check_truncate_fails(sequencer, "not yet handed over")
+            .await
+    }
+
+    /// Requires that TRUNCATE fails for a reason, and succeeds after the faults have ended.
+    async fn check_truncate_fails(&self, node: NodeIndex, reason: &str) -> Result<usize, String> {
+        let early = self.execute(node, TRUNCATE).await;
+        self.require(
+            early.is_err_and(|error| error.contains(reason)),
+            "TRUNCATE does not wait for the change",
+        );
+        self.check(Vec::new()).await?;
+        self.execute(node, TRUNCATE).await?;
+        Ok(self.failures())
+    }
+
+    pub(crate) async fn handover_is_cut_short(&self) -> Result<usize, String> {
+        let [sequencer, _, holder] = self.log_replicas()?;
+        self.strand_handover(sequencer, holder).await?;
         self.cluster.die(holder);
         self.check_loss(sequencer, true).await
     }
@@ -186,6 +201,19 @@ impl FeedScript {
     }
 
     pub(crate) async fn outbox_outlasts_range(&self) -> Result<usize, String> {
+        self.strand_change_outside_range().await?;
+        self.check(Vec::new()).await
+    }
+
+    pub(crate) async fn truncate_follows_movement(&self) -> Result<usize, String> {
+        self.strand_change_outside_range().await?;
+        self.cluster
+            .network()
+            .drop_if(|_, _, request| pulls_outboxes(request));
+        self.check_truncate_fails(0, "could not be published").await
+    }
+
+    async fn strand_change_outside_range(&self) -> Result<(), String> {
         let holder = 1;
         self.strand_change(holder).await?;
         self.execute(0, "ALTER KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 2, 'dc2': 0}").await?;
@@ -195,7 +223,6 @@ impl FeedScript {
                 .node(holder)
                 .is_some_and(|node| node.movements().has_cleaned_up())
         })
-        .await?;
-        self.check(Vec::new()).await
+        .await
     }
 }

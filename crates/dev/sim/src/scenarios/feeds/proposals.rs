@@ -1,6 +1,6 @@
 //! Feed scenarios with unfinished Paxos rounds, of the base table or of the log.
 
-use super::{FeedScript, PASSES, is_pass, is_write};
+use super::{FeedScript, PASSES, TRUNCATE, is_metadata, is_pass, is_write, pulls_outboxes};
 use crate::history::feeds::{FeedTable, FeedWrite, WriteKind};
 use crate::plan::NodeIndex;
 use crate::scenarios::MOMENT;
@@ -83,6 +83,36 @@ impl FeedScript {
         .0?;
         self.cluster.crash(holder);
         self.cluster.lose_disk(holder);
+        self.check(Vec::new()).await
+    }
+
+    /// The only replica that has not learned of a TRUNCATE accepts an LWT, after the others have confirmed empty outboxes.
+    pub(crate) async fn lwt_spans_truncate(&self) -> Result<usize, String> {
+        let [sequencer, acceptor, leader] = self.log_replicas()?;
+        let network = self.cluster.network();
+        network.drop_if(move |from, to, request| {
+            pulls_outboxes(request)
+                || [from, to].contains(&acceptor) && (is_metadata(request) || is_pass(request))
+        });
+        network.hold_back(|_, request| proposes_rows(request));
+        let truncate = async {
+            self.wait_for_held_message().await;
+            let is_paused = || {
+                self.cluster
+                    .node(leader)
+                    .is_some_and(|node| !node.current_metadata().truncating.is_empty())
+            };
+            let release = async {
+                self.wait_until("writes are not paused", is_paused).await?;
+                self.runner.sleep(PASSES / 4).await;
+                self.runner.release()
+            };
+            let (truncated, released) = join(self.execute(sequencer, TRUNCATE), release).await;
+            truncated.and(released)
+        };
+        join(self.attempt(self.lwt_led_by(leader)?, &[leader]), truncate)
+            .await
+            .1?;
         self.check(Vec::new()).await
     }
 

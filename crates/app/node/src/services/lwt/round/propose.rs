@@ -22,7 +22,7 @@ use quorate_lwt::accept::{
 use quorate_lwt::evaluate::RoundReply;
 use quorate_lwt::{ReplicaPromise, RequestState, RoundError};
 use quorate_paxos::ProposeReply;
-use quorate_types::{Ballot, Deadline, Epoch, Token, WriteTimestamp, WriteType};
+use quorate_types::{Ballot, Deadline, Epoch, ProtocolBug, Token, WriteTimestamp, WriteType};
 use std::collections::BTreeSet;
 use std::future::ready;
 use std::pin::pin;
@@ -378,12 +378,17 @@ async fn reply_applied<W: World>(
     // All writes of a round have the same level, but SETTLE has its own.
     let writes = applied.iter().map(|one| &one.request);
     let write = writes.min_by_key(|request| matches!(request.kind, RequestKind::Settle));
+    let proposed = commit.planned;
     let (is_level_met, layout) = loop {
         let is_acknowledged = commit.running.answered().await.is_ok();
         let metadata = lwt.context.peek();
         let Some(write) = write.filter(|write| commit.is_outdated(&metadata, write)) else {
+            // The leader applies a decided change even after it has confirmed an empty outbox.
+            let may_be_discarded = write
+                .is_some_and(|write| metadata.may_discard_changes(write.instance.table, proposed))
+                && !ProtocolBug::AcknowledgeAfterDrain.is_injected();
             break (
-                is_acknowledged && commit.can_meet_level,
+                is_acknowledged && commit.can_meet_level && !may_be_discarded,
                 metadata.layout.changed,
             );
         };
