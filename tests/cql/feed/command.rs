@@ -264,6 +264,7 @@ fn bad_arguments_and_cursors_get_clear_errors() -> anyhow::Result<()> {
         let cursor = Consumer::start(cluster, "shop.notes").await?.cursor;
         let directory = tempfile::tempdir()?;
         fs::write(directory.path().join("empty"), "")?;
+        fs::write(directory.path().join("saved"), &cursor)?;
         fs::write(directory.path().join("cut"), &cursor[..20])?;
         for (arguments, expected) in [
             ("notes", "expected a keyspace and a table"),
@@ -295,6 +296,10 @@ fn bad_arguments_and_cursors_get_clear_errors() -> anyhow::Result<()> {
             (
                 "shop.notes --cursor-file DIR/cut",
                 "status: 1: error: the cursor is malformed",
+            ),
+            (
+                "shop.other --cursor-file DIR/saved",
+                "saved before you start again",
             ),
             ("shop.notes --cursor-file DIR/empty", "it is empty"),
             ("shop.notes --cursor-file DIR", "not a regular file"),

@@ -67,6 +67,12 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
                     || is_resuming && matches!(error, ChangeError::NoFeed(_)) =>
             {
                 note(&format!("error: {error}"));
+                if let Some(path) = args.cursor_file.as_ref().filter(|_| is_resuming) {
+                    note(&format!(
+                        "hint: remove {} before you start again",
+                        path.display()
+                    ));
+                }
                 Ok(ExitCode::from(POSITION_LOST))
             }
             Err(error @ ChangeError::MalformedCursor(_)) => match &args.cursor_file {

@@ -117,7 +117,7 @@ impl<W: World> Executor<W> {
         if !drain::wait_for_outboxes(&self.feeds, table.id, deadline, is_enough).await {
             self.cancel_truncate(table.id, prepared).await;
             return Err(RequestError::Truncate(
-                "the table's change feed has changes that could not be published in time; the table was not truncated".to_owned(),
+                "the table's change feed has changes that could not be published in time; the table was not truncated; run `quorate admin doctor`".to_owned(),
             ));
         }
         Ok(prepared)
