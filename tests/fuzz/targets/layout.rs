@@ -3,6 +3,7 @@
 
 #![no_main]
 #![allow(unused, reason = "the shell has other users of these modules")]
+#![allow(unexpected_cfgs, reason = "the driver has optional features")]
 
 // The items below replace those of the driver.
 extern crate self as quorate_client;
@@ -23,6 +24,8 @@ enum ColumnKind {
 
 #[path = "../../../crates/app/client/src"]
 mod client {
+    #[macro_use]
+    mod tuples;
     pub(crate) mod value;
 }
 
@@ -39,6 +42,8 @@ mod script {
     pub(crate) const COMMAND_BYTES_MAX: usize = 1 << 20;
 }
 
+#[path = "../../../crates/app/shell/src/vocabulary.rs"]
+mod vocabulary;
 #[path = "../../../crates/app/shell/src/words.rs"]
 mod words;
 
