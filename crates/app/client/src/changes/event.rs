@@ -71,6 +71,7 @@ impl ChangeEvent {
 
 /// The ID of a change, which is unique in its feed. It is displayed as 32 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
 pub struct ChangeId(pub [u8; 16]);
 
 impl fmt::Display for ChangeId {
@@ -221,6 +222,7 @@ impl CellChange {
 
 /// The part of a column that a [`CellChange`] writes.
 #[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
 pub enum CellElement {
     /// The key of a map or the element of a set, with its type.
     Key(Value, CqlType),

@@ -151,7 +151,7 @@ impl Lines {
             Some(CellElement::Key(key, key_type)) => self.key("key").value(key, key_type),
             Some(CellElement::Position(path)) => self.key("position").put(format_args!("{path:x}")),
             Some(CellElement::Field(name)) => self.key("field").put(name),
-            None => {}
+            _ => {}
         }
         // A null value would be ambiguous, because it also stands for NaN.
         if cell.value.is_null() {
