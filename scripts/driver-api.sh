@@ -23,7 +23,7 @@ readonly example_releases=(
 # Must support the rustdoc JSON format of the toolchain: 57 for Rust 1.95.
 readonly semver_checks_version=0.51.0
 # Lints that compatible additions to the .proto files trigger in the generated code.
-readonly proto_additions='constructible_struct_adds_field|enum_variant_added|trait_method_added|derive_trait_impl_removed|copy_impl_added'
+readonly proto_additions='constructible_struct_adds_field|enum_variant_added|trait_method_added|trait_associated_type_added|derive_trait_impl_removed|copy_impl_added'
 
 readonly top=$PWD
 readonly cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}
