@@ -16,6 +16,7 @@
 mod appender;
 mod collector;
 mod cursor;
+mod drain;
 mod error;
 mod follower;
 pub mod log;
@@ -25,6 +26,7 @@ mod takeover;
 pub use appender::{Append, AppendContext, Appender};
 pub use collector::{Batch, Collector};
 pub use cursor::{Cursor, Resume, Start};
+pub use drain::Drain;
 pub use error::FeedError;
 pub use follower::{Follower, Next};
 pub use log::{Head, Place, Record, Segment, Truncation};

@@ -7,6 +7,7 @@ use crate::World;
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
+use quorate_feed::Drain;
 use quorate_types::{Deadline, HostId, ProtocolBug, TableId};
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -15,8 +16,6 @@ use std::time::Duration;
 
 /// The pause before a node is asked again whether its outboxes are empty.
 const DRAIN_PAUSE: Duration = Duration::from_millis(100);
-/// How long a drain that has enough nodes waits for the other live ones.
-const DRAIN_GRACE: Duration = Duration::from_secs(2);
 
 /// Returns whether the nodes that have left hand over their outboxes by the deadline. They cannot while writes are paused.
 pub(crate) async fn wait_for_handovers<W: World>(
@@ -39,12 +38,11 @@ pub(crate) async fn wait_for_handovers<W: World>(
 }
 
 /// Waits until the changes of a table whose writes are paused have been published. Returns whether enough nodes confirmed
-/// that by the deadline, including all that have reported a change. After a movement, a majority of the current replicas
-/// can lack a change that a quorum has acknowledged.
+/// that by the deadline.
 pub(crate) async fn wait_for_outboxes<W: World>(
     service: &Arc<FeedService<W>>,
     table: TableId,
-    mut deadline: Deadline,
+    deadline: Deadline,
     is_enough: impl Fn(&BTreeSet<HostId>) -> bool,
 ) -> bool {
     let context = &service.context;
@@ -59,11 +57,6 @@ pub(crate) async fn wait_for_outboxes<W: World>(
     if !metadata.feeds.departed.is_empty() {
         return false;
     }
-    if (0..feed.id.streams).any(|stream| blocker(service, &metadata, base, feed, stream).is_some())
-    {
-        // Only outboxes that are already empty can confirm, and writes are paused meanwhile.
-        deadline.0 = deadline.0.min(context.now().after(DRAIN_GRACE));
-    }
     let ask = |host, is_repeated| async move {
         if is_repeated {
             context.world.sleep(DRAIN_PAUSE).await;
@@ -73,29 +66,29 @@ pub(crate) async fn wait_for_outboxes<W: World>(
     };
     let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
     let mut replies: FuturesUnordered<_> = hosts.iter().map(|host| ask(*host, false)).collect();
-    let (mut drained, mut holders) = (BTreeSet::new(), BTreeSet::new());
+    let mut drain = Drain::new(hosts, deadline, is_enough);
+    if (0..feed.id.streams).any(|stream| blocker(service, &metadata, base, feed, stream).is_some())
+    {
+        drain.on_stalled(context.now());
+    }
     loop {
-        let timeout = pin!(context.world.sleep(deadline.remaining(context.now())));
+        let timeout = pin!(
+            context
+                .world
+                .sleep(drain.deadline().remaining(context.now()))
+        );
         let Either::Left((Some((host, is_drained)), _)) = select(replies.next(), timeout).await
         else {
             break;
         };
-        if is_drained != Some(true) {
-            holders.extend(is_drained.map(|_| host));
-            replies.push(ask(host, true));
-            continue;
+        if is_drained == Some(false) {
+            drain.on_changes(host);
         }
-        drained.insert(host);
-        if is_enough(&drained) {
-            if holders.is_subset(&drained)
-                && hosts
-                    .iter()
-                    .all(|host| drained.contains(host) || !context.is_peer_up(*host))
-            {
-                break;
-            }
-            deadline.0 = deadline.0.min(context.now().after(DRAIN_GRACE));
+        if is_drained != Some(true) {
+            replies.push(ask(host, true));
+        } else if drain.on_drained(host, context.now(), |host| context.is_peer_up(host)) {
+            break;
         }
     }
-    is_enough(&drained) && holders.is_subset(&drained)
+    drain.may_truncate()
 }
