@@ -9,6 +9,7 @@ use crate::context::peer_calls::PeerFailure;
 use quorate_engine::Engine;
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, FailureReason, TableId};
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -70,9 +71,11 @@ pub(super) async fn check_delivered<W: World>(
         }
     }
     let metadata = context.current_metadata();
-    let ranges = metadata
-        .table_by_id(table)
-        .map(|schema| metadata.ranges_of(schema));
+    let ranges = LazyCell::new(|| {
+        metadata
+            .table_by_id(table)
+            .map(|schema| metadata.ranges_of(schema))
+    });
     let is_replica = |host| {
         ranges
             .iter()
