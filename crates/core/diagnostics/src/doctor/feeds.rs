@@ -18,9 +18,10 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
 fn backlog(feed: &FeedReport, table: &str, findings: &mut Findings) {
     let (cause, advice, command) = diagnose(feed);
     let message = format!(
-        "The change feed is {} behind, with about {} changes ({}) in the outboxes of all replicas. {cause}",
+        "The change feed is {} behind, with about {} change{} ({}) in the outboxes of all replicas. {cause}",
         period(feed.outbox_age_secs),
         feed.outbox_changes,
+        if feed.outbox_changes == 1 { "" } else { "s" },
         size(feed.outbox_bytes)
     );
     if !feed.full_nodes.is_empty() {
