@@ -224,6 +224,10 @@ pub enum Scenario {
     OutboxOutlastsNode,
     /// A decommissioned node dies before it has handed over its outbox.
     HandoverIsCutShort,
+    /// A decommissioned node cannot reach the metadata log when it has handed over its outbox.
+    HandoverIsConfirmedLate,
+    /// A decommissioned node loses its commit log before it has handed over its outbox, and restarts.
+    HandoverFollowsLoss,
     /// A node with periodic sync crashes before its peers have heard of its last write.
     OutboxIsNotSynced,
     /// The only node that has a change stops being a replica.
@@ -238,6 +242,8 @@ pub enum Scenario {
     ScanIsInterrupted,
     /// A published write loses its only replica, and returns from a hint.
     HintOutlastsLoss,
+    /// A published write loses its only replica, and returns from the batch log.
+    BatchOutlastsLoss,
     /// A feed with unpublished changes is disabled and enabled again.
     FeedIsReplaced,
     /// Time windows of the CQL log are read before their changes are published.
@@ -497,6 +503,10 @@ impl Scenario {
             }
             Self::OutboxOutlastsNode => runner.feeds().await?.outbox_outlasts_node().await,
             Self::HandoverIsCutShort => runner.feeds().await?.handover_is_cut_short().await,
+            Self::HandoverIsConfirmedLate => {
+                runner.feeds().await?.handover_is_confirmed_late().await
+            }
+            Self::HandoverFollowsLoss => runner.feeds().await?.handover_follows_loss().await,
             Self::OutboxIsNotSynced => runner.feeds().await?.outbox_is_not_synced().await,
             Self::OutboxOutlastsRange => runner.feeds().await?.outbox_outlasts_range().await,
             Self::ReplicaLacksBodies => runner.feeds().await?.replica_lacks_bodies().await,
@@ -504,6 +514,7 @@ impl Scenario {
             Self::QuorumLacksChange => runner.feeds().await?.quorum_lacks_change().await,
             Self::ScanIsInterrupted => runner.feeds().await?.scan_is_interrupted().await,
             Self::HintOutlastsLoss => runner.feeds().await?.hint_outlasts_loss().await,
+            Self::BatchOutlastsLoss => runner.feeds().await?.batch_outlasts_loss().await,
             Self::FeedIsReplaced => runner.feeds().await?.feed_is_replaced().await,
             Self::WindowsPrecedeChanges => runner.feeds().await?.windows_precede_changes().await,
         }

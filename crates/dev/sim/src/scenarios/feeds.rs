@@ -36,6 +36,9 @@ impl Scenario {
             Self::OutboxOutlastsRange | Self::TruncateFollowsMovement => (3, 2, 3),
             Self::OutboxOutlastsNode
             | Self::HandoverIsCutShort
+            | Self::HandoverIsConfirmedLate
+            | Self::HandoverFollowsLoss
+            | Self::BatchOutlastsLoss
             | Self::TruncatePrecedesHandover
             | Self::HintOutlastsLoss
             | Self::ChangeArrivesLate
@@ -70,7 +73,9 @@ impl Scenario {
             late: Some(0),
             hang_up_share: 0.0,
             write_levels: vec![Quorum, Quorum, LocalQuorum, One],
-            hint_window: if is_enabled_late || self == Self::HintOutlastsLoss {
+            hint_window: if is_enabled_late
+                || matches!(self, Self::HintOutlastsLoss | Self::BatchOutlastsLoss)
+            {
                 plan.hint_window
             } else {
                 Duration::ZERO

@@ -6,6 +6,7 @@ use crate::plan::NodeIndex;
 use crate::scenarios::MOMENT;
 use crate::workload::feeds::{LARGE_BYTES, enabling_statement, wait_until_published};
 use crate::world::WALL_BEGIN_MICROS;
+use futures_util::future::join;
 use quorate_cluster::log_table::stream_id;
 use quorate_data::Mutation;
 use quorate_feed::{ChangeId, FeedError, Start};
@@ -135,6 +136,50 @@ impl FeedScript {
             &[coordinator],
         )
         .await?;
+        self.check_scan_waits_after_loss(coordinator, holder).await
+    }
+
+    /// Like [`Self::hint_outlasts_loss`], but only the batch log has the write.
+    pub(crate) async fn batch_outlasts_loss(&self) -> Result<usize, String> {
+        let (coordinator, holder) = (0, 1);
+        let partition = self.partition(|replicas| !replicas.contains(&coordinator))?;
+        let metadata = self.cluster.newest_metadata().ok_or("no node is running")?;
+        self.cluster
+            .network()
+            .drop_if(move |_, to, request| match request {
+                PeerRequest::Mutate(mutation)
+                | PeerRequest::MutateChecked(mutation)
+                | PeerRequest::Hint { mutation, .. } => {
+                    to != holder
+                        && Mutation::peek(mutation)
+                            .is_ok_and(|(table, ..)| metadata.feed_of(table).is_some())
+                }
+                _ => false,
+            });
+        let batch = FeedWrite {
+            partitions: vec![
+                partition,
+                self.partition(|replicas| replicas.contains(&coordinator))?,
+            ],
+            ..FeedWrite::new(WriteKind::Logged, partition, Quorum)
+        };
+        let restart = async {
+            self.runner.sleep(PASSES).await;
+            // The coordinator stores no hints, and the others postpone their next replay.
+            self.cluster
+                .indices()
+                .for_each(|node| self.cluster.restart_if_running(node));
+        };
+        join(self.attempt(batch, &[coordinator]), restart).await;
+
+        self.check_scan_waits_after_loss(coordinator, holder).await
+    }
+
+    async fn check_scan_waits_after_loss(
+        &self,
+        coordinator: NodeIndex,
+        holder: NodeIndex,
+    ) -> Result<usize, String> {
         self.runner.sleep(PASSES).await;
         self.cluster.crash(holder);
         self.cluster.lose_log(holder);
@@ -144,7 +189,7 @@ impl FeedScript {
         let early = consumer.catch_up(coordinator).await;
         self.require(
             early.is_err_and(|error| error.contains("delivering hints")),
-            "the scan does not wait for the hints",
+            "the scan does not wait for the late write",
         );
         self.check(vec![consumer]).await
     }

@@ -132,6 +132,11 @@ impl FeedScript {
         let [sequencer, _, holder] = self.log_replicas()?;
         self.strand_change(holder).await?;
         remove_node(&self.cluster, sequencer, holder, false).await;
+        self.stop_when_retired(holder).await?;
+        self.check_loss(sequencer, false).await
+    }
+
+    async fn stop_when_retired(&self, holder: NodeIndex) -> Result<(), String> {
         self.wait_until("the node does not retire", || {
             self.cluster
                 .node(holder)
@@ -139,7 +144,7 @@ impl FeedScript {
         })
         .await?;
         self.cluster.crash(holder);
-        self.check_loss(sequencer, false).await
+        Ok(())
     }
 
     /// Decommissions the only node that has a change, and blocks its handover.
@@ -176,6 +181,28 @@ impl FeedScript {
         let [sequencer, _, holder] = self.log_replicas()?;
         self.strand_handover(sequencer, holder).await?;
         self.cluster.die(holder);
+        self.check_loss(sequencer, true).await
+    }
+
+    pub(crate) async fn handover_is_confirmed_late(&self) -> Result<usize, String> {
+        let [sequencer, _, holder] = self.log_replicas()?;
+        let network = self.cluster.network();
+        self.strand_handover(sequencer, holder).await?;
+        self.runner.sleep(2 * MOMENT).await;
+        network.drop_if(move |from, _, request| from == holder && is_metadata(request));
+        // Longer than one attempt to commit.
+        self.runner.sleep(Duration::from_secs(45)).await;
+        network.drop_if(|_, _, _| false);
+        self.stop_when_retired(holder).await?;
+        self.check_loss(sequencer, false).await
+    }
+
+    pub(crate) async fn handover_follows_loss(&self) -> Result<usize, String> {
+        let [sequencer, _, holder] = self.log_replicas()?;
+        self.strand_handover(sequencer, holder).await?;
+        self.cluster.crash(holder);
+        self.cluster.lose_log(holder);
+        self.cluster.start(holder, false);
         self.check_loss(sequencer, true).await
     }
 
