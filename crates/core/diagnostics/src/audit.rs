@@ -82,6 +82,16 @@ pub struct AuditRecord {
 }
 
 impl AuditRecord {
+    fn login(role: Option<&str>, client: IpAddr) -> Self {
+        Self {
+            category: Category::Login,
+            operation: "LOGIN",
+            role: role.map(str::to_owned),
+            client: Some(client),
+            ..Self::default()
+        }
+    }
+
     /// Sets the outcome from the error that the client receives, if any.
     pub fn set_outcome(&mut self, error: Option<&RequestError>) {
         self.outcome = match error {
@@ -196,7 +206,11 @@ impl AuditLog {
     /// Records an operation that has ended with `error`, or drops the record if there is no space.
     pub fn note(&self, mut record: AuditRecord, error: Option<&RequestError>) {
         record.set_outcome(error);
-        if !self.0.sink.try_write(&record) {
+        self.write_or_drop(&record);
+    }
+
+    fn write_or_drop(&self, record: &AuditRecord) {
+        if !self.0.sink.try_write(record) {
             self.0.dropped.fetch_add(1, Relaxed);
         }
     }
@@ -222,14 +236,21 @@ impl AuditLog {
             return;
         }
         drop(recent);
-        let record = AuditRecord {
-            category: Category::Login,
-            operation: "LOGIN",
-            role: role.map(str::to_owned),
-            client: Some(client),
-            ..AuditRecord::default()
-        };
-        self.note(record, error);
+        self.note(AuditRecord::login(role, client), error);
+    }
+
+    /// Returns a guard that records a password check if it is cancelled. Otherwise a client could hide its wrong guesses,
+    /// because only a cached password is answered at once.
+    pub const fn watch_login<'a>(
+        &'a self,
+        role: Option<&'a str>,
+        client: IpAddr,
+    ) -> PendingLogin<'a> {
+        PendingLogin {
+            log: Some(self),
+            role,
+            client,
+        }
     }
 
     /// Returns the number of records that were dropped.
@@ -255,6 +276,29 @@ pub struct PendingRecord {
 impl Drop for PendingRecord {
     fn drop(&mut self) {
         self.sink.write(&self.record, self.reserved);
+    }
+}
+
+/// A running password check. Dropping it records a login with an unknown outcome.
+#[derive(Debug)]
+pub struct PendingLogin<'a> {
+    log: Option<&'a AuditLog>,
+    role: Option<&'a str>,
+    client: IpAddr,
+}
+
+impl PendingLogin<'_> {
+    /// Ends the check without a record.
+    pub fn finish(mut self) {
+        self.log = None;
+    }
+}
+
+impl Drop for PendingLogin<'_> {
+    fn drop(&mut self) {
+        if let Some(log) = self.log {
+            log.write_or_drop(&AuditRecord::login(self.role, self.client));
+        }
     }
 }
 
@@ -292,6 +336,17 @@ mod tests {
         let pending = log.begin(AuditRecord::default()).unwrap();
         assert!(lock(&sink.outcomes).is_empty());
         drop(pending);
+        assert_eq!(*lock(&sink.outcomes), [Outcome::Unknown]);
+    }
+
+    #[test]
+    fn cancelled_login_is_recorded_with_an_unknown_outcome() {
+        let sink = Arc::new(FakeSink::default());
+        let log = AuditLog::new(sink.clone(), AuditPolicy::default());
+        let client = IpAddr::from([127, 0, 0, 1]);
+        log.watch_login(Some("app"), client).finish();
+        assert!(lock(&sink.outcomes).is_empty());
+        drop(log.watch_login(Some("app"), client));
         assert_eq!(*lock(&sink.outcomes), [Outcome::Unknown]);
     }
 

@@ -146,8 +146,15 @@ impl<W: World> AccessControl<W> {
         let role = metadata.roles.get(&name);
         let hash = role.and_then(|role| role.salted_hash.as_ref());
         let attempt = Attempt { name: &name, from };
-        let passwords = &self.passwords;
-        let login = if passwords.is_of(attempt, &password, hash).await? {
+        // An unknown name is not recorded, because it may be a password that was typed into the wrong field.
+        let audited_name = role.map(|role| role.name.as_str());
+        let log = self.context.world.audit_log();
+        let pending = log.map(|log| log.watch_login(audited_name, from));
+        let is_right = self.passwords.is_of(attempt, &password, hash).await;
+        if let Some(pending) = pending {
+            pending.finish();
+        }
+        let login = if is_right? {
             // Use the metadata that the hash came from. The next request sees any later change.
             metadata
                 .login(&name)
@@ -158,11 +165,9 @@ impl<W: World> AccessControl<W> {
             ))
         };
         let login = login.map_err(RequestError::Authentication);
-        if let Some(log) = self.context.world.audit_log() {
-            // An unknown name is not recorded, because it may be a password that was typed into the wrong field.
-            let name = role.map(|role| role.name.as_str());
+        if let Some(log) = log {
             log.note_login(
-                name,
+                audited_name,
                 from,
                 login.as_ref().err(),
                 self.context.clock.unix_millis() / 60_000,

@@ -22,7 +22,7 @@ use quorate_types::sync::lock;
 use ring::hmac;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -40,7 +40,7 @@ pub(crate) struct Passwords {
     /// A key known only to this process. It lets the cache recognize a password without storing it.
     key: hmac::Key,
     permits: Permits,
-    known: Mutex<LoginCache>,
+    known: Arc<Mutex<LoginCache>>,
 }
 
 /// Keyed digests of login attempts, each covering a hash and the password given for it.
@@ -75,7 +75,7 @@ impl Passwords {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, secret),
             permits: Permits::new(at_once_max()),
-            known: Mutex::default(),
+            known: Arc::default(),
         }
     }
 
@@ -159,25 +159,21 @@ impl Passwords {
     ) -> Result<bool, RequestError> {
         // If this is dropped or fails, the guard releases the waiters, which then verify for themselves.
         let _verification = VerificationGuard(self, digest);
-        let (password, own_hash) = (password.to_owned(), hash.cloned());
+        let (password, hash, known) = (password.to_owned(), hash.cloned(), Arc::clone(&self.known));
+        // The thread fills the cache, so that a client whose timeout is shorter than a verification succeeds when it retries.
         let work = move || {
-            if let Some(hash) = own_hash.as_ref().and_then(SaltedHash::sha_crypt) {
-                // This hash is much cheaper. Alone, it would reveal that the role exists, and allow faster guessing.
-                std::hint::black_box(bcrypt::verify(&password, DUMMY_HASH).is_ok());
-                return sha_crypt::verify(password.as_bytes(), hash);
+            let is_right = verify(&password, hash.as_ref());
+            if let Some(hash) = hash.filter(|_| is_right) {
+                let proven = &mut lock(&known).proven;
+                if proven.len() >= VERIFIED_MAX {
+                    proven.clear();
+                }
+                proven.insert(hash.expose().to_owned(), digest);
             }
-            let compared = own_hash.as_ref().map_or(DUMMY_HASH, SaltedHash::expose);
-            // A hash that a client supplied may be malformed. It then matches no password.
-            bcrypt::verify(password, compared).unwrap_or(false) && own_hash.is_some()
+            is_right
         };
         let is_right = self.with_permit(attempt, false, work).await?;
         let mut known = self.known();
-        if let Some(hash) = hash.filter(|_| is_right) {
-            if known.proven.len() >= VERIFIED_MAX {
-                known.proven.clear();
-            }
-            known.proven.insert(hash.expose().to_owned(), digest);
-        }
         for other in known.compared.remove(&digest).unwrap_or_default() {
             let _ = other.send(is_right);
         }
@@ -215,6 +211,17 @@ impl Passwords {
     }
 }
 
+fn verify(password: &str, hash: Option<&SaltedHash>) -> bool {
+    if let Some(hash) = hash.and_then(SaltedHash::sha_crypt) {
+        // This hash is much cheaper. Alone, it would reveal that the role exists, and allow faster guessing.
+        std::hint::black_box(bcrypt::verify(password, DUMMY_HASH).is_ok());
+        return sha_crypt::verify(password.as_bytes(), hash);
+    }
+    let compared = hash.map_or(DUMMY_HASH, SaltedHash::expose);
+    // A hash that a client supplied may be malformed. It then matches no password.
+    bcrypt::verify(password, compared).unwrap_or(false) && hash.is_some()
+}
+
 /// A guard for a verification in progress.
 struct VerificationGuard<'a>(&'a Passwords, Digest);
 
@@ -227,6 +234,7 @@ impl Drop for VerificationGuard<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::FutureExt;
     use futures_util::future::join_all;
     use std::net::Ipv4Addr;
 
@@ -285,6 +293,32 @@ mod tests {
                 .all(|answer| *answer == Ok(false))
         );
         assert!(passwords.known().compared.is_empty());
+    }
+
+    #[test]
+    fn cancelled_login_caches_only_a_right_password() {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.max_blocking_threads(1).build().unwrap();
+        runtime.block_on(async {
+            let passwords = Passwords::new(b"key");
+            let hash = hash(&passwords, "secret", 7).await;
+            for (password, cached) in [("wrong", None), ("secret", Some(true))] {
+                // The only blocking thread runs these three tasks in order.
+                let (release, released) = std::sync::mpsc::channel::<()>();
+                runtime.spawn_blocking(move || released.recv());
+                assert_eq!(
+                    passwords.is_of(ANN, password, Some(&hash)).now_or_never(),
+                    None
+                );
+                drop(release);
+                runtime.spawn_blocking(|| ()).await.unwrap();
+                let _busy = passwords.permits.fill(ANN.from);
+                assert_eq!(
+                    passwords.is_of(ANN, password, Some(&hash)).await.ok(),
+                    cached
+                );
+            }
+        });
     }
 
     #[test]
