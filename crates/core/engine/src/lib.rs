@@ -460,6 +460,8 @@ pub struct PurgePolicy {
     pub paxos_before_secs: u32,
     /// Whether the sweep limits its rate, and leaves the compaction to [`Engine::reclaim`].
     pub is_background: bool,
+    /// Whether the caller runs [`Engine::compact`] afterwards, so that the sweep need not compact its range.
+    pub precedes_compaction: bool,
     /// Returns whether the policy is still valid, and is called immediately before each purge. A range that starts to
     /// move during the sweep may receive rows that are older than their tombstones.
     pub is_still_valid: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -473,6 +475,7 @@ impl PurgePolicy {
             purge_before_secs: now.0,
             paxos_before_secs: now.0,
             is_background: false,
+            precedes_compaction: false,
             is_still_valid: Arc::new(|| true),
         }
     }

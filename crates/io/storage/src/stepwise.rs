@@ -226,7 +226,7 @@ fn run_step(
     }
 }
 
-fn available_bytes(state: &State) -> u64 {
+pub(crate) fn available_bytes(state: &State) -> u64 {
     Space::of(&state.config.directory)
         .map_or(u64::MAX, |space| space.for_compactions(&state.config))
 }

@@ -34,6 +34,8 @@ pub(crate) use survey::survey;
 
 use crate::apply::ApplySink;
 use crate::state::State;
+use crate::stats::table_stats;
+use crate::stepwise::available_bytes;
 use crate::table::Table;
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogWriter;
@@ -51,7 +53,7 @@ fn purge_before(policy: &PurgePolicy, schema: &TableSchema) -> u32 {
     policy.purge_before_secs.min(allowed)
 }
 
-/// Sweeps a range of a table and, except in the background, reclaims the disk space. Blocks until it is done.
+/// Sweeps a range of a table and, unless the policy defers that, reclaims the disk space. Blocks until it is done.
 pub(crate) fn sweep(
     state: &State,
     writer: &LogWriter<ApplySink>,
@@ -64,10 +66,22 @@ pub(crate) fn sweep(
         .disk_admission()
         .check(DiskAdmission::Deletions)?;
     let report = sweep_entries(state, writer, table, policy, range)?;
-    if report.entries_purged() > 0 && !policy.is_background {
+    let is_deferred =
+        policy.is_background || policy.precedes_compaction && can_defer(state, table, range);
+    if report.entries_purged() > 0 && !is_deferred {
         compact_range(state, table, Some(range))?;
     }
     Ok(report)
+}
+
+/// Returns whether a range is better compacted with its whole table. Ranges that share a file would each rewrite it, which
+/// pays only if the disk needs the space.
+fn can_defer(state: &State, table: &Table, range: TokenRange) -> bool {
+    let table_bytes = table_stats(state, table).bytes_on_disk;
+    let is_within_file = table_bytes as f64 * range.fraction() < state.shared.file_bytes() as f64;
+    is_within_file
+        && state.health.disk_admission() == DiskAdmission::Everything
+        && table_bytes <= available_bytes(state) / 4
 }
 
 fn sweep_entries(

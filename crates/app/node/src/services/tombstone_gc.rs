@@ -70,6 +70,7 @@ impl<W: World> TombstoneGc<W> {
         let (service, of) = (self.clone(), Arc::clone(table));
         PurgePolicy {
             is_background: false,
+            precedes_compaction: false,
             now: self.context.clock.expiry_time(),
             purge_before_secs,
             paxos_before_secs: self
@@ -130,7 +131,10 @@ impl<W: World> TombstoneGc<W> {
         // RocksDB reports no progress and cannot be interrupted, so the compaction counts as one last step.
         let steps = ranges.len() + 1;
         for (done, (range, cutoff)) in ranges.into_iter().enumerate() {
-            let policy = self.policy(table, range, cutoff);
+            let policy = PurgePolicy {
+                precedes_compaction: true,
+                ..self.policy(table, range, cutoff)
+            };
             let swept = task.unless_cancelled(async {
                 self.context.engine().sweep(table.id, range, policy).await
             });

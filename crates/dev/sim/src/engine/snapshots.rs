@@ -51,6 +51,7 @@ impl SimEngine {
                 purge_before_secs: u32::MAX,
                 paxos_before_secs: 0,
                 is_background: false,
+                precedes_compaction: false,
                 is_still_valid: Arc::new(|| true),
             };
             self.sweep(target.0, TokenRange::FULL, policy).await?;

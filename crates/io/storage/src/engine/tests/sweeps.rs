@@ -124,6 +124,34 @@ fn purge_policy_cannot_shorten_gc_grace() {
 }
 
 #[test]
+fn sweeps_before_a_compaction_do_not_rewrite_a_shared_file() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
+    let state = &engine.inner.state;
+    let files = || sweep::files::list(state, &state.table(table_id(1)).unwrap()).unwrap();
+    for key in 0..4 {
+        apply(&engine, delete_row(&[key], 1, 20, 1_000));
+    }
+    block_on(engine.compact(table_id(1))).unwrap();
+    let original = files();
+    for key in 0..4 {
+        let precedes_compaction = key < 3;
+        let policy = PurgePolicy {
+            precedes_compaction,
+            ..PurgePolicy::after_gc_grace(NowInSeconds(9_000))
+        };
+        let range = TokenRange::only(Token::of_key(&[key]));
+        let report = block_on(engine.sweep(table_id(1), range, policy)).unwrap();
+        assert_eq!(report.entries_purged(), 1);
+        assert_eq!(
+            original.iter().all(|file| files().contains(file)),
+            precedes_compaction
+        );
+    }
+    assert_eq!(stored_entries(&engine), 0);
+}
+
+#[test]
 fn sweep_reclaims_disk_space() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
