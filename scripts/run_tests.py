@@ -176,7 +176,7 @@ class Runner:
 
     def __init__(self, total: int) -> None:
         self.total = total
-        self.finished = 0
+        self.outcomes: list[Outcome] = []
         self.lock = threading.Lock()
         self.running: set[int] = set()
         self.stopped = False
@@ -222,31 +222,35 @@ class Runner:
                 with suppress(ProcessLookupError):
                     os.killpg(group, signal.SIGKILL)
 
-    def run_groups(self, jobs: list[Job], workers: dict[Group, int]) -> list[Outcome]:
+    def run_groups(self, jobs: list[Job], workers: dict[Group, int]) -> None:
         """Runs the jobs of these groups, with so many at a time from each."""
         pools = {group: ThreadPoolExecutor(count) for group, count in workers.items()}
-        outcomes: list[Outcome] = []
         try:
             for done in as_completed([pools[job.group].submit(self.run, job) for job in jobs if job.group in pools]):
                 outcome = done.result()
                 verdict = "FAILED" if outcome.failed else "SKIPPED" if outcome.skipped else "ok"
-                self.finished += 1
-                position = f"{self.finished:3}/{self.total}"
+                self.outcomes.append(outcome)
+                position = f"{len(self.outcomes):3}/{self.total}"
                 times = f"{outcome.seconds:6.1f} s {outcome.cpu_seconds:6.1f} CPU s"
                 print(f"{position} {verdict:7} {times}  {outcome.job.name}", flush=True)
-                outcomes.append(outcome)
         except BaseException:
             self.stop()
+            for outcome in self.outcomes:
+                if outcome.failed:
+                    print_output(outcome)
             raise
-        return outcomes
+
+
+def print_output(outcome: Outcome) -> None:
+    output = re.sub(r"^test .* \.\.\. ok\n", "", outcome.output, flags=re.MULTILINE)
+    print(f"\n== output of {outcome.job.name} ==\n{output}")
 
 
 def report(outcomes: list[Outcome], skipping_fails: bool) -> bool:
     """Prints the output of failed jobs and the totals. Returns whether the run passed."""
     failures = [outcome for outcome in outcomes if outcome.failed]
     for outcome in failures:
-        output = re.sub(r"^test .* \.\.\. ok\n", "", outcome.output, flags=re.MULTILINE)
-        print(f"\n== output of {outcome.job.name} ==\n{output}")
+        print_output(outcome)
     print()
     for outcome in failures:
         print(f"FAILED {outcome.job.name}")
@@ -297,8 +301,9 @@ def main() -> int:
     if arguments.part is None and not arguments.filters:
         print("== Running the tests: expect 10 to 30 minutes on two cores, and less on more", flush=True)
     runner = Runner(len(jobs))
-    outcomes = runner.run_groups(jobs, {Group.IN_PROCESS: 1, Group.CLUSTER: CLUSTERS_AT_ONCE})
-    outcomes += runner.run_groups(jobs, {Group.REAL_TIME: 1})
+    runner.run_groups(jobs, {Group.IN_PROCESS: 1, Group.CLUSTER: CLUSTERS_AT_ONCE})
+    runner.run_groups(jobs, {Group.REAL_TIME: 1})
+    outcomes = runner.outcomes
     times_file.write_text(json.dumps(seconds | {outcome.job.name: round(outcome.seconds, 1) for outcome in outcomes}))
     return 0 if report(outcomes, arguments.no_skips or os.environ.get("CI") == "true") else 1
 
