@@ -9,8 +9,8 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// Collects the nodes' confirmations that their outboxes are empty, while the table's writes are paused.
 ///
-/// Every node that has reported a change must confirm. After a movement, a majority of the current replicas can lack a
-/// change that a quorum has acknowledged.
+/// A majority is not enough: after a movement, it can lack an acknowledged change. Every node that has reported a change
+/// must therefore confirm too.
 #[derive(Debug)]
 pub struct Drain<F> {
     hosts: Vec<HostId>,
@@ -47,7 +47,7 @@ impl<F: Fn(&BTreeSet<HostId>) -> bool> Drain<F> {
         self.holders.insert(host);
     }
 
-    /// Notes that a node's outboxes are empty. Returns whether no other reply is worth waiting for.
+    /// Notes that a node's outboxes are empty. Returns whether the drain is complete.
     pub fn on_drained(
         &mut self,
         host: HostId,

@@ -224,7 +224,7 @@ pub enum Scenario {
     OutboxOutlastsNode,
     /// A decommissioned node dies before it has handed over its outbox.
     HandoverIsCutShort,
-    /// A decommissioned node cannot reach the metadata log when it has handed over its outbox.
+    /// A decommissioned node cannot reach the metadata log after it has handed over its outbox.
     HandoverIsConfirmedLate,
     /// A decommissioned node loses its commit log before it has handed over its outbox, and restarts.
     HandoverFollowsLoss,

@@ -53,7 +53,7 @@ fn purge_before(policy: &PurgePolicy, schema: &TableSchema) -> u32 {
     policy.purge_before_secs.min(allowed)
 }
 
-/// Sweeps a range of a table and, unless the policy defers that, reclaims the disk space. Blocks until it is done.
+/// Sweeps a range of a table and then compacts it, unless the compaction is deferred. Blocks until it is done.
 pub(crate) fn sweep(
     state: &State,
     writer: &LogWriter<ApplySink>,
@@ -74,8 +74,8 @@ pub(crate) fn sweep(
     Ok(report)
 }
 
-/// Returns whether a range is better compacted with its whole table. Ranges that share a file would each rewrite it, which
-/// pays only if the disk needs the space.
+/// Returns whether a range is better compacted with its whole table. Compacting each range would rewrite a shared file
+/// repeatedly, which is worthwhile only if disk space is short.
 fn can_defer(state: &State, table: &Table, range: TokenRange) -> bool {
     let table_bytes = table_stats(state, table).bytes_on_disk;
     let is_within_file = table_bytes as f64 * range.fraction() < state.shared.file_bytes() as f64;

@@ -165,7 +165,7 @@ impl FeedScript {
         };
         let restart = async {
             self.runner.sleep(PASSES).await;
-            // The coordinator stores no hints, and the others postpone their next replay.
+            // Restart all nodes, so that the coordinator stores no hints and the others postpone their next replay.
             self.cluster
                 .indices()
                 .for_each(|node| self.cluster.restart_if_running(node));
