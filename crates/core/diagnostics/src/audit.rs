@@ -160,6 +160,21 @@ struct AuditLogInner {
 struct RecentLogins {
     minute: u64,
     clients: BTreeSet<(Option<String>, IpAddr)>,
+    /// The clients with a password check that did not finish.
+    unfinished: BTreeSet<(Option<String>, IpAddr)>,
+}
+
+impl RecentLogins {
+    fn expire(&mut self, minute: u64) {
+        if self.minute != minute
+            || self.clients.len().max(self.unfinished.len()) >= RECENT_LOGINS_MAX
+        {
+            *self = Self {
+                minute,
+                ..Self::default()
+            };
+        }
+    }
 }
 
 impl AuditLog {
@@ -226,10 +241,7 @@ impl AuditLog {
     ) {
         let key = (role.map(str::to_owned), client);
         let mut recent = lock(&self.0.recent_logins);
-        if recent.minute != minute || recent.clients.len() >= RECENT_LOGINS_MAX {
-            recent.minute = minute;
-            recent.clients.clear();
-        }
+        recent.expire(minute);
         if error.is_some() {
             recent.clients.remove(&key);
         } else if !recent.clients.insert(key) {
@@ -239,17 +251,19 @@ impl AuditLog {
         self.note(AuditRecord::login(role, client), error);
     }
 
-    /// Returns a guard that records a password check if it is cancelled. Otherwise a client could hide its wrong guesses,
-    /// because only a cached password is answered at once.
+    /// Returns a guard that records a password check that is cancelled or refused. A cached password is accepted at once, so
+    /// even such a check tells the client that its guess was wrong.
     pub const fn watch_login<'a>(
         &'a self,
         role: Option<&'a str>,
         client: IpAddr,
+        minute: u64,
     ) -> PendingLogin<'a> {
         PendingLogin {
             log: Some(self),
             role,
             client,
+            minute,
         }
     }
 
@@ -279,12 +293,13 @@ impl Drop for PendingRecord {
     }
 }
 
-/// A running password check. Dropping it records a login with an unknown outcome.
+/// A running password check. Dropping it records a login with an unknown outcome, once a minute for a role and address.
 #[derive(Debug)]
 pub struct PendingLogin<'a> {
     log: Option<&'a AuditLog>,
     role: Option<&'a str>,
     client: IpAddr,
+    minute: u64,
 }
 
 impl PendingLogin<'_> {
@@ -296,7 +311,15 @@ impl PendingLogin<'_> {
 
 impl Drop for PendingLogin<'_> {
     fn drop(&mut self) {
-        if let Some(log) = self.log {
+        let Some(log) = self.log else { return };
+        let key = (self.role.map(str::to_owned), self.client);
+        let mut recent = lock(&log.0.recent_logins);
+        // The check may have begun in an earlier minute.
+        let minute = recent.minute.max(self.minute);
+        recent.expire(minute);
+        if recent.unfinished.insert(key.clone()) {
+            recent.clients.remove(&key);
+            drop(recent);
             log.write_or_drop(&AuditRecord::login(self.role, self.client));
         }
     }
@@ -340,14 +363,19 @@ mod tests {
     }
 
     #[test]
-    fn cancelled_login_is_recorded_with_an_unknown_outcome() {
+    fn unfinished_logins_are_recorded_once_a_minute() {
         let sink = Arc::new(FakeSink::default());
         let log = AuditLog::new(sink.clone(), AuditPolicy::default());
         let client = IpAddr::from([127, 0, 0, 1]);
-        log.watch_login(Some("app"), client).finish();
+        log.watch_login(Some("app"), client, 0).finish();
         assert!(lock(&sink.outcomes).is_empty());
-        drop(log.watch_login(Some("app"), client));
-        assert_eq!(*lock(&sink.outcomes), [Outcome::Unknown]);
+        log.note_login(Some("app"), client, None, 0);
+        for minute in [0, 0, 1] {
+            drop(log.watch_login(Some("app"), client, minute));
+            log.note_login(Some("app"), client, None, minute);
+        }
+        let (ok, unknown) = (Outcome::Ok, Outcome::Unknown);
+        assert_eq!(*lock(&sink.outcomes), [ok, unknown, ok, unknown, ok]);
     }
 
     #[test]

@@ -149,12 +149,13 @@ impl<W: World> AccessControl<W> {
         // An unknown name is not recorded, because it may be a password that was typed into the wrong field.
         let audited_name = role.map(|role| role.name.as_str());
         let log = self.context.world.audit_log();
-        let pending = log.map(|log| log.watch_login(audited_name, from));
-        let is_right = self.passwords.is_of(attempt, &password, hash).await;
+        let minute = || self.context.clock.unix_millis() / 60_000;
+        let pending = log.map(|log| log.watch_login(audited_name, from, minute()));
+        let is_right = self.passwords.is_of(attempt, &password, hash).await?;
         if let Some(pending) = pending {
             pending.finish();
         }
-        let login = if is_right? {
+        let login = if is_right {
             // Use the metadata that the hash came from. The next request sees any later change.
             metadata
                 .login(&name)
@@ -166,12 +167,7 @@ impl<W: World> AccessControl<W> {
         };
         let login = login.map_err(RequestError::Authentication);
         if let Some(log) = log {
-            log.note_login(
-                audited_name,
-                from,
-                login.as_ref().err(),
-                self.context.clock.unix_millis() / 60_000,
-            );
+            log.note_login(audited_name, from, login.as_ref().err(), minute());
         }
         login
     }

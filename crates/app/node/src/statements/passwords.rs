@@ -11,11 +11,13 @@
 //! therefore delays only logins with the same name and address, and cannot lock a role out.
 
 pub(crate) mod permits;
+mod proven;
 mod sha_crypt;
 
 pub(crate) use permits::at_once_max;
 
 use permits::Permits;
+use proven::Proven;
 use quorate_cluster::SaltedHash;
 use quorate_types::RequestError;
 use quorate_types::sync::lock;
@@ -31,8 +33,6 @@ const COST: u32 = 10;
 /// The hash that is verified for an unknown name, so that the response time does not reveal which names
 /// exist.
 const DUMMY_HASH: &str = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
-/// The maximum number of cached verifications.
-const VERIFIED_MAX: usize = 1_024;
 
 /// Verifies passwords at a bounded cost.
 #[derive(Debug)]
@@ -46,9 +46,7 @@ pub(crate) struct Passwords {
 /// Keyed digests of login attempts, each covering a hash and the password given for it.
 #[derive(Default)]
 struct LoginCache {
-    /// The successful attempts, which are accepted again at once. A new password has a new hash, so no entry
-    /// outlives a change.
-    proven: HashMap<String, Digest>,
+    proven: Proven,
     /// The attempts being verified, with the other logins that wait for each result.
     compared: HashMap<Digest, Vec<oneshot::Sender<bool>>>,
 }
@@ -125,7 +123,7 @@ impl Passwords {
         loop {
             let answer = {
                 let mut known = self.known();
-                if known.proven.get(compared) == Some(&digest) {
+                if known.proven.accepts(compared, digest, attempt.from) {
                     return Ok(hash.is_some());
                 }
                 match known.compared.get_mut(&digest) {
@@ -160,15 +158,12 @@ impl Passwords {
         // If this is dropped or fails, the guard releases the waiters, which then verify for themselves.
         let _verification = VerificationGuard(self, digest);
         let (password, hash, known) = (password.to_owned(), hash.cloned(), Arc::clone(&self.known));
+        let from = attempt.from;
         // The thread fills the cache, so that a client whose timeout is shorter than a verification succeeds when it retries.
         let work = move || {
             let is_right = verify(&password, hash.as_ref());
             if let Some(hash) = hash.filter(|_| is_right) {
-                let proven = &mut lock(&known).proven;
-                if proven.len() >= VERIFIED_MAX {
-                    proven.clear();
-                }
-                proven.insert(hash.expose().to_owned(), digest);
+                lock(&known).proven.insert(hash.expose(), digest, from);
             }
             is_right
         };
@@ -276,6 +271,32 @@ mod tests {
         drop(busy);
         let new = hash(&passwords, "other", 8).await;
         assert_eq!(passwords.is_of(ANN, "secret", Some(&new)).await, Ok(false));
+    }
+
+    #[tokio::test]
+    async fn after_a_wrong_guess_each_new_address_needs_a_verification() {
+        let passwords = Passwords::new(b"key");
+        let hash = hash(&passwords, "secret", 7).await;
+        let address = |last| IpAddr::from([127, 0, 0, last]);
+        let log_in = async |last, password| {
+            let attempt = Attempt {
+                from: address(last),
+                ..ANN
+            };
+            passwords.is_of(attempt, password, Some(&hash)).await == Ok(true)
+        };
+        let is_cached = async |last, password| {
+            let _busy = passwords.permits.fill(address(last));
+            log_in(last, password).await
+        };
+        assert!(log_in(1, "secret").await);
+        assert!(is_cached(2, "secret").await);
+        assert!(!is_cached(3, "wrong").await);
+        assert!(!is_cached(3, "secret").await);
+        assert!(log_in(4, "secret").await);
+        for last in 1..=5 {
+            assert_eq!(is_cached(last, "secret").await, [1, 2, 4].contains(&last));
+        }
     }
 
     #[tokio::test]
