@@ -3,21 +3,20 @@
 //!
 //! ```text
 //!   verified recently ─────▶ accepted at once
-//!   being verified now ────▶ waits for the same result
+//!   being verified now ────▶ waits for the same result, if it is from the same address
 //!   otherwise: a permit ───▶ verified on a thread
 //! ```
 //!
 //! Permits rotate among client addresses, and among the names tried from one address. A flood of wrong passwords
-//! therefore delays only logins with the same name and address, and cannot lock a role out.
+//! therefore cannot lock a role out, and mainly delays logins with the same name and address.
 
 pub(crate) mod permits;
-mod proven;
 mod sha_crypt;
+mod verified;
 
 pub(crate) use permits::at_once_max;
 
 use permits::Permits;
-use proven::Proven;
 use quorate_cluster::SaltedHash;
 use quorate_types::RequestError;
 use quorate_types::sync::lock;
@@ -27,6 +26,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use verified::VerifiedPasswords;
 
 /// The bcrypt work factor. One hash takes about 50 ms.
 const COST: u32 = 10;
@@ -46,9 +46,10 @@ pub(crate) struct Passwords {
 /// Keyed digests of login attempts, each covering a hash and the password given for it.
 #[derive(Default)]
 struct LoginCache {
-    proven: Proven,
-    /// The attempts being verified, with the other logins that wait for each result.
-    compared: HashMap<Digest, Vec<oneshot::Sender<bool>>>,
+    verified: VerifiedPasswords,
+    /// The attempts being verified, with the other logins that wait for each result. Addresses share no entry, because
+    /// finding one would confirm a guess without a verification.
+    compared: HashMap<(Digest, IpAddr), Vec<oneshot::Sender<bool>>>,
 }
 
 impl std::fmt::Debug for LoginCache {
@@ -123,16 +124,19 @@ impl Passwords {
         loop {
             let answer = {
                 let mut known = self.known();
-                if known.proven.accepts(compared, digest, attempt.from) {
+                if known.verified.accepts(compared, digest, attempt.from) {
                     return Ok(hash.is_some());
                 }
-                match known.compared.get_mut(&digest) {
+                match known.compared.get_mut(&(digest, attempt.from)) {
                     None => {
-                        known.compared.insert(digest, Vec::new());
+                        known.compared.insert((digest, attempt.from), Vec::new());
                         None
                     }
                     Some(others) => {
                         let (reply_tx, answer) = oneshot::channel();
+                        if others.len() == others.capacity() {
+                            others.retain(|other| !other.is_closed());
+                        }
                         others.push(reply_tx);
                         Some(answer)
                     }
@@ -156,20 +160,28 @@ impl Passwords {
         hash: Option<&SaltedHash>,
     ) -> Result<bool, RequestError> {
         // If this is dropped or fails, the guard releases the waiters, which then verify for themselves.
-        let _verification = VerificationGuard(self, digest);
+        let _verification = VerificationGuard(self, (digest, attempt.from));
         let (password, hash, known) = (password.to_owned(), hash.cloned(), Arc::clone(&self.known));
         let from = attempt.from;
         // The thread fills the cache, so that a client whose timeout is shorter than a verification succeeds when it retries.
         let work = move || {
+            // Another login may have verified the password while this one was queued.
+            if let Some(hash) = &hash
+                && lock(&known)
+                    .verified
+                    .accepts_with_permit(hash.expose(), digest, from)
+            {
+                return true;
+            }
             let is_right = verify(&password, hash.as_ref());
             if let Some(hash) = hash.filter(|_| is_right) {
-                lock(&known).proven.insert(hash.expose(), digest, from);
+                lock(&known).verified.insert(hash.expose(), digest, from);
             }
             is_right
         };
         let is_right = self.with_permit(attempt, false, work).await?;
         let mut known = self.known();
-        for other in known.compared.remove(&digest).unwrap_or_default() {
+        for other in known.compared.remove(&(digest, from)).unwrap_or_default() {
             let _ = other.send(is_right);
         }
         Ok(is_right)
@@ -218,7 +230,7 @@ fn verify(password: &str, hash: Option<&SaltedHash>) -> bool {
 }
 
 /// A guard for a verification in progress.
-struct VerificationGuard<'a>(&'a Passwords, Digest);
+struct VerificationGuard<'a>(&'a Passwords, (Digest, IpAddr));
 
 impl Drop for VerificationGuard<'_> {
     fn drop(&mut self) {
@@ -274,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn after_a_wrong_guess_each_new_address_needs_a_verification() {
+    async fn after_a_wrong_guess_each_new_address_needs_a_permit() {
         let passwords = Passwords::new(b"key");
         let hash = hash(&passwords, "secret", 7).await;
         let address = |last| IpAddr::from([127, 0, 0, last]);
@@ -314,6 +326,30 @@ mod tests {
                 .all(|answer| *answer == Ok(false))
         );
         assert!(passwords.known().compared.is_empty());
+    }
+
+    #[tokio::test]
+    async fn queued_login_does_not_confirm_a_guess_from_another_address() {
+        let passwords = Passwords::new(b"key");
+        let hash = hash(&passwords, "secret", 7).await;
+        let other_client = Attempt {
+            from: IpAddr::from([127, 0, 0, 2]),
+            ..ANN
+        };
+        let busy = passwords.permits.fill(other_client.from);
+        let mut login = Box::pin(passwords.is_of(ANN, "secret", Some(&hash)));
+        assert!(futures_util::poll!(&mut login).is_pending());
+        for guess in ["wrong", "secret"] {
+            let answer = passwords
+                .is_of(other_client, guess, Some(&hash))
+                .now_or_never();
+            assert!(
+                matches!(answer, Some(Err(RequestError::Overloaded(_)))),
+                "{guess}: {answer:?}"
+            );
+        }
+        drop(busy);
+        assert_eq!(login.await, Ok(true));
     }
 
     #[test]

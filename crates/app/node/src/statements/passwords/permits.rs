@@ -90,10 +90,12 @@ impl Permits {
                 return Some(Permit(Some(self.clone())));
             }
             let names = queue.waiting.all.entry(from).or_default();
+            // Cancelled waiters do not count.
+            for of_name in names.all.values_mut() {
+                of_name.retain(|waiting| !waiting.is_closed());
+            }
             let of_address: usize = names.all.values().map(VecDeque::len).sum();
             let of_name = names.all.entry(name).or_default();
-            // Cancelled waiters do not count.
-            of_name.retain(|waiting| !waiting.is_closed());
             let is_full = of_name.len() >= OF_NAME_MAX || of_address >= OF_ADDRESS_MAX;
             if is_full && !has_logged_in {
                 return None;
@@ -244,8 +246,13 @@ mod tests {
             .now_or_never()
             .unwrap()
             .unwrap();
-        for _ in 0..10 {
-            assert!(permits.take(address(1), 0, false).now_or_never().is_none());
+        for name in (0..=u8::MAX).chain([0; 10]) {
+            assert!(
+                permits
+                    .take(address(1), name, false)
+                    .now_or_never()
+                    .is_none()
+            );
         }
         drop(permit);
         assert_eq!(permits.queue().free, 1);
