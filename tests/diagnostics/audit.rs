@@ -1,6 +1,7 @@
 //! The audit log, and access to the admin services.
 
 use anyhow::{Context, ensure};
+use futures_util::future::join_all;
 use quorate_client::{Access, Batch};
 use quorate_tests::proto::{Consistency, FlushRequest};
 use quorate_tests::{
@@ -54,6 +55,31 @@ fn connect(cluster: &Cluster, role: &str, password: &str) -> anyhow::Result<Dire
         &cluster.client_address(1)?,
         Access::default().credentials(role, password)?,
     )
+}
+
+#[test]
+fn login_that_is_refused_for_overload_is_audited() -> anyhow::Result<()> {
+    let setup = Setup::nodes(1).with_roles().set("audit_log=audit.jsonl");
+    with_cluster(setup, async |cluster| {
+        let create = "CREATE ROLE deploy WITH PASSWORD = 'secret' AND LOGIN = true";
+        cluster.client().await?.execute(create, ()).await?;
+        // Many more guesses than may wait for a password check.
+        let nodes = (0..64).map(|guess| connect(cluster, "deploy", &format!("guess {guess}")));
+        let nodes = nodes.collect::<anyhow::Result<Vec<_>>>()?;
+        let answers = join_all(nodes.iter().map(|node| run(node, "USE system"))).await;
+        ensure!(
+            answers
+                .into_iter()
+                .any(|answer| fails_with(answer, "too many login attempts").is_ok())
+        );
+        cluster.stop(1).await?;
+
+        let records = json_lines(&cluster.data_directory(1)?.join("audit.jsonl"))?;
+        let is_refusal =
+            |record: &Value| record["role"] == "deploy" && record["outcome"] == "unknown";
+        ensure!(records.iter().any(is_refusal), "{}", json!(records));
+        Ok(())
+    })
 }
 
 #[test]

@@ -7,7 +7,7 @@
 use quorate_types::RequestError;
 use quorate_types::sync::lock;
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
@@ -18,6 +18,9 @@ use std::sync::{Arc, Mutex};
 const RECORD_OVERHEAD_BYTES: usize = 320;
 /// The number of logins that are remembered in order to omit their repetitions.
 const RECENT_LOGINS_MAX: usize = 4_096;
+/// The failed logins that are recorded for one role and address in a minute. Concurrent logins share one password check, so
+/// a client without a password could otherwise fill the log and displace its older files.
+const FAILED_LOGINS_MAX: usize = 100;
 
 /// The category of an audited operation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -155,11 +158,14 @@ struct AuditLogInner {
     refused: AtomicU64,
 }
 
-/// The roles and addresses whose successful login has been recorded in the current minute.
+/// The roles and addresses whose logins have been recorded in the current minute.
 #[derive(Debug, Default)]
 struct RecentLogins {
     minute: u64,
+    /// The clients whose last recorded login succeeded.
     clients: BTreeSet<(Option<String>, IpAddr)>,
+    /// The number of recorded failures.
+    failures: BTreeMap<(Option<String>, IpAddr), usize>,
     /// The clients with a password check that did not finish.
     unfinished: BTreeSet<(Option<String>, IpAddr)>,
 }
@@ -167,7 +173,12 @@ struct RecentLogins {
 impl RecentLogins {
     fn expire(&mut self, minute: u64) {
         if self.minute != minute
-            || self.clients.len().max(self.unfinished.len()) >= RECENT_LOGINS_MAX
+            || self
+                .clients
+                .len()
+                .max(self.unfinished.len())
+                .max(self.failures.len())
+                >= RECENT_LOGINS_MAX
         {
             *self = Self {
                 minute,
@@ -232,7 +243,7 @@ impl AuditLog {
 
     /// Records a password check. gRPC and HTTP clients send their password with every call, so consecutive successes
     /// of one role and address are recorded once in each `minute`.
-    pub fn note_login(
+    fn note_login(
         &self,
         role: Option<&str>,
         client: IpAddr,
@@ -243,6 +254,11 @@ impl AuditLog {
         let mut recent = lock(&self.0.recent_logins);
         recent.expire(minute);
         if error.is_some() {
+            let failures = recent.failures.entry(key.clone()).or_default();
+            if *failures >= FAILED_LOGINS_MAX {
+                return;
+            }
+            *failures += 1;
             recent.clients.remove(&key);
         } else if !recent.clients.insert(key) {
             return;
@@ -303,9 +319,11 @@ pub struct PendingLogin<'a> {
 }
 
 impl PendingLogin<'_> {
-    /// Ends the check without a record.
-    pub fn finish(mut self) {
-        self.log = None;
+    /// Records the outcome of a check that has ended in `minute`.
+    pub fn finish(mut self, error: Option<&RequestError>, minute: u64) {
+        if let Some(log) = self.log.take() {
+            log.note_login(self.role, self.client, error, minute);
+        }
     }
 }
 
@@ -367,15 +385,30 @@ mod tests {
         let sink = Arc::new(FakeSink::default());
         let log = AuditLog::new(sink.clone(), AuditPolicy::default());
         let client = IpAddr::from([127, 0, 0, 1]);
-        log.watch_login(Some("app"), client, 0).finish();
-        assert!(lock(&sink.outcomes).is_empty());
-        log.note_login(Some("app"), client, None, 0);
+        log.watch_login(Some("app"), client, 0).finish(None, 0);
         for minute in [0, 0, 1] {
             drop(log.watch_login(Some("app"), client, minute));
             log.note_login(Some("app"), client, None, minute);
         }
         let (ok, unknown) = (Outcome::Ok, Outcome::Unknown);
         assert_eq!(*lock(&sink.outcomes), [ok, unknown, ok, unknown, ok]);
+    }
+
+    #[test]
+    fn failed_logins_are_limited_per_client_and_minute() {
+        let sink = Arc::new(FakeSink::default());
+        let log = AuditLog::new(sink.clone(), AuditPolicy::default());
+        let error = RequestError::Authentication(String::new());
+        for (last, minute) in [(1, 0), (2, 0), (1, 1)] {
+            let client = IpAddr::from([127, 0, 0, last]);
+            for _ in 0..2 * FAILED_LOGINS_MAX {
+                log.note_login(Some("app"), client, Some(&error), minute);
+            }
+            log.note_login(Some("app"), client, None, minute);
+            let mut outcomes = std::mem::take(&mut *lock(&sink.outcomes));
+            assert_eq!(outcomes.pop(), Some(Outcome::Ok));
+            assert_eq!(outcomes, [Outcome::Denied; FAILED_LOGINS_MAX]);
+        }
     }
 
     #[test]

@@ -152,9 +152,6 @@ impl<W: World> AccessControl<W> {
         let minute = || self.context.clock.unix_millis() / 60_000;
         let pending = log.map(|log| log.watch_login(audited_name, from, minute()));
         let is_right = self.passwords.is_of(attempt, &password, hash).await?;
-        if let Some(pending) = pending {
-            pending.finish();
-        }
         let login = if is_right {
             // Use the metadata that the hash came from. The next request sees any later change.
             metadata
@@ -166,8 +163,8 @@ impl<W: World> AccessControl<W> {
             ))
         };
         let login = login.map_err(RequestError::Authentication);
-        if let Some(log) = log {
-            log.note_login(audited_name, from, login.as_ref().err(), minute());
+        if let Some(pending) = pending {
+            pending.finish(login.as_ref().err(), minute());
         }
         login
     }
