@@ -67,8 +67,8 @@ pub(crate) fn sweep(
         .check(DiskAdmission::Deletions)?;
     let report = sweep_entries(state, writer, table, policy, range)?;
     let is_deferred =
-        policy.is_background || policy.precedes_compaction && can_defer(state, table, range);
-    if report.entries_purged() > 0 && !is_deferred {
+        || policy.is_background || policy.precedes_compaction && can_defer(state, table, range);
+    if report.entries_purged() > 0 && !is_deferred() {
         compact_range(state, table, Some(range))?;
     }
     Ok(report)
