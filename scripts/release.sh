@@ -11,9 +11,9 @@ program=$CARGO_TARGET_DIR/${CARGO_BUILD_TARGET:-.}/release/quorate
 cargo build --release -p quorate
 
 # The old program may be running: its file is replaced, not written over.
-partial=$folder.partial
-rm -rf "$partial"
-mkdir -p "$partial" "$folder"
+mkdir -p "$folder"
+partial=$(mktemp -d "$folder.partial.XXXXXX")
+trap 'rm -rf "$partial"' EXIT
 cd "$partial"
 objcopy --only-keep-debug "$program" quorate.debug
 objcopy --strip-all --add-gnu-debuglink=quorate.debug "$program" quorate
@@ -24,5 +24,4 @@ if foreign=$(grep -vE '^(libc|libm|ld-linux[a-z0-9_-]*)\.so\.[0-9]+$' <<<"$neede
     exit 1
 fi
 mv -f quorate.debug quorate "$folder"
-rmdir "$partial"
 echo "built $folder/quorate; \`make install\` puts it on the PATH"
