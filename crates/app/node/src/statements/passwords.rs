@@ -54,7 +54,7 @@ struct LoginCache {
 
 impl std::fmt::Debug for LoginCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The keys are password hashes.
+        // The keys are derived from passwords.
         f.debug_struct("LoginCache").finish_non_exhaustive()
     }
 }
@@ -121,10 +121,11 @@ impl Passwords {
         let compared = hash.map_or(DUMMY_HASH, SaltedHash::expose);
         // Include the name, so that unknown names are verified separately, as existing ones are.
         let digest = self.digest([attempt.name, compared, password]);
+        let credential = || self.digest([attempt.name, compared]);
         loop {
             let answer = {
                 let mut known = self.known();
-                if known.verified.accepts(compared, digest, attempt.from) {
+                if known.verified.accepts(credential, digest, attempt.from) {
                     return Ok(hash.is_some());
                 }
                 match known.compared.get_mut(&(digest, attempt.from)) {
@@ -143,7 +144,9 @@ impl Passwords {
                 }
             };
             let Some(answer) = answer else {
-                return self.compare(attempt, digest, password, hash).await;
+                return self
+                    .compare(attempt, (credential(), digest), password, hash)
+                    .await;
             };
             // An error means that the verifying login was cancelled, so this one takes over.
             if let Ok(is_right) = answer.await {
@@ -155,36 +158,36 @@ impl Passwords {
     async fn compare(
         &self,
         attempt: Attempt<'_>,
-        digest: Digest,
+        (credential, digest): (Digest, Digest),
         password: &str,
         hash: Option<&SaltedHash>,
     ) -> Result<bool, RequestError> {
         // If this is dropped or fails, the guard releases the waiters, which then verify for themselves.
-        let _verification = VerificationGuard(self, (digest, attempt.from));
+        let mut verification = VerificationGuard {
+            passwords: self,
+            key: (digest, attempt.from),
+            result: None,
+        };
         let (password, hash, known) = (password.to_owned(), hash.cloned(), Arc::clone(&self.known));
         let from = attempt.from;
         // The thread fills the cache, so that a client whose timeout is shorter than a verification succeeds when it retries.
         let work = move || {
             // Another login may have verified the password while this one was queued.
-            if let Some(hash) = &hash
+            if hash.is_some()
                 && lock(&known)
                     .verified
-                    .accepts_with_permit(hash.expose(), digest, from)
+                    .accepts_with_permit(credential, digest, from)
             {
                 return true;
             }
             let is_right = verify(&password, hash.as_ref());
-            if let Some(hash) = hash.filter(|_| is_right) {
-                lock(&known).verified.insert(hash.expose(), digest, from);
+            if is_right {
+                lock(&known).verified.insert(credential, digest, from);
             }
             is_right
         };
         let is_right = self.with_permit(attempt, false, work).await?;
-        let mut known = self.known();
-        for other in known.compared.remove(&(digest, from)).unwrap_or_default() {
-            let _ = other.send(is_right);
-        }
-        Ok(is_right)
+        Ok(*verification.result.insert(is_right))
     }
 
     async fn with_permit<T: Send + 'static>(
@@ -229,12 +232,22 @@ fn verify(password: &str, hash: Option<&SaltedHash>) -> bool {
     bcrypt::verify(password, compared).unwrap_or(false) && hash.is_some()
 }
 
-/// A guard for a verification in progress.
-struct VerificationGuard<'a>(&'a Passwords, (Digest, IpAddr));
+/// Ends a verification, and passes its result to the logins that wait for it.
+struct VerificationGuard<'a> {
+    passwords: &'a Passwords,
+    key: (Digest, IpAddr),
+    result: Option<bool>,
+}
 
 impl Drop for VerificationGuard<'_> {
     fn drop(&mut self) {
-        self.0.known().compared.remove(&self.1);
+        let waiters = self.passwords.known().compared.remove(&self.key);
+        if let Some(is_right) = self.result {
+            for waiter in waiters.into_iter().flatten() {
+                // The waiter may have been cancelled.
+                let _ = waiter.send(is_right);
+            }
+        }
     }
 }
 
@@ -283,6 +296,48 @@ mod tests {
         drop(busy);
         let new = hash(&passwords, "other", 8).await;
         assert_eq!(passwords.is_of(ANN, "secret", Some(&new)).await, Ok(false));
+    }
+
+    #[tokio::test]
+    async fn roles_with_the_same_hash_are_cached_separately() {
+        let passwords = Passwords::new(b"key");
+        let hash = hash(&passwords, "secret", 7).await;
+        for (last, is_busy) in [(1, false), (2, true)] {
+            let from = IpAddr::from([127, 0, 0, last]);
+            let _busy = is_busy.then(|| passwords.permits.fill(from));
+            for name in ["reader", "writer"] {
+                assert_eq!(
+                    passwords
+                        .is_of(Attempt { name, from }, "secret", Some(&hash))
+                        .await,
+                    Ok(true)
+                );
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn queued_login_consults_the_cache_and_sheds_cancelled_waiters() {
+        let passwords = Passwords::new(b"key");
+        let hash = hash(&passwords, "secret", 7).await;
+        let other_client = IpAddr::from([127, 0, 0, 2]);
+        let busy = passwords.permits.fill(other_client);
+        // Only the cache accepts this password.
+        let log_in = || passwords.is_of(ANN, "cached", Some(&hash));
+        let mut login = Box::pin(log_in());
+        assert!(futures_util::poll!(&mut login).is_pending());
+        for _ in 0..1_000 {
+            assert_eq!(log_in().now_or_never(), None);
+        }
+        assert!(passwords.known().compared.values().flatten().count() < 10);
+        let credential = passwords.digest([ANN.name, hash.expose()]);
+        let digest = passwords.digest([ANN.name, hash.expose(), "cached"]);
+        passwords
+            .known()
+            .verified
+            .insert(credential, digest, other_client);
+        drop(busy);
+        assert_eq!(login.await, Ok(true));
     }
 
     #[tokio::test]
