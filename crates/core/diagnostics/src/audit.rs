@@ -172,7 +172,8 @@ struct RecentLogins {
 
 impl RecentLogins {
     fn expire(&mut self, minute: u64) {
-        if self.minute != minute
+        // Threads read the clock before they lock the log, so the previous minute can arrive after the current one.
+        if !(minute..=minute + 1).contains(&self.minute)
             || self
                 .clients
                 .len()
@@ -392,6 +393,16 @@ mod tests {
         }
         let (ok, unknown) = (Outcome::Ok, Outcome::Unknown);
         assert_eq!(*lock(&sink.outcomes), [ok, unknown, ok, unknown, ok]);
+    }
+
+    #[test]
+    fn only_a_clock_that_is_set_back_restarts_the_minute() {
+        let sink = Arc::new(FakeSink::default());
+        let log = AuditLog::new(sink.clone(), AuditPolicy::default());
+        for (minute, recorded) in [(9, 1), (8, 1), (9, 1), (2, 2)] {
+            log.note_login(Some("app"), IpAddr::from([127, 0, 0, 1]), None, minute);
+            assert_eq!(lock(&sink.outcomes).len(), recorded);
+        }
     }
 
     #[test]
