@@ -5,7 +5,7 @@
 //! partition does not store and delete one for each transaction.
 
 use quorate_data::paxos_state::{Accepted, Lock, PaxosInstance, RequestId};
-use quorate_types::{Ballot, Monotonic};
+use quorate_types::{Ballot, Monotonic, Token};
 use std::collections::BTreeMap;
 
 /// The knowledge about one partition. `K` is the key of its durable copy.
@@ -36,9 +36,9 @@ impl<K> Marker<K> {
     }
 }
 
-/// The markers of a replica.
+/// The markers of a replica. The token in the key makes most comparisons cheap, and the box makes insertions cheap.
 #[derive(Debug)]
-pub struct MarkerSet<K>(BTreeMap<PaxosInstance, Marker<K>>);
+pub struct MarkerSet<K>(BTreeMap<(Token, PaxosInstance), Box<Marker<K>>>);
 
 impl<K> Default for MarkerSet<K> {
     fn default() -> Self {
@@ -54,26 +54,34 @@ impl<K> MarkerSet<K> {
         now: Monotonic,
         new_key: impl FnOnce() -> K,
     ) -> &mut Marker<K> {
-        self.0.entry(partition).or_insert_with(|| Marker {
-            key: new_key(),
-            is_durable: false,
-            lock: None,
-            records: 0,
-            since: now,
-            oldest: None,
-            opened: Ballot::NONE,
-            closed: Ballot::NONE,
-        })
+        self.0
+            .entry((Token::of_key(&partition.key), partition))
+            .or_insert_with(|| {
+                Box::new(Marker {
+                    key: new_key(),
+                    is_durable: false,
+                    lock: None,
+                    records: 0,
+                    since: now,
+                    oldest: None,
+                    opened: Ballot::NONE,
+                    closed: Ballot::NONE,
+                })
+            })
     }
 
     /// Returns the marker of a partition, if it has one.
     pub fn get_mut(&mut self, partition: &PaxosInstance) -> Option<&mut Marker<K>> {
-        self.0.get_mut(partition)
+        self.0
+            .get_mut(&(Token::of_key(&partition.key), partition.clone()))
+            .map(Box::as_mut)
     }
 
     /// Returns all markers.
     pub fn iter(&self) -> impl Iterator<Item = (&PaxosInstance, &Marker<K>)> {
-        self.0.iter()
+        self.0
+            .iter()
+            .map(|((_, partition), marker)| (partition, &**marker))
     }
 
     /// Records that all durable copies were deleted.
@@ -89,7 +97,7 @@ impl<K> MarkerSet<K> {
         mut is_removed: impl FnMut(&PaxosInstance, &Marker<K>) -> bool,
     ) -> Vec<K> {
         self.0
-            .extract_if(.., |partition, marker| is_removed(partition, marker))
+            .extract_if(.., |(_, partition), marker| is_removed(partition, marker))
             .map(|(_, marker)| marker.key)
             .collect()
     }

@@ -72,6 +72,9 @@ impl MarkerUpdate {
         context: &NodeContext<W>,
         wanted: DiskAdmission,
     ) -> DiskAdmission {
+        if context.engine().disk_admission() >= wanted {
+            return wanted;
+        }
         let writes_nothing = self.proposal.entries.is_empty() && !self.is_open();
         let mut markers = context.markers.lock();
         if writes_nothing
@@ -107,6 +110,9 @@ impl MarkerUpdate {
 
     /// Records that the proposal has been stored, together with the marker `stored` if it needed one.
     fn on_stored<W: World>(&self, context: &NodeContext<W>, stored: Option<Uuid>) {
+        if stored.is_none() && self.closing_ballot().is_none() {
+            return;
+        }
         if let Some(marker) = context.markers.lock().get_mut(&self.partition) {
             marker.is_durable |= stored == Some(marker.key);
             if let Some(ballot) = self.closing_ballot() {
