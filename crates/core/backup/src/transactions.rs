@@ -3,7 +3,8 @@
 //!
 //! The nodes log the steps of one transaction at different times, so the log is cut by *ballot* instead. Every step has
 //! a higher ballot than the steps that it depends on. The commit record of a transaction has its writes to the other
-//! partitions, so the commit alone restores all of it.
+//! partitions, so the commit alone restores all of it. A Finish that continues the round of its Lock is cut by its
+//! version, which is at least the ballot of the commit.
 //!
 //! # Invariants
 //!
@@ -121,12 +122,12 @@ impl TransactionCut {
 
     /// Returns whether a round precedes the cut. A timestamp in the future raises all ballots of its partition. If it is
     /// so far ahead that no other partition can depend on them, the time at which the round was logged counts instead.
-    fn is_before(&self, ballot: Ballot, logged_secs: u32) -> bool {
-        let is_far_ahead = ballot.micros > micros(logged_secs.saturating_add(BALLOT_LEAD_MAX_SECS));
+    fn is_before(&self, round_micros: u64, logged_secs: u32) -> bool {
+        let is_far_ahead = round_micros > micros(logged_secs.saturating_add(BALLOT_LEAD_MAX_SECS));
         let time = if is_far_ahead {
             micros(logged_secs)
         } else {
-            ballot.micros
+            round_micros
         };
         time < self.before_micros
     }
@@ -141,7 +142,7 @@ impl TransactionCut {
     ) -> Result<Vec<Mutation>, InvalidLog> {
         let mut mutation = Mutation::decode(logged.clone())?;
         let proposal = proposals_in(&mutation).find(|accepted| {
-            accepted.transactions.is_some() && self.is_before(accepted.ballot, logged_secs)
+            accepted.transactions.is_some() && self.is_before(accepted.micros(), logged_secs)
         });
         if mutation.has_paxos_state() {
             mutation.entries.pop();

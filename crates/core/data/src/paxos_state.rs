@@ -87,7 +87,7 @@ pub type LwtOutcomes = Vec<(RequestId, LwtOutcome)>;
 pub struct Accepted {
     /// The proposal's ballot.
     pub ballot: Ballot,
-    /// Whether a majority has accepted it: its rows are applied.
+    /// Whether its rows are applied: a majority has accepted it, or it ends a committed transaction.
     pub is_decided: bool,
     /// The requests that were evaluated under this ballot.
     pub evaluated: LwtOutcomes,
@@ -108,9 +108,20 @@ impl Accepted {
             .map(|(_, outcome)| *outcome)
     }
 
+    /// Returns the time of the proposal in microseconds. A Finish that continues the round of its Lock has a version
+    /// that is later than its ballot.
+    pub fn micros(&self) -> u64 {
+        let version = self.transactions.as_ref().map_or(0, |state| state.version);
+        self.ballot.micros.max(version)
+    }
+
     fn value(&self) -> Bytes {
-        // Enough for one request and one row suffix.
-        let mut out = Vec::with_capacity(128);
+        // Enough for one request, one row suffix, and a lock or a small record.
+        let mut out = Vec::with_capacity(if self.transactions.is_some() {
+            320
+        } else {
+            128
+        });
         self.ballot.proposer.put(&mut out);
         // The greater value wins a merge, so for equal ballots the decided version is kept.
         self.is_decided.put(&mut out);

@@ -5,10 +5,11 @@
 
 use crate::{RoundError, Voters};
 use quorate_cluster::Metadata;
-use quorate_data::paxos_state::{LeaderRequest, Proposal, Reply, RequestId};
+use quorate_data::Mutation;
+use quorate_data::paxos_state::{LeaderRequest, PaxosInstance, Proposal, Reply, RequestId, Step};
 use quorate_paxos::ProposeReply;
 use quorate_paxos::electorate::{Electorate, Verdict, Votes};
-use quorate_types::{Ballot, ConsistencyLevel, HostId, TableId};
+use quorate_types::{Ballot, ConsistencyLevel, HostId, TableId, Token};
 use std::collections::BTreeSet;
 
 /// Determines which acceptors receive the proposal in its decided form, which applies its rows.
@@ -43,6 +44,44 @@ pub fn proposed_requests(proposal: &Proposal) -> BTreeSet<RequestId> {
     outcomes.map(|(id, _)| *id).collect()
 }
 
+/// Returns whether the write of a transaction satisfies `level` and its table's policy as soon as it is chosen.
+pub fn needs_only_majority(
+    metadata: &Metadata,
+    instance: &PaxosInstance,
+    level: ConsistencyLevel,
+) -> bool {
+    level == ConsistencyLevel::Quorum
+        && metadata
+            .replicas_in(instance.table, Token::of_key(&instance.key))
+            .is_none_or(|set| set.majority_satisfies_policy(None))
+}
+
+/// Returns whether a client's Commit or Finish needs more than a majority, but `proposal` does not have its write. If an
+/// earlier round has applied that write, the acknowledgements of this one do not show that the other replicas have it.
+pub fn omits_write_of(proposal: &Proposal, request: &LeaderRequest, metadata: &Metadata) -> bool {
+    let needs_more = || {
+        let is_cleanup = request.level == ConsistencyLevel::Serial;
+        !is_cleanup && !needs_only_majority(metadata, &request.instance, request.level)
+    };
+    match request.kind.step() {
+        Some(Step::Commit(_)) => {
+            let mut outcomes = proposal.evaluated.iter().chain(&proposal.reproposed);
+            outcomes.all(|(id, _)| *id != request.id) && needs_more()
+        }
+        Some(Step::Finish {
+            write: Some(write), ..
+        }) if needs_more() => {
+            Mutation::decode(write.mutation.clone()).is_ok_and(|mut written| {
+                written.take_tag();
+                // A merge also drops shadowed cells, so both sides of the comparison must come from one.
+                let proposed = proposal.rows.clone().merge(proposal.rows.clone());
+                proposed.clone().merge(written).entries != proposed.entries
+            })
+        }
+        _ => false,
+    }
+}
+
 /// Returns the consistency level of a round's commit. `write` is its first write; all have the same level.
 pub fn commit_level(write: Option<&LeaderRequest>) -> ConsistencyLevel {
     write.map_or(ConsistencyLevel::One, |write| write.level)
@@ -58,7 +97,8 @@ pub const fn transactional_level(level: ConsistencyLevel) -> ConsistencyLevel {
 }
 
 /// Returns the commit level for the steps that clean up a transaction. `SERIAL` stands for a quorum without the
-/// table's minimum write level, which would keep partitions locked while one replica is down.
+/// table's minimum write level, which would keep partitions locked while one replica is down. It also exempts a step from
+/// [`omits_write_of`].
 pub fn cleanup_level(metadata: &Metadata, id: TableId) -> ConsistencyLevel {
     let current = metadata
         .table_by_id(id)
@@ -67,11 +107,14 @@ pub fn cleanup_level(metadata: &Metadata, id: TableId) -> ConsistencyLevel {
         .movement
         .as_ref()
         .and_then(|movement| movement.consistency.get(&id));
-    let mut minimums = current
-        .into_iter()
-        .chain(pending)
-        .filter_map(|option| option.min_write_level);
-    if minimums.all(|minimum| minimum == ConsistencyLevel::Quorum) {
+    let has_plain_quorums = current.into_iter().chain(pending).all(|option| {
+        option.read_quorum.is_none()
+            && matches!(
+                option.min_write_level,
+                None | Some(ConsistencyLevel::Quorum)
+            )
+    });
+    if has_plain_quorums {
         // The steps can then share a round with those of clients, which needs the same level.
         ConsistencyLevel::Quorum
     } else {

@@ -10,6 +10,7 @@
 //! | | The order of the requests, and which of them wait for a lock | [`queue`] |
 //! | | Which requests share a round, and what it reads | [`batch`] |
 //! | | The ballot, the order of the replicas, and the reaction to a failed round | [`leader`] |
+//! | | Which steps of transactions skip the prepare phase | [`continuation`] |
 //! | C4 | Which replicas to ask for a promise, and when to ask more | [`prepare`] |
 //! | C5 | The outcome of each request | [`evaluate`] |
 //! | C5 | The effect of the steps of transactions | [`steps`] |
@@ -19,6 +20,7 @@
 
 pub mod accept;
 pub mod batch;
+pub mod continuation;
 mod error;
 pub mod evaluate;
 pub mod leader;

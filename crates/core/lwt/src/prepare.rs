@@ -79,10 +79,11 @@ impl<'r> PreparePhase<'r> {
             electorate,
             unasked: others,
             before,
-            promises: vec![own],
+            promises: Vec::with_capacity(electorate.needed()),
             preempted_by: None,
             unreadable: None,
         };
+        phase.promises.push(own);
         phase.check_newest()?;
         let first = phase.take(electorate.needed().saturating_sub(1));
         Ok((phase, first))

@@ -166,9 +166,9 @@ impl<'p> Promises<'p> {
         }
     }
 
-    /// Returns the newest timestamp among the rows read and the ballots accepted.
+    /// Returns the newest timestamp among the rows read and the proposals accepted.
     pub fn newest(self) -> Result<i64, CorruptFragment> {
-        let accepted = self.accepted().flatten().map(|one| one.ballot.micros).max();
+        let accepted = self.accepted().flatten().map(Accepted::micros).max(); // TN3
         let accepted = accepted.and_then(|micros| i64::try_from(micros).ok());
         let rows = self.0.iter().flat_map(|promised| &promised.rows);
         let entries = rows

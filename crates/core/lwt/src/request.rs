@@ -21,6 +21,8 @@ const AFTERWARDS: Duration = Duration::from_secs(10);
 
 /// The steps of a round that proposes nothing: prepare and evaluate.
 const STEPS_BEFORE_PROPOSAL: usize = 2;
+/// The steps of a round that commits: C4 to C8.
+const STEPS_MAX: usize = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
@@ -157,10 +159,23 @@ impl RequestState {
     pub fn on_prepared(&mut self, ballot: Ballot, promises: &[ReplicaPromise], needed: u32) {
         self.report.ballot = Some(ballot);
         self.report.steps.clear();
+        self.report.steps.reserve(STEPS_MAX);
         self.report.round_trips += u32::from(promises.len() > 1);
-        self.report.hosts = promises.iter().map(|one| one.host).collect();
+        self.report.hosts.clear();
+        self.report
+            .hosts
+            .extend(promises.iter().map(|one| one.host));
         self.report.received = replica_count(promises.len());
         self.report.block_for = needed;
+    }
+
+    /// Records the start of a continuation, which begins with step C7.
+    pub fn on_continued(&mut self, ballot: Ballot, now: Monotonic) {
+        self.on_prepared(ballot, &[], 0);
+        self.report.round_trips += 1;
+        for _ in 0..=STEPS_BEFORE_PROPOSAL {
+            self.on_step_done(now);
+        }
     }
 
     /// Records the time at which a step finished.
@@ -175,7 +190,8 @@ impl RequestState {
     pub fn on_vote_started(&mut self, leader: HostId, voters: usize) {
         self.report.round_trips += u32::from(voters > 0);
         self.report.received = 1;
-        self.report.hosts = vec![leader];
+        self.report.hosts.clear();
+        self.report.hosts.push(leader);
     }
 
     /// Records a replica's vote for the proposal.

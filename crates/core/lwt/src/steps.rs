@@ -8,7 +8,7 @@
 //! * **TX1** An attempt commits only above its primary's abort bound. Its locks are released without their writes only
 //!   if it can no longer commit, so passing the bound proves that they are still held.
 //! * **TX2** While a partition is locked, only the Finish of that attempt changes its rows.
-//! * **TX3** A write of a commit record is applied at most once, under the lock that preceded the commit.
+//! * **TX3** A write of a commit record is chosen at most once, under the lock that preceded the commit.
 
 use quorate_data::paxos_state::{
     CommittedWrite, Lock, PaxosInstance, Record, RequestId, RequestKind, Step, TransactionState,

@@ -20,7 +20,8 @@
 //!   or is below the abort bound.
 //! * **TC3** A missing record does not prove an abort, because another node may have finished the transaction. The
 //!   next attempt keeps the request ID, and so finds an earlier success.
-//! * **TC4** A step has a later ballot than the steps that it depends on.
+//! * **TC4** A step has a later ballot than the steps that it depends on. A continuation has no ballot time of its
+//!   own, and counts as simultaneous with the Commit.
 //! * **TC5** Locks are awaited in the order of the partitions, so there is no deadlock.
 //! * **TC6** An attempt is repeated if a value that it has read expires before it is evaluated. Another transaction may
 //!   have acted on that expiry meanwhile.

@@ -299,6 +299,38 @@ impl Session {
         }
     }
 
+    /// Records that the rows of a partition are on a majority whose members are not known.
+    pub(crate) fn on_majority<W: World>(
+        &self,
+        context: &NodeContext<W>,
+        table: TableId,
+        partition: Token,
+        receipt: &Receipt,
+    ) {
+        let Some(state) = &self.0 else {
+            return;
+        };
+        let metadata = context.current_metadata();
+        // A read quorum below a majority can miss the rows.
+        let has_small_reads = metadata
+            .replicas_in(table, partition)
+            .is_some_and(|set| !set.without_minimum().majority_satisfies_policy(None));
+        let entry = || Entry {
+            partition: Some(Prefix::of(partition)),
+            epoch: receipt.epoch,
+            quorum: if has_small_reads {
+                Quorum::Unknown
+            } else {
+                Quorum::Cluster
+            },
+            ..Entry::default()
+        };
+        state.add(context, table, entry());
+        for view in metadata.views_of(table) {
+            state.add(context, view.id, entry().for_whole_table());
+        }
+    }
+
     /// Records an answered LWT or serial read.
     pub(crate) fn decided<W: World>(
         &self,

@@ -28,6 +28,7 @@ use quorate_data::paxos_state::{LwtOutcome, LwtOutcomes, PaxosInstance, RequestI
 use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand};
 use quorate_engine::{Engine, EngineError};
 use quorate_lwt::OutcomeCache;
+use quorate_lwt::continuation::successor;
 use quorate_paxos::partition::{Preempted, Promised};
 use quorate_types::sync::lock;
 use quorate_types::{Ballot, Epoch, HostId, Monotonic, Token, TokenRange, WriteTimestamp};
@@ -399,7 +400,7 @@ impl Acceptor {
                 let mut partition = promise_lock.lock().await;
                 let promised = &mut partition.promised;
                 let admitted = admit(&replica, &instance, mutation.epoch)?;
-                let accepted = if promised.is_of(ballot) {
+                let accepted = if promised.is_of(ballot) || successor(promised.0) == Some(ballot) {
                     Ballot::NONE
                 } else {
                     let paxos_state = read_state(&replica, &instance).await?.state;

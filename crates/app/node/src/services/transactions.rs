@@ -19,7 +19,7 @@ use quorate_coordinator::{
     Guarantee, PartitionReceipt, PartitionRole, Receipt, TransactionReceipt,
 };
 use quorate_data::paxos_state::{Commit, PaxosInstance, RequestId, Step, StepResult};
-use quorate_lwt::accept::cleanup_level;
+use quorate_lwt::accept::{cleanup_level, needs_only_majority};
 use quorate_lwt::evaluate::READ_LIMIT;
 use quorate_lwt::leader::Backoff;
 use quorate_transaction::limits::READ_BYTES_MAX;
@@ -304,10 +304,20 @@ impl<W: World> Run<'_, W> {
         } in sent
         {
             self.identity.id = commit_id.unwrap_or(self.identity.id);
-            if let (Ok(_), Some(receipt)) = (&step.reply, &step.receipt) {
+            if let (Ok(reply), Some(receipt)) = (&step.reply, &step.receipt) {
                 let token = Token::of_key(&partition.key);
-                self.session
-                    .decided(&self.service.context, partition.table, token, receipt);
+                let record = if names_holders(&reply.result) {
+                    Session::decided
+                } else {
+                    Session::on_majority
+                };
+                record(
+                    self.session,
+                    &self.service.context,
+                    partition.table,
+                    token,
+                    receipt,
+                );
             }
             if step.receipt.is_some()
                 && (step.reply.is_err() || is_evaluation && partition == self.serial.instance)
@@ -411,7 +421,8 @@ impl<W: World> Run<'_, W> {
         let (rows, has_written) = match outcome {
             Outcome::Evaluated { rows, has_written } => (Some(rows), has_written),
             Outcome::Applied { was_resolved }
-                if !was_resolved || serial.level == ConsistencyLevel::Quorum =>
+                if !was_resolved
+                    || needs_only_majority(&serial.metadata, &serial.instance, serial.level) =>
             {
                 (None, true)
             }
@@ -518,6 +529,17 @@ impl<W: World> Run<'_, W> {
             partitions: coordinator.members().iter().map(partition).collect(),
             false_condition: None,
         }
+    }
+}
+
+/// Returns whether the replicas in a step's receipt have all rows that it has read or written. An acceptor may lack the
+/// rows that the round read elsewhere, and those that a repeated step found already written.
+const fn names_holders(result: &StepResult) -> bool {
+    match result {
+        StepResult::Committed {
+            rows: Some(rows), ..
+        } => rows.is_empty(),
+        _ => !result.is_proposed(),
     }
 }
 

@@ -113,6 +113,16 @@ fn only_rounds_that_were_decided_before_the_cut_are_replayed() {
 }
 
 #[test]
+fn finish_under_the_ballot_of_its_lock_is_cut_with_its_commit() {
+    for (committed, is_replayed) in [(CUT - 1, true), (CUT, false)] {
+        let mut finish = round(RESTORED, committed);
+        finish.ballot.micros = CUT - 10;
+        let replayed = replay(&mut cut(), &finish.decided());
+        assert_eq!(replayed, Vec::from_iter(is_replayed.then_some(finish.rows)));
+    }
+}
+
+#[test]
 fn round_with_a_ballot_far_in_the_future_is_cut_by_its_log_time() {
     let future = round(RESTORED, CUT + micros(3_600));
     let near = round(RESTORED, CUT + micros(60));
@@ -188,15 +198,6 @@ fn streamed_partition_loses_the_cells_of_later_transactions() {
     let proposal = round(RESTORED, CUT - 1);
     let streamed = proposal.decided().merge(write(RESTORED, 2, CUT + 1));
     assert_eq!(replay(&mut cut(), &streamed), [proposal.rows]);
-}
-
-#[test]
-fn round_before_the_cut_keeps_its_timestamp_after_the_cut() {
-    let proposal = Proposal {
-        ballot: round(RESTORED, CUT - 1).ballot,
-        ..round(RESTORED, CUT + 9)
-    };
-    assert_eq!(replay(&mut cut(), &proposal.decided()), [proposal.rows]);
 }
 
 #[test]

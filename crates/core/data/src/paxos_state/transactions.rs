@@ -15,7 +15,8 @@ pub const ATTEMPT_AGE_MAX_MICROS: u64 = 600_000_000;
 /// The transaction state of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TransactionState {
-    /// The timestamp of the last change to the rows, in microseconds, or zero if it is not known.
+    /// The time of the last change to the rows, in microseconds, or zero if it is not known. It is not earlier than the
+    /// timestamp of that change.
     pub version: u64,
     /// No attempt with this ID or a lower one may commit here.
     pub abort_bound: RequestId,

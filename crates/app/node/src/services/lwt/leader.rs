@@ -13,8 +13,8 @@ use quorate_data::paxos_state::{
     Answer, LeaderRequest, Lock, MarkerValue, PaxosInstance, RequestId, RequestKind, RoundReport,
     Statement,
 };
-use quorate_lwt::RequestState;
 use quorate_lwt::queue::PartitionQueue;
+use quorate_lwt::{RequestState, continuation};
 use quorate_query::BoundValue;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Monotonic, RequestError};
@@ -31,7 +31,7 @@ const LOCK_CHECK_DELAY: Duration = Duration::from_millis(100);
 #[derive(Default)]
 struct Queue {
     requests: PartitionQueue<Arc<QueuedRequest>>,
-    /// Wakes the partition's task while all its requests wait for a lock.
+    /// Wakes the partition's task while it has no request that can run.
     wake_tx: Option<oneshot::Sender<()>>,
 }
 
@@ -40,6 +40,8 @@ enum Next {
     Serve(Vec<Arc<QueuedRequest>>),
     /// All requests wait for this lock. The receiver completes when another one arrives.
     Wait(Box<Lock>, oneshot::Receiver<()>),
+    /// There is no request, but one is expected. The receiver completes when it arrives.
+    Linger(oneshot::Receiver<()>),
     End,
 }
 
@@ -53,11 +55,12 @@ impl LeaderQueues {
     }
 
     /// Calls `update` with a partition's queue, and takes the requests for the next round. If none is left, removes
-    /// the queue.
+    /// the queue unless it `lingers`.
     fn next(
         &self,
         instance: &PaxosInstance,
         now: Monotonic,
+        lingers: bool,
         update: impl FnOnce(&mut PartitionQueue<Arc<QueuedRequest>>),
     ) -> Next {
         let mut queues = self.lock();
@@ -77,6 +80,11 @@ impl LeaderQueues {
             let (wake_tx, wake_rx) = oneshot::channel();
             queue.wake_tx = Some(wake_tx);
             return Next::Wait(Box::new(held.clone()), wake_rx);
+        }
+        if lingers {
+            let (wake_tx, wake_rx) = oneshot::channel();
+            queue.wake_tx = Some(wake_tx);
+            return Next::Linger(wake_rx);
         }
         queues.remove(instance);
         Next::End
@@ -222,12 +230,12 @@ async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance)
     let mut rounds = Rounds::new(lwt.clone(), instance.clone());
     // The attempt whose lock the requests wait for, and the time at which it is overdue.
     let mut awaited: Option<(RequestId, Deadline)> = None;
-    let mut next = queues.next(instance, context.now(), |_| {});
+    let mut next = queues.next(instance, context.now(), false, |_| {});
     loop {
         next = match next {
             Next::Serve(requests) => {
                 let (blocked, held) = rounds.serve(requests).await;
-                queues.next(instance, context.now(), |queue| {
+                queues.next(instance, context.now(), rounds.expects_step(), |queue| {
                     queue.on_served(blocked, held);
                 })
             }
@@ -247,10 +255,15 @@ async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance)
                 if due.has_passed(context.now()) {
                     awaited = None;
                     lwt.attempts.report_overdue(instance, &held);
-                    queues.next(instance, context.now(), PartitionQueue::probe)
+                    queues.next(instance, context.now(), false, PartitionQueue::probe)
                 } else {
-                    queues.next(instance, context.now(), |_| {})
+                    queues.next(instance, context.now(), false, |_| {})
                 }
+            }
+            Next::Linger(wake_rx) => {
+                select(wake_rx, pin!(context.world.sleep(continuation::LIFETIME))).await;
+                // Another leader may have released the lock meanwhile.
+                queues.next(instance, context.now(), false, PartitionQueue::probe)
             }
             Next::End => break,
         };

@@ -3,9 +3,10 @@
 //! The decisions are made by the state machines of [`quorate_lwt`]. This module and its children send the messages,
 //! wait, and execute the decisions: `bind` binds the statements, `prepare` is step C4, `evaluate` is C5, and
 //! `propose` is C6 to C8. If a round is preempted or gets too few replies, the next round retries its requests with
-//! the same ids.
+//! the same ids. `continuation` runs the steps of transactions that need no prepare phase.
 
 mod bind;
+mod continuation;
 mod evaluate;
 mod prepare;
 mod propose;
@@ -42,6 +43,7 @@ pub(super) struct Rounds<W: World> {
     state: LeaderState,
     /// The partition's lock according to the last evaluation.
     held: Option<Lock>,
+    last: Option<continuation::LastRound<W>>,
 }
 
 /// A request in a round.
@@ -73,6 +75,7 @@ impl<W: World> Rounds<W> {
             instance,
             state: LeaderState::default(),
             held: None,
+            last: None,
         }
     }
 
@@ -246,6 +249,11 @@ impl<W: World> Rounds<W> {
             }
         };
         self.check_available(&round_context, requests)?;
+        if let Some(proposal) = self.take_continuation(&round_context, requests)
+            && let [only] = requests
+        {
+            return Box::pin(self.continue_round(&round_context, proposal, only)).await;
+        }
         let epoch = round_context.metadata.epoch;
         let (items, commands) = self.bind(requests, &round_context.metadata);
         if !self.state.needs_round(items.len()) {

@@ -13,6 +13,7 @@ use crate::workload::transactions::{
     ListRequest, PAIR_PARTITIONS, PAIRS, TABLES, contents, truncate,
 };
 use futures_util::future::{join, join_all};
+use quorate_data::Mutation;
 use quorate_data::paxos_state::Message;
 use quorate_types::ConsistencyLevel::{One, Serial};
 use std::time::Duration;
@@ -312,7 +313,10 @@ impl ScenarioRunner {
                     let committing =
                         partitions.extract_if(.., |(_, primary)| *primary == propose.instance);
                     stalled.extend(committing.map(|(secondary, _)| secondary));
-                    false
+                    // The proposal of a Lock may still be on its way, but has no rows.
+                    stalled.contains(&propose.instance)
+                        && Mutation::decode(propose.mutation)
+                            .is_ok_and(|mutation| mutation.entries.len() > 1)
                 }
                 _ => false,
             });

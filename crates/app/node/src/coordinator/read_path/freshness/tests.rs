@@ -1,8 +1,10 @@
 //! Tests of bounded, adaptive and session reads on in-process nodes. Node 3 misses writes while it is marked down.
 
-use crate::testing::{TestCluster, host, with_nodes};
+use crate::testing::{CallFault, TestCluster, host, with_nodes};
 use bytes::Bytes;
 use quorate_coordinator::{Guarantee, Receipt};
+use quorate_data::paxos_state::Message;
+use quorate_internode::PeerRequest;
 use quorate_request::{Execute, Failure, Frontend, Options, Outcome, Response, Statement};
 use quorate_types::session::{SessionToken, Tag};
 use quorate_types::{ConsistencyLevel, RequestError};
@@ -263,6 +265,39 @@ fn session_includes_batches_counters_and_lwts() {
             assert_eq!(client.read(3, read).await.0, 1, "{write}");
         });
     }
+}
+
+/// Node 3 accepts the rounds of the transaction before a node that has the row which they read.
+#[test]
+fn session_includes_the_rows_that_a_writing_transaction_has_read() {
+    let table = "CREATE TABLE ks.m (k int, c int, v int, PRIMARY KEY (k, c)) WITH transactional_mode = 'mixed_reads'";
+    with_nodes(3, async |cluster| {
+        prepare(cluster, &[table]).await;
+        for key in 0..12 {
+            cluster.set_up(3, false);
+            let insert = format!("INSERT INTO ks.m (k, c, v) VALUES ({key}, 0, 7)");
+            Client::new(cluster).send(1, &insert).await.unwrap();
+            cluster.sleep(BOUND).await;
+            cluster.set_up(3, true);
+            cluster.set_call_faults(|_, to, request| match request {
+                PeerRequest::Lwt(message) => match Message::decode(message).unwrap() {
+                    Message::Prepare(_) if to == host(3) => Some(CallFault::QueueFull),
+                    Message::Propose(_) if to != host(3) => {
+                        Some(CallFault::Delay(Duration::from_millis(5)))
+                    }
+                    _ => None,
+                },
+                _ => None,
+            });
+            let select = format!("SELECT v FROM ks.m WHERE k = {key} AND c = 0");
+            let transaction = format!(
+                "BEGIN TRANSACTION {select}; UPDATE ks.m SET v = 1 WHERE k = 0 AND c = 1; COMMIT TRANSACTION"
+            );
+            let mut client = Client::in_session(cluster, Bytes::new());
+            assert_eq!(client.read(1, &transaction).await.0, 1);
+            assert_eq!(client.read(3, &select).await.0, 1, "{key}");
+        }
+    });
 }
 
 #[test]

@@ -17,8 +17,10 @@ use quorate_data::paxos_state::{
 use quorate_data::{EncodedMutation, Mutation};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::accept::{
-    AcceptPhase, AcceptPlan, commit_level, proposed_requests, view_entry_level, vote_in,
+    AcceptPhase, AcceptPlan, commit_level, omits_write_of, proposed_requests, view_entry_level,
+    vote_in,
 };
+use quorate_lwt::continuation::OpenRound;
 use quorate_lwt::evaluate::RoundReply;
 use quorate_lwt::{ReplicaPromise, RequestState, RoundError};
 use quorate_paxos::ProposeReply;
@@ -34,6 +36,8 @@ pub(super) struct Commit<W: World> {
     /// Whether enough replicas are up for the commit's consistency level, and the proposal's view entries were written
     /// at their consistency level.
     can_meet_level: bool,
+    /// The repeated steps whose consistency level this commit cannot confirm.
+    unconfirmed: Vec<RequestId>,
     /// The requests whose changes the proposal contains.
     requests: BTreeSet<RequestId>,
     /// Whether an acceptor has already applied the proposal.
@@ -92,6 +96,7 @@ impl<W: World> Rounds<W> {
         replies: &[RoundReply],
     ) -> Result<Commit<W>, RoundError> {
         let ballot = proposal.ballot;
+        let open = OpenRound::of(&proposal, || self.lwt.context.now());
         let undecided = EncodedMutation::from(proposal.undecided());
         let decided = EncodedMutation::from(proposal.decided());
         let bytes = undecided.bytes().len().max(decided.bytes().len());
@@ -163,19 +168,18 @@ impl<W: World> Rounds<W> {
             // The replicas have accepted the change but have not applied it.
             accepting.clear();
         }
-        let encoded = decided.bytes().clone();
-        let (running, can_meet_level) =
+        let mut commit =
             self.start_commit(round_context, ballot, decided, write, accepting, until)?;
         pending.finish();
-        Ok(Commit {
-            running,
-            can_meet_level: can_meet_level && are_views_written,
-            requests,
-            is_readable: plan.others_apply,
-            planned: round_context.metadata.epoch,
-            decided: encoded,
-            since_millis: round_context.since_millis,
-        })
+        commit.can_meet_level &= are_views_written;
+        for request in items.iter().map(|item| &item.queued.request) {
+            if omits_write_of(&proposal, request, &round_context.metadata) {
+                commit.unconfirmed.push(request.id);
+            }
+        }
+        (commit.requests, commit.is_readable) = (requests, plan.others_apply);
+        self.last = open.map(|open| (open, Arc::clone(&commit.running)));
+        Ok(commit)
     }
 
     /// Ends the round if its proposal is too large.
@@ -226,7 +230,7 @@ impl<W: World> Rounds<W> {
     }
 
     /// Sends a proposal to the other live replicas, and returns a future for the vote of each.
-    fn send_proposal(
+    pub(super) fn send_proposal(
         &self,
         round_context: &RoundContext,
         ballot: Ballot,
@@ -284,8 +288,7 @@ impl<W: World> Rounds<W> {
     }
 
     /// Starts to deliver a chosen proposal as an ordinary write. The replicas in `accepting` apply it by accepting.
-    /// Also returns whether enough replicas are up for its consistency level.
-    fn start_commit(
+    pub(super) fn start_commit(
         &self,
         round_context: &RoundContext,
         ballot: Ballot,
@@ -293,7 +296,7 @@ impl<W: World> Rounds<W> {
         write: Option<&LeaderRequest>,
         accepting: PendingVotes,
         deadline: Deadline,
-    ) -> Result<(Arc<InFlightWrite<W>>, bool), RoundError> {
+    ) -> Result<Commit<W>, RoundError> {
         let lwt = &self.lwt;
         let request = WriteRequest {
             write_type: WriteType::Cas,
@@ -310,10 +313,22 @@ impl<W: World> Rounds<W> {
                 .unwrap_or(&lwt.context.identity().datacenter),
         );
         let (table, since) = (&round_context.table, round_context.since_millis);
+        let encoded = decided.bytes().clone();
         let started =
             lwt.writer
                 .write_decided(&request, table, decided, since, &datacenter, accepting);
-        started.map_err(|error| RoundError::Failed(error.to_string()))
+        let (running, can_meet_level) =
+            started.map_err(|error| RoundError::Failed(error.to_string()))?;
+        Ok(Commit {
+            running,
+            can_meet_level,
+            unconfirmed: Vec::new(),
+            requests: BTreeSet::new(),
+            is_readable: true,
+            planned: round_context.metadata.epoch,
+            decided: encoded,
+            since_millis: since,
+        })
     }
 
     /// Replies to the requests of a chosen proposal. Completes when this node has applied it.
@@ -399,6 +414,7 @@ async fn reply_applied<W: World>(
     let (holders, block_for) = (commit.running.holders(), commit.running.block_for());
     for one in applied {
         let now = (one.request.epoch >= layout).then(|| lwt.context.now());
+        let is_level_met = is_level_met && !commit.unconfirmed.contains(&one.request.id);
         one.answer(|state| state.on_committed(now, &holders, block_for, is_level_met));
     }
 }
