@@ -22,6 +22,8 @@ const KILLS: usize = 5;
 const TRANSACTIONS: usize = 1_000_000;
 /// The number of times that memory is sampled.
 const SAMPLES: usize = 10;
+/// The length of Cassandra's first warm-up. Its CPU time can look steady before JIT compilation ends.
+const COMPILATION_MINUTES: usize = 10;
 
 pub(crate) fn measure(run: &Run, runtime: &Runtime, time: Duration) -> anyhow::Result<()> {
     if run.wants("transactions costs") {
@@ -150,8 +152,36 @@ fn hot_key(bank: &Bank, time: Duration) -> anyhow::Result<()> {
 }
 
 fn against_cassandra(banks: &[Bank; 2], time: Duration) -> anyhow::Result<()> {
+    let ([_, cassandra], transfer) = (banks, Case::Transfer { partitions: 2 });
+    for _ in 0..COMPILATION_MINUTES {
+        let stats = cassandra.measure(transfer, CLIENTS, || until(Duration::from_mins(1)))?;
+        eprintln!("    Cassandra is warming up: {:.0} µs", stats.cpu_micros);
+    }
+    compare(
+        "Transfers without contention",
+        banks,
+        [(transfer, MANY_CLIENTS), (transfer, CLIENTS)],
+        time,
+    )?;
+    // A Cassandra node may never recover from a hot account, so these cases come last.
+    compare(
+        "Transfers with one hot account",
+        banks,
+        [(Case::HotPrimary, CLIENTS), (Case::HotSecondary, CLIENTS)],
+        time,
+    )?;
+    banks.iter().try_for_each(Bank::check_total)
+}
+
+/// Prints one table of cases, each with its number of clients.
+fn compare(
+    title: &str,
+    banks: &[Bank; 2],
+    cases: [(Case, usize); 2],
+    time: Duration,
+) -> anyhow::Result<()> {
     let mut table = Table::new(
-        "Transactions: Quorate / Cassandra 6",
+        &format!("{title}: Quorate / Cassandra 6"),
         &[
             "Request",
             "Clients",
@@ -162,13 +192,7 @@ fn against_cassandra(banks: &[Bank; 2], time: Duration) -> anyhow::Result<()> {
             "Failures",
         ],
     );
-    // Cassandra's JVMs keep compiling for many minutes, so the main cases come last.
-    for (case, clients) in [
-        (Case::HotSecondary, CLIENTS),
-        (Case::HotPrimary, CLIENTS),
-        (Case::Transfer { partitions: 2 }, CLIENTS),
-        (Case::Transfer { partitions: 2 }, MANY_CLIENTS),
-    ] {
+    for (case, clients) in cases {
         for bank in banks {
             warm_up::until_steady(bank.name, |period| {
                 Ok(bank.measure(case, clients, || until(period))?.cpu_micros)
@@ -186,7 +210,7 @@ fn against_cassandra(banks: &[Bank; 2], time: Duration) -> anyhow::Result<()> {
         ]);
     }
     table.print_for_manual();
-    banks.iter().try_for_each(Bank::check_total)
+    Ok(())
 }
 
 fn recovery(bank: &mut Bank, runtime: &Runtime) -> anyhow::Result<()> {

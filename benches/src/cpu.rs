@@ -1,8 +1,8 @@
 //! Reads CPU time and memory usage from `/proc`.
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The unit of `/proc/<pid>/stat`: the kernel's interface fixes 100 per second on every common
 /// architecture.
@@ -11,6 +11,8 @@ const TICK: Duration = Duration::from_millis(10);
 const USER_FIELD: usize = 11;
 /// The index of `cutime`, the user time of the children that the process has waited for.
 const CHILDREN_FIELD: usize = 13;
+/// The default limit of background work. It leaves time for the compactions after a bulk load.
+const BUSY_MAX: Duration = Duration::from_mins(30);
 
 /// Returns the user and system time of this process, including ended threads, in steps of 10 ms.
 ///
@@ -63,14 +65,30 @@ pub fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
 /// Waits for a second in which the CPU time that `cpu` reads grows by at most 200 ms.
 ///
 /// # Errors
-/// When `cpu` fails.
+/// When `cpu` fails, or there is no such second in 30 minutes.
 pub fn wait_until_idle(cpu: impl Fn() -> anyhow::Result<Duration>) -> anyhow::Result<()> {
+    wait_until_idle_within(BUSY_MAX, cpu)
+}
+
+/// Waits as [`wait_until_idle`] does, but for at most `timeout`.
+///
+/// # Errors
+/// When `cpu` fails, or the timeout passes.
+pub fn wait_until_idle_within(
+    timeout: Duration,
+    cpu: impl Fn() -> anyhow::Result<Duration>,
+) -> anyhow::Result<()> {
+    let started_at = Instant::now();
     loop {
         let before = cpu()?;
         std::thread::sleep(Duration::from_secs(1));
         if cpu()?.saturating_sub(before) <= Duration::from_millis(200) {
             return Ok(());
         }
+        ensure!(
+            started_at.elapsed() < timeout,
+            "the servers are still busy after {timeout:?} without requests"
+        );
     }
 }
 
@@ -113,10 +131,18 @@ mod tests {
     }
 
     #[test]
+    fn wait_for_a_server_that_stays_busy_ends_with_an_error() {
+        let started_at = Instant::now();
+        let error =
+            wait_until_idle_within(Duration::ZERO, || Ok(started_at.elapsed())).unwrap_err();
+        assert!(error.to_string().contains("still busy"), "{error}");
+    }
+
+    #[test]
     fn busy_loop_increases_cpu_time() {
         let (process, thread) = (of_this_process().unwrap(), of_this_thread().unwrap());
         let mut hash = 0_u64;
-        let begun = std::time::Instant::now();
+        let begun = Instant::now();
         while begun.elapsed() < Duration::from_millis(100) {
             hash = std::hint::black_box(hash.wrapping_mul(31).wrapping_add(1));
         }

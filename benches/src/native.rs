@@ -26,6 +26,8 @@ const STREAMS: usize = 1 << 15;
 const DEADLINE: Duration = Duration::from_millis(100);
 /// How long an open-loop run waits for responses after its last request.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
+/// The longest wait for a server that neither reads nor answers. It is far above the request timeouts of servers.
+const SOCKET_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// A connection that has completed STARTUP.
 #[derive(Debug)]
@@ -77,6 +79,8 @@ impl Connection {
     pub fn open(address: &str, level: ConsistencyLevel) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
+        stream.set_write_timeout(Some(SOCKET_TIMEOUT))?;
         let mut connection = Self {
             stream,
             received: BytesMut::new(),
@@ -294,7 +298,7 @@ impl Connection {
                 Err(_) => bail!("the reader panicked"),
             }
         })?;
-        self.stream.set_read_timeout(None)?;
+        self.stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
         Ok(seen)
     }
 }
@@ -391,7 +395,9 @@ fn receive(
     mut on_response: impl FnMut(&Header, Bytes) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let mut chunk = [0; 1 << 14];
-    let bytes = stream.read(&mut chunk)?;
+    let bytes = stream
+        .read(&mut chunk)
+        .context("the server did not answer")?;
     ensure!(bytes > 0, "the server closed the connection");
     received.extend_from_slice(chunk.get(..bytes).unwrap_or_default());
     while let Some((header, body)) = split_envelope(received, BODY_BYTES_MAX)? {

@@ -9,7 +9,7 @@ use quorate_benches::nodes::Cluster;
 use quorate_benches::{cpu, micros};
 use quorate_frame::{ErrorBody, Response};
 use quorate_types::ConsistencyLevel;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 /// The usual number of clients. Each has its own connection and accounts, and one request in flight.
@@ -20,6 +20,8 @@ pub(super) const MANY_CLIENTS: usize = 128;
 const ACCOUNTS: usize = 1_600 + 2;
 /// No account can run out, so every condition holds.
 const OPENING_BALANCE: u64 = 1_000_000_000;
+/// The limit of background work after a round. The data is too small for long compactions.
+const BUSY_MAX: Duration = Duration::from_mins(3);
 const SCHEMA: [&str; 3] = [
     "CREATE KEYSPACE bank WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
     "CREATE TABLE bank.plain (id bigint PRIMARY KEY, balance bigint)",
@@ -183,7 +185,9 @@ impl Bank {
         let elapsed = started_at.elapsed();
         let cpu = self.deployment.cpu()?.saturating_sub(cpu_before);
         // Background work must not slow down the next round.
-        cpu::wait_until_idle(|| self.deployment.cpu())?;
+        cpu::wait_until_idle_within(BUSY_MAX, || self.deployment.cpu())
+            .inspect_err(|_| self.deployment.print_logs())
+            .with_context(|| format!("{}, {case}", self.name))?;
 
         let mut latencies = Histogram::<u64>::new(3)?;
         let mut errors = Vec::new();
@@ -221,7 +225,11 @@ impl Bank {
         let mut balances = Vec::new();
         for id in &self.accounts {
             let select = format!("SELECT balance FROM bank.accounts WHERE id = {id}");
-            balances.extend(numbers(&mut connection, &select)?);
+            let balance =
+                numbers(&mut connection, &select).inspect_err(|_| self.deployment.print_logs());
+            balances.extend(
+                balance.with_context(|| format!("{}: cannot read account {id}", self.name))?,
+            );
         }
         let total: u64 = balances.iter().sum();
         let expected = ACCOUNTS as u64 * OPENING_BALANCE;
