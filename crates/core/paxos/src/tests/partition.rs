@@ -4,6 +4,9 @@
 //! duplicated or lost. Hints, repair and streaming may copy rows and entries between replicas at any time. A
 //! proposer must see exactly the changes chosen before, and no chosen change may be lost. The check must also
 //! detect each injected bug.
+//!
+//! A *continuation* follows the preceding ballot without a prepare phase, and is applied on acceptance. It may be seen
+//! before it is chosen, and must be seen afterwards.
 
 use crate::partition::{Entry, Promised, UnfinishedChanges};
 use crate::tests::ballot;
@@ -36,6 +39,10 @@ enum InjectedBug {
     UsesNewerRows,
     /// An entry is copied before the rows that it describes.
     CopiesEntryAlone,
+    /// A round is continued before every replica has applied it.
+    ContinuesEarly,
+    /// A continuation is accepted although a larger ballot is promised.
+    ContinuesDespitePromise,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -73,6 +80,8 @@ struct World {
 /// The proposing replica of each request, and the injected bug.
 struct Rules<'r> {
     leaders: &'r [usize],
+    /// The request that continues the one before it.
+    continuation: Option<usize>,
     bug: Option<InjectedBug>,
 }
 
@@ -148,6 +157,9 @@ impl World {
         let mut all = Vec::new();
         for request in 0..self.attempts.len() {
             match self.attempts[request].proposal {
+                None if rules.continuation == Some(request) => {
+                    self.continue_round(rules, request, &mut all);
+                }
                 None => self.prepare(rules, request, &mut all),
                 Some(proposal) => self.propose(rules, request, proposal, &mut all),
             }
@@ -242,6 +254,37 @@ impl World {
         }
     }
 
+    fn continue_round(&self, rules: &Rules<'_>, request: usize, all: &mut Vec<Self>) {
+        let (before, has_bug) = (self.attempts[request - 1], |bug| rules.bug == Some(bug));
+        let Some(Proposal { change, .. }) =
+            before.proposal.filter(|_| before.accepts.count_ones() >= 2)
+        else {
+            return;
+        };
+        let is_applied = self.replicas.iter().all(|replica| {
+            change & !replica.rows == 0 && replica.accepted() >= ballot_of(request - 1)
+        });
+        for at in 0..REPLICAS {
+            // The commit of the preceding round arrives.
+            all.push(self.after(at, request, |replica, _| {
+                replica.accept(request - 1, change, true);
+            }));
+            let mut asked = self.replicas[at];
+            let accepts = asked
+                .promised
+                .propose(asked.accepted(), ballot_of(request))
+                .is_ok()
+                || has_bug(InjectedBug::ContinuesDespitePromise);
+            if accepts && (is_applied || has_bug(InjectedBug::ContinuesEarly)) {
+                asked.accept(request, bit(request), true);
+                all.push(self.after(at, request, |changed, own| {
+                    *changed = asked;
+                    own.accepts |= bit(at);
+                }));
+            }
+        }
+    }
+
     /// Models hints, repair and streaming: rows and entries are copied from one replica to another.
     fn copy(&self, rules: &Rules<'_>, all: &mut Vec<Self>) {
         let pairs = (0..REPLICAS).flat_map(|from| (0..REPLICAS).map(move |to| (from, to)));
@@ -286,8 +329,19 @@ impl World {
     }
 
     /// Returns the invariant that this state violates, if any.
-    fn fault(&self) -> Option<&'static str> {
-        let chosen = self.chosen();
+    fn fault(&self, continuation: Option<usize>) -> Option<&'static str> {
+        if let Some(request) = continuation
+            && self.attempts[request].accepts.count_ones() >= 2
+            && self.attempts[request..]
+                .iter()
+                .filter_map(|one| one.proposal)
+                .any(|proposal| !has(proposal.seen, request))
+        {
+            return Some("a later request has missed a chosen continuation");
+        }
+        let ordinary = !continuation.map_or(0, bit);
+        let mut chosen = self.chosen();
+        chosen.retain(|place| has(ordinary, place.1));
         let sum = |places: &mut dyn Iterator<Item = &(usize, usize)>| {
             places.fold(0, |sum, (_, number)| sum | bit(*number))
         };
@@ -296,7 +350,7 @@ impl World {
             let Some(proposal) = one.proposal else {
                 continue;
             };
-            let seen = proposal.seen;
+            let seen = proposal.seen & ordinary;
             let below = sum(&mut chosen.iter().filter(|place| place.0 < request));
             let last = chosen.iter().filter(|place| has(seen, place.1)).max();
             let prefix = sum(&mut chosen.iter().filter(|place| Some(*place) <= last));
@@ -315,7 +369,7 @@ impl World {
         }
         for (one, other) in [(0, 1), (0, 2), (1, 2)] {
             let [one, other] = [&self.replicas[one], &self.replicas[other]];
-            let rows = one.rows | other.rows;
+            let rows = (one.rows | other.rows) & ordinary;
             if rows & !all != 0 {
                 return Some("rows are shown that were not chosen");
             }
@@ -365,7 +419,7 @@ fn search(rules: &Rules<'_>, copies: u8) -> Result<usize, &'static str> {
     let mut left = vec![World::new(rules.leaders.len(), copies)];
     let mut known: BTreeSet<u64> = left.iter().map(hash).collect();
     while let Some(world) = left.pop() {
-        if let Some(fault) = world.fault() {
+        if let Some(fault) = world.fault(rules.continuation) {
             return Err(fault);
         }
         let next = world.successors(rules).into_iter();
@@ -383,7 +437,11 @@ fn partition_never_loses_or_invents_changes() {
     let four: [(&[usize], u8); 2] = [(&[0, 1, 0, 2], 0), (&[0, 0, 1, 1], 0)];
     let mut worlds = 0;
     for (leaders, copies) in three.into_iter().chain(four) {
-        let rules = Rules { leaders, bug: None };
+        let rules = Rules {
+            leaders,
+            continuation: None,
+            bug: None,
+        };
         worlds += search(&rules, copies).unwrap();
     }
     assert!(worlds > 100_000, "{worlds}");
@@ -404,10 +462,36 @@ fn model_check_detects_each_injected_bug() {
         let is_found = |leaders: &&[usize]| {
             let rules = Rules {
                 leaders,
+                continuation: None,
                 bug: Some(bug),
             };
             search(&rules, 1).is_err()
         };
         assert!(LEADERS.iter().any(is_found), "{bug:?}");
+    }
+}
+
+#[test]
+fn continuation_loses_no_change_unless_one_of_its_rules_is_left_out() {
+    let cases: [(&[usize], usize, u8); 4] = [
+        (&[0, 0, 0], 1, 2),
+        (&[0, 0, 1], 1, 2),
+        (&[0, 0, 1, 2], 1, 0),
+        (&[1, 0, 0, 2], 2, 0),
+    ];
+    for bug in [
+        None,
+        Some(InjectedBug::ContinuesEarly),
+        Some(InjectedBug::ContinuesDespitePromise),
+    ] {
+        let fault = cases.into_iter().find_map(|(leaders, request, copies)| {
+            let rules = Rules {
+                leaders,
+                continuation: Some(request),
+                bug,
+            };
+            search(&rules, copies).err()
+        });
+        assert_eq!(fault.is_some(), bug.is_some(), "{bug:?}: {fault:?}");
     }
 }
