@@ -228,6 +228,14 @@ impl ReplicaSet {
             .all(|side| side.intersects_write_quorums(datacenter, &has))
     }
 
+    /// Returns whether a read of the replicas includes every write that a majority of all replicas has applied.
+    pub fn intersects_majorities(&self, has: impl Fn(HostId) -> bool) -> bool {
+        self.sides(Access::Read).all(|side| {
+            let (having, all) = side.count(None, &has);
+            having > 0 && all - having < side.policy.smallest_quorum(all, false)
+        })
+    }
+
     /// Returns whether a read of the replicas includes every write that was acknowledged at ONE or above (**QP2**).
     /// Without a minimum write level, this takes all replicas.
     pub fn intersects_allowed_writes(&self, has: impl Fn(HostId) -> bool) -> bool {

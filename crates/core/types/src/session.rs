@@ -80,6 +80,12 @@ pub enum Quorum {
     Datacenter(Tag),
 }
 
+impl Quorum {
+    /// A majority of all replicas holds the data, but a write quorum may not. No datacenter has this tag, so earlier
+    /// drivers pass it on, and earlier nodes treat it as [`Self::Unknown`].
+    pub const MAJORITY: Self = Self::Datacenter(Tag::NONE);
+}
+
 /// A reading of one node's monotonic clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stamp {

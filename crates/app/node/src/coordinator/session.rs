@@ -80,6 +80,18 @@ fn is_repaired_read(receipt: &Receipt) -> bool {
             .is_some_and(|step| step.name == Step::EVALUATE)
 }
 
+/// Returns the description of data that is on a majority. A read quorum below a majority can miss such data.
+fn majority_of(metadata: &Metadata, table: TableId, partition: Token) -> Quorum {
+    let has_small_reads = metadata
+        .replicas_in(table, partition)
+        .is_some_and(|set| !set.without_minimum().majority_satisfies_policy(None));
+    if has_small_reads {
+        Quorum::MAJORITY
+    } else {
+        Quorum::Cluster
+    }
+}
+
 impl Session {
     /// Validates a client's token and drops its expired entries. An empty token starts a session.
     pub(super) fn open<W: World>(
@@ -217,13 +229,14 @@ impl Session {
                 Holders::new()
             },
             quorum: match entry.quorum {
-                Quorum::Unknown => None,
+                Quorum::Unknown | Quorum::MAJORITY => None,
                 Quorum::Cluster => Some(Scope::Cluster),
                 Quorum::Datacenter(tag) => replicas
                     .all()
                     .find(|replica| Tag::of_name(&replica.datacenter) == tag)
                     .map(|replica| Scope::Datacenter(Arc::clone(&replica.datacenter))),
             },
+            is_on_majority: entry.quorum == Quorum::MAJORITY,
             age: *age,
         });
         Ok(Some(dependencies.collect()))
@@ -311,18 +324,10 @@ impl Session {
             return;
         };
         let metadata = context.current_metadata();
-        // A read quorum below a majority can miss the rows.
-        let has_small_reads = metadata
-            .replicas_in(table, partition)
-            .is_some_and(|set| !set.without_minimum().majority_satisfies_policy(None));
         let entry = || Entry {
             partition: Some(Prefix::of(partition)),
             epoch: receipt.epoch,
-            quorum: if has_small_reads {
-                Quorum::Unknown
-            } else {
-                Quorum::Cluster
-            },
+            quorum: majority_of(&metadata, table, partition),
             ..Entry::default()
         };
         state.add(context, table, entry());
@@ -375,8 +380,17 @@ impl Session {
             }
         }
         // The leader writes view entries to a quorum before it proposes the row.
-        let quorum = quorum_of(|one| matches!(one, Guarantee::Linearizable(_)));
-        for view in context.current_metadata().views_of(table) {
+        let mut quorum = quorum_of(|one| matches!(one, Guarantee::Linearizable(_)));
+        let metadata = context.current_metadata();
+        for view in metadata.views_of(table) {
+            if quorum == Quorum::Cluster
+                && metadata
+                    .table_by_id(table)
+                    .is_some_and(|table| table.is_transactional())
+            {
+                // A resolver waits only for a majority.
+                quorum = majority_of(&metadata, table, partition);
+            }
             state.add(context, view.id, entry(quorum, &[]).for_whole_table());
         }
     }

@@ -27,6 +27,8 @@ pub struct Dependency {
     pub holders: Holders,
     /// The scope in which a write quorum holds the data.
     pub quorum: Option<Scope>,
+    /// Whether a majority of all replicas holds the data.
+    pub is_on_majority: bool,
     /// All writes of the data began at least this long before the read.
     pub age: Duration,
 }
@@ -108,9 +110,10 @@ impl Requirement {
                 || status.lag.is_some_and(|lag| lag < dependency.age)
                 || status.may_have_lost_writes && ProtocolBug::TrustUnsyncedHolder.is_injected()
         };
+        let counts = |host| self.is_intact_among(host, hosts);
         hosts.iter().any(|host| has_data(self.status(*host)))
+            || dependency.is_on_majority && self.replicas.intersects_majorities(counts)
             || dependency.quorum.as_ref().is_some_and(|scope| {
-                let counts = |host| self.is_intact_among(host, hosts);
                 self.replicas
                     .intersects_write_quorums(scope.datacenter(), counts)
             })

@@ -41,6 +41,7 @@ fn session(holders: &str, lags: [u64; 3]) -> Requirement {
     let dependency = Dependency {
         holders: holders.chars().map(run_of).collect(),
         quorum: (holders.len() > 1).then_some(Scope::Cluster),
+        is_on_majority: false,
         age: Duration::from_millis(100),
     };
     Requirement {

@@ -301,6 +301,22 @@ fn session_includes_the_rows_that_a_writing_transaction_has_read() {
 }
 
 #[test]
+fn session_reads_a_majority_after_a_transaction_despite_a_small_read_quorum() {
+    let table = "CREATE TABLE ks.m (k int PRIMARY KEY, v int) WITH transactional_mode = 'mixed_reads' AND consistency = {'read_quorum': 1}";
+    let transaction = "BEGIN TRANSACTION UPDATE ks.m SET v = 1 WHERE k = 1; UPDATE ks.m SET v = 1 WHERE k = 2; COMMIT TRANSACTION";
+    with_nodes(3, async |cluster| {
+        prepare(cluster, &[table]).await;
+        let mut client = Client::in_session(cluster, Bytes::new());
+        client.send(1, transaction).await.unwrap();
+        cluster.set_up(3, false);
+        // Key 1 has the lower token, so it was locked.
+        let (rows, receipt) = client.read(1, "SELECT v FROM ks.m WHERE k = 1").await;
+        assert_eq!((rows, receipt.answered), (1, 2));
+        assert_eq!(client.read(1, "SELECT v FROM ks.m").await.0, 2);
+    });
+}
+
+#[test]
 fn session_survives_the_loss_of_any_replica_after_a_failed_condition() {
     for lost in 1..=3 {
         with_nodes(3, async |cluster| {
