@@ -43,8 +43,9 @@ pub enum Outcome<E> {
     },
     /// The transaction is applied, but the rows that it read were lost with a reply.
     Applied {
-        /// Whether its primary is only known to be on a quorum, whatever level it asked for.
-        was_resolved: bool,
+        /// Whether the leader of each written partition has checked its consistency level. Otherwise a resolver may
+        /// have completed the transaction, and its writes are only known to be on majorities.
+        is_confirmed: bool,
     },
     /// The transaction has committed, but some of its writes have not reached their consistency level yet.
     AppliedLate(E),
@@ -456,7 +457,7 @@ impl<E: Clone> Coordinator<E> {
             }) => (evaluated(rows, true), record),
             Ok(StepResult::Committed { rows: None, record }) => (
                 Outcome::Applied {
-                    was_resolved: false,
+                    is_confirmed: record.is_some() || self.members.len() == 1,
                 },
                 record,
             ),
@@ -498,7 +499,12 @@ impl<E: Clone> Coordinator<E> {
             (Ok(Some(record)), Failure::Late(error)) => {
                 Phase::Finish(record, Outcome::AppliedLate(error))
             }
-            (Ok(Some(record)), _) => Phase::Finish(record, Outcome::Applied { was_resolved: true }),
+            (Ok(Some(record)), _) => Phase::Finish(
+                record,
+                Outcome::Applied {
+                    is_confirmed: false,
+                },
+            ),
             (Ok(None), Failure::Late(error)) => {
                 self.answer_and_release(Outcome::AppliedLate(error))
             }

@@ -420,9 +420,8 @@ impl<W: World> Run<'_, W> {
         }
         let (rows, has_written) = match outcome {
             Outcome::Evaluated { rows, has_written } => (Some(rows), has_written),
-            Outcome::Applied { was_resolved }
-                if !was_resolved
-                    || needs_only_majority(&serial.metadata, &serial.instance, serial.level) =>
+            Outcome::Applied { is_confirmed }
+                if is_confirmed || self.needs_only_majorities(coordinator.members()) =>
             {
                 (None, true)
             }
@@ -442,6 +441,13 @@ impl<W: World> Run<'_, W> {
             time: coordinator.time(),
             receipt,
         })
+    }
+
+    /// Returns whether a majority satisfies the request's level and the table's policy in every written partition.
+    fn needs_only_majorities(&self, members: &[Member]) -> bool {
+        let metadata = self.service.context.current_metadata();
+        let mut written = members.iter().filter(|member| member.is_written);
+        written.all(|member| needs_only_majority(&metadata, &member.instance, self.serial.level))
     }
 
     /// Returns the client's error. The error of a step describes only that step, so its kind depends on the outcome.

@@ -73,3 +73,51 @@ fn preempted_write_is_acknowledged_only_at_its_level() {
         }
     }
 }
+
+/// A retry cannot tell whether a resolver has completed the transaction on majorities alone.
+#[test]
+fn retried_transaction_is_acknowledged_only_if_majorities_suffice() {
+    // Key 1 has the lower token, so `ks.a` has the secondary.
+    let text = "BEGIN TRANSACTION UPDATE ks.a SET v = 1 WHERE k = 1; UPDATE ks.b SET v = 1 WHERE k = 2; COMMIT TRANSACTION";
+    for (policy, level, is_acknowledged) in [
+        ("", Quorum, true),
+        ("", One, true),
+        ("", All, false),
+        ("'read_quorum': 1", Quorum, false),
+        ("'min_write_level': 'ALL'", Quorum, false),
+    ] {
+        with_nodes(3, async |cluster| {
+            cluster.finalize();
+            cluster.create_table(3, DAY);
+            for (name, policy) in [("a", policy), ("b", "")] {
+                let create = format!(
+                    "CREATE TABLE ks.{name} (k int PRIMARY KEY, v int) WITH transactional_mode = 'full' AND consistency = {{{policy}}}"
+                );
+                cluster.publish(&cluster.changed(&create));
+            }
+            let key = restarts::new_key(cluster);
+            cluster
+                .execute_named(1, text, level, Some(key))
+                .await
+                .unwrap();
+            cluster.sleep(Duration::from_millis(100)).await;
+            let key = Operation {
+                is_repeated: true,
+                ..key
+            };
+            match (
+                cluster.execute_named(2, text, level, Some(key)).await,
+                is_acknowledged,
+            ) {
+                (Ok(_), true)
+                | (
+                    Err(RequestError::ConditionalTimeout {
+                        is_applied: true, ..
+                    }),
+                    false,
+                ) => {}
+                (result, _) => panic!("{policy}, {level}: {result:?}"),
+            }
+        });
+    }
+}

@@ -4,7 +4,7 @@ use super::*;
 use crate::World;
 use uuid::{NoContext, Timestamp};
 
-fn new_key(cluster: &TestCluster) -> Operation {
+pub(super) fn new_key(cluster: &TestCluster) -> Operation {
     let now = Duration::from_micros(cluster.node(1).world().unix_micros() as u64);
     let time = Timestamp::from_unix(NoContext, now.as_secs(), now.subsec_nanos());
     Operation {
