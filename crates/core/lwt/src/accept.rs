@@ -12,6 +12,13 @@ use quorate_paxos::electorate::{Electorate, Verdict, Votes};
 use quorate_types::{Ballot, ConsistencyLevel, HostId, TableId, Token};
 use std::collections::BTreeSet;
 
+/// The vote of a replica whose metadata has invalidated the round's plan. It may have applied the proposal just
+/// before, so a failed vote never proves that nothing was written.
+pub const STALE_VOTE: ProposeReply = ProposeReply::Reject {
+    promised: Ballot::NONE,
+    accepted: Ballot::NONE,
+};
+
 /// Determines which acceptors receive the proposal in its decided form, which applies its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AcceptPlan {
@@ -193,14 +200,21 @@ impl<'r> AcceptPhase<'r> {
         true
     }
 
-    /// Returns the error for a proposal that is not chosen and can get no more votes.
+    /// Returns whether a replica has rejected the proposal.
+    pub const fn is_refused(&self) -> bool {
+        self.preempted_by.is_some()
+    }
+
+    /// Returns the error for a proposal that is not known to be chosen when the vote ends.
     pub fn failure(&self) -> RoundError {
         let failed = || {
             RoundError::Failed(
                 "a majority of the replicas did not accept the Paxos proposal".to_owned(),
             )
         };
-        self.preempted_by.map_or_else(failed, RoundError::Preempted)
+        self.preempted_by
+            .filter(|ballot| *ballot != Ballot::NONE)
+            .map_or_else(failed, RoundError::Preempted)
     }
 }
 
@@ -248,6 +262,17 @@ mod tests {
         phase.on_vote(host(2), vote_in(&Reply::Preempted(ballot(30, 2))));
         phase.on_vote(host(3), vote_in(&Reply::Preempted(ballot(20, 3))));
         assert_eq!(phase.is_chosen(), Err(RoundError::Preempted(ballot(30, 2))));
+    }
+
+    #[test]
+    fn stale_vote_is_a_refusal_without_a_competitor() {
+        let electorate = voters(3).electorate;
+        let mut phase = AcceptPhase::new(&electorate, ballot(10, 1));
+        phase.on_vote(host(3), None);
+        assert!(!phase.is_refused());
+        phase.on_vote(host(2), Some(STALE_VOTE));
+        assert!(phase.is_refused());
+        assert!(matches!(phase.failure(), RoundError::Failed(_)));
     }
 
     #[test]

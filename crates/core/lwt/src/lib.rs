@@ -38,7 +38,7 @@ mod voters;
 pub use error::RoundError;
 pub use outcomes::OutcomeCache;
 pub use promises::{Promises, ReplicaPromise, RequestStatus};
-pub use request::RequestState;
+pub use request::{RequestState, STEPS_BEFORE_PROPOSAL};
 pub use voters::Voters;
 
 /// The largest time that a ballot may have, in microseconds.

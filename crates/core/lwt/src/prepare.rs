@@ -42,7 +42,7 @@ pub enum PrepareEvent {
     Failure(FailureReason, String),
     /// The [`speculation_delay`] has passed.
     SpeculationDue,
-    /// No call is outstanding.
+    /// No further reply is awaited.
     Idle,
 }
 
@@ -127,6 +127,11 @@ impl<'r> PreparePhase<'r> {
             | PrepareEvent::Failure(..) => {}
         }
         Ok(self.take(1))
+    }
+
+    /// Returns whether a replica has promised a higher ballot.
+    pub const fn is_refused(&self) -> bool {
+        self.preempted_by.is_some()
     }
 
     /// Returns whether the promises determine the status of each of the round's requests. A restarted replica has

@@ -20,7 +20,7 @@ const CUTS_MAX: u32 = 8;
 const AFTERWARDS: Duration = Duration::from_secs(10);
 
 /// The steps of a round that proposes nothing: prepare and evaluate.
-const STEPS_BEFORE_PROPOSAL: usize = 2;
+pub const STEPS_BEFORE_PROPOSAL: usize = 2;
 /// The steps of a round that commits: C4 to C8.
 const STEPS_MAX: usize = 5;
 
@@ -280,7 +280,7 @@ impl RequestState {
     /// satisfy its consistency level, which requires `block_for` replicas.
     ///
     /// A report includes step C8 only if its coordinator may derive guarantees from the holders. `now` is `None` if
-    /// it may not, because it planned the request for another layout.
+    /// it may not, because it planned the request for another layout, or because an earlier round has written the rows.
     pub fn on_committed(
         &mut self,
         now: Option<Monotonic>,

@@ -1,10 +1,11 @@
 //! The replicas that vote on a partition, and the decisions that depend only on them.
 
+use crate::continuation::successor;
 use crate::replica_count;
 use quorate_cluster::{Metadata, QuorumPolicy, Replica};
 use quorate_data::paxos_state::{Answer, PaxosInstance};
 use quorate_paxos::electorate::Electorate;
-use quorate_types::{ConsistencyLevel, HostId, RequestError, Token};
+use quorate_types::{Ballot, ConsistencyLevel, HostId, RequestError, Token};
 use std::sync::Arc;
 
 /// The replicas that vote on a partition.
@@ -62,6 +63,22 @@ impl Voters {
         replica_count(self.electorate.needed())
     }
 
+    /// Returns the replica that uses `proposer` in its ballots, including those of its continuations.
+    pub fn leader_behind(&self, proposer: HostId) -> HostId {
+        let continues_as = |host: &HostId| {
+            successor(Ballot {
+                micros: 0,
+                proposer: *host,
+            })
+            .is_some_and(|next| next.proposer == proposer)
+        };
+        let mut hosts = self.replicas.iter().map(|one| one.host_id);
+        hosts
+            .find(continues_as)
+            .filter(|_| !self.electorate.contains(proposer))
+            .unwrap_or(proposer)
+    }
+
     /// Returns whether the leader `me` hands its requests over to a competing leader. It does so if the competitor
     /// precedes it in ring order and is healthy, so two leaders never hand over to each other.
     pub fn should_hand_over(
@@ -97,6 +114,12 @@ impl Voters {
 mod tests {
     use super::*;
     use crate::test_support::{host, instance, voters};
+
+    #[test]
+    fn ballot_of_a_continuation_belongs_to_its_leader() {
+        let leaders = [2, 3, 4, 9].map(|proposer| voters(3).leader_behind(host(proposer)));
+        assert_eq!(leaders, [2, 3, 3, 9].map(host));
+    }
 
     #[test]
     fn hand_over_goes_only_to_a_healthy_earlier_replica() {

@@ -206,7 +206,8 @@ fn log_changes<W: World>(context: &NodeContext<W>, before: &[HostId], silent: &[
     }
 }
 
-fn publish<W: World>(context: &NodeContext<W>, silent: Vec<HostId>) {
+/// Replaces the silent nodes, and wakes the requests that wait for one.
+pub(crate) fn publish<W: World>(context: &NodeContext<W>, silent: Vec<HostId>) {
     let silence = &context.silence;
     if **silence.hosts.load() == silent && silence.is_empty() == silent.is_empty() {
         return;

@@ -17,7 +17,7 @@ use quorate_data::paxos_state::{
     StepResult,
 };
 use quorate_internode::{PeerReply, PeerRequest};
-use quorate_lwt::Voters;
+use quorate_lwt::{STEPS_BEFORE_PROPOSAL, Voters};
 use quorate_transaction::Failure;
 use quorate_types::{Deadline, FailureReason, HostId, RequestError};
 use std::pin::pin;
@@ -114,7 +114,11 @@ impl<W: World> LwtService<W> {
         };
         // Receipts and errors describe a step as the LWT or serial read that it resembles.
         let (result, answer) = match call.check_level(answer) {
-            Answer::Step(result, report, _) if result.is_proposed() => {
+            Answer::Step(result, mut report, _) if result.is_proposed() => {
+                if matches!(*result, StepResult::Committed { rows: None, .. }) {
+                    // An earlier round has written the rows, so the acceptors of this one may lack them.
+                    report.steps.truncate(STEPS_BEFORE_PROPOSAL);
+                }
                 (Some(*result), Answer::Applied(report))
             }
             Answer::Step(result, report, _) => (Some(*result), Answer::Rows(Bytes::new(), report)),

@@ -7,7 +7,7 @@ use quorate_coordinator::{
     Answer as ReplicaAnswer, Decision, Guarantee, Guarantees, Receipt, ReplicaReceipt, Scope, Step,
 };
 use quorate_data::paxos_state::{Answer, RoundReport};
-use quorate_lwt::Voters;
+use quorate_lwt::{STEPS_BEFORE_PROPOSAL, Voters};
 use quorate_types::{ConsistencyLevel, HostId, Token, WriteTimestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -192,7 +192,7 @@ fn requirement(
 
 /// Returns whether the request's last round made a proposal.
 fn has_proposed(report: &RoundReport) -> bool {
-    report.steps.len() > 2
+    report.steps.len() > STEPS_BEFORE_PROPOSAL
 }
 
 /// Returns whether the request's last round committed it.

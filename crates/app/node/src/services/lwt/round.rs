@@ -15,6 +15,8 @@ use super::request::QueuedRequest;
 use super::{LwtService, shortfall};
 use crate::World;
 use crate::replica::acceptor::Refusal;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Metadata, Replica, TableSchema};
 use quorate_data::paxos_state::{Answer, Lock, PaxosInstance, RequestId, RequestKind, RoundReport};
 use quorate_lwt::evaluate::{RoundReply, Snapshot};
@@ -24,6 +26,7 @@ use quorate_lwt::steps::ends_transactions;
 use quorate_lwt::{Promises, ReplicaPromise, RequestState, RoundError, Voters};
 use quorate_query::{Conditional, Transaction};
 use quorate_types::{Epoch, HostId, RequestError, Token};
+use std::pin::pin;
 use std::sync::Arc;
 
 impl From<Refusal> for RoundError {
@@ -155,6 +158,7 @@ impl<W: World> Rounds<W> {
         let Ok(voters) = Voters::of(&lwt.context.current_metadata(), &self.instance) else {
             return;
         };
+        let competitor = voters.leader_behind(competitor);
         let is_healthy = |host| lwt.is_healthy(host, &self.instance);
         if voters.should_hand_over(lwt.context.me(), competitor, is_healthy) {
             for one in requests {
@@ -313,6 +317,22 @@ impl<W: World> Rounds<W> {
             .await;
         self.state.on_committed();
         Ok(())
+    }
+
+    /// Waits for the next reply in a phase that a replica has refused. Returns `None` once all remaining calls may be to
+    /// silent replicas, because the next round can use the one that has refused.
+    async fn after_refusal<F: Future>(
+        &self,
+        round_context: &RoundContext,
+        calls: &mut FuturesUnordered<F>,
+    ) -> Option<F::Output> {
+        let (lwt, remaining) = (&self.lwt, calls.len());
+        let is_silent = |host: &&HostId| lwt.can_bypass(&self.instance, **host, &[]);
+        let are_all_silent = || round_context.others.iter().filter(is_silent).count() >= remaining;
+        lwt.context
+            .silence
+            .unless(pin!(calls.next()), are_all_silent)
+            .await?
     }
 
     /// Records the time at which a step finished.

@@ -5,6 +5,7 @@ mod continuations;
 mod expiry;
 mod policies;
 mod purging;
+mod refusals;
 mod restarts;
 
 use crate::NodeConfig;

@@ -69,8 +69,15 @@ impl<W: World> Rounds<W> {
         let pending = has_rows.then(|| context.lag.pending_change(decided.table, decided.token()));
         let until = Deadline(now.after(context.live.longer_write_timeout()));
         let mut accepting = self.send_proposal(round_context, ballot, &decided, until);
-        self.vote_on_continuation(round_context, ballot, &decided, &mut accepting)
-            .await?;
+        if let Err(error) = self
+            .vote_on_continuation(round_context, ballot, &decided, &mut accepting)
+            .await
+        {
+            if let Some(pending) = pending {
+                self.abandon(pending, accepting);
+            }
+            return Err(error);
+        }
 
         let reply = RoundReply::Step(Box::new(StepResult::Done {
             lock: None,
@@ -101,7 +108,7 @@ impl<W: World> Rounds<W> {
         Ok(())
     }
 
-    /// Waits until a majority has accepted, or a rejection shows a competing leader. This node votes after
+    /// Waits until a majority has accepted, or a replica has refused the proposal. This node votes after
     /// the first of the others, so that a leader that was replaced or cut off stores nothing.
     async fn vote_on_continuation(
         &self,

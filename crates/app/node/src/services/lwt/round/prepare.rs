@@ -69,6 +69,8 @@ impl<W: World> Rounds<W> {
                     Either::Left((event, _)) => event,
                     Either::Right(((), _)) => Some(PrepareEvent::SpeculationDue),
                 }
+            } else if phase.is_refused() {
+                Box::pin(self.after_refusal(round_context, &mut calls)).await
             } else {
                 calls.next().await
             };

@@ -2,12 +2,13 @@
 
 use super::{Item, RoundContext, Rounds, update_all};
 use crate::World;
+use crate::context::lag::pending::PendingChange;
 use crate::coordinator::write_path::{InFlightWrite, PendingVotes, WriteRequest};
 use crate::replica::acceptor::Refusal;
 use crate::services::lwt::LwtService;
 use crate::services::lwt::request::QueuedRequest;
 use bytes::Bytes;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_cluster::Metadata;
@@ -17,8 +18,8 @@ use quorate_data::paxos_state::{
 use quorate_data::{EncodedMutation, Mutation};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::accept::{
-    AcceptPhase, AcceptPlan, commit_level, omits_write_of, proposed_requests, view_entry_level,
-    vote_in,
+    AcceptPhase, AcceptPlan, STALE_VOTE, commit_level, omits_write_of, proposed_requests,
+    view_entry_level, vote_in,
 };
 use quorate_lwt::continuation::OpenRound;
 use quorate_lwt::evaluate::RoundReply;
@@ -154,7 +155,9 @@ impl<W: World> Rounds<W> {
             );
         }
         if let Err(error) = self.vote(round_context, ballot, &accepting, items).await {
-            if !plan.others_apply {
+            if plan.others_apply {
+                self.abandon(pending, accepting);
+            } else {
                 // The rows become readable only through a later round, which tracks them itself.
                 pending.finish();
             }
@@ -180,6 +183,16 @@ impl<W: World> Rounds<W> {
         (commit.requests, commit.is_readable) = (requests, plan.others_apply);
         self.last = open.map(|open| (open, Arc::clone(&commit.running)));
         Ok(commit)
+    }
+
+    /// Gives up a proposal that acceptors apply at once. It stays pending until the last call has ended, because a repair
+    /// that begins earlier could miss its rows.
+    #[cold]
+    pub(super) fn abandon(&self, pending: PendingChange, accepting: PendingVotes) {
+        self.lwt.context.world.spawn(async move {
+            join_all(accepting.into_values()).await;
+            drop(pending);
+        });
     }
 
     /// Ends the round if its proposal is too large.
@@ -250,10 +263,11 @@ impl<W: World> Rounds<W> {
                 .context
                 .ask_peer(*host, PeerRequest::Lwt(message.clone()), until);
             let vote = async move {
-                let Ok(PeerReply::Lwt(reply)) = asked.await else {
-                    return None;
-                };
-                vote_in(&Reply::decode(&reply).ok()?)
+                match asked.await {
+                    Ok(PeerReply::Lwt(reply)) => vote_in(&Reply::decode(&reply).ok()?),
+                    Err(failure) if failure.is_stale => Some(STALE_VOTE),
+                    _ => None,
+                }
             };
             accepting.insert(*host, vote.boxed().shared());
         }
@@ -277,7 +291,12 @@ impl<W: World> Rounds<W> {
         let me = self.lwt.context.me();
         update_all(items, |state| state.on_vote_started(me, accepting.len()));
         while !phase.is_chosen()? {
-            let Some((host, vote)) = votes.next().await else {
+            let next = if phase.is_refused() {
+                Box::pin(self.after_refusal(round_context, &mut votes)).await
+            } else {
+                votes.next().await
+            };
+            let Some((host, vote)) = next else {
                 return Err(phase.failure());
             };
             if phase.on_vote(host, vote) {
@@ -413,8 +432,9 @@ async fn reply_applied<W: World>(
     };
     let (holders, block_for) = (commit.running.holders(), commit.running.block_for());
     for one in applied {
-        let now = (one.request.epoch >= layout).then(|| lwt.context.now());
-        let is_level_met = is_level_met && !commit.unconfirmed.contains(&one.request.id);
+        let is_confirmed = !commit.unconfirmed.contains(&one.request.id);
+        let now = (is_confirmed && one.request.epoch >= layout).then(|| lwt.context.now());
+        let is_level_met = is_level_met && is_confirmed;
         one.answer(|state| state.on_committed(now, &holders, block_for, is_level_met));
     }
 }

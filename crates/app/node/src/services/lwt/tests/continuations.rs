@@ -11,7 +11,7 @@ use quorate_lwt::steps::ends_transactions;
 
 /// Creates two accounts that a node leads, and returns the secondary and the primary. Test nodes have consecutive IDs, so
 /// only the last one can continue its rounds.
-async fn open_accounts(cluster: &TestCluster, nodes: u32, leader: u32) -> [i32; 2] {
+pub(super) async fn open_accounts(cluster: &TestCluster, nodes: u32, leader: u32) -> [i32; 2] {
     open_accounts_with(cluster, nodes, leader, "").await
 }
 
@@ -46,7 +46,12 @@ async fn open_accounts_with(
     keys
 }
 
-async fn credit(cluster: &TestCluster, node: u32, keys: &[i32], level: ConsistencyLevel) {
+pub(super) async fn credit(
+    cluster: &TestCluster,
+    node: u32,
+    keys: &[i32],
+    level: ConsistencyLevel,
+) {
     let updates: Vec<_> = keys
         .iter()
         .map(|key| format!("UPDATE ks.a SET v += 1 WHERE k = {key};"))
@@ -55,7 +60,7 @@ async fn credit(cluster: &TestCluster, node: u32, keys: &[i32], level: Consisten
     ask(cluster, node, &text, level).await.unwrap();
 }
 
-fn message_in(request: &PeerRequest) -> Option<Message> {
+pub(super) fn message_in(request: &PeerRequest) -> Option<Message> {
     match request {
         PeerRequest::Lwt(bytes) => Message::decode(bytes).ok(),
         _ => None,
@@ -63,7 +68,7 @@ fn message_in(request: &PeerRequest) -> Option<Message> {
 }
 
 /// Returns whether a request is a continuation by the third or fifth node.
-fn is_continuation(request: &PeerRequest) -> bool {
+pub(super) fn is_continuation(request: &PeerRequest) -> bool {
     matches!(message_in(request), Some(Message::Propose(propose)) if [host(4), host(6)].contains(&propose.ballot.proposer))
 }
 
