@@ -311,6 +311,8 @@ fn only_a_busy_table_gets_a_memtable_filter() {
     let has_filter = |table| {
         apply(&engine, insert(table, b"k", 0, b"v", 1));
         block_on(engine.flush(Some(table_id(table)))).unwrap();
+        // RocksDB reports the size as of the last write, so it omits the filter of an empty memtable.
+        apply(&engine, insert(table, b"k", 0, b"v", 1));
         engine.table_stats(table_id(table)).memtable_bytes > 40_000
     };
     until("the new memtable has a filter", || has_filter(1));
