@@ -16,6 +16,8 @@ use std::{io, iter, thread};
 
 /// The shortest time between rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The longest pause. A stalled process or disk would otherwise delay the deletion of dropped tables for far longer.
+const PAUSE_MAX: Duration = Duration::from_mins(1);
 /// The ratio of the pause to the time of reading the samples, which may be large rows.
 const PAUSE_FACTOR: u32 = 20;
 
@@ -30,7 +32,7 @@ pub(crate) fn spawn(state: Arc<State>, writer: LogWriter<ApplySink>) -> io::Resu
             while signal.wait(Duration::from_hours(1)) && signal.pause(pause) {
                 let begun = Instant::now();
                 read_samples(&state);
-                pause = PAUSE_MIN.max(begun.elapsed() * PAUSE_FACTOR);
+                pause = (begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
                 if let Err(error) = filters.update(&state, &writer) {
                     tracing::debug!(%error, "failed to change a memtable filter");
                 }
