@@ -13,6 +13,18 @@ const HALF_OPEN: usize = 500;
 const CLOSED_WITHIN: Duration = Duration::from_secs(30);
 const MIB: u64 = 1 << 20;
 
+async fn read_pictures(stream: &mut Native, count: usize) -> anyhow::Result<()> {
+    for number in 0..count {
+        let answer = stream.answer().await?;
+        ensure!(
+            answer.opcode == RESULT && answer.body.len() as u64 > MIB,
+            "answer {number}: {:?}",
+            answer.error()
+        );
+    }
+    Ok(())
+}
+
 #[test]
 fn unread_responses_apply_backpressure() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
@@ -38,29 +50,33 @@ fn unread_responses_apply_backpressure() -> anyhow::Result<()> {
             stream.send(&select.repeat(asked)).await?;
             streams.push(stream);
         }
-        // The clients have requested 1,000 MiB. Wait until memory stops growing.
-        let mut held = 0;
-        until("the node has stopped reading", CLOSED_WITHIN, async || {
-            let last = held;
+        // The clients have requested 1,000 MiB, and each has a share of 32 MiB.
+        let has_stopped_growing = async || {
+            let last = cluster.resident_bytes(1)?.saturating_sub(before);
             tokio::time::sleep(Duration::from_secs(1)).await;
-            held = cluster.resident_bytes(1)?.saturating_sub(before);
+            let held = cluster.resident_bytes(1)?.saturating_sub(before);
             ensure!(held < 200 * MIB, "answers that wait hold {held} bytes");
             ensure!(held <= last + MIB, "still more");
             Ok(())
-        })
+        };
+        until(
+            "the node has stopped reading",
+            CLOSED_WITHIN,
+            has_stopped_growing,
+        )
         .await?;
-        ensure!(held < 200 * MIB, "answers that wait hold {held} bytes");
-        // A client that starts reading receives every response.
-        let stream = streams.first_mut().context("no stream")?;
-        for number in 0..asked {
-            let answer = stream.answer().await?;
-            ensure!(
-                answer.opcode == RESULT && answer.body.len() as u64 > MIB,
-                "answer {number}: {:?}",
-                answer.error()
-            );
+        let early = 20;
+        for stream in &mut streams {
+            read_pictures(stream, early).await?;
         }
-        Ok(())
+        until(
+            "the sent responses are freed",
+            CLOSED_WITHIN,
+            has_stopped_growing,
+        )
+        .await?;
+        // A client that continues reading receives every response.
+        read_pictures(streams.first_mut().context("no stream")?, asked - early).await
     })
 }
 

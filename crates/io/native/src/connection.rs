@@ -122,7 +122,7 @@ pub(crate) async fn run<F: Frontend>(
             }
             connection.update_frame_deadline(executor.len(), &mut deadline);
             connection.outgoing.seal();
-            let owes = sending.owes(&connection.outgoing.ready);
+            let owes = sending.owes(connection.outgoing.ready.front());
             let is_decompressing = connection.decompressor.is_busy();
             let is_idle = executor.is_empty() && !is_decompressing;
             if (connection.phase == Phase::Closing && is_idle && !owes) || connection.is_slow_consumer() {
@@ -133,7 +133,7 @@ pub(crate) async fn run<F: Frontend>(
             let may_begin = connection.may_begin(executor.len());
             tokio::select! {
                 () = tokio::task::yield_now(), if may_begin && was_throttled => {}
-                sent = send(&mut writer, &mut connection.outgoing.ready, &mut sending), if owes => {
+                sent = send(&mut writer, connection.outgoing.ready.front(), &mut sending), if owes => {
                     let sent = sent?;
                     if sent == 0 {
                         break;

@@ -17,6 +17,7 @@ mod outgoing;
 mod payload;
 mod receipt;
 mod requests;
+mod send_queue;
 mod server;
 mod session;
 mod shared;

@@ -1,27 +1,23 @@
 //! Encodes responses into the send buffer, so that all finished ones are sent in one write.
 
 use crate::requests::{Answer, RowsAnswer};
+use crate::send_queue::{IDLE_BYTES_MAX, SendQueue};
 use bytes::BytesMut;
 use quorate_frame::{
     ColumnRef, Compression, ResponseFrame, RowsRef, Version, encode_response, encode_rows, segment,
 };
 use quorate_request::Reservation;
 
-/// Maximum buffer size that an idle connection retains.
-const IDLE_BYTES_MAX: usize = 16 << 10;
-
 /// A connection's send buffer and response encoder.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     /// Ready for the socket.
-    pub(crate) ready: BytesMut,
+    pub(crate) ready: SendQueue,
     /// Frames that wait to be wrapped in a segment together.
     unwrapped: BytesMut,
     version: Version,
     compression: Option<Compression>,
     in_segments: bool,
-    /// Whether `ready` has grown large since it was allocated.
-    was_large: bool,
     /// The memory reservation for both buffers.
     held: Reservation,
 }
@@ -31,12 +27,11 @@ impl Outgoing {
     pub(crate) fn new(held: Reservation) -> Self {
         Self {
             held,
-            ready: BytesMut::new(),
+            ready: SendQueue::default(),
             unwrapped: BytesMut::new(),
             version: Version::V5,
             compression: None,
             in_segments: false,
-            was_large: false,
         }
     }
 
@@ -56,7 +51,7 @@ impl Outgoing {
         self.held.absorb(held);
         let (version, compression) = (self.version, self.compression);
         if !self.in_segments {
-            encode(version, answer, compression, &mut self.ready);
+            encode(version, answer, compression, self.ready.back());
             return;
         }
         let before = self.unwrapped.len();
@@ -79,19 +74,17 @@ impl Outgoing {
 
     /// Wraps the remaining frames in a segment, so that everything is ready for the socket.
     pub(crate) fn seal(&mut self) {
-        if self.ready.is_empty() && self.was_large {
-            // The capacity is misleading: it excludes the sent bytes, which are still allocated.
-            self.ready = BytesMut::new();
-            self.was_large = false;
-        }
         if !self.unwrapped.is_empty() {
             self.wrap();
         }
-        self.was_large |= self.ready.len() > IDLE_BYTES_MAX;
     }
 
     fn wrap(&mut self) {
-        segment::encode(&self.unwrapped, self.compression.is_some(), &mut self.ready);
+        segment::encode(
+            &self.unwrapped,
+            self.compression.is_some(),
+            self.ready.back(),
+        );
         if self.unwrapped.capacity() > IDLE_BYTES_MAX {
             self.unwrapped = BytesMut::new();
         } else {

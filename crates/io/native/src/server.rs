@@ -184,5 +184,5 @@ async fn refuse_plaintext(socket: TcpStream) {
     let refusal = ResponseFrame::new(0, convert::error(&error));
     outgoing.push(&Answer::Frame(refusal), Reservation::default());
     outgoing.seal();
-    part(socket, &outgoing.ready).await;
+    part(socket, outgoing.ready.front()).await;
 }

@@ -1,0 +1,100 @@
+//! Holds a connection's unsent bytes in chunks, and frees each chunk when it has been sent.
+//!
+//! A single buffer would keep its sent bytes allocated. A slow reader could then occupy twice its memory share.
+
+use bytes::{Bytes, BytesMut};
+use std::collections::VecDeque;
+use std::mem::take;
+
+/// The size from which nothing more is appended to a chunk.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Maximum buffer size that an idle connection retains.
+pub(crate) const IDLE_BYTES_MAX: usize = 16 << 10;
+
+/// A queue of bytes. A client that keeps up uses only the first chunk.
+#[derive(Debug, Default)]
+pub(crate) struct SendQueue {
+    first: BytesMut,
+    /// Whether `first` has grown large since it was allocated. Its capacity excludes the sent bytes.
+    was_large: bool,
+    /// The full chunks between `first` and `last`, without spare capacity.
+    full: VecDeque<Box<[u8]>>,
+    full_bytes: usize,
+    last: BytesMut,
+}
+
+impl SendQueue {
+    pub(crate) fn len(&self) -> usize {
+        self.first.len() + self.full_bytes + self.last.len()
+    }
+
+    /// Returns the buffer to append to.
+    #[inline]
+    pub(crate) fn back(&mut self) -> &mut BytesMut {
+        if self.first.len() < CHUNK_BYTES && self.len() == self.first.len() {
+            return &mut self.first;
+        }
+        if self.last.len() >= CHUNK_BYTES {
+            self.full_bytes += self.last.len();
+            self.full
+                .push_back(Vec::from(take(&mut self.last)).into_boxed_slice());
+        }
+        &mut self.last
+    }
+
+    /// Returns the buffer to send from. It is empty only if the queue is.
+    #[inline]
+    pub(crate) fn front(&mut self) -> &mut BytesMut {
+        if self.first.is_empty() && self.was_large {
+            self.first = match self.full.pop_front() {
+                Some(chunk) => {
+                    self.full_bytes -= chunk.len();
+                    Bytes::from(chunk).into()
+                }
+                None => take(&mut self.last),
+            };
+            self.was_large = false;
+        }
+        self.was_large |= self.first.len() > IDLE_BYTES_MAX;
+        &mut self.first
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Buf;
+
+    fn send(queue: &mut SendQueue, bytes_max: usize, sent: &mut Vec<u8>) {
+        let is_empty = queue.len() == 0;
+        let front = queue.front();
+        assert_eq!(front.is_empty(), is_empty);
+        let count = front.len().min(bytes_max);
+        sent.extend_from_slice(&front[..count]);
+        front.advance(count);
+    }
+
+    #[test]
+    fn bytes_keep_their_order_in_chunks_of_limited_size() {
+        let sizes = [9, CHUNK_BYTES, 100, 3 * CHUNK_BYTES, 40_000];
+        for (interval, bytes_max) in [(1, 5), (1, 200_000), (1, usize::MAX), (3, usize::MAX)] {
+            let (mut queue, mut appended, mut sent) =
+                (SendQueue::default(), Vec::new(), Vec::new());
+            for (number, size) in (0..50_u8).zip(sizes.into_iter().cycle()) {
+                let response = vec![number; size];
+                assert!(queue.back().len() < CHUNK_BYTES);
+                queue.back().extend_from_slice(&response);
+                appended.extend(response);
+                if number % interval == 0 {
+                    send(&mut queue, bytes_max, &mut sent);
+                }
+                assert_eq!(queue.len(), appended.len() - sent.len());
+            }
+            while queue.len() > 0 {
+                send(&mut queue, usize::MAX, &mut sent);
+            }
+            assert!(sent.iter().eq(&appended), "{interval}, {bytes_max}");
+            assert_eq!(queue.front().capacity(), 0);
+        }
+    }
+}
