@@ -12,8 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const BLOB: &str = "promises";
 /// How far ahead of the clock the bound is set, in microseconds.
 const AHEAD_MICROS: u64 = 2_000_000;
-/// The remaining margin, in microseconds, below which the bound is raised in the background.
-const LEFT_MICROS_MIN: u64 = 1_000_000;
+/// How far ahead of a future ballot the bound is set. It is small because ballots jump to the bound after a restart, so
+/// each restart would otherwise move them further ahead, and out of a point-in-time restore.
+const PAST_BALLOT_MICROS: u64 = 200_000;
 
 /// A failure to read or write the upper bound on promised ballots.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -69,23 +70,27 @@ impl PromiseBound {
             || micros <= cluster_micros(&replica.context).saturating_add(Self::AHEAD_MICROS_MAX)
     }
 
-    /// Completes when the durable bound is at least `micros`. Usually it already is.
+    /// Completes when the durable bound is at least `micros`. Usually it already is, because it is raised in the
+    /// background when half of its margin is left.
     pub(super) async fn cover<W: World>(
         &self,
         replica: &Arc<LocalReplica<W>>,
         micros: u64,
     ) -> Result<(), PromiseBoundError> {
-        if micros.saturating_add(LEFT_MICROS_MIN) <= self.durable() {
+        if micros.saturating_add(AHEAD_MICROS / 2) <= self.durable() {
             return Ok(());
         }
         if micros > self.durable() {
-            return self.raise(replica, micros).await;
+            return self.raise(replica, micros, micros).await;
         }
-        if self.write_lock.try_lock().is_ok() {
+        let wanted = cluster_micros(&replica.context)
+            .saturating_add(AHEAD_MICROS / 2)
+            .max(micros.saturating_add(PAST_BALLOT_MICROS / 2));
+        if wanted > self.durable() && self.write_lock.try_lock().is_ok() {
             let replica = replica.clone();
             replica.context.world.clone().spawn(async move {
                 let promise_bound = &replica.acceptor.promise_bound;
-                if let Err(error) = promise_bound.raise(&replica, micros + LEFT_MICROS_MIN).await {
+                if let Err(error) = promise_bound.raise(&replica, micros, wanted).await {
                     let why = error.to_string();
                     tracing::warn!(why, "failed to store the upper bound of Paxos ballots; LWTs on this node may fail");
                 }
@@ -94,18 +99,22 @@ impl PromiseBound {
         Ok(())
     }
 
+    /// Sets the bound ahead of the clock and of a ballot's `micros`, unless it has reached `wanted`.
     async fn raise<W: World>(
         &self,
         replica: &LocalReplica<W>,
         micros: u64,
+        wanted: u64,
     ) -> Result<(), PromiseBoundError> {
         let _guard = self.write_lock.lock().await;
-        if micros <= self.durable() {
+        if wanted <= self.durable() {
             return Ok(());
         }
-        let next = micros
-            .max(cluster_micros(&replica.context))
-            .saturating_add(AHEAD_MICROS);
+        let next = cluster_micros(&replica.context)
+            .saturating_add(AHEAD_MICROS)
+            .max(micros.saturating_add(PAST_BALLOT_MICROS))
+            // The bound must not fall, even if the clock has been set back meanwhile.
+            .max(wanted);
         let bytes = Bytes::copy_from_slice(&next.to_be_bytes());
         replica.context.world.persist_blob(BLOB, bytes).await?;
         self.durable.store(next, Ordering::Release);

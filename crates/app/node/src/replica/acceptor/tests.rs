@@ -89,6 +89,37 @@ fn restart_treats_all_ballots_up_to_the_bound_as_promised() {
     });
 }
 
+/// After a restart, ballots can jump to the bound. With `follows_bound`, that happens every 300 ms.
+#[test]
+fn promise_bound_stays_within_two_seconds_of_the_clock() {
+    for follows_bound in [false, true] {
+        with_nodes(1, async |cluster| {
+            let instance = instance(cluster.create_table(1, DAY).id);
+            let node = cluster.node(1);
+            let acceptor = &node.replica().acceptor;
+            for _ in 0..20 {
+                let mut ballot = ballot(&node, 10);
+                if follows_bound {
+                    ballot.micros = ballot.micros.max(acceptor.promise_bound.durable() + 1);
+                }
+                acceptor
+                    .prepare(node.replica(), asked(&instance, ballot))
+                    .await
+                    .unwrap();
+                cluster.sleep(Duration::from_millis(1)).await;
+                let bound = PromiseBound::open(node.world()).unwrap().at_start();
+                let lead = bound - unix_micros(node.context());
+                assert!(bound >= ballot.micros);
+                assert!(
+                    (900_000..=2_000_000).contains(&lead),
+                    "{follows_bound}: {lead}"
+                );
+                cluster.sleep(Duration::from_millis(300)).await;
+            }
+        });
+    }
+}
+
 #[test]
 fn promise_far_in_the_future_is_stored_in_the_partition() {
     with_nodes(1, async |cluster| {

@@ -34,7 +34,7 @@ const REDIRECTS_MAX: u32 = 16;
 const HANDOVERS_MAX: u32 = 2;
 /// After this many, each new id waits for [`NEW_ID_PAUSE`].
 const PROMPT_REDIRECTS: u32 = 4;
-/// A replica that has just restarted refuses the ids below its promise bound, which can still be a second ahead.
+/// A replica that has just restarted refuses the ids below its promise bound, which can be ahead of the clock.
 const NEW_ID_PAUSE: Duration = Duration::from_millis(150);
 
 /// The result of one step of a transaction.
