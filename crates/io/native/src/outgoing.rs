@@ -92,9 +92,10 @@ impl Outgoing {
         }
     }
 
-    /// Updates the memory reservation to the number of unsent bytes.
+    /// Updates the memory reservation to the size of the buffers.
     pub(crate) fn count(&mut self) {
-        self.held.count(self.waiting());
+        self.held
+            .count(self.ready.allocated() + self.unwrapped.len());
     }
 }
 

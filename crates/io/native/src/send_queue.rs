@@ -15,8 +15,8 @@ pub(crate) const IDLE_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct SendQueue {
     first: BytesMut,
-    /// Whether `first` has grown large since it was allocated. Its capacity excludes the sent bytes.
-    was_large: bool,
+    /// The greatest length of `first` since it was allocated. Its capacity excludes the sent bytes.
+    peak_bytes: usize,
     /// The full chunks between `first` and `last`, without spare capacity.
     full: VecDeque<Box<[u8]>>,
     full_bytes: usize,
@@ -28,10 +28,18 @@ impl SendQueue {
         self.first.len() + self.full_bytes + self.last.len()
     }
 
+    /// Like [`Self::len`], but includes the sent part of a full chunk, which can be one large response.
+    pub(crate) fn allocated(&self) -> usize {
+        if self.peak_bytes < CHUNK_BYTES || self.first.is_empty() {
+            return self.len();
+        }
+        self.peak_bytes + self.full_bytes + self.last.len()
+    }
+
     /// Returns the buffer to append to.
     #[inline]
     pub(crate) fn back(&mut self) -> &mut BytesMut {
-        if self.first.len() < CHUNK_BYTES && self.len() == self.first.len() {
+        if self.first.len().max(self.peak_bytes) < CHUNK_BYTES && self.len() == self.first.len() {
             return &mut self.first;
         }
         if self.last.len() >= CHUNK_BYTES {
@@ -45,7 +53,7 @@ impl SendQueue {
     /// Returns the buffer to send from. It is empty only if the queue is.
     #[inline]
     pub(crate) fn front(&mut self) -> &mut BytesMut {
-        if self.first.is_empty() && self.was_large {
+        if self.first.is_empty() && self.peak_bytes > IDLE_BYTES_MAX {
             self.first = match self.full.pop_front() {
                 Some(chunk) => {
                     self.full_bytes -= chunk.len();
@@ -53,9 +61,9 @@ impl SendQueue {
                 }
                 None => take(&mut self.last),
             };
-            self.was_large = false;
+            self.peak_bytes = 0;
         }
-        self.was_large |= self.first.len() > IDLE_BYTES_MAX;
+        self.peak_bytes = self.peak_bytes.max(self.first.len());
         &mut self.first
     }
 }
@@ -72,6 +80,18 @@ mod tests {
         let count = front.len().min(bytes_max);
         sent.extend_from_slice(&front[..count]);
         front.advance(count);
+    }
+
+    #[test]
+    fn large_response_counts_until_its_last_byte_is_sent() {
+        let (mut queue, size) = (SendQueue::default(), 8 * CHUNK_BYTES);
+        queue.back().resize(size, 0);
+        queue.front().advance(size - 1);
+        queue.back().extend_from_slice(b"next");
+        assert_eq!((queue.len(), queue.allocated()), (5, size + 4));
+        queue.front().advance(1);
+        assert_eq!(queue.allocated(), 4);
+        assert!(queue.front().capacity() < IDLE_BYTES_MAX);
     }
 
     #[test]
