@@ -3,8 +3,9 @@
 
 use crate::clients::wait_for_native_port;
 use anyhow::{Context, ensure};
+use futures_util::{StreamExt, stream};
 use quorate_tests::native::{Native, OPTIONS, RESULT, frame, query, startup};
-use quorate_tests::{Setup, integer, proto, until, with_cluster};
+use quorate_tests::{Cluster, Setup, integer, proto, until, with_cluster};
 use std::time::{Duration, Instant};
 
 /// The number of half-open connections of each kind.
@@ -12,6 +13,21 @@ const HALF_OPEN: usize = 500;
 /// The handshake timeout is ten seconds, and a busy machine adds to that.
 const CLOSED_WITHIN: Duration = Duration::from_secs(30);
 const MIB: u64 = 1 << 20;
+
+async fn insert_picture(cluster: &Cluster) -> anyhow::Result<()> {
+    let node = cluster.direct(1)?;
+    let one = proto::Consistency::One;
+    for statement in [
+        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE TABLE shop.pictures (k int PRIMARY KEY, v blob)",
+    ] {
+        node.execute(statement, Vec::new(), one).await?;
+    }
+    let picture = quorate_tests::wire(vec![7; 1 << 20]);
+    let insert = "INSERT INTO shop.pictures (k, v) VALUES (?, ?)";
+    node.execute(insert, vec![integer(1), picture], one).await?;
+    Ok(())
+}
 
 async fn read_pictures(stream: &mut Native, count: usize) -> anyhow::Result<()> {
     for number in 0..count {
@@ -29,17 +45,7 @@ async fn read_pictures(stream: &mut Native, count: usize) -> anyhow::Result<()> 
 fn unread_responses_apply_backpressure() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         wait_for_native_port(cluster, 1).await?;
-        let node = cluster.direct(1)?;
-        let one = proto::Consistency::One;
-        for statement in [
-            "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
-            "CREATE TABLE shop.pictures (k int PRIMARY KEY, v blob)",
-        ] {
-            node.execute(statement, Vec::new(), one).await?;
-        }
-        let picture = quorate_tests::wire(vec![7; 1 << 20]);
-        let insert = "INSERT INTO shop.pictures (k, v) VALUES (?, ?)";
-        node.execute(insert, vec![integer(1), picture], one).await?;
+        insert_picture(cluster).await?;
         let select = query(1, "SELECT v FROM shop.pictures WHERE k = 1");
         let asked = 200;
 
@@ -77,6 +83,49 @@ fn unread_responses_apply_backpressure() -> anyhow::Result<()> {
         .await?;
         // A client that continues reading receives every response.
         read_pictures(streams.first_mut().context("no stream")?, asked - early).await
+    })
+}
+
+#[test]
+fn idle_sessions_do_not_retain_large_messages() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        insert_picture(cluster).await?;
+        let select = "SELECT v FROM shop.pictures WHERE k = 1 AND v = ? ALLOW FILTERING";
+        let request = proto::SessionRequest {
+            id: 1,
+            request: Some(proto::session_request::Request::Execute(
+                proto::ExecuteRequest {
+                    statement: Some(proto::execute_request::Statement::Cql(select.to_owned())),
+                    values: vec![quorate_tests::wire(vec![7; 1 << 20])],
+                    ..proto::ExecuteRequest::default()
+                },
+            )),
+        };
+        let before = cluster.resident_bytes(1)?;
+        let mut sessions = Vec::new();
+        // 128 MiB travel in each direction.
+        for _ in 0..128 {
+            let mut node = cluster.direct(1)?;
+            let requests = stream::iter([request.clone()]).chain(stream::pending());
+            let mut responses = node.service.session(requests).await?.into_inner();
+            match responses
+                .message()
+                .await?
+                .and_then(|message| message.response)
+            {
+                Some(proto::session_response::Response::Execute(result)) => {
+                    ensure!(quorate_tests::rows_of(result).len() == 1);
+                }
+                other => anyhow::bail!("unexpected response: {other:?}"),
+            }
+            sessions.push((node, responses));
+        }
+        until("the messages are freed", CLOSED_WITHIN, async || {
+            let held = cluster.resident_bytes(1)?.saturating_sub(before);
+            ensure!(held < 64 * MIB, "idle sessions hold {held} bytes");
+            Ok(())
+        })
+        .await
     })
 }
 

@@ -14,6 +14,7 @@
 //!   known, and a response until its last byte is written to the connection.
 
 use crate::connection::ClientConnection;
+use crate::framing::{PREFIX_BYTES, RawBody};
 use crate::{errors, identity, login};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
@@ -61,8 +62,6 @@ const HEADERS: [&str; 11] = [
 ];
 /// Longer header values are dropped.
 const VALUE_BYTES_MAX: usize = 1 << 10;
-/// Size of the prefix of each gRPC message: the compression flag and the length.
-const PREFIX_BYTES: usize = 5;
 /// Time limit in seconds for receiving a message after its first byte, including any wait for
 /// memory.
 const RECEIVE_TIMEOUT_SECONDS: u32 = 30;
@@ -241,11 +240,18 @@ where
             None | Some("Session" | "Watch")
         );
         Box::pin(async move {
-            let (call, health_call) = match admit(&frontend, call).await {
+            let (mut call, health_call) = match admit(&frontend, call).await {
                 Ok(admitted) => admitted,
                 Err(refusal) => return Ok(refusal.into_http()),
             };
+            if call.uri().path() == SESSION_PATH {
+                let body = RawBody::new(std::mem::take(call.body_mut()));
+                call.extensions_mut().insert(body);
+            }
             let mut answer = service.call(call).await?;
+            if let Some(body) = answer.extensions_mut().remove::<RawBody>() {
+                *answer.body_mut() = body.into_body();
+            }
             if let Some(health_call) = &health_call {
                 health_call.traffic.reset_limits();
             } else if reports_identity {

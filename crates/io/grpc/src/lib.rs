@@ -10,6 +10,7 @@ mod changes;
 mod connection;
 mod convert;
 mod errors;
+mod framing;
 mod identity;
 mod load;
 mod login;

@@ -1,6 +1,7 @@
 //! The gRPC listener, which serves all services on one port.
 
 use crate::admission::{AdmissionLayer, ConnectionState};
+use crate::framing::RESPONSE_BYTES_MAX;
 use crate::proto::admin_server::{Admin, AdminServer};
 use crate::proto::backup_admin_server::{BackupAdmin, BackupAdminServer};
 use crate::proto::consistency_admin_server::{ConsistencyAdmin, ConsistencyAdminServer};
@@ -19,8 +20,6 @@ use tonic::service::RoutesBuilder;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-/// Maximum size of a response message.
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of concurrent calls per connection. Busy clients use a session, which is a single
 /// call.
 const CALLS_MAX: u32 = 256;

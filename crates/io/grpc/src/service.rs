@@ -1,19 +1,20 @@
 //! The `Quorate` gRPC service: passes statements, sessions and cluster watches to the frontend.
 
 use crate::admission::{Caller, Unsent, UnsentResponses};
+use crate::framing::{MessageBody, MessageReader, RawBody};
 use crate::proto::quorate_server::Quorate;
 use crate::values::{ValueFormat, decoded_bytes, parts_bytes};
 use crate::{changes, convert, errors, load, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, Stream, StreamExt};
+use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
 use quorate_request::{FREE_BYTES, Failure, Frontend, Options, Reservation, ResponseThrottle};
 use quorate_types::RequestError;
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
+use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
+use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -39,36 +40,23 @@ pub(crate) struct Service<F> {
 /// A response with its memory reservation, which is kept until it is sent.
 pub(crate) type Outgoing<T> = (Result<T, Status>, Unsent);
 
-/// A stream of responses.
-pub(crate) struct ResponseStream<T> {
-    outgoing: mpsc::Receiver<Outgoing<T>>,
-    reservations: UnsentResponses,
-}
-
-impl<T> Stream for ResponseStream<T> {
-    type Item = Result<T, Status>;
-
-    fn poll_next(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<T, Status>>> {
-        let next = self.outgoing.poll_recv(context);
-        next.map(|next| {
-            let (answer, unsent) = next?;
-            self.reservations.add(unsent);
-            Some(answer)
-        })
-    }
-}
+/// Tonic's view of a stream of responses. The messages are in a [`RawBody`].
+type ResponseStream<T> = stream::Empty<Result<T, Status>>;
 
 /// Builds the response of a streaming call.
-fn streaming_response<T>(outgoing: mpsc::Receiver<Outgoing<T>>) -> Response<ResponseStream<T>> {
+fn streaming_response<T: Message + 'static>(
+    mut outgoing: mpsc::Receiver<Outgoing<T>>,
+) -> Response<ResponseStream<T>> {
     let reservations = UnsentResponses::default();
-    let mut response = Response::new(ResponseStream {
-        outgoing,
-        reservations: reservations.clone(),
-    });
-    response.extensions_mut().insert(reservations);
+    let mut response = Response::new(stream::empty());
+    response.extensions_mut().insert(reservations.clone());
+    let messages =
+        stream::poll_fn(move |context| outgoing.poll_recv(context)).map(move |(answer, unsent)| {
+            reservations.add(unsent);
+            answer
+        });
+    let body = Body::new(MessageBody::new(messages));
+    response.extensions_mut().insert(RawBody::new(body));
     response
 }
 
@@ -171,16 +159,18 @@ impl<F: Frontend> Quorate for Service<F> {
 
     async fn session(
         &self,
-        request: Request<Streaming<proto::SessionRequest>>,
+        mut request: Request<Streaming<proto::SessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let mut caller = Caller::of(&request)?;
         // A session outlives the trace that opened it, so each request carries its own context.
         caller.traceparent = None;
+        let body = request.extensions_mut().remove::<RawBody>();
+        let body = body.ok_or_else(|| Status::internal("internal error: the call has no body"))?;
         let (responses, outgoing) = mpsc::channel(SESSION_RESPONSES_MAX);
         tokio::spawn(serve_session(
             self.frontend.clone(),
             caller,
-            request.into_inner(),
+            MessageReader::new(body.into_body()),
             responses,
             self.stops.clone(),
         ));
@@ -446,7 +436,7 @@ async fn send_pages<F: Frontend>(
 async fn serve_session<F: Frontend>(
     frontend: F,
     caller: Caller,
-    mut requests: Streaming<proto::SessionRequest>,
+    mut requests: MessageReader,
     responses: mpsc::Sender<Outgoing<proto::SessionResponse>>,
     mut stops: watch::Receiver<bool>,
 ) {

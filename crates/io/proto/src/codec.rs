@@ -4,7 +4,7 @@
 //! request are counted before it is decoded.
 
 use crate::v1;
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use std::any::TypeId;
@@ -63,23 +63,37 @@ impl<U: Message + Default + 'static> Decoder for CountingDecoder<U> {
     type Error = Status;
 
     fn decode(&mut self, source: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        let repeated = repeated_in(TypeId::of::<U>());
         // The message is contiguous in the buffer when it is decoded.
-        if source.remaining() >= COUNTED_BYTES_MIN {
-            let counts = count(source.chunk(), repeated);
-            if counts.elements > ELEMENTS_MAX {
-                return Err(Status::invalid_argument(format!(
-                    "The request has more than {ELEMENTS_MAX} statements, values and names"
-                )));
-            }
-            if counts.parts > PARTS_MAX {
-                return Err(Status::invalid_argument(format!(
-                    "The values of the request have more than {PARTS_MAX} parts: send large collections in the wire encoding"
-                )));
-            }
-        }
+        check_counts::<U>(source.chunk())?;
         self.0.decode(source)
     }
+}
+
+/// Decodes a request as the generated services do.
+///
+/// # Errors
+/// Fails if the message is malformed or has too many elements.
+pub fn decode_request<U: Message + Default + 'static>(message: Bytes) -> Result<U, Status> {
+    check_counts::<U>(&message)?;
+    U::decode(message).map_err(|error| Status::internal(error.to_string()))
+}
+
+fn check_counts<U: 'static>(message: &[u8]) -> Result<(), Status> {
+    if message.len() < COUNTED_BYTES_MIN {
+        return Ok(());
+    }
+    let counts = count(message, repeated_in(TypeId::of::<U>()));
+    if counts.elements > ELEMENTS_MAX {
+        return Err(Status::invalid_argument(format!(
+            "The request has more than {ELEMENTS_MAX} statements, values and names"
+        )));
+    }
+    if counts.parts > PARTS_MAX {
+        return Err(Status::invalid_argument(format!(
+            "The values of the request have more than {PARTS_MAX} parts: send large collections in the wire encoding"
+        )));
+    }
+    Ok(())
 }
 
 /// A field that is repeated or has repeated fields in it.
@@ -264,7 +278,7 @@ mod tests {
         assert_eq!(count(&executes.encode_to_vec(), SESSION), 13);
         assert_eq!(count(&batches.encode_to_vec(), SESSION), 43);
         let row = v1::LoadRow {
-            key: vec![bytes::Bytes::new(); 2],
+            key: vec![Bytes::new(); 2],
             cells: vec![v1::LoadCell::default(); 3],
             ..v1::LoadRow::default()
         };

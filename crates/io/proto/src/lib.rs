@@ -24,7 +24,7 @@ pub mod v1 {
     tonic::include_proto!("quorate.v1");
 }
 
-pub use codec::REQUEST_BYTES_MAX;
+pub use codec::{REQUEST_BYTES_MAX, decode_request};
 
 /// The header with the ID of the cluster that a request is meant for, or that sent a response.
 pub const CLUSTER_ID_HEADER: &str = "quorate-cluster-id";
