@@ -2,12 +2,13 @@
 
 use crate::testing::{CallFault, TestCluster, host, with_nodes};
 use bytes::Bytes;
+use quorate_cluster::{Transformation, ViewChange};
 use quorate_coordinator::{Guarantee, Receipt};
 use quorate_data::paxos_state::Message;
 use quorate_internode::PeerRequest;
 use quorate_request::{Execute, Failure, Frontend, Options, Outcome, Response, Statement};
 use quorate_types::session::{SessionToken, Tag};
-use quorate_types::{ConsistencyLevel, RequestError};
+use quorate_types::{ConsistencyLevel, RequestError, Token};
 use std::time::Duration;
 
 const INSERT: &str = "INSERT INTO ks.t (k, v) VALUES (1, 7)";
@@ -313,6 +314,34 @@ fn session_reads_a_majority_after_a_transaction_despite_a_small_read_quorum() {
         let (rows, receipt) = client.read(1, "SELECT v FROM ks.m WHERE k = 1").await;
         assert_eq!((rows, receipt.answered), (1, 2));
         assert_eq!(client.read(1, "SELECT v FROM ks.m").await.0, 2);
+    });
+}
+
+#[test]
+fn session_reads_a_majority_of_a_view_after_a_transaction() {
+    let table = "CREATE TABLE ks.m (k int PRIMARY KEY, v int) WITH transactional_mode = 'mixed_reads' AND consistency = {'read_quorum': 1}";
+    let view = "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.m WHERE k IS NOT NULL AND v IS NOT NULL PRIMARY KEY (v, k)";
+    let transaction = "BEGIN TRANSACTION UPDATE ks.m SET v = 1 WHERE k = 1; COMMIT TRANSACTION";
+    with_nodes(3, async |cluster| {
+        prepare(cluster, &[table, view]).await;
+        let metadata = cluster.node(1).current_metadata();
+        let (view, of) = metadata.views().next().unwrap();
+        let built = Transformation::View(ViewChange::Built {
+            view: view.id,
+            created: of.created,
+            through: Token::MAX,
+        });
+        cluster.publish(&metadata.apply(&built).unwrap().0);
+        let mut client = Client::in_session(cluster, Bytes::new());
+        client.send(1, transaction).await.unwrap();
+        cluster.set_up(3, false);
+        assert_eq!(
+            client.read(1, "SELECT k FROM ks.by_v WHERE v = 1").await.0,
+            1
+        );
+        // Without a base row to look up, the receipt describes only the read of the view.
+        let (rows, receipt) = client.read(1, "SELECT k FROM ks.by_v WHERE v = 2").await;
+        assert_eq!((rows, receipt.answered), (0, 2));
     });
 }
 
