@@ -10,7 +10,7 @@
 //! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
 //! | 4 | 0.4.0 | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state; the `consistency` table option, replica lag and sessions; reports, live settings and rate limits |
-//! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; packs in backups; restores of large schemas; backups from some datacenters; SHA-512 crypt password hashes; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the clocks of earlier runs; column constraints; transactions; change feeds |
+//! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; packs in backups; restores of large schemas; backups from some datacenters; SHA-512 crypt password hashes; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the bound on unknown LWT outcomes; the clocks of earlier runs; column constraints; transactions; change feeds |
 //!
 //! # Invariants
 //!
@@ -67,6 +67,8 @@ impl Level {
     pub const BACKUP_CHOICE: Self = Self(5);
     /// The first level at which a node records when it last took part in a repair.
     pub const REPAIR_PARTICIPATION: Self = Self(5);
+    /// Nodes store the time up to which a range movement may have hidden the outcomes of LWTs from them.
+    pub const OUTCOME_BOUND: Self = Self(5);
     /// The first level with change journals, and the repairs and backups that use them.
     pub const JOURNALS: Self = Self(5);
     /// The first level with the `consistency` table option, replica lag and the reads that depend on it.

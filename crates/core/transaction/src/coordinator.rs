@@ -43,8 +43,8 @@ pub enum Outcome<E> {
     },
     /// The transaction is applied, but the rows that it read were lost with a reply.
     Applied {
-        /// Whether the leader of each written partition has checked its consistency level. Otherwise a resolver may
-        /// have completed the transaction, and its writes are only known to be on majorities.
+        /// Whether the leader of each written partition has acknowledged its write, as it would an LWT. Otherwise a
+        /// resolver may have completed the transaction, and its writes are only known to be on majorities.
         is_confirmed: bool,
     },
     /// The transaction has committed, but some of its writes have not reached their consistency level yet.

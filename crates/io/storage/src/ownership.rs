@@ -29,6 +29,7 @@ pub const BLOBS: &[&str] = &[
     "metadata-log",
     "metadata-state",
     "movement",
+    "outcomes",
     "peer-progress",
     "promises",
     "proofs",

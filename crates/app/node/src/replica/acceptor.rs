@@ -23,7 +23,7 @@ use crate::replica::admission::AdmittedPlan;
 use bytes::Bytes;
 use promise_bound::PromiseBound;
 pub(crate) use promise_bound::PromiseBoundError;
-use quorate_cluster::Access;
+use quorate_cluster::{Access, Metadata};
 use quorate_data::paxos_state::{LwtOutcome, LwtOutcomes, PaxosInstance, RequestId, write_promise};
 use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand};
 use quorate_engine::{Engine, EngineError};
@@ -82,6 +82,8 @@ struct PromiseTable {
 #[derive(Debug)]
 struct PartitionPromise {
     promised: Promised,
+    /// The time of the last promise that was sent without being stored in the Paxos state.
+    unstored_micros: u64,
     first_change: Option<FirstChange>,
 }
 
@@ -100,6 +102,7 @@ impl PartitionPromise {
     const fn new(ballot: Ballot) -> Self {
         Self {
             promised: Promised(ballot),
+            unstored_micros: 0,
             first_change: None,
         }
     }
@@ -229,7 +232,8 @@ impl Acceptor {
         let before = self.promise_bound.at_start().min(last_id);
         // A node that gained the range while its clock was wrong has no watermark that would reveal purged state.
         let last_micros = last_micros.max(OutcomeCache::oldest_kept(unix_micros(&replica.context)));
-        let moved = self.moved.load(Ordering::Acquire);
+        let moved_earlier = self.promise_bound.moved_at_start().min(last_id);
+        let moved = self.moved.load(Ordering::Acquire).max(moved_earlier);
         // The promise bound is ahead of the clock, and alone would rule out the keys of new requests too.
         let (before, moved) = if may_be_truncated {
             let moved_at = Monotonic(self.moved_at.load(Ordering::Acquire));
@@ -248,6 +252,21 @@ impl Acceptor {
         known.note(outcomes, unix_micros(&replica.context));
     }
 
+    /// Makes a restart count as the end of the running movement, if there is one. The node may stop after it has stored
+    /// the metadata of that end, and before [`Self::ranges_have_moved`].
+    pub(crate) async fn ranges_are_moving<W: World>(
+        &self,
+        replica: &LocalReplica<W>,
+        metadata: &Metadata,
+    ) -> Result<(), PromiseBoundError> {
+        if metadata.movement.is_none() {
+            return Ok(());
+        }
+        self.promise_bound
+            .store_moved(replica, metadata.level, u64::MAX)
+            .await
+    }
+
     /// Records that the outcomes of all requests until now may be known only to other nodes.
     pub(crate) async fn ranges_have_moved<W: World>(
         &self,
@@ -256,9 +275,13 @@ impl Acceptor {
         let now = unix_micros(&replica.context);
         self.moved_at
             .store(replica.context.now().0, Ordering::Release);
-        self.moved
-            .store(now.saturating_add(ID_AHEAD_MAX_MICROS), Ordering::Release);
+        let moved = now.saturating_add(ID_AHEAD_MAX_MICROS);
+        self.moved.store(moved, Ordering::Release);
         // Make this survive a restart.
+        let level = replica.context.peek().level;
+        self.promise_bound
+            .store_moved(replica, level, moved)
+            .await?;
         self.promise_bound.cover(replica, now).await
     }
 
@@ -271,7 +294,9 @@ impl Acceptor {
             let mut promise_table = self.lock();
             promise_table.floor = promise_table.floor.max(unix_micros(&replica.context));
         }
-        self.ranges_have_moved(replica).await
+        self.ranges_have_moved(replica).await?;
+        self.ranges_are_moving(replica, &replica.context.current_metadata())
+            .await
     }
 
     /// Promises a ballot, and performs the reads that the proposer requested.
@@ -310,6 +335,9 @@ impl Acceptor {
         let newest_id = requests.iter().map(|id| id.micros).max().unwrap_or(0);
         self.cover(replica, &instance, epoch, ballot, newest_id)
             .await?; // RA1
+        if ballot.micros <= self.promise_bound.durable() {
+            partition.unstored_micros = ballot.micros;
+        }
         let mut rows = Vec::with_capacity(reads.len());
         for command in reads {
             // RA2
@@ -457,12 +485,15 @@ impl PromiseTable {
             let Ok(partition) = promise.try_lock() else {
                 return true;
             };
-            let micros = partition.promised.0.micros;
+            let mut micros = partition.promised.0.micros;
+            if micros > covered.max(oldest) {
+                // This ballot is stored, or its message has failed. In the latter case, the previous promise still counts.
+                micros = partition.unstored_micros;
+            }
             if micros <= oldest {
                 floor = floor.max(micros);
-                return false;
             }
-            micros <= covered
+            micros > oldest
         });
         self.floor = floor;
     }

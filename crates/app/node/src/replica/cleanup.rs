@@ -64,6 +64,7 @@ impl<W: World> LocalReplica<W> {
         if cleared.gained_for == movement.id {
             return Ok(());
         }
+        self.acceptor.ranges_are_moving(self, metadata).await?;
         let gained = metadata.ranges_gained_by(self.context.me());
         if !gained.is_empty() {
             self.clear(gained).await?;

@@ -6,14 +6,18 @@ use crate::World;
 use crate::context::world::BlobError;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
+use quorate_cluster::Level;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const BLOB: &str = "promises";
+/// The bound on the request ids whose outcomes may be unknown after a movement. It is too far ahead to be a promise.
+const OUTCOMES_BLOB: &str = "outcomes";
 /// How far ahead of the clock the bound is set, in microseconds.
 const AHEAD_MICROS: u64 = 2_000_000;
 /// How far ahead of a future ballot the bound is set. It is small because ballots jump to the bound after a restart, so
-/// each restart would otherwise move them further ahead, and out of a point-in-time restore.
+/// each restart would otherwise move them further ahead, and out of a point-in-time restore. In return, the bound is
+/// written up to ten times a second while a fast client clock keeps ballots in the future.
 const PAST_BALLOT_MICROS: u64 = 200_000;
 
 /// A failure to read or write the upper bound on promised ballots.
@@ -23,8 +27,16 @@ pub(crate) enum PromiseBoundError {
     #[error(transparent)]
     Blob(#[from] BlobError),
     /// The file does not contain a bound.
-    #[error("the file {BLOB} is corrupt")]
-    Corrupt,
+    #[error("the file {0} is corrupt")]
+    Corrupt(&'static str),
+}
+
+fn load<W: World>(world: &W, blob: &'static str) -> Result<u64, PromiseBoundError> {
+    let Some(bytes) = world.load_blob(blob)? else {
+        return Ok(0);
+    };
+    let micros = <[u8; 8]>::try_from(&bytes[..]).map_err(|_| PromiseBoundError::Corrupt(blob))?;
+    Ok(u64::from_be_bytes(micros))
 }
 
 /// The durable upper bound on promised ballots.
@@ -33,7 +45,8 @@ pub(super) struct PromiseBound {
     /// The durable bound in microseconds since 1970.
     durable: AtomicU64,
     at_start: u64,
-    /// Held while the blob is written.
+    moved_at_start: u64,
+    /// Held while a blob is written.
     write_lock: tokio::sync::Mutex<()>,
 }
 
@@ -42,16 +55,11 @@ impl PromiseBound {
     const AHEAD_MICROS_MAX: u64 = 12_000_000;
 
     pub(super) fn open<W: World>(world: &W) -> Result<Self, PromiseBoundError> {
-        let durable = match world.load_blob(BLOB)? {
-            None => 0,
-            Some(bytes) => {
-                let micros = <[u8; 8]>::try_from(&bytes[..]);
-                u64::from_be_bytes(micros.map_err(|_| PromiseBoundError::Corrupt)?)
-            }
-        };
+        let durable = load(world, BLOB)?;
         Ok(Self {
             durable: AtomicU64::new(durable),
             at_start: durable,
+            moved_at_start: load(world, OUTCOMES_BLOB)?,
             write_lock: tokio::sync::Mutex::new(()),
         })
     }
@@ -63,6 +71,30 @@ impl PromiseBound {
     /// Returns the bound on the promises of earlier runs.
     pub(super) const fn at_start(&self) -> u64 {
         self.at_start
+    }
+
+    /// Returns the time that an earlier run has last passed to [`Self::store_moved`].
+    pub(super) const fn moved_at_start(&self) -> u64 {
+        self.moved_at_start
+    }
+
+    /// Stores the latest time in a request id whose outcome may be known only to other nodes.
+    pub(super) async fn store_moved<W: World>(
+        &self,
+        replica: &LocalReplica<W>,
+        level: Level,
+        micros: u64,
+    ) -> Result<(), PromiseBoundError> {
+        if level < Level::OUTCOME_BOUND {
+            return Ok(());
+        }
+        let _guard = self.write_lock.lock().await;
+        let bytes = Bytes::copy_from_slice(&micros.to_be_bytes());
+        Ok(replica
+            .context
+            .world
+            .persist_blob(OUTCOMES_BLOB, bytes)
+            .await?)
     }
 
     pub(super) fn can_cover<W: World>(&self, replica: &LocalReplica<W>, micros: u64) -> bool {

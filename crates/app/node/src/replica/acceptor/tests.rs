@@ -257,3 +257,65 @@ fn outcome_horizon_is_correct_after_the_clock_is_corrected() {
         assert!(since >= first.micros);
     });
 }
+
+#[test]
+fn promise_outlasts_the_eviction_of_a_later_ballot_that_was_not_stored() {
+    for age in [Duration::ZERO, PROMISE_KEPT * 2] {
+        with_nodes(1, async |cluster| {
+            let instance = instance(cluster.create_table(1, DAY).id);
+            let node = cluster.node(1);
+            let acceptor = &node.replica().acceptor;
+            let (earlier, promised) = (ballot(&node, 0), ballot(&node, 10));
+            acceptor
+                .prepare(node.replica(), asked(&instance, promised))
+                .await
+                .unwrap();
+            // A prepare or a proposal whose write fails leaves this state.
+            acceptor.of(&instance, 0).lock().await.promised.0 = ballot(&node, 1_000_000_000);
+            cluster.sleep(age).await;
+            acceptor.lock().evict(
+                unix_micros(node.context()),
+                acceptor.promise_bound.durable(),
+            );
+            assert_eq!(acceptor.lock().promises.is_empty(), !age.is_zero());
+            let refused = acceptor
+                .prepare(node.replica(), asked(&instance, earlier))
+                .await;
+            assert!(matches!(refused, Err(Refusal::Preempted(_))), "{refused:?}");
+        });
+    }
+}
+
+#[test]
+fn outcome_of_a_future_id_stays_unknown_after_a_movement_and_a_restart() {
+    with_nodes(1, async |cluster| {
+        cluster.finalize();
+        let node = cluster.node(1);
+        let replica = node.replica();
+        let change = ballot(&node, 8_000_000).micros;
+        replica.acceptor.ranges_have_moved(replica).await.unwrap();
+        for acceptor in [&replica.acceptor, &Acceptor::open(node.world()).unwrap()] {
+            let since = acceptor.remembers_since(replica, &OutcomeCache::default(), change, false);
+            assert_eq!(since, change);
+        }
+    });
+}
+
+#[test]
+fn restart_during_a_movement_counts_as_its_end() {
+    with_nodes(2, async |cluster| {
+        cluster.finalize();
+        cluster.create_table(1, DAY);
+        let alter = "ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}";
+        let node = cluster.node(1);
+        node.replica()
+            .clear_gained(&cluster.changed(alter))
+            .await
+            .unwrap();
+        cluster.sleep(Duration::from_mins(1)).await;
+        let change = unix_micros(node.context());
+        let again = Acceptor::open(node.world()).unwrap();
+        let since = again.remembers_since(node.replica(), &OutcomeCache::default(), change, false);
+        assert_eq!(since, change);
+    });
+}
