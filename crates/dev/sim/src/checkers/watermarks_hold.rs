@@ -4,7 +4,7 @@
 use super::{Violation, full_scan};
 use crate::plan::NodeIndex;
 use quorate_data::memory::MemoryTable;
-use quorate_data::{DataReply, Mutation, PartitionData, RowDigest};
+use quorate_data::{DataReply, Mutation, PartitionData, RowDigest, partition};
 use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -114,7 +114,10 @@ impl WatermarkChecker {
                 }
                 both.keep(range);
                 let (has, lacks) = (seen(&held.entries), seen(&both));
-                if has != lacks && digest(table, &has) != digest(table, &lacks) {
+                if has != lacks
+                    && digest(table, &has) != digest(table, &lacks)
+                    && !are_equal_before_purging(table, &held.entries, &both)
+                {
                     self.violations.push(Violation {
                         guarantee: "watermarks hold",
                         what: format!(
@@ -132,6 +135,13 @@ impl WatermarkChecker {
     }
 }
 
+/// Compares tables with all their tombstones. Of a deletion that was sent twice, one copy becomes purgeable earlier.
+fn are_equal_before_purging(table: TableId, one: &MemoryTable, other: &MemoryTable) -> bool {
+    let command = full_scan(table, 0, Duration::ZERO);
+    let hash = |entries| partition::read(entries, &command).map(|reply| reply.digest(&command));
+    matches!((hash(one), hash(other)), (Ok(one), Ok(other)) if one == other)
+}
+
 /// Hashes partitions without the local deletion times of their tombstones. Those differ if a deletion was sent twice.
 fn digest(table: TableId, partitions: &[PartitionData]) -> RowDigest {
     let reply = DataReply {
@@ -145,11 +155,23 @@ fn digest(table: TableId, partitions: &[PartitionData]) -> RowDigest {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use quorate_data::{Entry, Row};
+    use quorate_data::{Entry, Row, Tombstone};
     use uuid::Uuid;
 
     fn host(number: u128) -> Process {
         (HostId(Uuid::from_u128(number)), 0)
+    }
+
+    fn deletion(deleted_at: i64, local_deletion_secs: u32) -> Bytes {
+        let deletion = Some(Tombstone {
+            deleted_at,
+            local_deletion_secs,
+        });
+        Row {
+            deletion,
+            ..Row::default()
+        }
+        .encode()
     }
 
     /// Returns data with one row for each key.
@@ -159,7 +181,7 @@ mod tests {
             let mut mutation = Mutation::new(TableId(Uuid::nil()), Epoch(1), Bytes::from(*key));
             mutation.entries.push(Entry {
                 suffix: Bytes::from_static(b"\x40\x38"),
-                fragment: Row::default().encode(),
+                fragment: deletion(1, 10),
             });
             entries.apply(&mutation);
         }
@@ -180,7 +202,7 @@ mod tests {
             key: Bytes::from(key),
             entries: vec![Entry {
                 suffix: Bytes::from_static(b"\x40\x38"),
-                fragment: Row::default().encode(),
+                fragment: deletion(1, 10),
             }],
         });
         partitions.collect()
@@ -199,6 +221,29 @@ mod tests {
         let now = |who| Some(holding(if who == host(1) { one } else { other }));
         watermark_checker.check(comparison, now, seen);
         watermark_checker.violations().len()
+    }
+
+    #[test]
+    fn purgeable_tombstone_counts_only_as_a_copy_of_the_same_deletion() {
+        let table = TableId(Uuid::nil());
+        let comparison = (host(1), table, TokenRange::FULL);
+        let command = full_scan(table, 10, Duration::ZERO);
+        for (deleted_at, violations) in [(1, 0), (0, 1)] {
+            let mut mutation = Mutation::new(table, Epoch(1), Bytes::from("a"));
+            mutation.entries.push(Entry {
+                suffix: Bytes::from_static(b"\x40\x38"),
+                fragment: deletion(deleted_at, 5),
+            });
+            let mut earlier = holding(&[]);
+            earlier.entries.apply(&mutation);
+            let held = BTreeMap::from([(host(1), holding(&["a"])), (host(2), earlier)]);
+            let mut checker = WatermarkChecker::default();
+            checker.begin(comparison, held.clone());
+            checker.end(comparison, host(2));
+            let seen = |entries: &_| partition::read(entries, &command).unwrap().partitions;
+            checker.check(comparison, |who| held.get(&who).cloned(), seen);
+            assert_eq!(checker.violations().len(), violations);
+        }
     }
 
     #[test]
