@@ -8,11 +8,33 @@
 
 use super::codec;
 use super::codec::ItemRef;
-use crate::CorruptFragment;
+use crate::{CellStateRef, CorruptFragment};
+use std::cmp::Ordering;
 use std::ops::BitOr;
 
 /// The number of timestamp slots. It is large enough that reordered writes to different rows rarely share a slot.
 const SLOTS: usize = 1 << 10;
+
+/// The start of a value of Paxos state: its proposer, and whether it is decided. It decides between equal timestamps.
+type TieBreak = [u8; 17];
+/// The largest [`TieBreak`]. It stands for an unknown value, which no write can be shown to beat.
+const UNBEATEN: TieBreak = [u8::MAX; 17];
+
+/// Returns the start of the value, if a fragment consists of one plain cell.
+fn tie_break_of(fragment: &[u8]) -> Option<TieBreak> {
+    let (head, mut items) = codec::open(fragment).ok()?;
+    let ItemRef::Cell(cell) = items.next().ok()?? else {
+        return None;
+    };
+    let is_alone =
+        head.liveness.is_none() && head.deletion.is_none() && items.next().ok()?.is_none();
+    match cell.state {
+        CellStateRef::Live(value) if is_alone && cell.path.is_none() => {
+            value.first_chunk().copied()
+        }
+        _ => None,
+    }
+}
 
 /// A bit set of the parts of a row that were written: the liveness, and each of the first 62 columns as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +117,12 @@ impl Version {
         Ok(version)
     }
 
+    /// Returns whether the version replaces everything older in these columns.
+    const fn covers(self, columns: ColumnSet) -> bool {
+        self.deletes_row
+            || !self.columns.include(ColumnSet::OTHERS) && self.columns.include(columns)
+    }
+
     fn add(&mut self, column: ColumnSet, timestamp: i64) {
         self.columns = self.columns | column;
         self.oldest = self.oldest.min(timestamp);
@@ -139,6 +167,8 @@ pub struct Versions {
     newest: i64,
     /// The upper bound for the rows in each slot. Empty until the first write.
     slots: Vec<i64>,
+    /// For each slot, an upper bound on the values that have its newest timestamp. Empty if none is known.
+    ties: Vec<TieBreak>,
 }
 
 impl Versions {
@@ -152,6 +182,7 @@ impl Versions {
             columns,
             newest,
             slots: Vec::new(),
+            ties: Vec::new(),
         }
     }
 
@@ -165,6 +196,42 @@ impl Versions {
     /// Like [`Versions::note`], but also returns the timestamps that show whether the write may be superseded.
     /// `version` is `None` for a corrupt fragment.
     pub fn record(&mut self, row: u32, version: Option<Version>) -> NotedWrite {
+        self.ties.clear();
+        self.record_in_slot(row, version)
+    }
+
+    /// Like [`Versions::note`], for Paxos state. The writes of one ballot and of its continuation have the same
+    /// timestamp, so a write also overwrites if its value wins the tie. `version` is the summary of `fragment`.
+    #[must_use]
+    pub fn note_paxos_state(
+        &mut self,
+        row: u32,
+        fragment: &[u8],
+        version: Option<Version>,
+    ) -> bool {
+        self.ties.resize(SLOTS, UNBEATEN);
+        let columns = self.columns;
+        let noted = self.record_in_slot(row, version);
+        let (Some(version), Some(tie)) = (version, self.ties.get_mut(row as usize % SLOTS)) else {
+            return false;
+        };
+        let own = tie_break_of(fragment);
+        match version.newest.cmp(&noted.previous) {
+            Ordering::Less => false,
+            Ordering::Equal => {
+                let wins = own.is_some_and(|own| own > *tie);
+                *tie = own.unwrap_or(UNBEATEN).max(*tie);
+                wins && version.covers(columns)
+            }
+            Ordering::Greater => {
+                *tie = own.unwrap_or(UNBEATEN);
+                noted.overwrites
+            }
+        }
+    }
+
+    #[inline]
+    fn record_in_slot(&mut self, row: u32, version: Option<Version>) -> NotedWrite {
         let Some(version) = version else {
             *self = Self::UNKNOWN;
             return NotedWrite::UNKNOWN;
@@ -175,10 +242,8 @@ impl Versions {
         let Some(newest) = self.slots.get_mut(row as usize % SLOTS) else {
             return NotedWrite::UNKNOWN;
         };
-        let covers_all_columns = version.deletes_row
-            || !version.columns.include(ColumnSet::OTHERS) && version.columns.include(self.columns);
         let noted = NotedWrite {
-            overwrites: covers_all_columns && version.oldest > *newest,
+            overwrites: version.covers(self.columns) && version.oldest > *newest,
             oldest: version.oldest,
             previous: *newest,
         };
@@ -223,7 +288,7 @@ mod tests {
     use super::*;
     use crate::fragment::samples::{any_row, at_path, deleted, insert, live, tombstone, update};
     use crate::reconcile::merge_or_quarantine;
-    use crate::{ColumnId, Row};
+    use crate::{CellState, ColumnId, Row};
     use proptest::collection::vec;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
@@ -310,6 +375,74 @@ mod tests {
         fn detected_overwrite_equals_merge_result(rows in history(), stops_at in 0usize..30) {
             replaced(&rows, stops_at);
         }
+    }
+
+    /// Returns Paxos state whose value has `tie` in its 17th byte and `rest` after it.
+    fn paxos_state(column: u16, at: i64, tie: u8, rest: u8) -> Row {
+        let mut cell = live(column, at, b"");
+        cell.state = CellState::Live([&[7; 16][..], &[tie, rest]].concat().into());
+        update([cell])
+    }
+
+    /// Generates Paxos state with many equal timestamps. Some has a promise, or belongs to a datacenter.
+    fn any_paxos_state(at: i64) -> impl Strategy<Value = Row> {
+        (at..at + 2, 0u8..4, any::<u8>(), 0u8..60).prop_map(|(at, tie, rest, kind)| {
+            let mut state = paxos_state(u16::from(kind == 0), at, tie, rest);
+            match kind {
+                1 => state.cells[0].path = Some(bytes::Bytes::from_static(b"dc")),
+                2 => state.cells.extend(paxos_state(1, at - 1, tie, rest).cells),
+                3 => state.cells[0] = live(0, at, b"short"),
+                _ => {}
+            }
+            state
+        })
+    }
+
+    /// Like [`replaced`], for Paxos state. Returns which writes are overwrites.
+    fn replaced_states(states: &[(u32, Row)], stops_at: usize) -> Vec<bool> {
+        let mut store: BTreeMap<u32, Vec<u8>> = BTreeMap::new();
+        let mut versions = Versions::NONE;
+        let mut overwrites = Vec::new();
+        for (number, (row, state)) in states.iter().enumerate() {
+            let fragment = state.encode();
+            let before = store.get(row).map(Vec::as_slice);
+            let merged = merge_or_quarantine(before, std::iter::once(&fragment[..]));
+            if number == stops_at {
+                // The state arrives in an ingested file.
+                let mut ingested = Versions::NONE;
+                let _ = ingested.note(0, &fragment);
+                versions.include(&ingested);
+            } else if versions.note_paxos_state(*row, &fragment, Version::of(&fragment).ok()) {
+                assert_eq!(merged, fragment, "{state:?} after {before:?}");
+                overwrites.push(true);
+            }
+            overwrites.resize(number + 1, false);
+            store.insert(*row, merged);
+        }
+        overwrites
+    }
+
+    proptest! {
+        #[test]
+        fn detected_overwrite_of_paxos_state_equals_merge_result(
+            states in Vec::from_iter((0i64..24).map(|at| (
+                prop::sample::select(vec![0, 1, SLOTS as u32]),
+                any_paxos_state(at / 4),
+            ))),
+            stops_at in 0usize..30,
+        ) {
+            replaced_states(&states, stops_at);
+        }
+    }
+
+    #[test]
+    fn paxos_state_overwrites_if_it_wins_the_tie() {
+        let states = [(5, 0), (5, 1), (5, 1), (5, 0), (5, 2), (4, 3), (6, 0)]
+            .map(|(at, tie)| (0, paxos_state(0, at, tie, 0)));
+        assert_eq!(
+            replaced_states(&states, usize::MAX),
+            [true, true, false, false, true, false, true]
+        );
     }
 
     fn whole(at: i64) -> Row {

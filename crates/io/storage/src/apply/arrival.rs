@@ -41,10 +41,11 @@ impl AllVersions {
             }
         } else if kind == Some(EntryKind::PaxosState.byte()) {
             Arrival {
-                overwrites: self
-                    .paxos_states
-                    .record(parsed.hash, parsed.version)
-                    .overwrites,
+                overwrites: self.paxos_states.note_paxos_state(
+                    parsed.hash,
+                    &entry.fragment,
+                    parsed.version,
+                ),
                 may_lose: false,
             }
         } else {
