@@ -32,7 +32,7 @@ pub(crate) fn spawn(state: Arc<State>, writer: LogWriter<ApplySink>) -> io::Resu
             while signal.wait(Duration::from_hours(1)) && signal.pause(pause) {
                 let begun = Instant::now();
                 read_samples(&state);
-                pause = (begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+                pause = pause_after(begun.elapsed());
                 if let Err(error) = filters.update(&state, &writer) {
                     tracing::debug!(%error, "failed to change a memtable filter");
                 }
@@ -50,6 +50,11 @@ pub(crate) fn spawn(state: Arc<State>, writer: LogWriter<ApplySink>) -> io::Resu
                 }
             }
         })
+}
+
+/// Returns the pause before the next round, given the time that reading the samples took.
+fn pause_after(reading: Duration) -> Duration {
+    (reading * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 fn read_samples(state: &State) {
@@ -82,4 +87,15 @@ fn run_queued(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), Engine
         )?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_grows_with_the_reading_time_up_to_a_minute() {
+        let pauses = [0, 1, 3_600].map(|secs| pause_after(Duration::from_secs(secs)).as_millis());
+        assert_eq!(pauses, [100, 20_000, 60_000]);
+    }
 }
