@@ -98,7 +98,8 @@ pub use settings::{
 };
 pub use snapshot_copy::SnapshotCopy;
 pub use system_tables::{
-    BATCHES_VALUE, batches_table, batches_table_id, markers_table, markers_table_id, system_tables,
+    BATCHES_VALUE, MARKERS_VALUE, batches_table, batches_table_id, markers_table, markers_table_id,
+    system_tables,
 };
 pub use timeline::{Lineage, Timeline, TimelineCause, TimelineId};
 pub use transactions::{Drain, DrainChange, DrainStep, Period, TransactionMetadata};

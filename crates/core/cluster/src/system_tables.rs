@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The column of [`batches_table`] that holds the batch. The value of a marker has the same ID.
+/// The column of [`batches_table`] that holds the batch.
 pub const BATCHES_VALUE: ColumnId = ColumnId(1);
+/// The column of [`markers_table`] that names the partition.
+pub const MARKERS_VALUE: ColumnId = ColumnId(2);
 
 /// The id of [`batches_table`]: the same on every node, since nodes write to each other's.
 pub const fn batches_table_id() -> TableId {
@@ -18,7 +20,7 @@ pub const fn batches_table_id() -> TableId {
 
 /// Returns the batch log table, which holds logged batches until their coordinators have finished them.
 pub fn batches_table() -> Arc<TableSchema> {
-    local_table(batches_table_id(), "batches")
+    local_table(batches_table_id(), "batches", None)
 }
 
 /// The id of [`markers_table`].
@@ -28,11 +30,11 @@ pub const fn markers_table_id() -> TableId {
 
 /// Returns the table that lists this node's partitions with a lock or a commit record.
 pub fn markers_table() -> Arc<TableSchema> {
-    local_table(markers_table_id(), "transaction_markers")
+    local_table(markers_table_id(), "transaction_markers", Some("number"))
 }
 
-/// Returns a table that maps blobs to blobs.
-fn local_table(id: TableId, name: &str) -> Arc<TableSchema> {
+/// Returns a table that maps blobs to blobs, with an optional clustering column.
+fn local_table(id: TableId, name: &str, clustering: Option<&str>) -> Arc<TableSchema> {
     let column = |name: &str| ColumnDefinition {
         name: name.to_owned(),
         cql_type: Scalar::Blob.into(),
@@ -44,9 +46,13 @@ fn local_table(id: TableId, name: &str) -> Arc<TableSchema> {
         id,
         keyspace: "system".to_owned(),
         name: name.to_owned(),
-        columns: vec![column("id"), column("value")],
+        columns: ["id", "value"]
+            .into_iter()
+            .chain(clustering)
+            .map(column)
+            .collect(),
         partition_key: vec!["id".to_owned()],
-        clustering: Vec::new(),
+        clustering: clustering.into_iter().map(str::to_owned).collect(),
         clustering_order: Vec::new(),
         // These rows are not replicated, so their tombstones may be purged at once.
         is_compact: false,
@@ -78,5 +84,14 @@ mod tests {
         );
         assert_eq!(table.options.gc_grace_seconds, 0);
         assert_eq!(table.id, batches_table_id());
+    }
+
+    #[test]
+    fn markers_table_has_its_value_column() {
+        let table = markers_table();
+        assert_eq!(
+            table.column("value").map(|column| column.id),
+            Some(MARKERS_VALUE)
+        );
     }
 }

@@ -36,5 +36,5 @@ mod tests;
 
 pub use call::{Call, Failure, Replies, Reply};
 pub use coordinator::{Action, Coordinator, Member, Outcome};
-pub use markers::{Marker, MarkerSet};
+pub use markers::{Cleanup, Marker, MarkerCopy, MarkerSet};
 pub use resolver::Resolver;

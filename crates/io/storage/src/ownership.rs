@@ -26,6 +26,7 @@ pub const BLOBS: &[&str] = &[
     "leaving",
     "lineage",
     "losses",
+    "markers",
     "metadata-log",
     "metadata-state",
     "movement",

@@ -27,7 +27,7 @@ pub(crate) struct Markers {
     set: Mutex<MarkerSet<Uuid>>,
     /// Whether the stored markers have been loaded, and none was lost since.
     is_complete: AtomicBool,
-    /// Notified when a marker is added.
+    /// Notified when the first marker after a cleanup is added.
     pub(crate) added: Notify,
 }
 

@@ -1,7 +1,8 @@
 //! Keeps a *marker* for each partition whose Paxos state has a lock or a commit record. Markers let a node find
 //! abandoned transactions and confirm a drain without scanning its tables.
 //!
-//! A marker is stored in a node-local table under a random key, so that a deletion never covers a later marker.
+//! Markers are stored in a node-local table, where each group is a partition with a random key. A deletion therefore
+//! never covers a later marker.
 //!
 //! # Invariants
 //!
@@ -12,22 +13,26 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::world::random_bytes;
 use bytes::Bytes;
-use quorate_cluster::{BATCHES_VALUE, markers_table_id};
+use futures_util::future::{join_all, try_join_all};
+use quorate_cluster::{MARKERS_VALUE, markers_table_id};
 use quorate_data::key::{header_suffix, row_suffix};
 use quorate_data::paxos_state::{Accepted, PaxosInstance, TransactionState, proposals_in};
 use quorate_data::{
-    Cell, CellState, EncodedMutation, Mutation, PartitionData, ReadCommand, ReadTarget, Row,
+    Cell, CellState, EncodedMutation, Entry, Mutation, PartitionData, ReadCommand, ReadTarget, Row,
     Tombstone,
 };
 use quorate_engine::{DiskAdmission, Engine, EngineError};
+use quorate_transaction::{Marker, MarkerCopy};
 use quorate_types::sync::lock;
 use quorate_types::{Ballot, Epoch, NowInSeconds, TableId, Token, TokenRange};
+use quorate_value::ordered::encode_blob_escaped;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use uuid::Uuid;
 
-/// The key of the row which says that markers were lost, and that the tables must be scanned for them.
-const INCOMPLETE: Uuid = Uuid::nil();
-/// The number of partitions in one page of a scan.
+/// The blob that is not empty while markers may be missing, so that the tables must be scanned for them.
+const INCOMPLETE_BLOB: &str = "markers";
+/// The number of rows in one page of a scan.
 const PAGE_ROWS: u32 = 1_024;
 
 type Completion = Box<dyn FnOnce(Result<(), EngineError>) + Send>;
@@ -88,19 +93,17 @@ impl MarkerUpdate {
         }
     }
 
-    /// Opens the marker if the proposal has a lock or record. Returns its key if it must be stored.
-    fn open<W: World>(&self, context: &NodeContext<W>) -> Option<Uuid> {
+    /// Opens the marker if the proposal has a lock or record. Returns the key of its copy if that must be stored.
+    fn open<W: World>(&self, context: &NodeContext<W>) -> Option<MarkerCopy<Uuid>> {
         if !self.is_open() {
             return None;
         }
         let now = context.now();
         let mut markers = context.markers.lock();
-        let marker = markers.entry(self.partition.clone(), now, || {
+        markers.open(self.partition.clone(), &self.proposal, now, || {
             context.markers.added.notify_one();
-            Uuid::from_bytes(random_bytes(&context.world))
-        });
-        marker.on_open_proposal(&self.proposal, now);
-        (!marker.is_durable).then_some(marker.key)
+            new_group(context)
+        })
     }
 
     /// Returns the ballot that closes the marker once the proposal is stored.
@@ -109,12 +112,14 @@ impl MarkerUpdate {
     }
 
     /// Records that the proposal has been stored, together with the marker `stored` if it needed one.
-    fn on_stored<W: World>(&self, context: &NodeContext<W>, stored: Option<Uuid>) {
+    fn on_stored<W: World>(&self, context: &NodeContext<W>, stored: Option<MarkerCopy<Uuid>>) {
         if stored.is_none() && self.closing_ballot().is_none() {
             return;
         }
         if let Some(marker) = context.markers.lock().get_mut(&self.partition) {
-            marker.is_durable |= stored == Some(marker.key);
+            if let Some(copy) = &stored {
+                marker.on_stored(copy);
+            }
             if let Some(ballot) = self.closing_ballot() {
                 marker.on_closed(ballot);
             }
@@ -129,14 +134,14 @@ impl MarkerUpdate {
         on_complete: Completion,
     ) {
         let context = replica.context.clone();
-        let key = self.open(&context);
-        let marker = key.map(|key| marker_row(key, Some(&self.partition)));
-        let finish: Completion = Box::new(move |stored| {
+        let copy = self.open(&context);
+        let marker = copy.map(|copy| marker_row(copy, &self.partition));
+        let finish = move |stored: Result<(), EngineError>| {
             if stored.is_ok() {
-                self.on_stored(&context, key);
+                self.on_stored(&context, copy);
             }
             on_complete(stored);
-        });
+        };
         let world = &replica.context.world;
         let Some(marker) = marker else {
             return world.apply_with_callback(mutation, |stored, _| finish(stored));
@@ -161,20 +166,28 @@ impl MarkerUpdate {
     }
 }
 
+fn new_group<W: World>(context: &NodeContext<W>) -> Uuid {
+    Uuid::from_bytes(random_bytes(&context.world))
+}
+
 /// Returns the mutation that stores a marker. Its value is the partition's table ID and key.
-fn marker_row(key: Uuid, partition: Option<&PaxosInstance>) -> Mutation {
-    let value = partition.map(|one| [one.table.0.as_bytes(), &one.key[..]].concat());
+fn marker_row(copy: MarkerCopy<Uuid>, partition: &PaxosInstance) -> Mutation {
+    let value = [partition.table.0.as_bytes(), &partition.key[..]].concat();
     let row = Row {
         cells: vec![Cell {
-            column: BATCHES_VALUE,
+            column: MARKERS_VALUE,
             path: None,
             timestamp: 1,
-            state: CellState::Live(value.unwrap_or_default().into()),
+            state: CellState::Live(value.into()),
         }],
         ..Row::default()
     };
-    let mut mutation = empty_mutation(key);
-    mutation.insert(row_suffix(&[0x38]), &row);
+    // Ascending keys are the cheapest to insert into a memtable.
+    let mut clustering = vec![0x40];
+    encode_blob_escaped(&copy.number.to_be_bytes(), &mut clustering);
+    clustering.push(0x38);
+    let mut mutation = empty_mutation(copy.group);
+    mutation.insert(row_suffix(&clustering), &row);
     mutation
 }
 
@@ -186,18 +199,16 @@ fn empty_mutation(key: Uuid) -> Mutation {
     )
 }
 
-/// Returns the key and the partition of a stored marker, unless it is deleted.
-fn read_marker(stored: &PartitionData) -> Option<(Uuid, Option<PaxosInstance>)> {
-    let row = Row::decode(&stored.entries.last()?.fragment).ok()?;
-    let CellState::Live(value) = &row.cells.first()?.state else {
+/// Returns the partition that a stored marker names, unless the entry is a tombstone.
+fn read_marker(entry: &Entry) -> Option<PaxosInstance> {
+    let CellState::Live(value) = Row::decode(&entry.fragment).ok()?.cells.pop()?.state else {
         return None;
     };
-    let partition = value.first_chunk().map(|table: &[u8; 16]| PaxosInstance {
+    value.first_chunk().map(|table: &[u8; 16]| PaxosInstance {
         table: TableId(Uuid::from_bytes(*table)),
         key: value.slice(table.len()..),
         datacenter: None,
-    });
-    Some((Uuid::from_slice(&stored.key).ok()?, partition))
+    })
 }
 
 /// Loads, checks and deletes the stored markers.
@@ -209,25 +220,28 @@ impl<W: World> MarkerStore<'_, W> {
         let (context, engine) = (self.0, self.0.engine());
         if has_lost_writes || engine.corrupt_tables().contains(&markers_table_id()) {
             context.markers.set_complete(false);
+            // Without this blob, a crash after the next step would leave an empty table that looks complete.
+            self.set_incomplete(true).await?;
             engine.discard(markers_table_id()).await?;
-            engine.apply(marker_row(INCOMPLETE, None).into()).await?;
-            context.markers.lock().forget_durability();
+            context.markers.lock().forget_durability(new_group(context));
         }
-        let mut needs_scan = false;
+        let mut groups = BTreeMap::new();
         let mut pages = Pages::new(markers_table_id(), ReadTarget::Range(TokenRange::FULL));
         while let Some(page) = pages.next(context).await? {
             let (mut markers, now) = (context.markers.lock(), context.now());
-            for (key, partition) in page.iter().filter_map(read_marker) {
-                match partition {
-                    Some(partition) => {
-                        let marker = markers.entry(partition, now, || key);
-                        marker.is_durable |= marker.key == key;
-                    }
-                    None => needs_scan = true,
+            for stored in &page {
+                let Ok(group) = Uuid::from_slice(&stored.key) else {
+                    continue;
+                };
+                for partition in stored.entries.iter().filter_map(read_marker) {
+                    markers.on_loaded(partition, group, now);
+                    *groups.entry(group).or_default() += 1;
                 }
             }
         }
-        if needs_scan {
+        context.markers.lock().on_groups_loaded(groups);
+        let incomplete = context.world.load_blob(INCOMPLETE_BLOB);
+        if incomplete.map_or(true, |blob| blob.is_some_and(|bytes| !bytes.is_empty())) {
             tracing::warn!(
                 "markers of transactions may have been lost; scanning the transactional tables for locks"
             );
@@ -237,11 +251,16 @@ impl<W: World> MarkerStore<'_, W> {
                     scanned => scanned?,
                 }
             }
-            // A later scan stores this row again only after it has emptied the table.
-            self.delete(vec![INCOMPLETE]).await?;
+            self.set_incomplete(false).await?;
         }
         context.markers.set_complete(true);
         Ok(())
+    }
+
+    async fn set_incomplete(&self, is_incomplete: bool) -> Result<(), EngineError> {
+        let bytes = Bytes::from_static(if is_incomplete { &[1] } else { &[] });
+        let stored = self.0.world.persist_blob(INCOMPLETE_BLOB, bytes).await;
+        stored.map_err(|error| EngineError::Io(error.to_string()))
     }
 
     /// Updates the marker of a partition from its stored state. An old proposal that a hint has delivered late opens a
@@ -267,34 +286,46 @@ impl<W: World> MarkerStore<'_, W> {
                 let Some(update) = MarkerUpdate::of(context, &state) else {
                     continue;
                 };
-                let key = update.open(context);
-                if let Some(key) = key {
-                    let row = marker_row(key, Some(&update.partition));
+                let copy = update.open(context);
+                if let Some(copy) = copy {
+                    let row = marker_row(copy, &update.partition);
                     context.engine().apply(row.into()).await?;
                 }
-                update.on_stored(context, key);
+                update.on_stored(context, copy);
             }
         }
         Ok(())
     }
 
-    /// Removes the markers that are closed, and those of partitions that this node no longer replicates.
+    /// Removes the markers that are closed, and those of partitions that this node no longer replicates. Deletes
+    /// the groups that are no longer needed.
     pub(crate) async fn remove_obsolete(&self) -> Result<(), EngineError> {
         let (context, me) = (self.0, self.0.me());
-        let keys = {
+        let cleanup = {
             let mut markers = context.markers.lock();
             // Metadata that is read under the lock is at least as new as every marker.
             let metadata = context.current_metadata();
-            markers.remove_where(|partition, marker| {
+            let is_obsolete = |partition: &PaxosInstance, marker: &Marker<Uuid>| {
                 let replicas =
                     || metadata.replicas_in(partition.table, Token::of_key(&partition.key));
                 !marker.is_open() || !replicas().is_some_and(|replicas| replicas.contains(me))
-            })
+            };
+            markers.begin_cleanup(is_obsolete, || new_group(context))
         };
-        self.delete(keys).await
+        self.delete(&cleanup.unused).await?;
+        for page in cleanup.moving.chunks(PAGE_ROWS as usize) {
+            let moves = page.iter().map(async |(partition, copy)| {
+                let row = marker_row(*copy, partition);
+                context.engine().apply(row.into()).await?;
+                context.markers.lock().on_moved(partition, copy.group);
+                Ok::<_, EngineError>(())
+            });
+            try_join_all(moves).await?;
+        }
+        Ok(())
     }
 
-    async fn delete(&self, keys: Vec<Uuid>) -> Result<(), EngineError> {
+    async fn delete(&self, groups: &[Uuid]) -> Result<(), EngineError> {
         let row = Row {
             deletion: Some(Tombstone {
                 deleted_at: 2,
@@ -302,13 +333,19 @@ impl<W: World> MarkerStore<'_, W> {
             }),
             ..Row::default()
         };
-        for group in keys.chunks(PAGE_ROWS as usize) {
-            let deletions = group.iter().map(|key| {
-                let mut mutation = empty_mutation(*key);
+        for page in groups.chunks(PAGE_ROWS as usize) {
+            let deletions = page.iter().map(async |group| {
+                let mut mutation = empty_mutation(*group);
                 mutation.insert(header_suffix(), &row);
-                self.0.engine().apply(mutation.into())
+                self.0.engine().apply(mutation.into()).await?;
+                self.0.markers.lock().on_deleted(*group);
+                Ok(())
             });
-            futures_util::future::try_join_all(deletions).await?;
+            // Wait for all, so that no deletion is still queued when the next load reads its group.
+            join_all(deletions)
+                .await
+                .into_iter()
+                .collect::<Result<(), EngineError>>()?;
         }
         Ok(())
     }
