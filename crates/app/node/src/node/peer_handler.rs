@@ -500,7 +500,7 @@ impl<W: World> PeerHandler<W> {
                 Err(failure) => failed(failure),
             },
             PeerRequest::Lwt(message) => {
-                let reply = Box::pin(self.lwt.handle_lwt_message(from, message)).await;
+                let reply = self.lwt.handle_lwt_message(from, &message).await;
                 self.context.lag.account_for_write_from(from);
                 reply.map_or_else(failed, |reply| PeerReply::Lwt(reply.encode()))
             }

@@ -8,8 +8,8 @@
 //!
 //! * **RA1** A promise is sent only if its ballot is below the durable promise bound or is stored in the Paxos state.
 //! * **RA2** The Paxos state is read before the rows, so the rows are never older than it.
-//! * **RA3** An accepted proposal is durable before it is acknowledged, and the write completes even if the caller is
-//!   dropped.
+//! * **RA3** An accepted proposal is durable before it is acknowledged. The partition's next message waits for its write,
+//!   even if the caller is dropped.
 //! * **RA4** No ballot before a repair watermark is promised, because its state could be purged without a repair.
 
 mod promise_bound;
@@ -18,7 +18,6 @@ mod stored;
 use super::LocalReplica;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::detach_on_drop::DetachOnDrop;
 use crate::replica::admission::AdmittedPlan;
 use bytes::Bytes;
 use promise_bound::PromiseBound;
@@ -26,7 +25,7 @@ pub(crate) use promise_bound::PromiseBoundError;
 use quorate_cluster::{Access, Metadata};
 use quorate_data::paxos_state::{LwtOutcome, LwtOutcomes, PaxosInstance, RequestId, write_promise};
 use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand};
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::{DiskAdmission, Engine, EngineError};
 use quorate_lwt::OutcomeCache;
 use quorate_lwt::continuation::successor;
 use quorate_paxos::partition::{Preempted, Promised};
@@ -38,6 +37,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 pub(crate) use stored::decided_entries;
 use stored::{StoredState, read_state};
+use tokio::sync::oneshot;
 use uuid::Uuid;
 
 /// The age at which a promise is evicted from memory. No ballot at or below it is promised afterwards.
@@ -409,7 +409,8 @@ impl Acceptor {
         if replica.context.cluster.has_moved_away(&mutation) {
             return Err(Refusal::Stale(replica.context.me()));
         }
-        apply(replica, mutation.into()).await
+        let applied = replica.apply_here(mutation.into()).await;
+        applied.map_err(|error| refusal_of(replica, error))
     }
 
     /// Accepts a proposal and applies its mutation, unless a higher ballot was promised.
@@ -421,37 +422,34 @@ impl Acceptor {
         mutation: EncodedMutation,
     ) -> Result<(), Refusal> {
         let promise_lock = self.of(&instance, unix_micros(&replica.context));
-        let is_feed_log = instance.table.is_feed_log();
-        let accept = {
-            let replica = replica.clone();
-            async move {
-                let mut partition = promise_lock.lock().await;
-                let promised = &mut partition.promised;
-                let admitted = admit(&replica, &instance, mutation.epoch)?;
-                let accepted = if promised.is_of(ballot) || successor(promised.0) == Some(ballot) {
-                    Ballot::NONE
-                } else {
-                    let paxos_state = read_state(&replica, &instance).await?.state;
-                    // There must be no await between admitting and applying. View builds rely on this.
-                    admit(&replica, &instance, mutation.epoch)?;
-                    promised.0 = promised.0.max(paxos_state.promised);
-                    paxos_state.accepted_ballot()
-                };
-                promised.propose(accepted, ballot)?;
-                apply(&replica, mutation).await?;
-                if replica.is_still_valid(admitted) {
-                    Ok(())
-                } else {
-                    Err(Refusal::Stale(replica.context.me()))
-                }
-            }
+        let mut partition = promise_lock.lock_owned().await;
+        let promised = &mut partition.promised;
+        let admitted = admit(replica, &instance, mutation.epoch)?;
+        let accepted = if promised.is_of(ballot) || successor(promised.0) == Some(ballot) {
+            Ballot::NONE
+        } else {
+            // Boxed, so that the future of the usual case stays small.
+            let paxos_state = Box::pin(read_state(replica, &instance)).await?.state;
+            // There must be no await between admitting and applying. View builds rely on this.
+            admit(replica, &instance, mutation.epoch)?;
+            promised.0 = promised.0.max(paxos_state.promised);
+            paxos_state.accepted_ballot()
         };
-        // RA3: the next message must see the write that this one has started.
-        let accepted = DetachOnDrop::new(replica.context.world.clone(), accept).await;
-        accepted.unwrap_or_else(|| Err(Refusal::Failed("the node is stopping".to_owned())))?;
+        promised.propose(accepted, ballot)?;
+        let (applied_tx, applied_rx) = oneshot::channel();
+        replica.apply_here_then(mutation, DiskAdmission::Everything, move |applied| {
+            drop(partition); // RA3
+            // The caller may have been dropped.
+            drop(applied_tx.send(applied));
+        });
+        let applied = applied_rx.await.unwrap_or(Err(EngineError::Closed));
+        applied.map_err(|error| refusal_of(replica, error))?;
+        if !replica.is_still_valid(admitted) {
+            return Err(Refusal::Stale(replica.context.me()));
+        }
         // Later writes on this node must get later timestamps. The rows of a feed's log do not use the ballot, which is
         // in the future after a restart and would then disorder the writes to all tables.
-        if !is_feed_log {
+        if !instance.table.is_feed_log() {
             let micros = i64::try_from(ballot.micros).unwrap_or(i64::MAX);
             replica
                 .context
@@ -524,13 +522,11 @@ fn admit<W: World>(
     admitted.ok_or(Refusal::Stale(replica.context.me()))
 }
 
-async fn apply<W: World>(
-    replica: &Arc<LocalReplica<W>>,
-    mutation: EncodedMutation,
-) -> Result<(), Refusal> {
-    match replica.apply_here(mutation).await {
-        Err(EngineError::Stale(_)) => Err(Refusal::Stale(replica.context.me())),
-        applied => applied.map_err(failed),
+/// Returns the refusal for a write that has failed.
+fn refusal_of<W: World>(replica: &LocalReplica<W>, error: EngineError) -> Refusal {
+    match error {
+        EngineError::Stale(_) => Refusal::Stale(replica.context.me()),
+        error => failed(error),
     }
 }
 

@@ -6,11 +6,15 @@ use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::drain::{flush, is_drained};
 use crate::replica::acceptor::{Prepare, Refusal};
 use bytes::Bytes;
-use futures_util::future::{Either, select};
-use quorate_data::paxos_state::{Answer, LeaderRequest, Message, PaxosInstance, Promise, Reply};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Either, select};
+use quorate_data::paxos_state::{
+    self, Answer, LeaderRequest, Message, PaxosInstance, Promise, Propose, Reply,
+};
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_lwt::Voters;
 use quorate_types::{FailureReason, HostId};
+use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,89 +23,109 @@ use std::time::Duration;
 const CATCH_UP_DELAY: Duration = Duration::from_millis(100);
 
 impl<W: World> LwtService<W> {
-    /// Handles an LWT message from a peer.
-    pub(crate) async fn handle_lwt_message(
-        self: &Arc<Self>,
+    /// Handles an LWT message from a peer. Each kind has its own future, because their sizes differ widely.
+    pub(crate) fn handle_lwt_message<'s>(
+        self: &'s Arc<Self>,
         from: HostId,
-        message: Bytes,
-    ) -> Result<Reply, PeerFailure> {
-        let acceptor = self.replica.acceptor();
-        let message = Message::decode(&message).map_err(PeerFailure::corrupt)?;
-        let done = match message {
-            Message::Request(request) => {
+        message: &Bytes,
+    ) -> BoxFuture<'s, Result<Reply, PeerFailure>> {
+        let metadata_service = &self.metadata_service;
+        match Message::decode(message) {
+            Ok(Message::Request(request)) => async move {
                 if request.epoch > self.context.epoch()
                     && let Some(refusal) = Box::pin(catch_up(self, from, &request)).await
                 {
                     return Ok(Reply::Answer(refusal));
                 }
-                return Ok(Reply::Answer(self.serve_as_leader(request).await));
+                Ok(Reply::Answer(self.serve_as_leader(request).await))
             }
-            Message::IsRunning(attempt) => Ok(Reply::Verdict(self.attempts.is_running(attempt))),
-            Message::IsDrained {
+            .boxed(),
+            Ok(Message::Prepare(prepare)) => promise(self, from, prepare).boxed(),
+            Ok(Message::Propose(propose)) => accept(self, from, propose).boxed(),
+            Ok(Message::IsRunning(attempt)) => {
+                ready(Ok(Reply::Verdict(self.attempts.is_running(attempt)))).boxed()
+            }
+            Ok(Message::IsDrained {
                 tables,
                 epoch,
                 layout,
-            } => {
-                self.metadata_service
+            }) => async move {
+                metadata_service
                     .wait_for_plan_epoch(from, epoch, None)
                     .await?;
                 Ok(Reply::Verdict(is_drained(&self.context, &tables, layout)))
             }
-            Message::Flush(tables) => {
-                Box::pin(flush(&self.context, tables)).await;
-                Ok(Reply::Verdict(true))
-            }
-            Message::HasReplayed { table, epoch } => {
-                self.metadata_service
+            .boxed(),
+            Ok(Message::Flush(tables)) => flush(&self.context, tables)
+                .map(|()| Ok(Reply::Verdict(true)))
+                .boxed(),
+            Ok(Message::HasReplayed { table, epoch }) => async move {
+                metadata_service
                     .wait_for_plan_epoch(from, epoch, None)
                     .await?;
-                Box::pin(self.batch_replayer.has_replayed(table, epoch))
-                    .await
-                    .map(Reply::Verdict)
-                    .map_err(|error| Refusal::Failed(error.to_string()))
+                match self.batch_replayer.has_replayed(table, epoch).await {
+                    Ok(has_replayed) => Ok(Reply::Verdict(has_replayed)),
+                    Err(error) => reply_to(Refusal::Failed(error.to_string())),
+                }
             }
-            Message::Prepare(asked) => {
-                self.metadata_service
-                    .wait_for_plan_epoch(from, asked.epoch, None)
-                    .await?;
-                let reads = asked.reads.into_iter().map(ReadCommand::decode);
-                let prepare = Prepare {
-                    instance: asked.instance,
-                    epoch: asked.epoch,
-                    ballot: asked.ballot,
-                    knows: asked.knows,
-                    requests: asked.requests,
-                    reads: reads
-                        .collect::<Result<_, _>>()
-                        .map_err(PeerFailure::corrupt)?,
-                };
-                let promise = acceptor.prepare(&self.replica, prepare).await;
-                promise.map(|promise| {
-                    Reply::Promise(Promise {
-                        paxos_state: promise.paxos_state,
-                        last: promise.last,
-                        rows: promise.rows.iter().map(DataReply::encode).collect(),
-                        outcomes: promise.outcomes,
-                        remembers_since: promise.remembers_since,
-                    })
-                })
-            }
-            Message::Propose(asked) => {
-                let mutation = EncodedMutation::decode(asked.mutation)?;
-                self.metadata_service
-                    .wait_for_plan_epoch(from, mutation.epoch, None)
-                    .await?;
-                let accepted =
-                    acceptor.propose(&self.replica, asked.instance, asked.ballot, mutation);
-                accepted.await.map(|()| Reply::Accepted)
-            }
-        };
-        match done {
-            Ok(reply) => Ok(reply),
-            Err(Refusal::Preempted(ballot)) => Ok(Reply::Preempted(ballot)),
-            Err(Refusal::Stale(_)) => Err(PeerFailure::stale()),
-            Err(Refusal::Failed(why)) => Err(PeerFailure::new(FailureReason::Unknown, &why)),
+            .boxed(),
+            Err(corruption) => ready(Err(PeerFailure::corrupt(corruption))).boxed(),
         }
+    }
+}
+
+async fn promise<W: World>(
+    lwt: &LwtService<W>,
+    from: HostId,
+    message: paxos_state::Prepare,
+) -> Result<Reply, PeerFailure> {
+    lwt.metadata_service
+        .wait_for_plan_epoch(from, message.epoch, None)
+        .await?;
+    let reads = message.reads.into_iter().map(ReadCommand::decode);
+    let prepare = Prepare {
+        instance: message.instance,
+        epoch: message.epoch,
+        ballot: message.ballot,
+        knows: message.knows,
+        requests: message.requests,
+        reads: reads
+            .collect::<Result<_, _>>()
+            .map_err(PeerFailure::corrupt)?,
+    };
+    match lwt.replica.acceptor().prepare(&lwt.replica, prepare).await {
+        Ok(promise) => Ok(Reply::Promise(Promise {
+            paxos_state: promise.paxos_state,
+            last: promise.last,
+            rows: promise.rows.iter().map(DataReply::encode).collect(),
+            outcomes: promise.outcomes,
+            remembers_since: promise.remembers_since,
+        })),
+        Err(refusal) => reply_to(refusal),
+    }
+}
+
+async fn accept<W: World>(
+    lwt: &LwtService<W>,
+    from: HostId,
+    message: Propose,
+) -> Result<Reply, PeerFailure> {
+    let mutation = EncodedMutation::decode(message.mutation)?;
+    lwt.metadata_service
+        .wait_for_plan_epoch(from, mutation.epoch, None)
+        .await?;
+    lwt.replica
+        .acceptor()
+        .propose(&lwt.replica, message.instance, message.ballot, mutation)
+        .await
+        .map_or_else(reply_to, |()| Ok(Reply::Accepted))
+}
+
+fn reply_to(refusal: Refusal) -> Result<Reply, PeerFailure> {
+    match refusal {
+        Refusal::Preempted(ballot) => Ok(Reply::Preempted(ballot)),
+        Refusal::Stale(_) => Err(PeerFailure::stale()),
+        Refusal::Failed(why) => Err(PeerFailure::new(FailureReason::Unknown, &why)),
     }
 }
 
