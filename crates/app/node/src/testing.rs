@@ -68,6 +68,8 @@ pub(crate) enum CallFault {
     Delay(Duration),
     /// The request is not sent, because the queue for the peer is full.
     QueueFull,
+    /// The connection breaks before the request arrives.
+    Broken,
     /// The peer ignores the request, and replies as if to a claim that got no copy.
     NotForwarded,
 }
@@ -523,6 +525,7 @@ impl World for TestWorld {
             .and_then(|(faults, called)| faults(self.me, called.me(), &request));
         let transit = match fault {
             Some(CallFault::QueueFull) => return Either::Left(ready(Err(CallError::Overloaded))),
+            Some(CallFault::Broken) => return Either::Left(ready(Err(CallError::Broken))),
             Some(CallFault::NotForwarded) => {
                 return Either::Left(ready(Ok(Answered::new(header, PeerReply::NotForwarded))));
             }

@@ -87,7 +87,7 @@ pub type LwtOutcomes = Vec<(RequestId, LwtOutcome)>;
 pub struct Accepted {
     /// The proposal's ballot.
     pub ballot: Ballot,
-    /// Whether its rows are applied: a majority has accepted it, or it ends a committed transaction.
+    /// Whether its rows are applied: a majority has accepted it, or it only adds a lock or ends a committed transaction.
     pub is_decided: bool,
     /// The requests that were evaluated under this ballot.
     pub evaluated: LwtOutcomes,

@@ -2,11 +2,19 @@
 //!
 //! An acceptor that completes a quorum by accepting knows that the proposal is chosen, and so applies it at once.
 //! With three replicas, this saves the round trip for the commit.
+//!
+//! # Invariants
+//!
+//! * **TX4** A proposal that only adds a lock to chosen state is stored as decided before it is chosen. A later round may
+//!   build on the state with or without the lock, because a lock only delays requests until a resolver releases it. The
+//!   Lock is acknowledged only when it is chosen, and a repeated one proposes again.
 
 use crate::{RoundError, Voters};
 use quorate_cluster::Metadata;
 use quorate_data::Mutation;
-use quorate_data::paxos_state::{LeaderRequest, PaxosInstance, Proposal, Reply, RequestId, Step};
+use quorate_data::paxos_state::{
+    Accepted, LeaderRequest, PaxosInstance, Proposal, Reply, RequestId, RequestKind, Step,
+};
 use quorate_paxos::ProposeReply;
 use quorate_paxos::electorate::{Electorate, Verdict, Votes};
 use quorate_types::{Ballot, ConsistencyLevel, HostId, TableId, Token};
@@ -22,13 +30,19 @@ pub const STALE_VOTE: ProposeReply = ProposeReply::Reject {
 /// Determines which acceptors receive the proposal in its decided form, which applies its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AcceptPlan {
-    /// Whether the leader alone is a quorum.
+    /// Whether the leader gets that form, usually because it alone is a quorum.
     pub leader_applies: bool,
-    /// Whether each other replica forms a quorum with the leader.
+    /// Whether the other replicas get that form, usually because each forms a quorum with the leader.
     pub others_apply: bool,
 }
 
 impl AcceptPlan {
+    /// The plan of a round that [`only_locks`]. It saves the leader's second write, and the commit message.
+    pub const DECIDED_AT_ONCE: Self = Self {
+        leader_applies: true,
+        others_apply: true,
+    };
+
     /// Returns the plan of the leader `me`.
     pub fn new(voters: &Voters, me: HostId) -> Self {
         let is_quorum_with = |other| {
@@ -42,6 +56,19 @@ impl AcceptPlan {
             others_apply: hosts.filter(|host| *host != me).all(is_quorum_with),
         }
     }
+}
+
+/// Returns whether a round only adds a lock to chosen state (**TX4**). The arguments are its requests, and its
+/// [open changes](crate::Promises::open_changes). An open change counts even if it has no rows, because it may hold an
+/// abort bound that is not chosen.
+pub fn only_locks<'r>(
+    mut requests: impl Iterator<Item = &'r RequestKind>,
+    undecided: Option<&Accepted>,
+    lacking: Option<&Accepted>,
+) -> bool {
+    undecided.is_none()
+        && lacking.is_none()
+        && requests.all(|kind| matches!(kind.step(), Some(Step::Lock { .. })))
 }
 
 /// Returns the requests whose outcomes a proposal determines. They must be marked as proposed before it is
@@ -161,6 +188,7 @@ pub struct AcceptPhase<'r> {
     votes: Votes,
     /// The highest ballot with which a replica has rejected the proposal.
     preempted_by: Option<Ballot>,
+    has_failed_call: bool,
 }
 
 impl<'r> AcceptPhase<'r> {
@@ -173,6 +201,7 @@ impl<'r> AcceptPhase<'r> {
             ballot,
             votes,
             preempted_by: None,
+            has_failed_call: false,
         }
     }
 
@@ -191,7 +220,10 @@ impl<'r> AcceptPhase<'r> {
     /// Counts a replica's vote, and returns whether the replica has accepted. `None` means that it did not reply.
     /// It may then have accepted, so it counts for neither side.
     pub fn on_vote(&mut self, host: HostId, vote: Option<ProposeReply>) -> bool {
-        let Some(vote) = vote else { return false };
+        let Some(vote) = vote else {
+            self.has_failed_call = true;
+            return false;
+        };
         self.votes.count(host, self.ballot, vote);
         if let ProposeReply::Reject { promised, .. } = vote {
             self.preempted_by = self.preempted_by.max(Some(promised));
@@ -200,9 +232,9 @@ impl<'r> AcceptPhase<'r> {
         true
     }
 
-    /// Returns whether a replica has rejected the proposal.
-    pub const fn is_refused(&self) -> bool {
-        self.preempted_by.is_some()
+    /// Returns whether a replica has rejected the proposal or a call has failed, so that a new round could do better.
+    pub const fn has_setback(&self) -> bool {
+        self.preempted_by.is_some() || self.has_failed_call
     }
 
     /// Returns the error for a proposal that is not known to be chosen when the vote ends.
@@ -221,7 +253,7 @@ impl<'r> AcceptPhase<'r> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{ballot, host, voters, write};
+    use crate::test_support::{accepted, ballot, host, lock_step, voters, write};
 
     #[test]
     fn only_an_acceptor_that_completes_a_quorum_applies_at_once() {
@@ -268,11 +300,29 @@ mod tests {
     fn stale_vote_is_a_refusal_without_a_competitor() {
         let electorate = voters(3).electorate;
         let mut phase = AcceptPhase::new(&electorate, ballot(10, 1));
-        phase.on_vote(host(3), None);
-        assert!(!phase.is_refused());
+        assert!(!phase.has_setback());
         phase.on_vote(host(2), Some(STALE_VOTE));
-        assert!(phase.is_refused());
+        assert!(phase.has_setback());
         assert!(matches!(phase.failure(), RoundError::Failed(_)));
+    }
+
+    #[test]
+    fn failed_call_is_a_setback_but_no_refusal() {
+        let electorate = voters(3).electorate;
+        let mut phase = AcceptPhase::new(&electorate, ballot(10, 1));
+        phase.on_vote(host(3), None);
+        assert!(phase.has_setback());
+        assert_eq!(phase.is_chosen(), Ok(false));
+    }
+
+    #[test]
+    fn only_a_lock_on_chosen_state_is_decided_at_once() {
+        let (locking, writing) = (lock_step(1, true).kind, write(2).kind);
+        let open = accepted(5, false, 5);
+        assert!(only_locks([&locking].into_iter(), None, None));
+        assert!(!only_locks([&locking, &writing].into_iter(), None, None));
+        assert!(!only_locks([&locking].into_iter(), Some(&open), None));
+        assert!(!only_locks([&locking].into_iter(), None, Some(&open)));
     }
 
     #[test]

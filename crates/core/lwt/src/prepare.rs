@@ -60,6 +60,8 @@ pub struct PreparePhase<'r> {
     preempted_by: Option<Ballot>,
     /// The first error of a replica that was reached.
     unreadable: Option<String>,
+    /// Whether a call has broken or timed out.
+    has_lost_call: bool,
 }
 
 impl<'r> PreparePhase<'r> {
@@ -82,6 +84,7 @@ impl<'r> PreparePhase<'r> {
             promises: Vec::with_capacity(electorate.needed()),
             preempted_by: None,
             unreadable: None,
+            has_lost_call: false,
         };
         phase.promises.push(own);
         phase.check_newest()?;
@@ -120,18 +123,16 @@ impl<'r> PreparePhase<'r> {
             {
                 self.unreadable.get_or_insert(message);
             }
+            PrepareEvent::Failure(..) => self.has_lost_call = true,
             // `Idle` means here that the promises so far do not form a quorum of every replica set.
-            PrepareEvent::Idle
-            | PrepareEvent::Reply(..)
-            | PrepareEvent::InvalidReply
-            | PrepareEvent::Failure(..) => {}
+            PrepareEvent::Idle | PrepareEvent::Reply(..) | PrepareEvent::InvalidReply => {}
         }
         Ok(self.take(1))
     }
 
-    /// Returns whether a replica has promised a higher ballot.
-    pub const fn is_refused(&self) -> bool {
-        self.preempted_by.is_some()
+    /// Returns whether a replica has promised a higher ballot or a call was lost, so that a new round could do better.
+    pub const fn has_setback(&self) -> bool {
+        self.preempted_by.is_some() || self.has_lost_call
     }
 
     /// Returns whether the promises determine the status of each of the round's requests. A restarted replica has

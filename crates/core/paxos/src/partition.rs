@@ -26,7 +26,7 @@ use quorate_types::Ballot;
 pub struct Entry<C> {
     /// The ballot of the proposal.
     pub ballot: Ballot,
-    /// Whether a majority has accepted it, so that its rows are applied.
+    /// Whether its rows are applied, which usually requires that a majority has accepted it.
     pub is_decided: bool,
     /// The change, including earlier changes that it re-proposes.
     pub change: C,

@@ -6,9 +6,11 @@
 
 mod in_flight;
 mod receipt;
+mod votes;
 
-pub(crate) use in_flight::{InFlightWrite, PendingVotes};
+pub(crate) use in_flight::InFlightWrite;
 pub(crate) use receipt::combine_outcomes;
+pub(crate) use votes::ProposalVotes;
 
 use crate::World;
 use crate::context::NodeContext;
@@ -488,7 +490,7 @@ impl<W: World> Writer<W> {
         decided: EncodedMutation,
         since_millis: u64,
         datacenter: &Arc<str>,
-        accepting: PendingVotes,
+        votes: Option<&Arc<ProposalVotes>>,
     ) -> Result<(Arc<InFlightWrite<W>>, bool), RequestError> {
         let (metadata, token) = (&request.metadata, decided.token());
         let plan_at =
@@ -503,7 +505,7 @@ impl<W: World> Writer<W> {
             },
             mutation: decided,
             plan: plan.or_else(|_| plan_at(Requirement::Delivery))?,
-            kind: WriteKind::Decided(Arc::new(accepting)),
+            kind: WriteKind::Decided(votes.map(Arc::downgrade).unwrap_or_default()),
         };
         Ok((InFlightWrite::begin(self, request, planned), can_meet_level))
     }

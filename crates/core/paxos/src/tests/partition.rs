@@ -7,6 +7,8 @@
 //!
 //! A *continuation* follows the preceding ballot without a prepare phase, and is applied on acceptance. It may be seen
 //! before it is chosen, and must be seen afterwards.
+//!
+//! A *lock* adds no number. If it has nothing to re-propose, it is stored as decided before it is chosen.
 
 use crate::partition::{Entry, Promised, UnfinishedChanges};
 use crate::tests::ballot;
@@ -43,6 +45,10 @@ enum InjectedBug {
     ContinuesEarly,
     /// A continuation is accepted although a larger ballot is promised.
     ContinuesDespitePromise,
+    /// A lock is stored as decided although it re-proposes a change.
+    LocksAtOnce,
+    /// A lock is stored as decided without the changes that it should re-propose.
+    LocksWithoutChanges,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -82,6 +88,8 @@ struct Rules<'r> {
     leaders: &'r [usize],
     /// The request that continues the one before it.
     continuation: Option<usize>,
+    /// The request that is a lock.
+    lock: Option<usize>,
     bug: Option<InjectedBug>,
 }
 
@@ -242,7 +250,9 @@ impl World {
             };
             if may_ask && (asked.promised.propose(accepted, own_ballot).is_ok() || is_again) {
                 // With the proposer's own accept, the next one makes a majority.
-                asked.accept(request, change, at != leader);
+                let is_lock = rules.lock == Some(request);
+                let is_at_once = is_lock && (change == 0 || has_bug(InjectedBug::LocksAtOnce));
+                asked.accept(request, change, at != leader || is_at_once);
                 all.push(self.after(at, request, |changed, own| {
                     *changed = asked;
                     own.accepts |= bit(at);
@@ -401,8 +411,14 @@ fn decide(
     let leaves_gap = has_bug(InjectedBug::LeavesGap) || has_bug(InjectedBug::OnlyBringsIt);
     let lacking = lacking.filter(|_| !leaves_gap);
     let undecided_change = undecided.copied().unwrap_or(0);
+    let reproposed = undecided_change | lacking.copied().unwrap_or(0);
+    let change = match rules.lock {
+        Some(lock) if lock == request && has_bug(InjectedBug::LocksWithoutChanges) => 0,
+        Some(lock) if lock == request => reproposed,
+        _ => bit(request) | reproposed,
+    };
     Some(Proposal {
-        change: bit(request) | undecided_change | lacking.copied().unwrap_or(0),
+        change,
         seen: rows | undecided_change,
         is_all_decided: undecided.is_none(),
     })
@@ -440,6 +456,7 @@ fn partition_never_loses_or_invents_changes() {
         let rules = Rules {
             leaders,
             continuation: None,
+            lock: None,
             bug: None,
         };
         worlds += search(&rules, copies).unwrap();
@@ -463,6 +480,7 @@ fn model_check_detects_each_injected_bug() {
             let rules = Rules {
                 leaders,
                 continuation: None,
+                lock: None,
                 bug: Some(bug),
             };
             search(&rules, 1).is_err()
@@ -488,6 +506,34 @@ fn continuation_loses_no_change_unless_one_of_its_rules_is_left_out() {
             let rules = Rules {
                 leaders,
                 continuation: Some(request),
+                lock: None,
+                bug,
+            };
+            search(&rules, copies).err()
+        });
+        assert_eq!(fault.is_some(), bug.is_some(), "{bug:?}: {fault:?}");
+    }
+}
+
+#[test]
+fn lock_that_is_decided_at_once_loses_no_change_unless_it_has_one_to_repropose() {
+    let cases: [(&[usize], usize, u8); 5] = [
+        (&[0, 0, 1], 1, 1),
+        (&[0, 1, 0], 1, 1),
+        (&[0, 1, 2], 1, 1),
+        (&[0, 1, 2], 0, 1),
+        (&[0, 1, 0, 2], 2, 0),
+    ];
+    for bug in [
+        None,
+        Some(InjectedBug::LocksAtOnce),
+        Some(InjectedBug::LocksWithoutChanges),
+    ] {
+        let fault = cases.into_iter().find_map(|(leaders, request, copies)| {
+            let rules = Rules {
+                leaders,
+                continuation: None,
+                lock: Some(request),
                 bug,
             };
             search(&rules, copies).err()

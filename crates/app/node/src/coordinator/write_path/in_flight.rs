@@ -2,14 +2,13 @@
 
 mod forwarded;
 
-use super::{PlannedWrite, WriteRequest, Writer};
+use super::{PlannedWrite, ProposalVotes, WriteRequest, Writer};
 use crate::World;
 use crate::context::in_progress::{AttemptError, InProgress};
 use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::hints::PendingHint;
 use crate::coordinator::sampling;
 use crate::metrics::SampleTicket;
-use futures_util::future::{BoxFuture, Shared};
 use quorate_cluster::{Access, Level};
 use quorate_coordinator::ReplicaReceipt;
 use quorate_coordinator::write::{Effect, Input, Write};
@@ -20,27 +19,33 @@ use quorate_paxos::ProposeReply;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, HostId, Monotonic, ProtocolBug, RequestError, TokenRange};
 use quorate_verify::Superseded;
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Poll, Waker};
 
-/// The replicas that were sent the proposal of a decided LWT, each with a future for its reply.
-pub(crate) type PendingVotes = BTreeMap<HostId, Shared<BoxFuture<'static, Option<ProposeReply>>>>;
-
 /// The way in which a write reaches its replicas.
 #[derive(Clone)]
 pub(super) enum WriteKind {
-    /// A decided LWT. A replica in the map has applied the change if it replies that it accepted the proposal. The
-    /// other replicas are sent the change.
-    Decided(Arc<PendingVotes>),
+    /// A decided LWT. A replica that accepts its proposal has applied the change, and the others are sent it. The
+    /// votes hold callbacks that own the write, so a strong reference would form a cycle.
+    Decided(Weak<ProposalVotes>),
     /// A client's write.
     New,
     /// A write that was created earlier: a hint or a replayed batch. Each replica checks whether it is too old.
     Late,
     /// A counter update that this node has already applied.
     Counted,
+}
+
+impl WriteKind {
+    /// Returns the votes on the write's proposal, if a replica was sent it.
+    fn votes_with(&self, host: HostId) -> Option<Arc<ProposalVotes>> {
+        match self {
+            Self::Decided(votes) => votes.upgrade().filter(|votes| votes.contains(host)),
+            Self::New | Self::Late | Self::Counted => None,
+        }
+    }
 }
 
 /// A write in progress. The callbacks of its replicas own and advance it. It continues until each replica has
@@ -229,15 +234,10 @@ impl<W: World> InFlightWrite<W> {
 
     fn send(self: &Arc<Self>, host: HostId, own: Option<EncodedMutation>) {
         let writer = &self.writer;
-        if let WriteKind::Decided(accepting) = &self.kind
-            && let Some(reply) = accepting.get(&host)
-        {
-            if reply.peek() == Some(&Some(ProposeReply::Accept)) {
-                return self.on_input(Input::Acknowledged(host));
-            }
-            let (running, reply) = (Arc::clone(self), reply.clone());
-            return writer.context.world.spawn(async move {
-                if reply.await == Some(ProposeReply::Accept) {
+        if let Some(votes) = self.kind.votes_with(host) {
+            let running = Arc::clone(self);
+            return votes.then(host, move |vote| {
+                if vote == Some(ProposeReply::Accept) {
                     running.on_input(Input::Acknowledged(host));
                 } else {
                     // A decided change must be applied, whatever the replica has promised since.

@@ -15,10 +15,10 @@ use super::request::QueuedRequest;
 use super::{LwtService, shortfall};
 use crate::World;
 use crate::replica::acceptor::Refusal;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use futures_util::future::poll_immediate;
 use quorate_cluster::{Metadata, Replica, TableSchema};
 use quorate_data::paxos_state::{Answer, Lock, PaxosInstance, RequestId, RequestKind, RoundReport};
+use quorate_lwt::accept::{AcceptPlan, only_locks};
 use quorate_lwt::evaluate::{RoundReply, Snapshot};
 use quorate_lwt::leader::{Backoff, LeaderState, Proximity, Reaction};
 use quorate_lwt::prepare::merge_reads;
@@ -304,6 +304,12 @@ impl<W: World> Rounds<W> {
             return Ok(());
         };
         let (undecided, lacking) = Promises(&promises).open_changes();
+        let kinds = items.iter().map(|item| &item.queued.request.kind);
+        let plan = if only_locks(kinds, undecided, lacking) {
+            AcceptPlan::DECIDED_AT_ONCE
+        } else {
+            AcceptPlan::new(&round_context.voters, self.lwt.context.me())
+        };
         let reproposal = self
             .reproposal(&round_context.metadata, undecided, lacking, &promises)
             .await?;
@@ -311,7 +317,7 @@ impl<W: World> Rounds<W> {
         let proposal = reproposal.into_proposal(ballot, change);
 
         let commit = self
-            .decide(&round_context, proposal, reproposes, &items, &replies)
+            .decide(&round_context, proposal, plan, reproposes, &items, &replies)
             .await?;
         self.reply(&round_context.metadata, &promises, commit, &items, replies)
             .await;
@@ -319,19 +325,21 @@ impl<W: World> Rounds<W> {
         Ok(())
     }
 
-    /// Waits for the next reply in a phase that a replica has refused. Returns `None` once all remaining calls may be to
-    /// silent replicas, because the next round can use the one that has refused.
-    async fn after_refusal<F: Future>(
+    /// Waits for the `next` reply in a phase that a replica has refused, or in which a call has failed. Returns `None`
+    /// once all `awaited` replicas are silent, because the next round can try the other replica again.
+    async fn after_setback<T>(
         &self,
-        round_context: &RoundContext,
-        calls: &mut FuturesUnordered<F>,
-    ) -> Option<F::Output> {
-        let (lwt, remaining) = (&self.lwt, calls.len());
-        let is_silent = |host: &&HostId| lwt.can_bypass(&self.instance, **host, &[]);
-        let are_all_silent = || round_context.others.iter().filter(is_silent).count() >= remaining;
-        lwt.context
-            .silence
-            .unless(pin!(calls.next()), are_all_silent)
+        awaited: Vec<HostId>,
+        next: impl Future<Output = Option<T>>,
+    ) -> Option<T> {
+        let mut next = pin!(next);
+        if let Some(arrived) = poll_immediate(next.as_mut()).await {
+            return arrived;
+        }
+        let is_silent = |host: &HostId| self.lwt.can_bypass(&self.instance, *host, &[]);
+        let silence = &self.lwt.context.silence;
+        silence
+            .unless(next, || awaited.iter().all(is_silent))
             .await?
     }
 

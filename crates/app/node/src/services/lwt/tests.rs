@@ -3,6 +3,7 @@
 mod applied_earlier;
 mod continuations;
 mod expiry;
+mod locks;
 mod policies;
 mod purging;
 mod refusals;

@@ -19,7 +19,7 @@ pub(super) fn plan_routes<W: World>(
     context: &NodeContext<W>,
     planned: &PlannedWrite,
 ) -> Vec<Route> {
-    let has_proposal = |host: HostId| matches!(&planned.kind, WriteKind::Decided(votes) if votes.contains_key(&host));
+    let has_proposal = |host: HostId| planned.kind.votes_with(host).is_some();
     let remote = planned.plan.contacts.iter().filter(|replica| {
         replica.datacenter != context.identity().datacenter
             && replica.host_id != context.me()

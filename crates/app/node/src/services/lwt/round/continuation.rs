@@ -2,17 +2,15 @@
 
 use super::{Item, RoundContext, Rounds};
 use crate::World;
-use crate::coordinator::write_path::{InFlightWrite, PendingVotes};
+use crate::coordinator::write_path::{InFlightWrite, ProposalVotes};
 use crate::services::lwt::request::QueuedRequest;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
 use quorate_data::EncodedMutation;
 use quorate_data::paxos_state::{Proposal, StepResult};
 use quorate_lwt::RoundError;
 use quorate_lwt::continuation::OpenRound;
 use quorate_lwt::evaluate::RoundReply;
 use quorate_paxos::ProposeReply;
-use quorate_types::{Ballot, Deadline, HostId};
+use quorate_types::{Ballot, Deadline};
 use std::sync::Arc;
 
 /// A round that can be continued, and the delivery of its proposal.
@@ -68,13 +66,13 @@ impl<W: World> Rounds<W> {
         let has_rows = !proposal.rows.entries.is_empty();
         let pending = has_rows.then(|| context.lag.pending_change(decided.table, decided.token()));
         let until = Deadline(now.after(context.live.longer_write_timeout()));
-        let mut accepting = self.send_proposal(round_context, ballot, &decided, until);
+        let votes = self.send_proposal(round_context, ballot, &decided, until);
         if let Err(error) = self
-            .vote_on_continuation(round_context, ballot, &decided, &mut accepting)
+            .vote_on_continuation(round_context, ballot, &decided, &votes)
             .await
         {
             if let Some(pending) = pending {
-                self.abandon(pending, accepting);
+                self.abandon(pending, votes);
             }
             return Err(error);
         }
@@ -96,7 +94,7 @@ impl<W: World> Rounds<W> {
             reported,
             decided,
             Some(&queued.request),
-            accepting,
+            Some(&votes),
             until,
         )?;
         if let Some(pending) = pending {
@@ -115,48 +113,44 @@ impl<W: World> Rounds<W> {
         round_context: &RoundContext,
         ballot: Ballot,
         decided: &EncodedMutation,
-        accepting: &mut PendingVotes,
+        votes: &Arc<ProposalVotes>,
     ) -> Result<(), RoundError> {
-        let mut votes: FuturesUnordered<_> = accepting
-            .iter()
-            .map(|(host, vote)| with_host(*host, vote.clone()))
-            .collect();
         let me = self.lwt.context.me();
-        let mut accepted = Vec::with_capacity(accepting.len() + 1);
+        let mut accepted = Vec::with_capacity(round_context.others.len() + 1);
+        let mut has_setback = false;
         while !round_context
             .voters
             .electorate
             .is_enough(|host| accepted.contains(&host))
         {
-            match votes.next().await.ok_or(RoundError::Changed)? {
+            let next = if has_setback {
+                Box::pin(self.after_setback(votes.awaited(), votes.next())).await
+            } else {
+                votes.next().await
+            };
+            match next.ok_or(RoundError::Changed)? {
                 (host, Some(ProposeReply::Accept)) => accepted.push(host),
                 (host, vote) if host == me || vote.is_some() => {
                     return Err(RoundError::Changed);
                 }
-                _ => continue,
+                _ => {
+                    has_setback = true;
+                    continue;
+                }
             }
             if accepted.len() == 1 {
-                let (replica, instance, own) = (
-                    self.lwt.replica.clone(),
-                    self.instance.clone(),
-                    decided.clone(),
-                );
-                let vote = async move {
+                votes.add(me);
+                let (replica, votes) = (self.lwt.replica.clone(), Arc::clone(votes));
+                let (instance, own) = (self.instance.clone(), decided.clone());
+                self.lwt.context.world.spawn(async move {
                     let result = replica
                         .acceptor()
                         .propose(&replica, instance, ballot, own)
                         .await;
-                    result.ok().map(|()| ProposeReply::Accept)
-                };
-                let vote = vote.boxed().shared();
-                votes.push(with_host(me, vote.clone()));
-                accepting.insert(me, vote);
+                    votes.record(me, result.ok().map(|()| ProposeReply::Accept));
+                });
             }
         }
         Ok(())
     }
-}
-
-async fn with_host<T>(host: HostId, vote: impl Future<Output = T>) -> (HostId, T) {
-    (host, vote.await)
 }

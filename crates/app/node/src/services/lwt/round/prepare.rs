@@ -55,7 +55,7 @@ impl<W: World> Rounds<W> {
             let asked = lwt
                 .context
                 .ask_peer(host, PeerRequest::Lwt(message.clone()), until);
-            async move { event_of(host, asked.await) }
+            async move { (host, event_of(host, asked.await)) }
         };
         let mut calls: FuturesUnordered<_> = first.iter().copied().map(call).collect();
         let timeouts = requests
@@ -63,25 +63,34 @@ impl<W: World> Rounds<W> {
             .map(|one| Duration::from_micros(one.request.timeout_micros));
         let delay = speculation_delay(lwt.context.config.request_timeout(), timeouts);
         let mut speculation = pin!(lwt.context.world.sleep(delay).fuse());
+        let mut awaited = others.clone();
         while !phase.has_quorum() {
-            let event = if phase.can_ask_more() {
+            let ended = if phase.can_ask_more() {
                 match select(calls.next(), &mut speculation).await {
-                    Either::Left((event, _)) => event,
-                    Either::Right(((), _)) => Some(PrepareEvent::SpeculationDue),
+                    Either::Left((ended, _)) => ended,
+                    Either::Right(((), _)) => {
+                        let more = phase.on_event(PrepareEvent::SpeculationDue)?;
+                        calls.extend(more.iter().copied().map(call));
+                        continue;
+                    }
                 }
-            } else if phase.is_refused() {
-                Box::pin(self.after_refusal(round_context, &mut calls)).await
+            } else if phase.has_setback() {
+                Box::pin(self.after_setback(awaited.clone(), calls.next())).await
             } else {
                 calls.next().await
             };
-            let more = phase.on_event(event.unwrap_or(PrepareEvent::Idle))?;
+            let event = ended.map_or(PrepareEvent::Idle, |(host, event)| {
+                awaited.retain(|other| *other != host);
+                event
+            });
+            let more = phase.on_event(event)?;
             calls.extend(more.iter().copied().map(call));
         }
         if let Some(more) = phase.start_recall(ids) {
             calls.extend(more.iter().copied().map(call));
             let mut timeout = pin!(lwt.context.world.sleep(RECALL_TIMEOUT));
             while !phase.remembers(ids) {
-                let Either::Left((Some(event), _)) = select(calls.next(), &mut timeout).await
+                let Either::Left((Some((_, event)), _)) = select(calls.next(), &mut timeout).await
                 else {
                     break;
                 };

@@ -3,14 +3,14 @@
 use super::{Item, RoundContext, Rounds, update_all};
 use crate::World;
 use crate::context::lag::pending::PendingChange;
-use crate::coordinator::write_path::{InFlightWrite, PendingVotes, WriteRequest};
+use crate::context::peer_calls::FinishedCall;
+use crate::coordinator::write_path::{InFlightWrite, ProposalVotes, WriteRequest};
 use crate::replica::acceptor::Refusal;
 use crate::services::lwt::LwtService;
 use crate::services::lwt::request::QueuedRequest;
 use bytes::Bytes;
-use futures_util::future::{Either, join_all, select};
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
+use futures_util::FutureExt;
+use futures_util::future::{Either, select};
 use quorate_cluster::Metadata;
 use quorate_data::paxos_state::{
     Answer, LeaderRequest, Message, Proposal, Propose, Reply, RequestId, RequestKind,
@@ -24,10 +24,8 @@ use quorate_lwt::accept::{
 use quorate_lwt::continuation::OpenRound;
 use quorate_lwt::evaluate::RoundReply;
 use quorate_lwt::{ReplicaPromise, RequestState, RoundError};
-use quorate_paxos::ProposeReply;
 use quorate_types::{Ballot, Deadline, Epoch, ProtocolBug, Token, WriteTimestamp, WriteType};
 use std::collections::BTreeSet;
-use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -77,7 +75,7 @@ impl<W: World> Commit<W> {
                 decided,
                 self.since_millis,
                 &datacenter,
-                PendingVotes::new(),
+                None,
             )
             .ok()?;
         (self.running, self.planned) = (running, metadata.epoch);
@@ -92,15 +90,21 @@ impl<W: World> Rounds<W> {
         &mut self,
         round_context: &RoundContext,
         proposal: Proposal,
+        plan: AcceptPlan,
         reproposes: bool,
         items: &[Item<'_>],
         replies: &[RoundReply],
     ) -> Result<Commit<W>, RoundError> {
         let ballot = proposal.ballot;
         let open = OpenRound::of(&proposal, || self.lwt.context.now());
-        let undecided = EncodedMutation::from(proposal.undecided());
         let decided = EncodedMutation::from(proposal.decided());
-        let bytes = undecided.bytes().len().max(decided.bytes().len());
+        let undecided = (!plan.leader_applies || !plan.others_apply)
+            .then(|| EncodedMutation::from(proposal.undecided()));
+        let change = |applies: bool| match &undecided {
+            Some(undecided) if !applies => undecided,
+            _ => &decided,
+        };
+        let bytes = change(false).bytes().len().max(decided.bytes().len());
         self.check_size(items, bytes, reproposes)?;
         let write = items
             .iter()
@@ -111,10 +115,9 @@ impl<W: World> Rounds<W> {
             .await?;
         let requests = proposed_requests(&proposal);
         mark_proposed(&requests, items)?; // CD2
-        let plan = AcceptPlan::new(&round_context.voters, self.lwt.context.me());
-        let change = |applies| if applies { &decided } else { &undecided };
 
         // If the round fails from here on, some replicas may have applied rows that no write delivers to the others.
+        let has_rows = !proposal.rows.entries.is_empty();
         let pending = self
             .lwt
             .context
@@ -128,7 +131,7 @@ impl<W: World> Rounds<W> {
             .propose(replica, self.instance.clone(), ballot, own)
             .await
         {
-            if !plan.leader_applies {
+            if !plan.leader_applies || !has_rows {
                 pending.finish();
             }
             if let Refusal::Failed(why) = refusal {
@@ -146,19 +149,15 @@ impl<W: World> Rounds<W> {
                 .now()
                 .after(self.lwt.context.live.longer_write_timeout()),
         );
-        let mut accepting =
-            self.send_proposal(round_context, ballot, change(plan.others_apply), until);
+        let votes = self.send_proposal(round_context, ballot, change(plan.others_apply), until);
         if plan.leader_applies {
-            accepting.insert(
-                self.lwt.context.me(),
-                ready(Some(ProposeReply::Accept)).boxed().shared(),
-            );
+            votes.add_own_acceptance(self.lwt.context.me());
         }
-        if let Err(error) = self.vote(round_context, ballot, &accepting, items).await {
-            if plan.others_apply {
-                self.abandon(pending, accepting);
+        if let Err(error) = self.vote(round_context, ballot, &votes, items).await {
+            if plan.others_apply && has_rows {
+                self.abandon(pending, votes);
             } else {
-                // The rows become readable only through a later round, which tracks them itself.
+                // Any rows become readable only through a later round, which tracks them itself.
                 pending.finish();
             }
             return Err(error);
@@ -167,12 +166,10 @@ impl<W: World> Rounds<W> {
             item.queued.with_state(|state| state.on_chosen(reply));
         }
         self.step_done(items);
-        if !plan.others_apply {
-            // The replicas have accepted the change but have not applied it.
-            accepting.clear();
-        }
+        // A replica that has accepted only the undecided form must be sent the change.
+        let applying = plan.others_apply.then_some(&votes);
         let mut commit =
-            self.start_commit(round_context, ballot, decided, write, accepting, until)?;
+            self.start_commit(round_context, ballot, decided, write, applying, until)?;
         pending.finish();
         commit.can_meet_level &= are_views_written;
         for request in items.iter().map(|item| &item.queued.request) {
@@ -188,9 +185,9 @@ impl<W: World> Rounds<W> {
     /// Gives up a proposal that acceptors apply at once. It stays pending until the last call has ended, because a repair
     /// that begins earlier could miss its rows.
     #[cold]
-    pub(super) fn abandon(&self, pending: PendingChange, accepting: PendingVotes) {
+    pub(super) fn abandon(&self, pending: PendingChange, votes: Arc<ProposalVotes>) {
         self.lwt.context.world.spawn(async move {
-            join_all(accepting.into_values()).await;
+            while votes.next().await.is_some() {}
             drop(pending);
         });
     }
@@ -242,36 +239,41 @@ impl<W: World> Rounds<W> {
         written.map_err(|error| RoundError::Failed(error.to_string()))
     }
 
-    /// Sends a proposal to the other live replicas, and returns a future for the vote of each.
+    /// Sends a proposal to the other live replicas, and returns their votes.
     pub(super) fn send_proposal(
         &self,
         round_context: &RoundContext,
         ballot: Ballot,
         change: &EncodedMutation,
         until: Deadline,
-    ) -> PendingVotes {
+    ) -> Arc<ProposalVotes> {
         let message = Message::Propose(Propose {
             instance: self.instance.clone(),
             ballot,
             mutation: change.bytes().clone(),
         });
         let message = message.encode();
-        let mut accepting = PendingVotes::new();
-        for host in &round_context.others {
-            let asked = self
-                .lwt
-                .context
-                .ask_peer(*host, PeerRequest::Lwt(message.clone()), until);
-            let vote = async move {
-                match asked.await {
-                    Ok(PeerReply::Lwt(reply)) => vote_in(&Reply::decode(&reply).ok()?),
+        let votes = Arc::new(ProposalVotes::default());
+        for &host in &round_context.others {
+            votes.add(host);
+            let votes = Arc::clone(&votes);
+            let context = Arc::clone(&self.lwt.context);
+            let on_reply = move |call: FinishedCall| {
+                let vote = match call.check(&context).0 {
+                    Ok(PeerReply::Lwt(reply)) => {
+                        Reply::decode(&reply).ok().as_ref().and_then(vote_in)
+                    }
                     Err(failure) if failure.is_stale => Some(STALE_VOTE),
                     _ => None,
-                }
+                };
+                votes.record(host, vote);
             };
-            accepting.insert(*host, vote.boxed().shared());
+            let request = PeerRequest::Lwt(message.clone());
+            self.lwt
+                .context
+                .ask_peer_then(host, request, until, None, on_reply);
         }
-        accepting
+        votes
     }
 
     /// Waits for votes until a majority has accepted.
@@ -279,20 +281,17 @@ impl<W: World> Rounds<W> {
         &self,
         round_context: &RoundContext,
         ballot: Ballot,
-        accepting: &PendingVotes,
+        votes: &ProposalVotes,
         items: &[Item<'_>],
     ) -> Result<(), RoundError> {
         let mut phase = AcceptPhase::new(&round_context.voters.electorate, ballot);
-        let votes = accepting.iter().map(|(host, vote)| {
-            let (host, vote) = (*host, vote.clone());
-            async move { (host, vote.await) }
-        });
-        let mut votes: FuturesUnordered<_> = votes.collect();
         let me = self.lwt.context.me();
-        update_all(items, |state| state.on_vote_started(me, accepting.len()));
+        update_all(items, |state| {
+            state.on_vote_started(me, round_context.others.len())
+        });
         while !phase.is_chosen()? {
-            let next = if phase.is_refused() {
-                Box::pin(self.after_refusal(round_context, &mut votes)).await
+            let next = if phase.has_setback() {
+                Box::pin(self.after_setback(votes.awaited(), votes.next())).await
             } else {
                 votes.next().await
             };
@@ -306,14 +305,14 @@ impl<W: World> Rounds<W> {
         Ok(())
     }
 
-    /// Starts to deliver a chosen proposal as an ordinary write. The replicas in `accepting` apply it by accepting.
+    /// Starts to deliver a chosen proposal as an ordinary write. The replicas in `applying` apply it by accepting.
     pub(super) fn start_commit(
         &self,
         round_context: &RoundContext,
         ballot: Ballot,
         decided: EncodedMutation,
         write: Option<&LeaderRequest>,
-        accepting: PendingVotes,
+        applying: Option<&Arc<ProposalVotes>>,
         deadline: Deadline,
     ) -> Result<Commit<W>, RoundError> {
         let lwt = &self.lwt;
@@ -335,7 +334,7 @@ impl<W: World> Rounds<W> {
         let encoded = decided.bytes().clone();
         let started =
             lwt.writer
-                .write_decided(&request, table, decided, since, &datacenter, accepting);
+                .write_decided(&request, table, decided, since, &datacenter, applying);
         let (running, can_meet_level) =
             started.map_err(|error| RoundError::Failed(error.to_string()))?;
         Ok(Commit {

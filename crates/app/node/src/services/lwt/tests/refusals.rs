@@ -1,4 +1,4 @@
-//! Tests of rounds that one replica refuses while another hangs. Node 3 leads, node 2 refuses, and node 1 hangs.
+//! Tests of rounds that one replica refuses or misses while another hangs. Node 3 leads, node 2 refuses, and node 1 hangs.
 
 use super::continuations::{credit, is_continuation, message_in, open_accounts};
 use super::*;
@@ -47,6 +47,35 @@ fn assert_completes(
     });
 }
 
+/// Like [`assert_completes`], but the first such message to node 2 is lost.
+fn assert_survives_broken_call(partitions: usize, is_phase: fn(&PeerRequest) -> bool) {
+    with_nodes(3, async |cluster| {
+        let keys = open_accounts(cluster, 3, 3).await;
+        let has_broken = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&has_broken);
+        cluster.set_call_faults(move |_, to, request| {
+            if to == host(1) {
+                (is_phase(request) || flag.load(Ordering::Relaxed))
+                    .then_some(CallFault::Delay(Duration::from_mins(1)))
+            } else {
+                (is_phase(request) && !flag.swap(true, Ordering::Relaxed))
+                    .then_some(CallFault::Broken)
+            }
+        });
+        let find_silent = async {
+            cluster.sleep(Duration::from_millis(100)).await;
+            silence::publish(cluster.node(3).context(), vec![host(1)]);
+        };
+        let started = cluster.node(3).now();
+        join(credit(cluster, 3, &keys[..partitions], Quorum), find_silent).await;
+        let took = cluster.node(3).now().since(started);
+        assert!(has_broken.load(Ordering::Relaxed));
+        assert!(took < Duration::from_secs(1), "{took:?}");
+        let select = format!("SELECT v FROM ks.a WHERE k = {}", keys[0]);
+        assert_eq!(result_of(cluster, 3, &select).await, "1");
+    });
+}
+
 async fn preempt(cluster: &TestCluster, key: i32) {
     let node = cluster.node(2);
     let (lwt, metadata) = (node.lwt(), node.current_metadata());
@@ -76,17 +105,33 @@ fn invalidate_plans(cluster: &TestCluster) {
     cluster.publish(&TestCluster::moved(cluster.changed(alter)));
 }
 
+fn is_prepare(request: &PeerRequest) -> bool {
+    matches!(message_in(request), Some(Message::Prepare(_)))
+}
+
 fn is_proposal(request: &PeerRequest) -> bool {
     matches!(message_in(request), Some(Message::Propose(_)))
 }
 
 #[test]
 fn preempted_prepare_does_not_wait_for_a_hung_replica() {
-    assert_completes(
-        1,
-        |request| matches!(message_in(request), Some(Message::Prepare(_))),
-        preempt,
-    );
+    assert_completes(1, is_prepare, preempt);
+}
+
+#[test]
+fn broken_prepare_does_not_wait_for_a_hung_replica() {
+    assert_survives_broken_call(1, is_prepare);
+}
+
+#[test]
+fn broken_proposal_does_not_wait_for_a_hung_replica() {
+    assert_survives_broken_call(1, is_proposal);
+    assert_survives_broken_call(2, is_proposal);
+}
+
+#[test]
+fn broken_continuation_does_not_wait_for_a_hung_replica() {
+    assert_survives_broken_call(2, is_continuation);
 }
 
 #[test]
@@ -104,6 +149,25 @@ fn stale_continuation_does_not_wait_for_a_hung_replica() {
     assert_completes(2, is_continuation, async |cluster, _| {
         invalidate_plans(cluster);
     });
+}
+
+#[test]
+fn failed_calls_to_a_silent_replica_do_not_end_rounds() {
+    for breaks in [false, true] {
+        with_nodes(3, async |cluster| {
+            let keys = open_accounts(cluster, 3, 3).await;
+            silence::publish(cluster.node(3).context(), vec![host(1)]);
+            // The leader also asks node 1 for a promise, because that of node 2 is late.
+            cluster.set_call_faults(move |_, to, _| {
+                Some(match (to == host(1), breaks) {
+                    (true, true) => CallFault::Broken,
+                    (true, false) => CallFault::QueueFull,
+                    (false, _) => CallFault::Delay(Duration::from_millis(100)),
+                })
+            });
+            credit(cluster, 3, &keys, Quorum).await;
+        });
+    }
 }
 
 #[test]
