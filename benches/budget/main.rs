@@ -53,9 +53,9 @@ const BUDGETS: [Budget; KINDS] = [
     },
     Budget {
         request: "conditional write",
-        instructions: 332_000.0,
-        allocations: 445.0,
-        atomics: 650.0,
+        instructions: 320_000.0,
+        allocations: 400.0,
+        atomics: 560.0,
         switches: 7.0,
     },
 ];

@@ -425,10 +425,10 @@ mod tests {
     proptest! {
         #[test]
         fn detected_overwrite_of_paxos_state_equals_merge_result(
-            states in Vec::from_iter((0i64..24).map(|at| (
+            states in (0i64..24).map(|at| (
                 prop::sample::select(vec![0, 1, SLOTS as u32]),
                 any_paxos_state(at / 4),
-            ))),
+            )).collect::<Vec<_>>(),
             stops_at in 0usize..30,
         ) {
             replaced_states(&states, stops_at);

@@ -153,10 +153,10 @@ mod tests {
             });
         }
         assert_eq!(
-            Vec::from_iter(received.try_iter()),
+            received.try_iter().collect::<Vec<_>>(),
             [(1, ACCEPT), (3, None)]
         );
         votes.record(host(2), ACCEPT);
-        assert_eq!(Vec::from_iter(received.try_iter()), [(2, ACCEPT)]);
+        assert_eq!(received.try_iter().collect::<Vec<_>>(), [(2, ACCEPT)]);
     }
 }

@@ -287,7 +287,7 @@ impl<W: World> Rounds<W> {
         let mut phase = AcceptPhase::new(&round_context.voters.electorate, ballot);
         let me = self.lwt.context.me();
         update_all(items, |state| {
-            state.on_vote_started(me, round_context.others.len())
+            state.on_vote_started(me, round_context.others.len());
         });
         while !phase.is_chosen()? {
             let next = if phase.has_setback() {

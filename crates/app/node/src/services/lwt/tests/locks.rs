@@ -99,11 +99,11 @@ fn lock_on_a_minority_is_not_granted_and_a_repeated_one_is() {
                 .into_iter()
                 .map(|node| node.context().markers.open().len())
         };
-        assert_eq!(Vec::from_iter(open()), [0, 0, 1]);
+        assert_eq!(open().collect::<Vec<_>>(), [0, 0, 1]);
         cluster.set_call_faults(|_, _, _| None);
         assert!(is_locked(&send(cluster, 3, key, false).await));
         cluster.sleep(Duration::from_millis(100)).await;
-        assert_eq!(Vec::from_iter(open()), [1, 1, 1]);
+        assert_eq!(open().collect::<Vec<_>>(), [1, 1, 1]);
         send(cluster, 3, key, true).await;
         credit(cluster, 1, &keys, Quorum).await;
     });
