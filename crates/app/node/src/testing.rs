@@ -194,11 +194,18 @@ impl TestCluster {
 
     /// Opens a node again from its engine and blobs. The node must not be running background jobs.
     pub(crate) async fn restart(&self, number: u32) {
+        self.restart_adopting(number, None).await;
+    }
+
+    /// Like [`Self::restart`], with `--adopt-metadata` if `source` is the number of a node.
+    pub(crate) async fn restart_adopting(&self, number: u32, source: Option<u32>) {
         let old = self.node(number);
         let (world, state) = (old.world().clone(), old.current_metadata().encode());
         world.persist_blob(STATE_BLOB, state).await.unwrap();
         let config = NodeConfig {
             cluster_name: old.current_metadata().cluster_name.clone(),
+            adopt_metadata_from: source
+                .map(|source| self.node(source).identity().internode.clone()),
             ..old.config().clone()
         };
         let node = Node::open(world, old.identity().clone(), config)
@@ -588,6 +595,7 @@ struct Stored {
     stalled: usize,
     incarnation: u64,
     sweeps: u64,
+    has_lost_writes: bool,
 }
 
 /// The faults injected into an engine.
@@ -632,6 +640,12 @@ impl TestEngine {
         let mut stored = lock(&self.0);
         stored.incarnation += 1;
         stored.tables.insert(table, MemoryTable::default());
+    }
+
+    /// Simulates a restart in which acknowledged writes to a table are lost, which the engine then reports.
+    pub(crate) fn lose_log(&self, table: TableId) {
+        self.lose_power(table);
+        lock(&self.0).has_lost_writes = true;
     }
 
     /// Sets the injected faults.
@@ -713,6 +727,16 @@ impl Engine for TestEngine {
             .get(&table)
             .ok_or(EngineError::UnknownTable(table))?;
         Ok(table.outboxes.read(outbox, query))
+    }
+
+    fn lost_writes(&self) -> Option<String> {
+        let has_lost_writes = lock(&self.0).has_lost_writes;
+        has_lost_writes.then(|| "the commit log was missing".to_owned())
+    }
+
+    async fn clear_lost_writes(&self) -> Result<(), EngineError> {
+        lock(&self.0).has_lost_writes = false;
+        Ok(())
     }
 
     fn corrupt_tables(&self) -> Vec<TableId> {

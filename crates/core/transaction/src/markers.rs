@@ -17,6 +17,8 @@ pub struct Marker<K> {
     group: K,
     /// Whether that copy has been stored.
     is_durable: bool,
+    /// Whether it was loaded, and the stored state has not been read since. `opened` may then be too low.
+    is_unchecked: bool,
     /// The lock of the newest open proposal.
     pub lock: Option<Lock>,
     /// The number of its commit records.
@@ -34,7 +36,7 @@ pub struct Marker<K> {
 impl<K> Marker<K> {
     /// Returns whether the partition may have a lock or a commit record on this replica.
     pub fn is_open(&self) -> bool {
-        self.opened >= self.closed
+        self.is_unchecked || self.opened >= self.closed
     }
 }
 
@@ -97,6 +99,7 @@ impl<K: Ord + Copy> MarkerSet<K> {
                 Box::new(Marker {
                     group: group(&mut self.current),
                     is_durable: false,
+                    is_unchecked: false,
                     lock: None,
                     records: 0,
                     since: now,
@@ -133,9 +136,11 @@ impl<K: Ord + Copy> MarkerSet<K> {
         (!marker.is_durable).then(|| self.new_copy(group))
     }
 
-    /// Records a copy that was read from a group.
+    /// Records a copy that was read from a group. No proposal closes its marker before [`Marker::on_checked`], because
+    /// the stored lock or record may be newer.
     pub fn on_loaded(&mut self, partition: PaxosInstance, group: K, now: Monotonic) {
         let marker = self.entry(partition, now, |_| group);
+        marker.is_unchecked = true;
         if !marker.is_durable {
             marker.group = group;
             marker.is_durable = true;
@@ -251,6 +256,11 @@ impl<K: PartialEq> Marker<K> {
         self.records = state.records.len();
     }
 
+    /// Records that the stored state has been read, and that its ballot was passed to this marker.
+    pub const fn on_checked(&mut self) {
+        self.is_unchecked = false;
+    }
+
     /// Records that the stored state is decided under `ballot`, and has no lock or record.
     pub fn on_closed(&mut self, ballot: Ballot) {
         self.closed = self.closed.max(ballot);
@@ -296,10 +306,7 @@ mod tests {
     fn highest_ballot_decides_in_any_order_of_arrival() {
         let mut markers = MarkerSet::default();
         let marker = markers.entry(partition(0), Monotonic(0), |_| ());
-        assert!(
-            marker.is_open(),
-            "a loaded marker is open until it is checked"
-        );
+        assert!(marker.is_open());
         marker.on_closed(ballot(20));
         marker.on_open_proposal(&with_records(10, &[1]), Monotonic(0));
         assert!(!marker.is_open());
@@ -394,6 +401,21 @@ mod tests {
         markers.on_groups_loaded([('a', 2)].into());
         assert_eq!(keep_first(&mut markers, 'x').0, ['b']);
         assert_eq!(markers.begin_cleanup(|_, _| true, || 'x').unused, ['a']);
+    }
+
+    #[test]
+    fn loaded_marker_is_not_closed_by_old_proposals() {
+        let mut markers = MarkerSet::default();
+        markers.on_loaded(partition(0), 'a', Monotonic(0));
+        open(&mut markers, 0, 'x');
+        let marker = markers.get_mut(&partition(0)).unwrap();
+        marker.on_closed(ballot(20));
+        assert!(marker.is_open());
+        marker.on_open_proposal(&with_records(30, &[2]), Monotonic(0));
+        marker.on_checked();
+        assert!(marker.is_open());
+        marker.on_closed(ballot(40));
+        assert!(!marker.is_open());
     }
 
     #[test]

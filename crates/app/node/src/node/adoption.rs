@@ -11,6 +11,7 @@ use crate::membership::metadata_log::{
     engine_snapshots, engine_tables, fetch_snapshot, replace_stored,
 };
 use crate::replica::cleanup::CleanupState;
+use crate::replica::markers;
 use crate::replica::storage_error::StorageError;
 use crate::replica::watermarks::RepairState;
 use crate::services::backup::invalidate_restore_checkpoint;
@@ -106,6 +107,10 @@ impl<W: World> Adoption<'_, W> {
         self.record_losses(&adopted, &kept, &discarded).await?;
         self.discard_progress(&kept, shared).await?;
         self.discard_hints().await?;
+        if self.own.transactions.is_used {
+            // The kept tables may have locks, whose markers the next step drops (MK2).
+            markers::persist_incomplete(self.world, true).await?;
+        }
         self.discard_tables(&adopted, kept, shared).await?;
         replace_stored(self.world, self.own, &adopted).await?;
         self.world
@@ -246,8 +251,8 @@ impl<W: World> Adoption<'_, W> {
         Ok(())
     }
 
-    /// Drops all tables but `kept`, and so the batch log too. Snapshots and indexes are identified by their epoch, so
-    /// those from after the fork must go as well.
+    /// Drops all tables but `kept`, and so the batch log and the markers too. Snapshots and indexes are identified by
+    /// their epoch, so those from after the fork must go as well.
     async fn discard_tables(
         &self,
         adopted: &Metadata,

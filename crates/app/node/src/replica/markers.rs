@@ -7,11 +7,12 @@
 //! # Invariants
 //!
 //! * **MK1** A marker is open in memory before its state is submitted, and is durable before that is acknowledged.
+//! * **MK2** Before markers are discarded, or their loss is forgotten, [`INCOMPLETE_BLOB`] durably demands a scan.
 
 use super::LocalReplica;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::world::random_bytes;
+use crate::context::world::{BlobError, random_bytes};
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quorate_cluster::{MARKERS_VALUE, markers_table_id};
@@ -24,16 +25,19 @@ use quorate_data::{
 use quorate_engine::{DiskAdmission, Engine, EngineError};
 use quorate_transaction::{Marker, MarkerCopy};
 use quorate_types::sync::lock;
-use quorate_types::{Ballot, Epoch, NowInSeconds, TableId, Token, TokenRange};
+use quorate_types::{Ballot, Epoch, Monotonic, NowInSeconds, TableId, Token, TokenRange};
 use quorate_value::ordered::encode_blob_escaped;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// The blob that is not empty while markers may be missing, so that the tables must be scanned for them.
 const INCOMPLETE_BLOB: &str = "markers";
 /// The number of rows in one page of a scan.
 const PAGE_ROWS: u32 = 1_024;
+/// The interval between cleanups during a long scan or a long series of checks.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(1);
 
 type Completion = Box<dyn FnOnce(Result<(), EngineError>) + Send>;
 
@@ -211,6 +215,15 @@ fn read_marker(entry: &Entry) -> Option<PaxosInstance> {
     })
 }
 
+/// Records durably whether the tables must be scanned for missing markers (**MK2**).
+pub(crate) async fn persist_incomplete<W: World>(
+    world: &W,
+    is_incomplete: bool,
+) -> Result<(), BlobError> {
+    let bytes = Bytes::from_static(if is_incomplete { &[1] } else { &[] });
+    world.persist_blob(INCOMPLETE_BLOB, bytes).await
+}
+
 /// Loads, checks and deletes the stored markers.
 pub(crate) struct MarkerStore<'c, W: World>(pub(crate) &'c NodeContext<W>);
 
@@ -220,8 +233,7 @@ impl<W: World> MarkerStore<'_, W> {
         let (context, engine) = (self.0, self.0.engine());
         if has_lost_writes || engine.corrupt_tables().contains(&markers_table_id()) {
             context.markers.set_complete(false);
-            // Without this blob, a crash after the next step would leave an empty table that looks complete.
-            self.set_incomplete(true).await?;
+            self.set_incomplete(true).await?; // MK2
             engine.discard(markers_table_id()).await?;
             context.markers.lock().forget_durability(new_group(context));
         }
@@ -245,8 +257,9 @@ impl<W: World> MarkerStore<'_, W> {
             tracing::warn!(
                 "markers of transactions may have been lost; scanning the transactional tables for locks"
             );
+            let mut cleaned_at = context.now();
             for table in context.current_metadata().transactions.periods.keys() {
-                match self.check(*table, TokenRange::FULL).await {
+                match self.scan(*table, &mut cleaned_at).await {
                     Err(EngineError::UnknownTable(_)) => {}
                     scanned => scanned?,
                 }
@@ -257,10 +270,34 @@ impl<W: World> MarkerStore<'_, W> {
         Ok(())
     }
 
+    /// Makes the next start scan for markers, unless this run has done so. The engine may then forget that it has
+    /// lost writes (**MK2**).
+    pub(crate) async fn note_loss(&self) -> Result<(), EngineError> {
+        let context = self.0;
+        let is_scan_due = context.engine().lost_writes().is_some()
+            && context.peek().transactions.is_used
+            && !context.markers.is_complete();
+        if is_scan_due {
+            self.set_incomplete(true).await?;
+        }
+        Ok(())
+    }
+
     async fn set_incomplete(&self, is_incomplete: bool) -> Result<(), EngineError> {
-        let bytes = Bytes::from_static(if is_incomplete { &[1] } else { &[] });
-        let stored = self.0.world.persist_blob(INCOMPLETE_BLOB, bytes).await;
+        let stored = persist_incomplete(&self.0.world, is_incomplete).await;
         stored.map_err(|error| EngineError::Io(error.to_string()))
+    }
+
+    /// Opens a marker for each lock and commit record of a table.
+    async fn scan(&self, table: TableId, cleaned_at: &mut Monotonic) -> Result<(), EngineError> {
+        let mut pages = Pages::new(table, ReadTarget::PaxosStates(TokenRange::FULL));
+        while let Some(page) = pages.next(self.0).await? {
+            for stored in page {
+                self.check(table, stored).await?;
+            }
+            self.remove_obsolete_if_due(cleaned_at).await;
+        }
+        Ok(())
     }
 
     /// Updates the marker of a partition from its stored state. An old proposal that a hint has delivered late opens a
@@ -269,32 +306,45 @@ impl<W: World> MarkerStore<'_, W> {
         &self,
         partition: &PaxosInstance,
     ) -> Result<(), EngineError> {
-        self.check(
-            partition.table,
-            TokenRange::only(Token::of_key(&partition.key)),
-        )
-        .await
-    }
-
-    async fn check(&self, table: TableId, range: TokenRange) -> Result<(), EngineError> {
-        let context = self.0;
-        let mut pages = Pages::new(table, ReadTarget::PaxosStates(range));
-        while let Some(page) = pages.next(context).await? {
+        let range = TokenRange::only(Token::of_key(&partition.key));
+        let mut pages = Pages::new(partition.table, ReadTarget::PaxosStates(range));
+        let mut is_conclusive = true;
+        while let Some(page) = pages.next(self.0).await? {
             for stored in page {
-                let mut state = Mutation::new(table, Epoch::NONE, stored.key);
-                state.entries = stored.entries;
-                let Some(update) = MarkerUpdate::of(context, &state) else {
-                    continue;
-                };
-                let copy = update.open(context);
-                if let Some(copy) = copy {
-                    let row = marker_row(copy, &update.partition);
-                    context.engine().apply(row.into()).await?;
-                }
-                update.on_stored(context, copy);
+                is_conclusive &= self.check(partition.table, stored).await?;
             }
         }
+        if is_conclusive && let Some(marker) = self.0.markers.lock().get_mut(partition) {
+            marker.on_checked();
+        }
         Ok(())
+    }
+
+    /// Passes a stored state to its marker. Returns `false` for an undecided state without a lock or record, which
+    /// may have replaced a chosen one that has either.
+    async fn check(&self, table: TableId, stored: PartitionData) -> Result<bool, EngineError> {
+        let context = self.0;
+        let mut state = Mutation::new(table, Epoch::NONE, stored.key);
+        state.entries = stored.entries;
+        let Some(update) = MarkerUpdate::of(context, &state) else {
+            return Ok(true);
+        };
+        let copy = update.open(context);
+        if let Some(copy) = copy {
+            let row = marker_row(copy, &update.partition);
+            context.engine().apply(row.into()).await?;
+        }
+        update.on_stored(context, copy);
+        Ok(update.is_open() || update.proposal.is_decided)
+    }
+
+    /// Runs a cleanup in the course of longer work, during which each transaction adds markers.
+    pub(crate) async fn remove_obsolete_if_due(&self, cleaned_at: &mut Monotonic) {
+        if self.0.now().since(*cleaned_at) >= CLEANUP_INTERVAL {
+            // The next regular cleanup repeats whatever fails, and reports it.
+            let _ = self.remove_obsolete().await;
+            *cleaned_at = self.0.now();
+        }
     }
 
     /// Removes the markers that are closed, and those of partitions that this node no longer replicates. Deletes

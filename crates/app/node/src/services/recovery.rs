@@ -26,6 +26,7 @@ use crate::context::fence::Cause;
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::{MetadataService, VoteRecovery, engine_snapshots};
 use crate::replica::LocalReplica;
+use crate::replica::markers::MarkerStore;
 use crate::replica::storage_error::StorageError;
 use crate::services::backup::invalidate_restore_checkpoint;
 use crate::services::counters::CounterService;
@@ -369,6 +370,7 @@ impl<W: World> Recovery<W> {
             .outboxes
             .note_loss(&service.context.world, feeds)
             .await?;
+        MarkerStore(&service.context).note_loss().await?;
         service.context.engine().flush(None).await?;
         replica.acceptor().assume_lost_promises(replica).await?;
         let generation = service

@@ -97,10 +97,11 @@ impl<W: World> TransactionService<W> {
             .into_iter()
             .map(|marker| self.check_marker(marker))
             .collect();
-        stream::iter(checks)
-            .buffer_unordered(PARTITIONS_AT_ONCE)
-            .collect::<()>()
-            .await;
+        let mut checks = stream::iter(checks).buffer_unordered(PARTITIONS_AT_ONCE);
+        let mut cleaned_at = context.now();
+        while checks.next().await.is_some() {
+            store.remove_obsolete_if_due(&mut cleaned_at).await;
+        }
         loaded.and(removed)
     }
 

@@ -5,9 +5,13 @@ use super::*;
 use crate::coordinator::recorder::Recorder;
 use crate::replica::markers::MarkerStore;
 use crate::services::lwt::SerialRequest;
+use crate::services::recovery::Recovery;
 use crate::testing::{CallFault, Faults};
+use futures_util::future::select;
 use quorate_cluster::markers_table_id;
+use quorate_data::Mutation;
 use quorate_data::paxos_state::{Lock, Message, Reads, Step, StepRequest, StepResult};
+use quorate_engine::Engine;
 use quorate_types::Deadline;
 
 /// Sends node `leader` a step for a partition of `ks.a`, in an attempt of node 1 whose primary is key -1.
@@ -158,6 +162,112 @@ fn scan_for_lost_markers_is_repeated_after_a_restart() {
         let node = cluster.node(1);
         MarkerStore(node.context()).load(false).await.unwrap();
         assert_eq!(node.context().markers.open().len(), 1);
+    });
+}
+
+#[test]
+fn lost_markers_are_found_if_recovery_ends_before_they_are_loaded() {
+    with_nodes(1, async |cluster| {
+        let [key, _] = open_accounts(cluster, 1, 1).await;
+        assert!(is_locked(&send(cluster, 1, key, false).await));
+        let node = cluster.node(1);
+        node.context().engine().lose_log(markers_table_id());
+        cluster.restart(1).await;
+
+        let node = cluster.node(1);
+        assert!(node.context().fence.is_raised());
+        let lifted = async {
+            while node.context().fence.is_raised() {
+                cluster.sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let recovery = Recovery::run(node.recovery().clone());
+        select(Box::pin(recovery), Box::pin(lifted)).await;
+        assert_eq!(node.context().engine().lost_writes(), None);
+
+        cluster.restart(1).await;
+        let node = cluster.node(1);
+        MarkerStore(node.context()).load(false).await.unwrap();
+        assert_eq!(node.context().markers.open().len(), 1);
+    });
+}
+
+#[test]
+fn markers_are_found_after_adopting_other_metadata() {
+    with_nodes(2, async |cluster| {
+        let [key, _] = open_accounts(cluster, 2, 1).await;
+        assert!(is_locked(&send(cluster, 1, key, false).await));
+        let altered = |comment: &str| {
+            let alter = format!("ALTER TABLE ks.t WITH comment = '{comment}'");
+            let mut metadata = cluster.changed(&alter);
+            metadata.extend_history(alter.as_bytes());
+            metadata
+        };
+        cluster.publish(&altered("shared"));
+        for (node, fork) in cluster.nodes().iter().zip(["x", "y"].map(altered)) {
+            TestCluster::publish_on(node, &fork);
+        }
+        cluster.restart_adopting(1, Some(2)).await;
+        let node = cluster.node(1);
+        assert_eq!(node.context().engine().count(markers_table_id()), 0);
+        MarkerStore(node.context()).load(false).await.unwrap();
+        assert_eq!(node.context().markers.open().len(), 1);
+    });
+}
+
+#[test]
+fn old_hint_does_not_close_a_loaded_marker() {
+    with_nodes(2, async |cluster| {
+        let [key, _] = open_accounts(cluster, 2, 1).await;
+        let update = format!("UPDATE ks.a SET v = 1 WHERE k = {key}");
+        ask(cluster, 1, &update, All).await.unwrap();
+        let mut calls = cluster.take_calls().into_iter();
+        let old = calls.find_map(|(.., request)| match message_in(&request)? {
+            Message::Propose(propose) => Some(Mutation::decode(propose.mutation).unwrap()),
+            _ => None,
+        });
+        assert!(is_locked(&send(cluster, 1, key, false).await));
+        cluster.restart(2).await;
+        let node = cluster.node(2);
+        let (store, markers) = (MarkerStore(node.context()), &node.context().markers);
+        store.load(false).await.unwrap();
+
+        node.replica()
+            .apply_here(old.unwrap().into())
+            .await
+            .unwrap();
+        store.remove_obsolete().await.unwrap();
+        let [marker] = &markers.open()[..] else {
+            panic!("the lock has no marker");
+        };
+        let partition = PaxosInstance {
+            table: marker.table,
+            key: marker.key.clone(),
+            datacenter: None,
+        };
+        store.check_partition(&partition).await.unwrap();
+        assert!(markers.open()[0].lock.is_some());
+
+        cluster.sleep(Duration::from_secs(5)).await;
+        send(cluster, 1, key, true).await;
+        assert!(markers.open().is_empty());
+    });
+}
+
+#[test]
+fn closed_markers_are_removed_during_a_long_scan() {
+    with_nodes(1, async |cluster| {
+        let [key, _] = open_accounts(cluster, 1, 1).await;
+        assert!(is_locked(&send(cluster, 1, key, false).await));
+        send(cluster, 1, key, true).await;
+        let node = cluster.node(1);
+        assert_eq!(node.context().markers.lock().iter().count(), 1);
+        node.context().engine().set_faults(Faults {
+            read_delay: Some((cluster.clone(), Duration::from_secs(2))),
+            ..Faults::default()
+        });
+        MarkerStore(node.context()).load(true).await.unwrap();
+        assert_eq!(node.context().markers.lock().iter().count(), 0);
     });
 }
 
