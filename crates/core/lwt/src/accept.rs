@@ -233,8 +233,9 @@ impl<'r> AcceptPhase<'r> {
     }
 
     /// Returns whether a replica has rejected the proposal or a call has failed, so that a new round could do better.
-    pub const fn has_setback(&self) -> bool {
-        self.preempted_by.is_some() || self.has_failed_call
+    /// A failed call does not count if the previous vote has failed that way too (`has_failed_before`).
+    pub const fn has_setback(&self, has_failed_before: bool) -> bool {
+        self.preempted_by.is_some() || self.has_failed_call && !has_failed_before
     }
 
     /// Returns the error for a proposal that is not known to be chosen when the vote ends.
@@ -300,9 +301,9 @@ mod tests {
     fn stale_vote_is_a_refusal_without_a_competitor() {
         let electorate = voters(3).electorate;
         let mut phase = AcceptPhase::new(&electorate, ballot(10, 1));
-        assert!(!phase.has_setback());
+        assert!(!phase.has_setback(false));
         phase.on_vote(host(2), Some(STALE_VOTE));
-        assert!(phase.has_setback());
+        assert!(phase.has_setback(false));
         assert!(matches!(phase.failure(), RoundError::Failed(_)));
     }
 
@@ -311,7 +312,7 @@ mod tests {
         let electorate = voters(3).electorate;
         let mut phase = AcceptPhase::new(&electorate, ballot(10, 1));
         phase.on_vote(host(3), None);
-        assert!(phase.has_setback());
+        assert!(phase.has_setback(false));
         assert_eq!(phase.is_chosen(), Ok(false));
     }
 

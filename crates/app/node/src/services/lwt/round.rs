@@ -47,6 +47,8 @@ pub(super) struct Rounds<W: World> {
     /// The partition's lock according to the last evaluation.
     held: Option<Lock>,
     last: Option<continuation::LastRound<W>>,
+    /// Whether the last vote ended without a majority, although no higher ballot was promised.
+    has_failed_vote: bool,
 }
 
 /// A request in a round.
@@ -79,6 +81,7 @@ impl<W: World> Rounds<W> {
             state: LeaderState::default(),
             held: None,
             last: None,
+            has_failed_vote: false,
         }
     }
 

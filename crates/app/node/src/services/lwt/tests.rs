@@ -156,6 +156,20 @@ fn failed_conditions_and_reads_take_one_round_trip_and_writes_two() {
     });
 }
 
+#[test]
+fn lwt_with_one_replica_takes_no_round_trip() {
+    with_nodes(1, async |cluster| {
+        cluster.create_table(1, DAY);
+        let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
+        for is_applied in [true, false] {
+            let answer = ask(cluster, 1, insert, Quorum).await.unwrap();
+            let receipt = receipt(&answer);
+            assert_eq!(receipt.timestamp.is_some(), is_applied);
+            assert_eq!(receipt.decision.as_ref().unwrap().round_trips, 0);
+        }
+    });
+}
+
 /// The leader and any other acceptor form a majority, so that acceptor applies the change at once.
 #[test]
 fn replicas_other_than_the_leader_write_a_change_once() {

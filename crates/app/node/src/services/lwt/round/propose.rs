@@ -153,7 +153,9 @@ impl<W: World> Rounds<W> {
         if plan.leader_applies {
             votes.add_own_acceptance(self.lwt.context.me());
         }
-        if let Err(error) = self.vote(round_context, ballot, &votes, items).await {
+        let voted = self.vote(round_context, ballot, &votes, items).await;
+        self.has_failed_vote = matches!(voted, Err(RoundError::Failed(_)));
+        if let Err(error) = voted {
             if plan.others_apply && has_rows {
                 self.abandon(pending, votes);
             } else {
@@ -290,7 +292,7 @@ impl<W: World> Rounds<W> {
             state.on_vote_started(me, round_context.others.len());
         });
         while !phase.is_chosen()? {
-            let next = if phase.has_setback() {
+            let next = if phase.has_setback(self.has_failed_vote) {
                 Box::pin(self.after_setback(votes.awaited(), votes.next())).await
             } else {
                 votes.next().await

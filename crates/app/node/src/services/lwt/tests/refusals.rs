@@ -171,6 +171,22 @@ fn failed_calls_to_a_silent_replica_do_not_end_rounds() {
 }
 
 #[test]
+fn silent_replica_is_awaited_if_the_other_keeps_failing() {
+    with_nodes(3, async |cluster| {
+        let keys = open_accounts(cluster, 3, 3).await;
+        silence::publish(cluster.node(3).context(), vec![host(1)]);
+        cluster.set_call_faults(|_, to, request| {
+            if to == host(1) {
+                Some(CallFault::Delay(Duration::from_millis(100)))
+            } else {
+                is_proposal(request).then_some(CallFault::QueueFull)
+            }
+        });
+        credit(cluster, 3, &keys[..1], Quorum).await;
+    });
+}
+
+#[test]
 fn preempted_proposal_waits_for_a_distant_replica() {
     with_nodes(3, async |cluster| {
         let [key, _] = open_accounts(cluster, 3, 3).await;
