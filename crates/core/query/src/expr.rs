@@ -98,6 +98,8 @@ pub(crate) enum Expr {
     Cast {
         of: Box<Typed>,
         target: Scalar,
+        /// Whether a number that does not fit an integer type is an error.
+        is_checked: bool,
     },
     Negate(Box<Typed>),
     Binary {
@@ -232,11 +234,19 @@ impl Expr {
                 name,
                 arguments,
             } => Self::call(function, name, arguments, scope, row, aggregates)?,
-            Self::Cast { of, target } => match of.operand(scope, row, aggregates)? {
+            Self::Cast {
+                of,
+                target,
+                is_checked,
+            } => match of.operand(scope, row, aggregates)? {
                 Some(wire) => {
                     budget.arithmetic(&of.cql_type)?;
                     budget.charge(2 * wire.len())?;
-                    Some(cast(of.scalar()?, *target, &wire).map_err(of_value)?)
+                    let result = cast(of.scalar()?, *target, &wire).map_err(of_value)?;
+                    if *is_checked {
+                        overflow::check_cast((of.scalar()?, &wire), (*target, &result))?;
+                    }
+                    Some(result)
                 }
                 None => None,
             },

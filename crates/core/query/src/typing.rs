@@ -350,6 +350,7 @@ impl<'a> Compiler<'a> {
             expr: Expr::Cast {
                 of: Box::new(of),
                 target,
+                is_checked: self.is_checked(),
             },
             cql_type: target.into(),
         })
@@ -498,13 +499,12 @@ impl<'a> Compiler<'a> {
         };
         let (left, right) = (operand(left, 0, of_left)?, operand(right, 1, of_right)?);
         let returns = arithmetic_type(op, of_left, of_right);
-        let is_checked = self.is_checked(&left) || self.is_checked(&right);
         Ok(Typed {
             expr: Expr::Binary {
                 op,
                 left,
                 right,
-                is_checked,
+                is_checked: self.is_checked(),
             },
             cql_type: returns.unwrap_or(of_left).into(),
         })
@@ -582,6 +582,7 @@ fn assigned(typed: Typed, to: &CqlType) -> Expr {
     Expr::Cast {
         of: Box::new(of),
         target: Scalar::Varint,
+        is_checked: false,
     }
 }
 

@@ -1,8 +1,8 @@
-//! Arithmetic that fails instead of wrapping around, for the values that a transaction computes from stored ones.
+//! Arithmetic that fails instead of wrapping around, for the values that a transaction computes.
 
 use crate::error::invalid;
 use quorate_types::RequestError;
-use quorate_value::{ArithmeticOp, Scalar, arithmetic_type};
+use quorate_value::{ArithmeticOp, Scalar, arithmetic_type, cast};
 
 /// Fails if `result`, which was computed from `a op b`, has wrapped around. The error quotes no value.
 pub(crate) fn check_overflow(
@@ -28,6 +28,33 @@ pub(crate) fn check_overflow(
     }
     Err(invalid(format!(
         "The result of the '{op}' operation overflows type {cql_type}"
+    )))
+}
+
+/// Fails if the cast of a number to an integer has changed it by more than its fraction.
+pub(super) fn check_cast(from: (Scalar, &[u8]), to: (Scalar, &[u8])) -> Result<(), RequestError> {
+    if !from.0.is_numeric() || !can_overflow(to.0) {
+        return Ok(());
+    }
+    let double = |(scalar, wire): (Scalar, &[u8])| {
+        let wire = cast(scalar, Scalar::Double, wire).ok()?;
+        wire.first_chunk().copied().map(f64::from_be_bytes)
+    };
+    let Some((before, after)) = double(from).zip(double(to)) else {
+        return Ok(());
+    };
+    let fits = if matches!(from.0, Scalar::Float | Scalar::Double) {
+        before.trunc() as i128 == integer(to.1) && !before.is_nan()
+    } else {
+        // Wrapping around changes a number by far more than rounding does.
+        (before - after).abs() <= 1.0 + after.abs() * f64::EPSILON
+    };
+    if fits {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "The result of the cast overflows type {}",
+        to.0
     )))
 }
 

@@ -49,15 +49,15 @@ impl Compiler<'_> {
         })
     }
 
-    /// Returns whether an expression is computed from stored values in a transaction, and so must not overflow.
-    pub(super) fn is_checked(&self, operand: &Typed) -> bool {
-        self.names.in_transaction.get() && self.selection.is_none() && operand.expr.reads_row()
+    /// Returns whether an integer overflow is an error. It is in a transaction, except in the select list of a query.
+    pub(super) fn is_checked(&self) -> bool {
+        self.names.in_transaction.get() && self.selection.is_none()
     }
 
     /// Compiles `-of`.
     pub(super) fn negated(&self, of: Typed) -> Expr {
         let scalar = of.cql_type.scalar();
-        if !scalar.is_some_and(can_overflow) || !self.is_checked(&of) {
+        if !scalar.is_some_and(can_overflow) || !self.is_checked() {
             return Expr::Negate(Box::new(of));
         }
         let zero = Typed {
@@ -114,6 +114,7 @@ fn widened(number: Typed, target: Scalar) -> Expr {
     Expr::Cast {
         of: Box::new(number),
         target,
+        is_checked: false,
     }
 }
 

@@ -199,6 +199,37 @@ fn computed_values_neither_overflow_nor_violate_constraints() {
     );
 }
 
+/// Cassandra lets these wrap around.
+#[test]
+fn operands_and_casts_do_not_overflow() {
+    check(
+        &mut db(),
+        "{ UPDATE a SET v += 2000000000 + 2000000000 WHERE id = 1; } !! overflows type int
+         { UPDATE a SET v -= (int) 65536 * (int) 65536 WHERE id = 1; } !! overflows type int
+         { INSERT INTO a (id, v) VALUES (1, 2147483647 + 1); } !! overflows type int
+         { DELETE FROM a WHERE id = 65536 * 65536 + 1; } !! overflows type int
+         { @1 IF r1.v > 65536 * 65536 THEN DELETE FROM a WHERE id = 1; END IF } !! overflows type int
+         { @1 UPDATE a SET v = CAST(r1.b * 21474837 AS int) WHERE id = 1; } !! cast overflows type int
+         { UPDATE a SET v = CAST((double) 2147483648.0 AS int) WHERE id = 1; } !! cast overflows type int
+         { UPDATE a SET v = CAST((double) NaN AS int) WHERE id = 1; } !! cast overflows type int
+         { UPDATE a SET b = CAST((double) 9223372036854775808.0 AS bigint) WHERE id = 1; } !! cast overflows type bigint
+         { UPDATE a SET b = CAST((varint) -9223372036854775809 AS bigint) WHERE id = 1; } !! cast overflows type bigint
+         SELECT v, b FROM a WHERE id = 1 => 10 100
+         { UPDATE a SET v = CAST((double) -2147483648.9 AS int), b = CAST((decimal) 9223372036854775807.5 AS bigint) WHERE id = 1; }
+         SELECT v, b FROM a WHERE id = 1 => -2147483648 9223372036854775807
+         UPDATE a SET v = 2147483647 + 2 WHERE id = 2
+         SELECT v FROM a WHERE id = 2 => -2147483647",
+    );
+}
+
+#[test]
+fn system_table_is_refused_without_advice_to_alter_it() {
+    check(
+        &mut db(),
+        "{ SELECT * FROM system.local WHERE key = 'local'; } !! System tables cannot be transactional",
+    );
+}
+
 #[test]
 fn deletions_lose_in_a_transaction_and_win_in_a_batch() {
     check(

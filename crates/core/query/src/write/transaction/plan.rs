@@ -188,6 +188,9 @@ fn check_mode(table: &TableSchema, kind: &str, names: &Names<'_>) -> Result<(), 
     if !table.is_transactional() || table.view.is_some() {
         let advice = match table.view {
             Some(_) => "Use the view's base table",
+            None if quorate_cluster::is_system_keyspace(&table.keyspace) => {
+                "System tables cannot be transactional"
+            }
             None => "To enable them, alter the table WITH transactional_mode = 'full'",
         };
         return Err(invalid(format!(
