@@ -34,10 +34,13 @@ def decide(session, statement, values):
             return session.execute(statement, values, custom_payload=name).was_applied
         except InvalidRequest:
             raise
-        except MAY_BE_APPLIED:
+        except MAY_BE_APPLIED as error:
             if time.monotonic() > end:
                 raise
-            name["quorate-operation-repeated"] = b""
+            if "Nothing was written" in str(error):
+                name = {"quorate-operation": uuid.uuid1().bytes}
+            else:
+                name["quorate-operation-repeated"] = b""
             time.sleep(0.1)
 
 

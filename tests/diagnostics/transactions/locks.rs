@@ -91,6 +91,7 @@ fn lock_whose_primary_is_unreachable_is_reported_until_it_is_recovered() -> anyh
             crate::audit::expect(&rows(viewer, "transaction_locks").await?, 1, &expected)?;
         }
         check_slow_query(&root).await?;
+        check_lock_wait(&root, payer).await?;
         until("the doctor reports the lock", WITHIN, async || {
             ensure!(
                 cluster
@@ -120,6 +121,19 @@ fn lock_whose_primary_is_unreachable_is_reported_until_it_is_recovered() -> anyh
         })
         .await
     })
+}
+
+async fn check_lock_wait(node: &Direct, locked: i32) -> anyhow::Result<()> {
+    let delete = format!("DELETE FROM bank.accounts WHERE id = {locked}");
+    let deleted = node.execute(&delete, Vec::new(), Consistency::Quorum).await;
+    fails_with(deleted, "a transaction has locked")?;
+    let queries = rows(node, "slow_queries").await?;
+    let has_waited = |query: &Value| {
+        query["statement"].to_string().contains("DELETE")
+            && query["steps"].to_string().contains("lock wait")
+    };
+    ensure!(queries.iter().any(has_waited), "{queries:?}");
+    Ok(())
 }
 
 async fn check_slow_query(node: &Direct) -> anyhow::Result<()> {

@@ -314,10 +314,13 @@ fn conditional_timeout(
     contentions: u32,
     is_applied: bool,
 ) -> String {
-    // If no replica is missing, the cause lies in a transaction.
+    // If no replica is missing, the cause lies in a transaction or an idempotency key.
     if block_for == 0 {
         return if is_applied {
             "The transaction is applied, but the rows of its SELECT are no longer available"
+        } else if received > 0 {
+            "This idempotency key can no longer be applied, usually because its request was rejected before. \
+             Nothing was written, and the request will not be applied later. Retry with a new key"
         } else {
             "The request timed out while it waited for a partition that a transaction has locked. Nothing was \
              written, and the request will not be applied later. If this persists, run `quorate admin doctor`"

@@ -295,10 +295,7 @@ impl<'a, W: World> LwtCall<'a, W> {
             let Some(answer) = answer else { continue };
             match answer {
                 Answer::NotLeader(other) => redirect = Some(other),
-                Answer::RetryWithNewId if self.has_client_id => {
-                    return Ok((Answer::NotApplied(RoundReport::default()), sent_after));
-                }
-                Answer::RetryWithNewId => {
+                Answer::RetryWithNewId if !self.has_client_id => {
                     if redirects >= PROMPT_REDIRECTS {
                         let left = request.deadline.remaining(lwt.context.now());
                         Box::pin(lwt.context.world.sleep(NEW_ID_PAUSE.min(left))).await;
@@ -538,7 +535,15 @@ impl<'a, W: World> LwtCall<'a, W> {
                 contentions: 0,
                 is_applied: false,
             }),
-            Answer::RetryWithNewId | Answer::NotLeader(_) => Err(RequestError::Server(
+            // A majority has answered, and no replica is missing.
+            Answer::RetryWithNewId => Err(RequestError::ConditionalTimeout {
+                level: serial_level,
+                received: needed(&RoundReport::default()),
+                block_for: 0,
+                contentions: 0,
+                is_applied: false,
+            }),
+            Answer::NotLeader(_) => Err(RequestError::Server(
                 "no replica is available to lead LWTs for this partition; retry later".to_owned(),
             )),
         }

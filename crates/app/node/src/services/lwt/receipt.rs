@@ -131,6 +131,14 @@ pub(super) fn record_times(
     let role = answer.map_or("leader, failed", |_| "leader");
     recorder.waited_for(leader, role, ended.saturating_sub(sent_after));
     let mut last_step = "LWT leader";
+    match answer {
+        Some(Answer::LockTimeout) => last_step = "lock wait",
+        Some(Answer::Step(.., micros @ 1..)) => {
+            let waited = sent_after + Duration::from_micros(*micros);
+            recorder.end_step("lock wait", ended.min(waited));
+        }
+        _ => {}
+    }
     if let Some(report) = answer.and_then(report_in) {
         for (name, micros) in SLOW_QUERY_STEPS.into_iter().zip(&report.steps) {
             recorder.end_step(name, ended.min(sent_after + Duration::from_micros(*micros)));

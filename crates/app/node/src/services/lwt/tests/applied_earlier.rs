@@ -121,3 +121,33 @@ fn retried_transaction_is_acknowledged_only_if_majorities_suffice() {
         });
     }
 }
+
+#[test]
+fn key_of_a_rejected_request_is_refused_with_that_cause() {
+    let lwt = "UPDATE ks.a SET v = 2 WHERE k = 1 IF v = 1";
+    let transaction = "BEGIN TRANSACTION LET a = (SELECT v FROM ks.a WHERE k = 1); IF a.v = 1 THEN \
+         UPDATE ks.a SET v = 2 WHERE k = 1; UPDATE ks.a SET v = 2 WHERE k = 2; END IF COMMIT TRANSACTION";
+    for text in [lwt, transaction] {
+        with_nodes(3, async |cluster| {
+            cluster.finalize();
+            cluster.create_table(3, DAY);
+            let create =
+                "CREATE TABLE ks.a (k int PRIMARY KEY, v int) WITH transactional_mode = 'full'";
+            cluster.publish(&cluster.changed(create));
+            let key = Operation {
+                is_repeated: true,
+                ..restarts::new_key(cluster)
+            };
+            let retry = async || cluster.execute_named(1, text, Quorum, Some(key)).await;
+            retry().await.unwrap();
+            let update = "UPDATE ks.a SET v = 1 WHERE k = 1";
+            ask(cluster, 1, update, Quorum).await.unwrap();
+
+            let error = retry().await.unwrap_err();
+            assert!(!error.is_indeterminate(), "{error}");
+            assert!(error.to_string().contains("with a new key"), "{error}");
+            let read = "SELECT v FROM ks.a WHERE k = 1";
+            assert_eq!(result_of(cluster, 1, read).await, "1");
+        });
+    }
+}
