@@ -335,6 +335,14 @@ fn backup_of_transactional_tables_follows_changes_during_the_job() -> anyhow::Re
         // The publication drains the tables that it replaces.
         admin(cluster, "backup run main").await?;
         cql(cluster, &transfer("copy", &TABLES, 2, 3, 5)).await?;
+        let plan = admin(cluster, "restore main copy.mirror --replace --dry-run").await?;
+        ensure!(
+            plan.to_string()
+                .contains("replacing copy.mirror but not bank."),
+            "{plan}"
+        );
+        let plan = admin(cluster, "restore main --replace --dry-run").await?;
+        ensure!(!plan.to_string().contains("but not"), "{plan}");
         admin(cluster, "restore main copy --replace").await?;
         ensure!(count_transfers(cluster, "copy", &TABLES).await? == 1);
         Ok(())

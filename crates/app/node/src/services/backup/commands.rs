@@ -2,7 +2,7 @@
 //! its ID without waiting for it.
 
 use super::point_in_time::time;
-use super::sources::{Planner, Provenance, ResolvedSource, partial_warning};
+use super::sources::{Planner, Provenance, ResolvedSource, partial_warning, unreplaced_warning};
 use super::{BackupError, BackupService};
 use crate::World;
 use crate::context::world::random_bytes;
@@ -315,6 +315,11 @@ impl<W: World> BackupService<W> {
                 .iter()
                 .map(|table| (table.source, reports.bytes(epoch, table.source)))
                 .collect();
+        }
+        if options.replaces {
+            found
+                .warnings
+                .extend(unreplaced_warning(&metadata, &tables));
         }
         let size = |table: &StagingTable| found.bytes.get(&table.source).copied().unwrap_or(0);
         let tables: Vec<_> = tables

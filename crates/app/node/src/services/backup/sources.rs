@@ -5,10 +5,14 @@ use super::point_in_time::{PlannedReplay, catalog_of, time};
 use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
 use quorate_backup::{Choice, Layer, Manifest, Summary, cut_secs, is_covered, replay_bases};
-use quorate_cluster::{BackupSource, LogReplay, LostRange, Metadata, RestoreSource, Selection};
+use quorate_cluster::{
+    BackupSource, LogReplay, LostRange, Metadata, RestoreSource, Selection, StagingTable,
+    TableSchema,
+};
 use quorate_repository::{Repository, RepositoryError};
 use quorate_types::TableId;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The backups of a restore, and the rows that they lack. Tables have their original names.
 #[derive(Debug, Clone, Default)]
@@ -78,6 +82,31 @@ pub(super) fn partial_warning(mut tables: Vec<String>) -> Option<String> {
         format!(
             "with --allow-partial, missing rows can split the transactions of {}",
             tables.join(", ")
+        )
+    })
+}
+
+/// Returns the warning for a restore that replaces some transactional tables and keeps others.
+pub(super) fn unreplaced_warning(metadata: &Metadata, restored: &[StagingTable]) -> Option<String> {
+    let is_replaced = |table: &&Arc<TableSchema>| {
+        let mut names = restored
+            .iter()
+            .map(|one| (&one.keyspace[..], &one.name[..]));
+        names.any(|name| name == (&table.keyspace[..], &table.name[..]))
+    };
+    let (replaced, kept): (Vec<_>, Vec<_>) = metadata
+        .base_tables()
+        .filter(|table| table.is_transactional())
+        .partition(is_replaced);
+    let names = |tables: &[&Arc<TableSchema>]| {
+        let names: Vec<_> = tables.iter().map(|table| table.full_name()).collect();
+        names.join(", ")
+    };
+    (!replaced.is_empty() && !kept.is_empty()).then(|| {
+        format!(
+            "replacing {} but not {} splits any later transaction that wrote to both",
+            names(&replaced),
+            names(&kept)
         )
     })
 }
