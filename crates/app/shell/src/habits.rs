@@ -138,6 +138,9 @@ pub(crate) fn sql_hint(before: &[&str], rest: &[&str]) -> Option<&'static str> {
             "CQL has no joins. Query each table, or store the data together in one."
         }
         (_, "SELECT") if follows("(") => "CQL has no subqueries. Run the inner query first.",
+        ("BEGIN", "OR" | "ELSE") if had("TRANSACTION") && had("IF") => {
+            "A transaction has no OR or ELSE. Run one transaction for each case. See HELP TRANSACTION."
+        }
         (_, "OR") if had("WHERE") => "CQL has no OR. Use column IN (a, b), or run several queries.",
         (_, ">") if follows("<") && had("WHERE") => "Write != instead of <>.",
         (_, "NULL") if follows("IS") => "CQL cannot search for nulls.",

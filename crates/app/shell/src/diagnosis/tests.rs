@@ -46,6 +46,10 @@ fn common_mistakes_get_a_hint() {
         ("SELECT * FROM a LEFT JOIN b", "no joins"),
         ("SELECT * FROM t WHERE a = 1 OR a = 2", "IN ("),
         ("SELECT * FROM t WHERE a IN (SELECT b FROM u)", "subqueries"),
+        (
+            "BEGIN TRANSACTION LET a = (SELECT * FROM t WHERE k = 1); IF a.v > 1 OR a.v < 0 THEN",
+            "no OR or ELSE",
+        ),
         ("CREATE DATABASE shop", "KEYSPACE"),
         ("CREATE TABLE t (a varchar(20))", "no length"),
         ("CREATE TABLE t (a int UNIQUE)", "constraints"),
