@@ -54,23 +54,25 @@ const STATEMENTS: [&str; 11] = [
 ];
 
 const ACCOUNTS: usize = 1_000;
-/// Statements on a transactional table, each with its numbers of bind markers and of requests.
-const TRANSACTIONS: [(&str, usize, usize); 3] = [
+/// Statements on a transactional table, each with its number of requests. The list says which of a request's two
+/// accounts each bind marker takes.
+const TRANSACTIONS: [(&str, &[u64], usize); 3] = [
     (
         "INSERT INTO shop.accounts (id, balance) VALUES (?, 1000)",
-        1,
+        &[0],
         ACCOUNTS,
     ),
     (
         "BEGIN TRANSACTION LET payer = (SELECT balance FROM shop.accounts WHERE id = ?); \
-         IF payer.balance >= 1 THEN UPDATE shop.accounts SET balance += 1 WHERE id = ?; END IF COMMIT TRANSACTION",
-        2,
-        4_000,
+         IF payer.balance >= 1 THEN UPDATE shop.accounts SET balance -= 1 WHERE id = ?; \
+         UPDATE shop.accounts SET balance += 1 WHERE id = ?; END IF COMMIT TRANSACTION",
+        &[0, 0, 1],
+        5_000,
     ),
     (
         "BEGIN TRANSACTION LET a = (SELECT balance FROM shop.accounts WHERE id = ?); \
          LET b = (SELECT balance FROM shop.accounts WHERE id = ?); SELECT a.balance, b.balance; COMMIT TRANSACTION",
-        2,
+        &[0, 1],
         1_000,
     ),
 ];
@@ -111,11 +113,15 @@ fn drive_transactions(address: &str) -> anyhow::Result<()> {
     connection.query(
         "CREATE TABLE shop.accounts (id bigint PRIMARY KEY, balance bigint) WITH transactional_mode = 'full'",
     )?;
+    // The requests in flight rarely share an account.
+    let distance = ACCOUNTS as u64 / 2;
     for (text, markers, count) in TRANSACTIONS {
         let statement = connection.prepare(text)?;
         let mut ids = (0..ACCOUNTS as u64).cycle();
-        connection.drive(4, up_to(count), || {
-            statement.execute(ids.by_ref().take(markers).map(number).collect())
+        connection.drive(32, up_to(count), || {
+            let first = ids.next().unwrap_or(0);
+            let account = |index: &u64| number((first + index * distance) % ACCOUNTS as u64);
+            statement.execute(markers.iter().map(account).collect())
         })?;
     }
     Ok(())
