@@ -15,10 +15,7 @@ mod plan;
 mod ports;
 mod report;
 mod signals;
-mod status;
 mod temporary;
-
-pub(crate) use status::answer_status_requests;
 
 use anyhow::{bail, ensure};
 use clap::{Args, ValueEnum};

@@ -22,6 +22,7 @@ mod request_timer;
 mod serve;
 mod settings;
 mod stalled_exit;
+mod status;
 mod systemd;
 mod telemetry;
 mod threads;

@@ -9,6 +9,7 @@ use crate::metadata_renewal::renew_metadata;
 use crate::monitor::{Monitor, NodeGuard};
 use crate::permissions::keep_new_files_private;
 use crate::settings::{Identities, Settings};
+use crate::status::answer_status_requests;
 use crate::telemetry::ProcessLog;
 use crate::threads::Threads;
 use crate::world::{RealWorld, load_blob};
@@ -119,8 +120,7 @@ async fn serve(
 ) -> anyhow::Result<()> {
     let monitor = Arc::new(Monitor::new(settings, args.report_status));
     if args.report_status {
-        crate::dev::answer_status_requests(Arc::clone(&monitor))
-            .context("cannot start the status thread")?;
+        answer_status_requests(Arc::clone(&monitor)).context("cannot start the status thread")?;
     }
     // Use one signal listener for the node's whole run. A signal between two listeners would be
     // lost, and so would one before the first if this is a container's init process.

@@ -9,7 +9,7 @@ use super::node::Node;
 use super::plan::{NodePlan, Plan};
 use super::report::{Description, NodeDescription, Progress, say};
 use super::signals::Signals;
-use super::status::ReadinessCheck;
+use crate::status::ReadinessCheck;
 use anyhow::{Context, bail};
 use futures_util::future::{join_all, try_join_all};
 use std::cell::{Cell, RefCell};

@@ -2,10 +2,10 @@
 
 use super::plan::NodePlan;
 use super::report::NodeDescription;
-use super::status::{STATUS, Status};
 use super::{child, node_files};
 use crate::FAILURE;
 use crate::serve::{CONSOLE, LISTENING, SERVING};
+use crate::status::{STATUS, Status};
 use anyhow::Context;
 use nix::sys::signal::Signal;
 use quorate_types::Endpoint;

@@ -14,11 +14,11 @@ use std::{io, thread};
 use uuid::Uuid;
 
 /// Prefix of the line with a node's status.
-pub(super) const STATUS: &str = "status ";
+pub(crate) const STATUS: &str = "status ";
 
 /// The state of one node.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Status {
+pub(crate) enum Status {
     /// The node is not ready, for this reason.
     Waiting(String),
     /// The node was drained or decommissioned, or is shutting down.
@@ -28,7 +28,7 @@ pub(super) enum Status {
 
 /// The cluster as a serving node sees it.
 #[derive(Serialize, Deserialize)]
-pub(super) struct View {
+pub(crate) struct View {
     me: Incarnation,
     /// The nodes to which it sends requests and directs drivers.
     up: Vec<Incarnation>,
@@ -102,14 +102,14 @@ fn status_of(node: &Node<RealWorld>) -> Status {
 
 /// Decides from successive rounds of statuses whether the nodes are ready.
 #[derive(Default)]
-pub(super) struct ReadinessCheck {
+pub(crate) struct ReadinessCheck {
     /// The epoch that all nodes must reach. It is fixed, so that continual schema changes cannot prolong the wait.
     epoch: Option<u64>,
 }
 
 impl ReadinessCheck {
     /// Returns the reason to wait, if there is one. Each status comes with the number of its node.
-    pub(super) fn reason_to_wait(&mut self, statuses: &[(u8, Status)]) -> Option<String> {
+    pub(crate) fn reason_to_wait(&mut self, statuses: &[(u8, Status)]) -> Option<String> {
         let mut views = Vec::new();
         for (number, status) in statuses {
             match status {
