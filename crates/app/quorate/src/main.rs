@@ -1,43 +1,17 @@
 //! Quorate: a leaderless, replicated, wide-column database. One binary for everything.
 
-mod addresses;
-mod budget;
-mod check_config;
-mod data_directory;
 mod dev;
-mod disk_advice;
-mod disk_id;
-mod first_start;
-mod limits;
-mod logs;
 mod manual;
-mod memory_guard;
-mod metadata_renewal;
-mod monitor;
-mod monitoring;
-mod permissions;
 #[cfg(test)]
 mod reference;
-mod request_timer;
-mod serve;
-mod settings;
-mod stalled_exit;
-mod status;
-mod systemd;
-mod telemetry;
-mod threads;
-mod verify_backup;
-mod world;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 use quorate_cluster::Level;
+use quorate_server::{check_config, serve, verify_backup};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::LazyLock;
-
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The text that `--version` prints after the program's name.
 static VERSION: LazyLock<String> = LazyLock::new(|| {
@@ -103,7 +77,7 @@ fn main() -> ExitCode {
         Command::Admin(args) => run(quorate_admin::run(*args)),
         Command::Import(args) => run(quorate_import::run(*args)),
         Command::Dev(args) => dev::run(&args),
-        Command::VerifyBackup(args) => run(verify_backup::run(args)),
+        Command::VerifyBackup(args) => verify_backup::run(&args),
         Command::Completions { shell } => manual::print_completions(shell),
         Command::Man { directory } => manual::write_man_pages(&directory),
     };

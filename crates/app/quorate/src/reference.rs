@@ -1,12 +1,14 @@
 //! Generates the manual's reference pages for settings and for the command line, and tests that the
 //! committed pages are current. `WRITE_MONITORING=1` rewrites them.
 
+#[path = "../../server/src/generated.rs"]
+mod generated;
+
 use crate::Cli;
-use crate::settings::DOCUMENTED;
 use clap::{Arg, Command, CommandFactory};
+use generated::assert_current;
+use quorate_server::DOCUMENTED;
 use std::fmt::Write;
-use std::path::Path;
-use std::{env, fs};
 
 const SETTINGS_INTRODUCTION: &str = r#"# Settings
 
@@ -41,21 +43,6 @@ const CLI_INTRODUCTION: &str = "# Command line
 
 Quorate is a single program, `quorate`. Every command prints its help with `--help`. The options of `quorate admin` also apply to each of its subcommands.
 ";
-
-/// Fails unless the file, given by its path in the repository, has the generated content.
-pub(crate) fn assert_current(file: &str, generated: &str) {
-    let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
-    let path = top.join(file);
-    if env::var_os("WRITE_MONITORING").is_some() {
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(&path, generated).unwrap();
-    }
-    let is_current = fs::read_to_string(&path).is_ok_and(|committed| committed == generated);
-    assert!(
-        is_current,
-        "{file} is out of date: run `WRITE_MONITORING=1 cargo test -p quorate --bin quorate committed`"
-    );
-}
 
 /// Escapes text for a cell of a Markdown table.
 fn cell(text: &str) -> String {

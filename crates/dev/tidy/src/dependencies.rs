@@ -250,7 +250,32 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-client",
         ],
     ),
-    ("quorate", &["core/*", "io/*", "app/*"]),
+    // It is slow to compile, so it must not depend on the command-line clients.
+    (
+        "quorate-server",
+        &[
+            "core/*",
+            "io/*",
+            "quorate-node",
+            "quorate-management",
+            "quorate-console",
+            "quorate-cli",
+        ],
+    ),
+    // Without the node crate, the binary cannot instantiate the node's generic code by name.
+    (
+        "quorate",
+        &[
+            "quorate-types",
+            "quorate-cluster",
+            "quorate-storage",
+            "quorate-server",
+            "quorate-cli",
+            "quorate-shell",
+            "quorate-admin",
+            "quorate-import",
+        ],
+    ),
     // dev: never shipped
     (
         "quorate-sim",

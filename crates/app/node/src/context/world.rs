@@ -1,6 +1,6 @@
 //! The [`World`] trait: clocks, randomness, tasks, the network, the storage engine and small durable files (*blobs*).
 //!
-//! All services are generic over it, so the same code runs on tokio with RocksDB (see `crates/app/quorate`) and in the
+//! All services are generic over it, so the same code runs on tokio with RocksDB (see `crates/app/server`) and in the
 //! simulator with virtual time and an in-memory engine.
 
 use bytes::Bytes;

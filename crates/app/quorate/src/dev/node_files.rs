@@ -4,8 +4,8 @@
 //! one by one. Symbolic links are always the user's. Unknown entries at the top of the directory are kept. Further down
 //! they prevent the removal, because a new node could mistake them for its own state.
 
-use crate::permissions::LOST_AND_FOUND;
 use anyhow::{Context, ensure};
+use quorate_server::LOST_AND_FOUND;
 use quorate_storage::ownership::{
     has_name, is_blob_file, is_commit_log_file, is_hint_file, is_journal_file, is_named_by_id,
     is_rocksdb_file, is_snapshot_entry,

@@ -25,7 +25,7 @@ const EXPIRY_NOTICE: Duration = Duration::from_hours(14 * 24);
 
 /// The arguments of `quorate check-config`.
 #[derive(Args)]
-pub(crate) struct CheckArgs {
+pub struct CheckArgs {
     /// Path of the configuration file (TOML)
     #[arg(long, env = "QUORATE_CONFIG")]
     config: Option<PathBuf>,
@@ -47,7 +47,8 @@ impl Findings {
     }
 }
 
-pub(crate) fn run(args: &CheckArgs) -> anyhow::Result<ExitCode> {
+/// Runs the checks and prints their results.
+pub fn run(args: &CheckArgs) -> anyhow::Result<ExitCode> {
     let settings = Settings::load(args.config.as_deref(), env::vars(), &args.settings)?;
     let mut findings = Findings::default();
     findings.add(telemetry::check_filter(&settings.log_filter));

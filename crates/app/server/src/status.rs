@@ -14,21 +14,22 @@ use std::{io, thread};
 use uuid::Uuid;
 
 /// Prefix of the line with a node's status.
-pub(crate) const STATUS: &str = "status ";
+pub const STATUS: &str = "status ";
 
 /// The state of one node.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Status {
+pub enum Status {
     /// The node is not ready, for this reason.
     Waiting(String),
     /// The node was drained or decommissioned, or is shutting down.
     Retired,
+    /// The node serves clients.
     Serving(View),
 }
 
 /// The cluster as a serving node sees it.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct View {
+pub struct View {
     me: Incarnation,
     /// The nodes to which it sends requests and directs drivers.
     up: Vec<Incarnation>,
@@ -102,14 +103,14 @@ fn status_of(node: &Node<RealWorld>) -> Status {
 
 /// Decides from successive rounds of statuses whether the nodes are ready.
 #[derive(Default)]
-pub(crate) struct ReadinessCheck {
+pub struct ReadinessCheck {
     /// The epoch that all nodes must reach. It is fixed, so that continual schema changes cannot prolong the wait.
     epoch: Option<u64>,
 }
 
 impl ReadinessCheck {
     /// Returns the reason to wait, if there is one. Each status comes with the number of its node.
-    pub(crate) fn reason_to_wait(&mut self, statuses: &[(u8, Status)]) -> Option<String> {
+    pub fn reason_to_wait(&mut self, statuses: &[(u8, Status)]) -> Option<String> {
         let mut views = Vec::new();
         for (number, status) in statuses {
             match status {

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 /// The arguments of `quorate verify-backup`.
 #[derive(Args)]
-pub(crate) struct VerifyArgs {
+pub struct VerifyArgs {
     /// REPOSITORY/ID, or REPOSITORY for the newest backup of each table
     backup: String,
     /// Path of a configuration file that declares the repository
@@ -22,7 +22,16 @@ pub(crate) struct VerifyArgs {
     deep: bool,
 }
 
-pub(crate) async fn run(args: VerifyArgs) -> anyhow::Result<ExitCode> {
+/// Checks the backup and prints the result.
+pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()?
+        .block_on(verify(args))
+}
+
+async fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let (name, id) = args.backup.split_once('/').unwrap_or((&args.backup, ""));
     let repositories =
         Settings::load(args.config.as_deref(), std::env::vars(), &[])?.repositories()?;

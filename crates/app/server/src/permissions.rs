@@ -8,7 +8,7 @@ use std::path::Path;
 use std::{fs, io};
 
 /// A dedicated file system has this directory, which only root may read.
-pub(crate) const LOST_AND_FOUND: &str = "lost+found";
+pub const LOST_AND_FOUND: &str = "lost+found";
 /// The permission bits of the group and of other users.
 const OTHERS: u32 = 0o077;
 

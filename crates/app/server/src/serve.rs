@@ -42,11 +42,11 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 /// Prefix of the line on standard output that reports that all ports are bound.
-pub(crate) const LISTENING: &str = "listening at ";
+pub const LISTENING: &str = "listening at ";
 /// Prefix of the line on standard output that reports the URL of the web console.
-pub(crate) const CONSOLE: &str = "console at ";
+pub const CONSOLE: &str = "console at ";
 /// Prefix of the line on standard output that reports that the node serves clients.
-pub(crate) const SERVING: &str = "serving ";
+pub const SERVING: &str = "serving ";
 /// Interval between checks whether a seed resolves to this node.
 const SEED_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Time limit for a pod's DNS name to resolve to it. The next constant is the lookup interval.
@@ -59,7 +59,7 @@ const DRIVER_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The arguments of `quorate serve`.
 #[derive(Args)]
-pub(crate) struct ServeArgs {
+pub struct ServeArgs {
     /// Path of the configuration file (TOML)
     #[arg(long, env = "QUORATE_CONFIG")]
     config: Option<PathBuf>,
@@ -92,7 +92,7 @@ pub(crate) struct ServeArgs {
 }
 
 /// Runs a node until it receives a signal or an admin command to stop.
-pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &ServeArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let settings = Settings::load(args.config.as_deref(), std::env::vars(), &args.settings)?;
     let log = telemetry::start(&settings.log_format, &settings.log_filter)?;

@@ -9,8 +9,7 @@ mod repositories;
 mod security;
 mod tls;
 
-#[cfg(test)]
-pub(crate) use input::DOCUMENTED;
+pub use input::DOCUMENTED;
 pub(crate) use tls::Identities;
 
 use crate::addresses::address_of_interface;
@@ -71,21 +70,28 @@ const ENVIRONMENT_OTHERS: [&str; 14] = [
     clippy::struct_excessive_bools,
     reason = "each is a setting of its own"
 )]
-pub(crate) struct Settings {
+pub struct Settings {
     pub(crate) cluster_name: String,
-    pub(crate) data_directory: PathBuf,
+    /// The directory of the node's data.
+    pub data_directory: PathBuf,
     pub(crate) listen_address: String,
-    pub(crate) advertise_address: String,
-    pub(crate) internode_port: u16,
-    pub(crate) client_port: u16,
-    pub(crate) native_port: u16,
-    pub(crate) http_port: u16,
+    /// The configured address, which may be empty. See [`Self::advertised`].
+    pub advertise_address: String,
+    /// The port for other nodes.
+    pub internode_port: u16,
+    /// The port of the gRPC API.
+    pub client_port: u16,
+    /// The port for Cassandra drivers.
+    pub native_port: u16,
+    /// The port of the metrics, the health checks and the web console.
+    pub http_port: u16,
     pub(crate) metrics_login: bool,
     pub(crate) console: bool,
     pub(crate) console_plaintext: bool,
     pub(crate) console_proxies: Vec<IpAddr>,
     pub(crate) seeds: Vec<String>,
-    pub(crate) datacenter: String,
+    /// The node's datacenter.
+    pub datacenter: String,
     pub(crate) rack: String,
     pub(crate) num_tokens: u32,
     pub(crate) replace_same_name: bool,
@@ -106,7 +112,8 @@ pub(crate) struct Settings {
     pub(crate) stop_delay_ms: u64,
     pub(crate) client_connections_max: usize,
     pub(crate) client_memory_bytes: usize,
-    pub(crate) client_tls_certificate: PathBuf,
+    /// The certificate that the node presents to clients, or an empty path.
+    pub client_tls_certificate: PathBuf,
     pub(crate) client_tls_key: PathBuf,
     pub(crate) client_tls_authority: PathBuf,
     pub(crate) internode_tls_certificate: PathBuf,
@@ -115,7 +122,8 @@ pub(crate) struct Settings {
     pub(crate) internode_tls_name: String,
     internode_secret: Secret,
     internode_compression: String,
-    pub(crate) authentication: bool,
+    /// Whether clients must log in.
+    pub authentication: bool,
     pub(crate) monitor_role: String,
     pub(crate) initial_superuser: String,
     #[serde(skip)]
@@ -281,7 +289,7 @@ fn millis(duration: Duration) -> u64 {
 
 impl Settings {
     /// Reads the file (when one is named), the environment and `flags` (`name=value`), in this order.
-    pub(crate) fn load(
+    pub fn load(
         file: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
         flags: &[String],
@@ -482,7 +490,7 @@ impl Settings {
 
     /// Returns the initial superuser if both name and password are set. A cluster that has roles
     /// needs neither.
-    pub(crate) fn superuser(&self) -> Option<InitialSuperuser> {
+    pub fn superuser(&self) -> Option<InitialSuperuser> {
         let is_whole =
             !self.initial_superuser.is_empty() && !self.initial_superuser_password.0.is_empty();
         is_whole.then(|| InitialSuperuser {
@@ -500,7 +508,7 @@ impl Settings {
     }
 
     /// Returns the address that is advertised to clients and other nodes.
-    pub(crate) fn advertised(&self) -> &str {
+    pub fn advertised(&self) -> &str {
         if self.advertise_address.is_empty() {
             &self.listen_address
         } else {

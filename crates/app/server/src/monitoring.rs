@@ -151,7 +151,7 @@ pub(crate) fn dashboard() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reference::assert_current;
+    use crate::generated::assert_current;
 
     fn documentation() -> String {
         let mut text = "# Metrics\n\n<!-- Generated from crates/app/node/src/metrics/catalogue.rs. Do not edit. -->\n\nEach node exports these metrics in the Prometheus format at `/metrics` on its [HTTP port](../operate/monitoring.md). It also serves the alert rules and the Grafana dashboard for its version at `/monitoring/alerts.yaml` and `/monitoring/dashboard.json`. The repository has copies of both in `deploy/monitoring`.\n".to_owned();

@@ -32,7 +32,8 @@ impl Settings {
         }
     }
 
-    pub(crate) fn security_warnings(&self) -> Vec<String> {
+    /// Returns a warning for each way in which the settings leave the node unprotected.
+    pub fn security_warnings(&self) -> Vec<String> {
         let mut open = Vec::new();
         let host = &self.listen_address;
         if is_loopback(host) {

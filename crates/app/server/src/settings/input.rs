@@ -12,7 +12,7 @@ use strsim::jaro;
 use toml::{Spanned, Table, Value};
 
 /// `config/quorate.toml`, which lists every setting with its default.
-pub(crate) const DOCUMENTED: &str = include_str!("../../../../../config/quorate.toml");
+pub const DOCUMENTED: &str = include_str!("../../../../../config/quorate.toml");
 
 /// The values given so far. A later value for a setting replaces the earlier one.
 #[derive(Default)]
