@@ -132,8 +132,8 @@ impl Metadata {
 
     /// Rejects growth beyond the size limit (**A3**). Snapshots and jobs have limits of their own.
     fn check_size(&self, before: &Self) -> Result<(), Refused> {
-        let bytes = self.encoded_len_without_backups();
-        if bytes > STATE_BYTES_MAX && bytes > before.encoded_len_without_backups() {
+        let bytes = self.encoded_len_without_sections();
+        if bytes > STATE_BYTES_MAX && bytes > before.encoded_len_without_sections() {
             return invalid(format!(
                 "Schema and roles would take {bytes} bytes, at most {STATE_BYTES_MAX} are allowed"
             ));

@@ -14,9 +14,12 @@ mod consistency;
 mod feeds;
 mod indexes;
 mod legacy;
+mod options;
 mod roles;
 mod routines;
 mod schema;
+mod sections;
+mod tagged;
 mod timelines;
 mod transactions;
 mod transformation;
@@ -25,15 +28,14 @@ mod views;
 mod wire;
 
 use crate::{
-    BackupChange, BackupState, ClusterSettings, ClusterValue, DroppedColumns, History, HistoryMark,
-    LayoutEpochs, Level, Metadata, Movement, MovementStep, Node, NodeChange, NodePosition,
-    NodeState, PendingJoin, Refused, RoleChange, SchemaChange, TableSchema, TransactionMetadata,
-    Transformation,
+    BackupChange, DroppedColumns, LayoutEpochs, Level, Metadata, Movement, MovementStep, Node,
+    NodeChange, NodePosition, NodeState, PendingJoin, Refused, RoleChange, SchemaChange,
+    TableSchema, Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use wire::{Coded, Reader, coded_struct};
+use wire::{Coded, Reader, Writer, coded_struct};
 
 /// The number of encoding versions before the first format level. Each level uses the next version.
 const VERSIONS_BEFORE: u8 = 8;
@@ -65,44 +67,26 @@ impl From<CorruptMetadata> for Refused {
 impl Metadata {
     /// Encodes a snapshot. Equal states have equal encodings.
     pub fn encode(&self) -> Bytes {
-        let mut out = self.encode_without_backups();
-        let has_transactions =
-            self.feeds.is_used || self.transactions != TransactionMetadata::default();
-        let has_lineage = has_transactions || self.lineage.head().is_some();
-        let has_history = has_lineage || self.history.head() != 0;
-        let has_settings = has_history || self.settings != ClusterSettings::default();
-        if has_settings || self.backups != BackupState::default() {
-            self.backups.write(&mut out);
-        }
-        if has_settings {
-            self.settings.write(&mut out);
-        }
-        if has_history {
-            self.history.0.to_vec().write(&mut out);
-        }
-        if has_lineage {
-            self.lineage.write(&mut out);
-        }
-        if has_transactions {
-            self.transactions.write(&mut out);
-        }
-        if self.feeds.is_used {
-            self.feeds.write(&mut out);
-        }
-        out.into()
+        let mut out = self.write_without_sections();
+        sections::write(self, &mut out);
+        out.finish()
     }
 
-    /// Returns the length of [`Self::encode_without_backups`], without encoding unchanged tables.
-    pub(crate) fn encoded_len_without_backups(&self) -> usize {
+    /// Returns the length of a snapshot without its optional sections. It does not encode unchanged tables.
+    pub(crate) fn encoded_len_without_sections(&self) -> usize {
         let mut rest = self.clone();
         for keyspace in rest.keyspaces.values_mut() {
             *keyspace = keyspace.with_tables([]);
         }
-        rest.encode_without_backups().len() + self.encoded_len_of_tables()
+        rest.encode_without_sections().len() + self.encoded_len_of_tables()
     }
 
-    pub(crate) fn encode_without_backups(&self) -> Vec<u8> {
-        let mut out = vec![version_of(self.level)];
+    pub(crate) fn encode_without_sections(&self) -> Bytes {
+        self.write_without_sections().finish()
+    }
+
+    fn write_without_sections(&self) -> Writer {
+        let mut out = with_version(self.level);
         self.epoch.0.write(&mut out);
         self.schema_epoch.0.write(&mut out);
         self.cluster_id.write(&mut out);
@@ -160,29 +144,7 @@ impl Metadata {
         if level >= Level::PREPARED_TRUNCATE {
             metadata.truncating = Coded::read(reader)?;
         }
-        if level >= Level::BACKUPS && reader.peek().is_some() {
-            metadata.backups = Coded::read(reader)?;
-        }
-        if level >= Level::LIVE_SETTINGS && reader.peek().is_some() {
-            metadata.settings = Coded::read(reader)?;
-        }
-        if level >= Level::HISTORY && reader.peek().is_some() {
-            let marks: Vec<HistoryMark> = Coded::read(reader)?;
-            if !marks.is_sorted_by_key(|mark| mark.epoch) || marks.iter().any(|mark| mark.hash == 0)
-            {
-                return corrupt("the hash chain is invalid");
-            }
-            metadata.history = History(marks.into());
-        }
-        if level >= Level::TIMELINES && reader.peek().is_some() {
-            metadata.lineage = Coded::read(reader)?;
-        }
-        if level >= Level::TRANSACTIONS && reader.peek().is_some() {
-            metadata.transactions = Coded::read(reader)?;
-        }
-        if level >= Level::FEEDS && reader.peek().is_some() {
-            metadata.feeds = Coded::read(reader)?;
-        }
+        sections::read(&mut metadata, reader)?;
         reader.finish()?;
         check(&metadata)?;
         Ok(metadata.rebuilt())
@@ -190,9 +152,9 @@ impl Metadata {
 }
 
 impl TableSchema {
-    /// Returns the bytes that the table adds to a snapshot, including the index and view sections.
-    pub(crate) fn encoded_len(self: &Arc<Self>) -> usize {
-        let mut out = Vec::new();
+    /// Returns the bytes that the table adds to a snapshot of `level`, including the index and view sections.
+    pub(crate) fn encoded_len(self: &Arc<Self>, level: Level) -> usize {
+        let mut out = Writer::new(level);
         self.write_with(&DroppedColumns::default(), &mut out);
         if !self.indexes.is_empty() {
             self.id.write(&mut out);
@@ -202,16 +164,16 @@ impl TableSchema {
             self.id.write(&mut out);
             view.write(&mut out);
         }
-        out.len() + self.dropped_columns.encoded_len()
+        out.finish().len() + self.dropped_columns.encoded_len()
     }
 }
 
 impl Transformation {
-    /// Encodes the transformation as a log entry.
+    /// Encodes the transformation as a log entry. The bytes do not depend on the level of the cluster.
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![version_of(self.level())];
+        let mut out = with_version(self.level());
         self.write(&mut out);
-        out.into()
+        out.finish()
     }
 
     /// Reads [`Self::encode`].
@@ -261,6 +223,13 @@ fn corrupt<T>(message: impl Into<String>) -> Result<T, CorruptMetadata> {
     Err(CorruptMetadata(message.into()))
 }
 
+/// Returns a writer that holds the version byte of `level`.
+fn with_version(level: Level) -> Writer {
+    let mut out = Writer::new(level);
+    version_of(level).write(&mut out);
+    out
+}
+
 /// Reads the version byte, and returns its format level and a reader for the rest.
 fn versioned(bytes: &[u8]) -> Result<(Level, Reader<'_>), CorruptMetadata> {
     let Some((version, rest)) = bytes.split_first() else {
@@ -275,7 +244,7 @@ fn versioned(bytes: &[u8]) -> Result<(Level, Reader<'_>), CorruptMetadata> {
             Level::NEWEST
         ));
     }
-    Ok((level, Reader::new(rest)))
+    Ok((level, Reader::new(level, rest)))
 }
 
 /// Checks the invariants that span nodes and tables (**MC2**).
@@ -339,19 +308,6 @@ coded_struct!(Movement {
     is_paused + consistency,
 });
 
-coded_struct!(ClusterSettings {
-    values,
-    longest_write_timeout_ms
-});
-
-coded_struct!(ClusterValue {
-    value,
-    author,
-    changed_at_ms
-});
-
-coded_struct!(HistoryMark { epoch, hash });
-
 coded_struct!(NodePosition { rack, tokens });
 
 coded_struct!(PendingJoin {
@@ -367,7 +323,7 @@ coded_struct!(LayoutEpochs {
 });
 
 impl Coded for Level {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.0.write(out);
     }
 
@@ -377,7 +333,7 @@ impl Coded for Level {
 }
 
 impl Coded for MovementStep {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         let code: u8 = match self {
             Self::Copying => 1,
             Self::Settling => 2,
@@ -395,7 +351,7 @@ impl Coded for MovementStep {
 }
 
 impl Coded for NodeState {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         let code: u8 = match self {
             Self::Joining => 1,
             Self::Normal => 2,

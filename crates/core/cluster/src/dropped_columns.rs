@@ -88,8 +88,8 @@ mod tests {
             .count();
         assert_eq!(shared, 2 * CHUNK_COLUMNS);
         assert_eq!(
-            after.encoded_len_without_backups(),
-            after.encode_without_backups().len()
+            after.encoded_len_without_sections(),
+            after.encode_without_sections().len()
         );
         assert_eq!(Metadata::decode(&after.encode()).unwrap(), after);
     }

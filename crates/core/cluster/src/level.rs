@@ -11,6 +11,7 @@
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
 //! | 4 | 0.4.0 | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state; the `consistency` table option, replica lag and sessions; reports, live settings and rate limits |
 //! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; packs in backups; restores of large schemas; backups from some datacenters; SHA-512 crypt password hashes; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the bound on unknown LWT outcomes; the clocks of earlier runs; column constraints; transactions; change feeds |
+//! | 6 | 0.6.0 | version 14 of the metadata: tagged lists of table options and of snapshot sections |
 //!
 //! # Invariants
 //!
@@ -31,8 +32,10 @@ impl Level {
     /// The level of builds whose name has no level.
     pub const FIRST: Self = Self(1);
     /// The level of this build.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self(6);
 
+    /// The first level at which table options and the optional sections of a snapshot are tagged lists.
+    pub(crate) const TAGGED_LISTS: Self = Self(6);
     /// The first level at which rows store the written form of their keys ([`quorate_data::spelling`]).
     pub const SPELLINGS: Self = Self(5);
     /// The first level at which a dropped column can be added again with a different type.
@@ -197,7 +200,7 @@ mod tests {
 
         let (finalized, _) = upgraded.apply(&FINALIZE).unwrap();
         assert_eq!(finalized.level, Level::NEWEST);
-        assert_eq!((finalized.encode()[0], FINALIZE.encode()[0]), (13, 13));
+        assert_eq!((finalized.encode()[0], FINALIZE.encode()[0]), (14, 14));
         assert_eq!(Metadata::decode(&finalized.encode()).unwrap(), finalized);
         assert_eq!(Transformation::decode(&FINALIZE.encode()), Ok(FINALIZE));
         assert_eq!(finalized.apply(&FINALIZE).unwrap().1, Change::None);

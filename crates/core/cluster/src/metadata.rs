@@ -181,7 +181,7 @@ impl Metadata {
                 .unwrap_or_else(|| Arc::new(Placement::new(strategy, &members)));
             placements.insert(strategy.clone(), placement);
         }
-        let tables = self.derived.tables.updated(&self.keyspaces);
+        let tables = self.derived.tables.updated(&self.keyspaces, self.level);
         let is_single = |keyspace: &&Arc<Keyspace>| {
             let placement = placements.get(&keyspace.replication);
             placement.is_some_and(|placement| placement.replica_count_max() <= 1)
@@ -394,7 +394,10 @@ impl Metadata {
 
     /// Returns the sum of [`TableSchema::encoded_len`], even before [`Self::rebuilt`] has been called.
     pub(crate) fn encoded_len_of_tables(&self) -> usize {
-        self.derived.tables.updated(&self.keyspaces).encoded_len
+        self.derived
+            .tables
+            .updated(&self.keyspaces, self.level)
+            .encoded_len
     }
 
     /// Returns all nodes that have not left, including those that are joining or leaving.

@@ -93,8 +93,8 @@ pub(crate) fn check_derived(metadata: &Metadata) {
     let truncated = tables().map(|table| table.truncated.0).max();
     assert_eq!(metadata.truncated().0, truncated.unwrap_or(0));
     assert_eq!(
-        metadata.encoded_len_without_backups(),
-        metadata.encode_without_backups().len()
+        metadata.encoded_len_without_sections(),
+        metadata.encode_without_sections().len()
     );
 }
 

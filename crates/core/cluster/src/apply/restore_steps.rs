@@ -28,6 +28,10 @@ impl Metadata {
             self.snapshot_catalog(epoch)?;
         }
         let catalog = Self::decode(&plan.catalog)?;
+        if catalog.level >= Level::TAGGED_LISTS {
+            // The job stores the catalog, which older builds could not read. Earlier levels lack this check (**LV1**).
+            self.require_level(catalog.level, "Restoring this backup")?;
+        }
         let mut published = self.clone();
         published.publish_catalog(plan, &catalog, self.epoch)?;
         let tables = catalog.base_tables().filter_map(|table| {

@@ -1,6 +1,6 @@
 //! The encoding of snapshots, jobs and schedules.
 
-use super::wire::{Coded, Reader, coded_enum, coded_struct};
+use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{
     Archive, BackupChange, BackupSource, BackupState, FinishedJob, Job, JobOutcome, LogReplay,
@@ -15,7 +15,7 @@ use std::sync::Arc;
 macro_rules! coded_shared {
     ($($name:ident),*) => {$(
         impl Coded for Arc<$name> {
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut Writer) {
                 $name::write(self, out);
             }
 

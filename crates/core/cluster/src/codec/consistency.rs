@@ -1,7 +1,7 @@
 //! The encoding of the `consistency` option. It extends a boolean of an older record, so that records without it
 //! keep their bytes at every format level.
 
-use super::wire::{Coded, Reader};
+use super::wire::{Coded, Reader, Writer};
 use super::{CorruptMetadata, corrupt};
 use crate::{Level, Metadata, TableConsistency};
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ const EXTENDED: u8 = 2;
 pub(super) fn write_extended<T: Coded + Default + PartialEq>(
     flag: bool,
     extension: &T,
-    out: &mut Vec<u8>,
+    out: &mut Writer,
 ) {
     if *extension == T::default() {
         flag.write(out);
@@ -53,7 +53,7 @@ pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
 }
 
 impl Coded for TableConsistency {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.to_map().write(out);
     }
 

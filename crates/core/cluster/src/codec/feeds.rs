@@ -1,7 +1,6 @@
 //! The encoding of change feeds and of the `cdc` option.
 
-use super::consistency::{read_extended, write_extended};
-use super::wire::{Coded, Reader, coded_enum, coded_struct};
+use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{Feed, FeedChange, FeedMetadata, FeedOptions, Metadata};
 use quorate_data::change::FeedId;
@@ -26,45 +25,6 @@ coded_enum!(FeedChange, "feed change" {
     75 => EndDeparture { host, has_handed_over },
 });
 
-/// A field that is stored as a boolean, together with an extension.
-pub(super) trait Flag: Sized {
-    fn write_with<T: Coded + Default + PartialEq>(self, extension: &T, out: &mut Vec<u8>);
-    fn read_with<T: Coded + Default + PartialEq>(
-        reader: &mut Reader<'_>,
-    ) -> Result<(Self, T), CorruptMetadata>;
-}
-
-impl Flag for bool {
-    fn write_with<T: Coded + Default + PartialEq>(self, extension: &T, out: &mut Vec<u8>) {
-        write_extended(self, extension, out);
-    }
-
-    fn read_with<T: Coded + Default + PartialEq>(
-        reader: &mut Reader<'_>,
-    ) -> Result<(Self, T), CorruptMetadata> {
-        read_extended(reader)
-    }
-}
-
-/// Before level 5, `cdc` was a boolean that was always false.
-impl Flag for Option<FeedOptions> {
-    fn write_with<T: Coded + Default + PartialEq>(self, extension: &T, out: &mut Vec<u8>) {
-        write_extended(self.is_some(), extension, out);
-        if let Some(options) = self {
-            options.write(out);
-        }
-    }
-
-    fn read_with<T: Coded + Default + PartialEq>(
-        reader: &mut Reader<'_>,
-    ) -> Result<(Self, T), CorruptMetadata> {
-        let (is_enabled, extension) = read_extended(reader)?;
-        let options = is_enabled.then(|| FeedOptions::read(reader)).transpose()?;
-        options.map_or(Ok(()), |options| check_streams(options.streams))?;
-        Ok((options, extension))
-    }
-}
-
 pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
     metadata
         .feeds
@@ -73,7 +33,7 @@ pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
         .try_for_each(|feed| check_streams(feed.id.streams))
 }
 
-fn check_streams(streams: u8) -> Result<(), CorruptMetadata> {
+pub(super) fn check_streams(streams: u8) -> Result<(), CorruptMetadata> {
     if FeedOptions::allows_streams(streams) {
         Ok(())
     } else {

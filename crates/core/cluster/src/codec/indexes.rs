@@ -1,6 +1,6 @@
 //! The encoding of indexes. The indexes of all tables form one section, after the data of earlier format levels.
 
-use super::wire::{Coded, Reader, coded_struct};
+use super::wire::{Coded, Reader, Writer, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{IndexDefinition, IndexSchema, IndexTarget, Metadata};
 use quorate_types::TableId;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 type ByTable = BTreeMap<TableId, Vec<IndexSchema>>;
 
-pub(super) fn write(metadata: &Metadata, out: &mut Vec<u8>) {
+pub(super) fn write(metadata: &Metadata, out: &mut Writer) {
     let tables = metadata
         .keyspaces
         .values()
@@ -65,7 +65,7 @@ coded_struct!(IndexDefinition {
 });
 
 impl Coded for IndexTarget {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         (*self as u8).write(out);
     }
 

@@ -8,7 +8,7 @@ use super::{CorruptMetadata, check, corrupt, roles, schema};
 use crate::legacy::cluster_id;
 use crate::schema::TableHead;
 use crate::{
-    Column, ColumnDefinition, Keyspace, LegacyEntry, Metadata, Node, NodeChange, Role,
+    Column, ColumnDefinition, Keyspace, LegacyEntry, Level, Metadata, Node, NodeChange, Role,
     SchemaChange, TableChange, TableDefinition, TableSchema, Transformation, UserTypes,
 };
 use quorate_types::Epoch;
@@ -32,7 +32,7 @@ pub(super) const fn is_legacy(bytes: &[u8]) -> bool {
 
 /// Reads a legacy snapshot as a state of level 1.
 pub(super) fn snapshot(bytes: &[u8]) -> Decoded<Metadata> {
-    let reader = &mut Reader::new(bytes);
+    let reader = &mut Reader::new(Level::FIRST, bytes);
     let version = u8::read(reader)?;
     let mut metadata = Metadata::empty("");
     metadata.epoch = Coded::read(reader)?;
@@ -114,7 +114,7 @@ impl LegacyEntry {
         if !is_legacy(bytes) {
             return Ok(None);
         }
-        let reader = &mut Reader::new(bytes);
+        let reader = &mut Reader::new(Level::FIRST, bytes);
         u8::read(reader)?;
         let transformation = if skip_code(reader, AUTHORED)? {
             Transformation::Authored {

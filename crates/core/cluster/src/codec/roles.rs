@@ -1,6 +1,6 @@
 //! The encoding of roles and permissions.
 
-use super::wire::{Coded, Reader, coded_struct};
+use super::wire::{Coded, Reader, Writer, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{Metadata, Resource, Role, SaltedHash};
 use quorate_types::Permission;
@@ -23,7 +23,7 @@ pub(super) fn name_of(role: &Arc<Role>) -> String {
 }
 
 impl Coded for Arc<Role> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         Role::write(self, out);
     }
 
@@ -33,7 +33,7 @@ impl Coded for Arc<Role> {
 }
 
 impl Coded for SaltedHash {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.expose().to_owned().write(out);
     }
 
@@ -44,7 +44,7 @@ impl Coded for SaltedHash {
 }
 
 impl Coded for Permission {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         let code: u8 = match self {
             Self::Create => 1,
             Self::Alter => 2,
@@ -78,7 +78,7 @@ impl Coded for Permission {
 }
 
 impl Coded for Resource {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         let (code, texts): (u8, &[&String]) = match self {
             Self::AllKeyspaces => (1, &[]),
             Self::Keyspace(name) => (2, &[name]),

@@ -1,6 +1,6 @@
 //! The encoding of functions and aggregates.
 
-use super::wire::{Coded, Reader, coded_struct, read_keyed};
+use super::wire::{Coded, Reader, Writer, coded_struct, read_keyed};
 use super::{CorruptMetadata, corrupt};
 use crate::{Metadata, Routine, RoutineBody, RoutineKind, RoutineName};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub(super) fn read_into(
 }
 
 impl Coded for Arc<Routine> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         Routine::write(self, out);
     }
 
@@ -49,7 +49,7 @@ impl Coded for Arc<Routine> {
 }
 
 impl Coded for RoutineKind {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         let code: u8 = match self {
             Self::Function => 1,
             Self::Aggregate => 2,
@@ -67,7 +67,7 @@ impl Coded for RoutineKind {
 }
 
 impl Coded for RoutineBody {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         match self {
             Self::Function {
                 argument_names,

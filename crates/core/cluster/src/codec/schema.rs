@@ -1,13 +1,12 @@
 //! The encoding of keyspaces and tables.
 
 use super::consistency::{read_extended, write_extended};
-use super::wire::{Coded, Reader, coded_enum, coded_struct, read_keyed, write_all};
+use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct, read_keyed, write_all};
 use super::{CorruptMetadata, corrupt};
 use crate::schema::TableHead;
 use crate::{
-    Column, ColumnKind, Comparison, Constraint, DroppedColumn, DroppedColumns, Keyspace, Mask,
-    RateLimit, ReadRepair, ReplicationStrategy, SpeculativeRetry, Subject, TableOptions,
-    TableSchema,
+    Column, ColumnKind, Comparison, Constraint, DroppedColumn, DroppedColumns, Keyspace, Level,
+    Mask, ReplicationStrategy, Subject, TableSchema,
 };
 use quorate_value::UserType;
 use std::collections::BTreeSet;
@@ -19,7 +18,7 @@ pub(super) fn name_of(keyspace: &Arc<Keyspace>) -> String {
 }
 
 impl Coded for Arc<Keyspace> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.name.write(out);
         self.replication.write(out);
         self.durable_writes.write(out);
@@ -44,7 +43,7 @@ impl Coded for Arc<Keyspace> {
 }
 
 impl Coded for ReplicationStrategy {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         match self {
             Self::Simple { factor } => {
                 1u8.write(out);
@@ -73,16 +72,16 @@ impl Coded for ReplicationStrategy {
 }
 
 impl DroppedColumn {
-    /// Returns the bytes that the column adds to a snapshot.
+    /// Returns the bytes that the column adds to a snapshot, which are the same at every format level.
     pub(crate) fn encoded_len(&self) -> usize {
-        let mut out = Vec::new();
+        let mut out = Writer::new(Level::FIRST);
         self.write(&mut out);
-        out.len()
+        out.finish().len()
     }
 }
 
 impl Coded for DroppedColumns {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         write_all(self.iter().collect::<Vec<_>>(), out);
     }
 
@@ -97,7 +96,7 @@ impl Coded for DroppedColumns {
 
 impl TableSchema {
     /// Encodes the table as if it had these dropped columns.
-    pub(super) fn write_with(&self, dropped_columns: &DroppedColumns, out: &mut Vec<u8>) {
+    pub(super) fn write_with(&self, dropped_columns: &DroppedColumns, out: &mut Writer) {
         #[cfg(test)]
         crate::testing::TABLES_ENCODED.with(|count| count.set(count.get() + 1));
         self.id.write(out);
@@ -114,7 +113,7 @@ impl TableSchema {
 }
 
 impl Coded for Arc<TableSchema> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.write_with(&self.dropped_columns, out);
     }
 
@@ -181,7 +180,7 @@ pub(super) fn check_columns(head: &TableHead, columns: &[Column]) -> Result<(), 
 }
 
 impl Coded for Column {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.id.write(out);
         self.name.write(out);
         self.cql_type.write(out);
@@ -244,7 +243,7 @@ coded_struct!(DroppedColumn {
 });
 
 impl Coded for ColumnKind {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         let index_of =
             |index: usize| u16::try_from(index).expect("a table has at most 65,535 columns");
         match *self {
@@ -273,62 +272,5 @@ impl Coded for ColumnKind {
             4 => Ok(Self::Regular),
             code => corrupt(format!("unknown column kind {code}")),
         }
-    }
-}
-
-coded_struct!(TableOptions {
-    additional_write_policy,
-    allow_auto_snapshot + transactional_mode,
-    bloom_filter_fp_chance,
-    caching,
-    cdc + per_partition_rate_limit,
-    comment,
-    compaction,
-    compression,
-    memtable,
-    crc_check_chance,
-    default_time_to_live,
-    extensions,
-    gc_grace_seconds,
-    incremental_backups + consistency,
-    max_index_interval,
-    memtable_flush_period_in_ms,
-    min_index_interval,
-    read_repair,
-    speculative_retry,
-});
-
-impl Coded for RateLimit {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.to_map().write(out);
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
-        Self::from_map(&Coded::read(reader)?).map_err(CorruptMetadata)
-    }
-}
-
-impl Coded for SpeculativeRetry {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.text().to_owned().write(out);
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
-        let text = String::read(reader)?;
-        Self::parse(&text).or_else(|refused| corrupt(refused.to_string()))
-    }
-}
-
-impl Coded for ReadRepair {
-    fn write(&self, out: &mut Vec<u8>) {
-        (*self == Self::Blocking).write(out);
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
-        Ok(if bool::read(reader)? {
-            Self::Blocking
-        } else {
-            Self::None
-        })
     }
 }

@@ -630,8 +630,8 @@ fn keys_that_repeat_or_descend_are_refused() {
     let metadata = small();
     let node = metadata.nodes.values().next().unwrap();
     for numbers in [[1, 1], [2, 1]] {
-        let mut bytes = vec![version_of(Level::FIRST)];
-        bytes.extend([0; 32]);
+        let mut bytes = with_version(Level::FIRST);
+        (Uuid::nil(), Uuid::nil()).write(&mut bytes);
         "c".to_owned().write(&mut bytes);
         let nodes = numbers.map(|number| Node {
             host_id: HostId(Uuid::from_u128(number)),
@@ -639,9 +639,9 @@ fn keys_that_repeat_or_descend_are_refused() {
             ..node.clone()
         });
         wire::write_all(&nodes, &mut bytes);
-        bytes.extend([0; 8]);
+        0u64.write(&mut bytes);
         assert_eq!(
-            Metadata::decode(&bytes),
+            Metadata::decode(&bytes.finish()),
             Err(CorruptMetadata("map keys are out of order".to_owned()))
         );
     }

@@ -1,16 +1,16 @@
 //! The encoding of timelines.
 
-use super::wire::{Coded, Reader, coded_enum, coded_struct, write_all};
-use super::{CorruptMetadata, corrupt, version_of, versioned};
+use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct, write_all};
+use super::{CorruptMetadata, corrupt, versioned, with_version};
 use crate::{Level, Lineage, Timeline, TimelineCause, TimelineId};
 use bytes::Bytes;
 
 impl Lineage {
     /// Encodes the lineage for a backup repository.
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![version_of(Level::TIMELINES)];
+        let mut out = with_version(Level::TIMELINES);
         self.write(&mut out);
-        out.into()
+        out.finish()
     }
 
     /// Reads [`Self::encode`].
@@ -23,7 +23,7 @@ impl Lineage {
 }
 
 impl Coded for Lineage {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         write_all(self.0.iter(), out);
     }
 
@@ -33,7 +33,7 @@ impl Coded for Lineage {
 }
 
 impl Coded for TimelineId {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.0.write(out);
     }
 

@@ -1,6 +1,6 @@
 //! The encoding of the transactional mode and of drains.
 
-use super::wire::{Coded, Reader, coded_enum, coded_struct};
+use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{Drain, DrainChange, DrainStep, Period, TransactionMetadata, TransactionalMode};
 

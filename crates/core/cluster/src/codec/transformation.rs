@@ -1,6 +1,6 @@
 //! The encoding of transformations.
 
-use super::wire::{Coded, Reader, coded_enum, coded_struct};
+use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{
     ColumnDefinition, MovementChange, NodeChange, Property, RoleChange, SchemaChange, TableChange,
@@ -76,7 +76,7 @@ coded_enum!(TypeChange, "type change" {
 
 /// The transformation inside `Authored`. Only one level is allowed, so that input cannot cause unbounded recursion.
 impl Coded for Box<Transformation> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         Transformation::write(self, out);
     }
 
@@ -108,7 +108,7 @@ coded_struct!(ColumnDefinition {
 });
 
 impl Coded for TableChange {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         match self {
             Self::AddColumns {
                 columns,
@@ -192,7 +192,7 @@ impl Coded for TableChange {
 }
 
 impl Coded for Property {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         match self {
             Self::Text { text, quoted } => {
                 1u8.write(out);

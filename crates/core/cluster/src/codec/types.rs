@@ -1,6 +1,6 @@
 //! The encoding of CQL types: the native protocol's type code, followed by the component types.
 
-use super::wire::{Coded, Reader};
+use super::wire::{Coded, Reader, Writer};
 use super::{CorruptMetadata, corrupt};
 use quorate_value::{CqlType, Scalar, UserType};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const FROZEN: u16 = 0x41;
 const DEPTH_MAX: usize = 128;
 
 impl Coded for CqlType {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         match self {
             Self::Scalar(scalar) => scalar.code().write(out),
             Self::List(element) => {
@@ -66,7 +66,7 @@ impl Coded for CqlType {
 
 /// The full definition of a user type, as stored with its keyspace.
 impl Coded for Arc<UserType> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.keyspace.write(out);
         self.name.write(out);
         self.fields.write(out);

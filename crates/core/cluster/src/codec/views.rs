@@ -1,6 +1,6 @@
 //! The encoding of materialized view definitions.
 
-use super::wire::{Coded, Reader, coded_struct};
+use super::wire::{Coded, Reader, Writer, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{Metadata, TableSchema, View, ViewCondition, ViewDefinition, ViewTest};
 use quorate_types::TableId;
@@ -20,7 +20,7 @@ const TESTS: [ViewTest; 8] = [
 ];
 
 /// Writes the view section of a snapshot.
-pub(super) fn write(metadata: &Metadata, out: &mut Vec<u8>) {
+pub(super) fn write(metadata: &Metadata, out: &mut Writer) {
     let keyspaces = metadata.keyspaces.values();
     let tables = keyspaces.flat_map(|keyspace| keyspace.tables.values());
     let views = tables.filter_map(|table| Some((table.id, table.view.as_deref()?.clone())));
@@ -93,7 +93,7 @@ coded_struct!(ViewDefinition {
 });
 
 impl Coded for ViewTest {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         let coded = (1_u8..).zip(TESTS).find(|(_, test)| test == self);
         coded.expect("every test has a code").0.write(out);
     }

@@ -2,6 +2,7 @@
 //! 32-bit count. An optional value has a presence byte.
 
 use super::{CorruptMetadata, corrupt};
+use crate::Level;
 use bytes::Bytes;
 use quorate_data::ColumnId;
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, TableId, Token};
@@ -11,20 +12,52 @@ use uuid::Uuid;
 /// A value with a binary encoding.
 pub(super) trait Coded: Sized {
     /// Appends the bytes.
-    fn write(&self, out: &mut Vec<u8>);
+    fn write(&self, out: &mut Writer);
 
     /// Reads them back.
     fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata>;
 }
 
-/// A cursor over encoded bytes.
+/// A buffer for the encoding of one format level.
+pub(super) struct Writer {
+    level: Level,
+    bytes: Vec<u8>,
+}
+
+impl Writer {
+    pub(super) const fn new(level: Level) -> Self {
+        Self {
+            level,
+            bytes: Vec::new(),
+        }
+    }
+
+    pub(super) const fn level(&self) -> Level {
+        self.level
+    }
+
+    fn extend(&mut self, bytes: impl AsRef<[u8]>) {
+        self.bytes.extend_from_slice(bytes.as_ref());
+    }
+
+    pub(super) fn finish(self) -> Bytes {
+        self.bytes.into()
+    }
+}
+
+/// A cursor over bytes in the encoding of one format level.
 pub(super) struct Reader<'a> {
+    level: Level,
     rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
-        Self { rest: bytes }
+    pub(super) const fn new(level: Level, bytes: &'a [u8]) -> Self {
+        Self { level, rest: bytes }
+    }
+
+    pub(super) const fn level(&self) -> Level {
+        self.level
     }
 
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], CorruptMetadata> {
@@ -61,7 +94,7 @@ impl<'a> Reader<'a> {
 macro_rules! coded_number {
     ($($number:ty),*) => {$(
         impl Coded for $number {
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut Writer) {
                 out.extend(self.to_be_bytes());
             }
 
@@ -81,17 +114,17 @@ macro_rules! coded_struct {
         $crate::codec::wire::Coded::write(&$this.$field, $out);
     };
     (@write $this:ident, $out:ident, $field:ident + $extension:ident) => {
-        $crate::codec::feeds::Flag::write_with($this.$field, &$this.$extension, $out);
+        $crate::codec::consistency::write_extended($this.$field, &$this.$extension, $out);
     };
     (@read $reader:ident, $field:ident) => {
         let $field = $crate::codec::wire::Coded::read($reader)?;
     };
     (@read $reader:ident, $field:ident + $extension:ident) => {
-        let ($field, $extension) = $crate::codec::feeds::Flag::read_with($reader)?;
+        let ($field, $extension) = $crate::codec::consistency::read_extended($reader)?;
     };
     ($name:ident { $($field:ident $(+ $extension:ident)?),* $(,)? }) => {
         impl $crate::codec::wire::Coded for $name {
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut $crate::codec::wire::Writer) {
                 $(coded_struct!(@write self, out, $field $(+ $extension)?);)*
             }
 
@@ -115,7 +148,7 @@ macro_rules! coded_enum {
         } $($codes:pat => $wrapper:ident),*
     ) => {
         impl Coded for $name {
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut Writer) {
                 match self {
                     $(Self::$variant { $($field,)* $($extension)? } => {
                         let code: u8 = $code;
@@ -154,7 +187,7 @@ pub(super) use coded_struct;
 macro_rules! coded_newtype {
     ($($name:ident),*) => {$(
         impl Coded for $name {
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut Writer) {
                 self.0.write(out);
             }
 
@@ -169,7 +202,7 @@ coded_newtype!(ClusterId, ColumnId, Epoch, HostId, TableId);
 coded_struct!(Endpoint { host, port });
 
 impl Coded for bool {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         u8::from(*self).write(out);
     }
 
@@ -183,7 +216,7 @@ impl Coded for bool {
 }
 
 impl Coded for f64 {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.to_bits().write(out);
     }
 
@@ -198,7 +231,7 @@ impl Coded for f64 {
 }
 
 impl Coded for Uuid {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         out.extend(self.as_bytes());
     }
 
@@ -208,7 +241,7 @@ impl Coded for Uuid {
 }
 
 impl Coded for Token {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.value().write(out);
     }
 
@@ -220,19 +253,19 @@ impl Coded for Token {
     }
 }
 
-fn write_count(count: usize, out: &mut Vec<u8>) {
+fn write_count(count: usize, out: &mut Writer) {
     u32::try_from(count)
         .expect("metadata holds no four thousand million of anything")
         .write(out);
 }
 
-fn read_count(reader: &mut Reader<'_>) -> Result<usize, CorruptMetadata> {
+pub(super) fn read_count(reader: &mut Reader<'_>) -> Result<usize, CorruptMetadata> {
     let count = u32::read(reader)?;
     usize::try_from(count).map_or_else(|_| corrupt(format!("invalid count {count}")), Ok)
 }
 
 impl Coded for String {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         write_count(self.len(), out);
         out.extend(self.as_bytes());
     }
@@ -245,7 +278,7 @@ impl Coded for String {
 }
 
 impl Coded for Bytes {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         write_count(self.len(), out);
         out.extend(self);
     }
@@ -257,7 +290,7 @@ impl Coded for Bytes {
 }
 
 impl<T: Coded> Coded for Option<T> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.is_some().write(out);
         if let Some(value) = self {
             value.write(out);
@@ -270,7 +303,7 @@ impl<T: Coded> Coded for Option<T> {
 }
 
 impl<T: Coded> Coded for Vec<T> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         write_all(self, out);
     }
 
@@ -280,7 +313,7 @@ impl<T: Coded> Coded for Vec<T> {
 }
 
 impl<A: Coded, B: Coded> Coded for (A, B) {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         self.0.write(out);
         self.1.write(out);
     }
@@ -291,7 +324,7 @@ impl<A: Coded, B: Coded> Coded for (A, B) {
 }
 
 impl<T: Coded + Ord + Clone> Coded for BTreeSet<T> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         write_all(self, out);
     }
 
@@ -302,7 +335,7 @@ impl<T: Coded + Ord + Clone> Coded for BTreeSet<T> {
 }
 
 impl<K: Coded + Ord + Clone, V: Coded> Coded for BTreeMap<K, V> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut Writer) {
         write_count(self.len(), out);
         for (key, value) in self {
             key.write(out);
@@ -319,7 +352,7 @@ impl<K: Coded + Ord + Clone, V: Coded> Coded for BTreeMap<K, V> {
 /// Writes the count, followed by each value.
 pub(super) fn write_all<'a, T: Coded + 'a>(
     values: impl IntoIterator<Item = &'a T, IntoIter: ExactSizeIterator>,
-    out: &mut Vec<u8>,
+    out: &mut Writer,
 ) {
     let values = values.into_iter();
     write_count(values.len(), out);

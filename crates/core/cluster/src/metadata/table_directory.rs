@@ -1,7 +1,7 @@
 //! The look-ups and totals over all tables. An update reads only the tables that have changed.
 
 use crate::schema_diff::{changed_tables, changed_values};
-use crate::{Keyspace, TableSchema};
+use crate::{Keyspace, Level, TableSchema};
 use quorate_types::{Epoch, TableId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,14 +20,27 @@ pub(super) struct TableDirectory {
     pub(super) truncated: Option<Epoch>,
     /// The sum of [`TableSchema::encoded_len`].
     pub(super) encoded_len: usize,
+    /// The format level that `encoded_len` was computed for.
+    level: Option<Level>,
 }
 
 impl TableDirectory {
-    /// Returns the directory of `keyspaces`.
+    fn empty(level: Level) -> Arc<Self> {
+        Arc::new(Self {
+            level: Some(level),
+            ..Self::default()
+        })
+    }
+
+    /// Returns the directory of `keyspaces` in a cluster of `level`.
     pub(super) fn updated(
         self: &Arc<Self>,
         keyspaces: &BTreeMap<String, Arc<Keyspace>>,
+        level: Level,
     ) -> Arc<Self> {
+        if self.level != Some(level) {
+            return Self::empty(level).updated(keyspaces, level);
+        }
         let changed = changed_values(&self.keyspaces, keyspaces);
         if changed.is_empty() {
             return Arc::clone(self);
@@ -38,7 +51,7 @@ impl TableDirectory {
             .sum();
         if count < self.by_id.len() / 2 {
             // Adding the remaining tables is cheaper than removing the others.
-            return Arc::new(Self::default()).updated(keyspaces);
+            return Self::empty(level).updated(keyspaces, level);
         }
         let changed: Vec<_> = changed
             .into_iter()
@@ -51,12 +64,12 @@ impl TableDirectory {
         // Remove first, because a renamed table keeps its ID.
         for table in removed() {
             next.by_id.remove(&table.id);
-            next.encoded_len -= table.encoded_len();
+            next.encoded_len -= table.encoded_len(level);
         }
         next.views.retain(|view| next.by_id.contains_key(&view.id));
         for table in added() {
             next.by_id.insert(table.id, Arc::clone(table));
-            next.encoded_len += table.encoded_len();
+            next.encoded_len += table.encoded_len(level);
         }
         next.views
             .extend(added().filter(|table| table.view.is_some()).cloned());

@@ -5,10 +5,14 @@ use quorate_query::{Plan, prepare};
 use quorate_types::{Endpoint, HostId, Token};
 use uuid::Uuid;
 
+/// The lowest format level that has everything an import can create. An import into a backup repository writes its
+/// catalog at this level, and a cluster below it cannot restore that backup.
+const IMPORT_LEVEL: Level = Level(5);
+
 /// Returns metadata without nodes or schema.
 pub(super) fn empty() -> Metadata {
     let mut metadata = Metadata::empty("import");
-    metadata.level = Level::NEWEST;
+    metadata.level = IMPORT_LEVEL;
     metadata
 }
 
