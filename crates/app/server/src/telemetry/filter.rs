@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
+use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
@@ -32,7 +33,7 @@ impl ReloadableFilter {
     pub(super) fn new(
         configured: &str,
     ) -> anyhow::Result<(reload::Layer<EnvFilter, Registry>, Self)> {
-        let (layer, handle) = reload::Layer::new(EnvFilter::try_new(configured)?);
+        let (layer, handle) = reload::Layer::new(parse(configured)?);
         let current = LogFilter {
             filter: configured.to_owned(),
             configured: configured.to_owned(),
@@ -101,8 +102,7 @@ impl ReloadableFilter {
     }
 
     fn install(&self, state: &mut FilterState, filter: String) -> Result<(), String> {
-        let parsed =
-            EnvFilter::try_new(&filter).map_err(|error| format!("invalid log filter: {error}"))?;
+        let parsed = parse(&filter).map_err(|error| format!("invalid log filter: {error}"))?;
         self.handle
             .reload(parsed)
             .map_err(|error| error.to_string())?;
@@ -113,6 +113,21 @@ impl ReloadableFilter {
         state.current.expires_ms = None;
         Ok(())
     }
+}
+
+/// Parses a filter. `quorate::MODULE` selects `quorate_server::MODULE`, because release 0.5 and earlier used that target.
+fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
+    let directives: Vec<String> = filter
+        .split(',')
+        .map(|directive| {
+            if directive.trim_start().starts_with("quorate:") {
+                directive.replacen("quorate", env!("CARGO_CRATE_NAME"), 1)
+            } else {
+                directive.to_owned()
+            }
+        })
+        .collect();
+    EnvFilter::try_new(directives.join(","))
 }
 
 /// Validates an operator's filter, and adds the default level `info` if it has none.
@@ -154,6 +169,41 @@ fn normalize(filter: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tracing::Level;
+    use tracing_subscriber::filter::Targets;
+
+    #[tokio::test]
+    async fn targets_of_earlier_releases_select_the_same_messages() {
+        let targets = [
+            "quorate_server::serve",
+            module_path!(),
+            "quorate_node::replica",
+        ];
+        for (text, expected) in [
+            ("info,quorate=debug", [true, true, true]),
+            ("info,quorate::=debug", [true, true, false]),
+            ("info,quorate::serve=debug", [true, false, false]),
+            ("info,quorate::telemetry=debug", [false, true, false]),
+            ("debug,quorate::serve=off", [false, true, true]),
+            ("info,quorate=debug,quorate::=warn", [false, false, true]),
+            ("info,quorate_server::serve=debug", [true, false, false]),
+        ] {
+            let (_layer, filter) = ReloadableFilter::new(text).unwrap();
+            let selected = || {
+                let applied = filter.handle.with_current(ToString::to_string).unwrap();
+                let applied: Targets = applied.parse().unwrap();
+                targets.map(|target| applied.would_enable(target, &Level::DEBUG))
+            };
+            assert_eq!(selected(), expected, "configured: {text}");
+            filter.set("off", Duration::from_hours(1)).unwrap();
+            assert_eq!(selected(), [false; 3]);
+            assert_eq!(filter.reset().unwrap().filter, text);
+            assert_eq!(selected(), expected, "restored: {text}");
+            let shown = filter.set(text, Duration::from_hours(1)).unwrap();
+            assert_eq!(shown.filter, text);
+            assert_eq!(selected(), expected, "temporary: {text}");
+        }
+    }
 
     #[test]
     fn filter_cannot_disable_the_log_by_accident() {
