@@ -3,11 +3,14 @@
 //! [`Setup`] describes the cluster and [`with_cluster`] runs a test on it. [`Cluster`] starts, stops, kills
 //! and pauses nodes, and connects clients to them.
 
-use crate::{CertificateDefect, Direct, SUPERUSER, SUPERUSER_PASSWORD, Security, http, until};
+use crate::{
+    CertificateDefect, Direct, SUPERUSER, SUPERUSER_PASSWORD, Security, failure, http, until,
+};
 use anyhow::{Context, anyhow, ensure};
 use quorate_client::{Access, Client, ConsistencyLevel, Speculation};
 use quorate_harness::{
-    CLIENT_PORT, Delay, DelayProxy, HTTP_PORT, INTERNODE_PORT, Limits, Network, Process, program,
+    CLIENT_PORT, Delay, DelayProxy, HTTP_PORT, INTERNODE_PORT, Limits, Network, Process, ReplyGate,
+    program,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -21,8 +24,6 @@ const READY_TIMEOUT: Duration = Duration::from_secs(40);
 const JOIN_TIMEOUT: Duration = Duration::from_mins(4);
 /// Timeout for a node to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Lines of each node's log that a failing test prints.
-const LOG_LINES_MAX: usize = 120;
 
 /// Maximum number of seeds in each node's configuration.
 const SEEDS_MAX: u8 = 3;
@@ -62,6 +63,7 @@ pub struct Setup {
     limits: Limits,
     program: Option<PathBuf>,
     proxied: Vec<u8>,
+    gate: Option<ReplyGate>,
 }
 
 impl Setup {
@@ -80,6 +82,7 @@ impl Setup {
             },
             program: None,
             proxied: Vec::new(),
+            gate: None,
         }
     }
 
@@ -154,6 +157,22 @@ impl Setup {
         self
     }
 
+    /// Runs some nodes behind proxies, and passes their replies to other nodes through `gate`. The nodes may be added
+    /// later.
+    #[must_use]
+    pub fn with_gate(mut self, gate: &ReplyGate, numbers: impl IntoIterator<Item = u8>) -> Self {
+        self.proxied.extend(numbers);
+        self.gate = Some(gate.clone());
+        self
+    }
+
+    /// Never marks a node down for its silence, so that a paused node holds up whatever waits for it. A node that has
+    /// exited is still detected.
+    #[must_use]
+    pub fn without_silence_detection(self) -> Self {
+        self.set("phi_threshold=10000")
+    }
+
     /// Adds a setting for every node, such as `page_size=100`.
     #[must_use]
     pub fn set(mut self, setting: &str) -> Self {
@@ -183,7 +202,7 @@ pub struct Cluster {
 /// Starts a cluster, waits until its nodes see each other as up, and runs a test on it.
 ///
 /// # Errors
-/// Returns the test's error, after printing the nodes' logs.
+/// Returns the test's error, after printing and saving the nodes' logs.
 pub fn with_cluster(
     setup: Setup,
     test: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<()>,
@@ -192,20 +211,16 @@ pub fn with_cluster(
         .worker_threads(2)
         .enable_all()
         .build()?;
-    runtime.block_on(async {
+    let outcome = runtime.block_on(async {
         let _permit = crate::admission::admit().await?;
-        let mut cluster = Cluster::start_all(setup)?;
-        let outcome = match cluster.wait_until_ready().await {
-            Ok(()) => test(&mut cluster).await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = &outcome {
-            // Print the error before the logs too, in case the output is truncated.
-            eprintln!("failed: {error:#}");
-            cluster.print_logs();
-        }
-        outcome
-    })
+        let mut cluster = Cluster::launch(setup).await?;
+        test(&mut cluster).await
+    });
+    match &outcome {
+        Ok(()) => failure::discard_logs(),
+        Err(error) => failure::report(&format!("{error:#}")),
+    }
+    outcome
 }
 
 impl Cluster {
@@ -215,8 +230,7 @@ impl Cluster {
     /// If a node does not start.
     pub async fn launch(setup: Setup) -> anyhow::Result<Self> {
         let mut cluster = Self::start_all(setup)?;
-        let ready = cluster.wait_until_ready().await;
-        ready.inspect_err(|_| cluster.print_logs())?;
+        cluster.wait_until_ready().await?;
         Ok(cluster)
     }
 
@@ -259,7 +273,8 @@ impl Cluster {
         let seeds = (1..=setup.nodes.clamp(1, SEEDS_MAX)).map(|number| network.host(number));
         let mut proxies = BTreeMap::new();
         for number in setup.proxied {
-            proxies.insert(number, DelayProxy::start(&network, number)?);
+            let proxy = DelayProxy::start_with_gate(&network, number, setup.gate.as_ref())?;
+            proxies.insert(number, proxy);
         }
         let mut cluster = Self {
             nodes: Vec::new(),
@@ -720,24 +735,15 @@ impl Cluster {
             .and_then(|index| self.nodes.get_mut(index))
             .with_context(|| format!("there is no node {number}"))
     }
-
-    fn print_logs(&self) {
-        for node in &self.nodes {
-            let log = node.log();
-            let lines: Vec<&str> = log.lines().collect();
-            let skipped = lines.len().saturating_sub(LOG_LINES_MAX);
-            eprintln!("== log of {} ({skipped} lines before) ==", node.host);
-            for line in lines.iter().skip(skipped) {
-                eprintln!("{line}");
-            }
-        }
-    }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        for node in &self.nodes {
+            failure::record_log(node.host.clone(), node.log());
+        }
         if std::thread::panicking() {
-            self.print_logs();
+            failure::report("the test panicked");
         }
     }
 }

@@ -7,7 +7,8 @@
 //! and sends requests through the Rust driver or, to address one node, through [`Direct`] or [`native`].
 //!
 //! Clusters are isolated: each has its own loopback addresses (127.0.X.1 and up). Instead of sleeping for a
-//! fixed time, tests use [`until`] to poll a condition. When a test fails, the logs of its nodes are printed.
+//! fixed time, tests use [`until`] to poll a condition, and [`until_count`] to wait for an amount of work. When a
+//! test fails, the logs of its nodes are printed and kept.
 //! The code that runs the processes is in `quorate-harness`, which the benchmarks share.
 //!
 //! `QUORATE_BIN` names the binary under test. Without it, the tests have cargo bring the server up to date.
@@ -16,6 +17,7 @@ mod admission;
 mod cluster;
 mod direct;
 mod errors;
+mod failure;
 mod files;
 pub mod go;
 pub mod http;
@@ -31,7 +33,8 @@ pub use files::{copy_directory, paths_below};
 pub use preload::preloading_program;
 pub use quorate_client::proto;
 pub use quorate_harness::{
-    Delay, SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped, until,
+    Delay, ReplyGate, SUPERUSER, SUPERUSER_PASSWORD, binary, program, signal, skipped, until,
+    until_count,
 };
 pub use quorate_random::Random;
 pub use releases::old_release;

@@ -1,5 +1,6 @@
 //! A TCP proxy on loopback addresses that delays the internode requests to one node.
 
+use crate::gate::{DATA_CONNECTION, ReplyGate};
 use crate::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, NATIVE_PORT, Network};
 use anyhow::Context;
 use std::io;
@@ -58,6 +59,15 @@ pub struct DelayProxy {
 impl DelayProxy {
     /// Starts the proxy of a node on its own thread, without a delay.
     pub fn start(network: &Network, number: u8) -> anyhow::Result<Self> {
+        Self::start_with_gate(network, number, None)
+    }
+
+    /// Like [`Self::start`], but the node's replies to other nodes also pass through `gate`, if there is one.
+    pub fn start_with_gate(
+        network: &Network,
+        number: u8,
+        gate: Option<&ReplyGate>,
+    ) -> anyhow::Result<Self> {
         let hidden = number
             .checked_add(HIDDEN_OFFSET)
             .context("the node number is too large for a proxy")?;
@@ -68,15 +78,18 @@ impl DelayProxy {
             .enable_all()
             .build()?;
         for port in [INTERNODE_PORT, CLIENT_PORT, NATIVE_PORT, HTTP_PORT] {
-            let delay = if port == INTERNODE_PORT {
-                delay.clone()
+            let faults = if port == INTERNODE_PORT {
+                Faults {
+                    delay: delay.clone(),
+                    gate: gate.cloned(),
+                }
             } else {
-                Delay::default()
+                Faults::default()
             };
             runtime.spawn(forward_port(
                 (advertised, port).into(),
                 (hidden, port).into(),
-                delay,
+                faults,
             ));
         }
         let (stop, stopped) = oneshot::channel::<()>();
@@ -115,10 +128,17 @@ impl Drop for DelayProxy {
     }
 }
 
+/// The faults of one port.
+#[derive(Debug, Clone, Default)]
+struct Faults {
+    delay: Delay,
+    gate: Option<ReplyGate>,
+}
+
 /// Listens at `front` whenever the node listens at `node`.
-async fn forward_port(front: SocketAddr, node: SocketAddr, delay: Delay) {
+async fn forward_port(front: SocketAddr, node: SocketAddr, faults: Faults) {
     loop {
-        if let Err(error) = forward_while_up(front, node, &delay).await
+        if let Err(error) = forward_while_up(front, node, &faults).await
             && error.kind() != io::ErrorKind::ConnectionRefused
         {
             eprintln!("the proxy at {front} failed and will listen again: {error}");
@@ -127,27 +147,35 @@ async fn forward_port(front: SocketAddr, node: SocketAddr, delay: Delay) {
     }
 }
 
-async fn forward_while_up(front: SocketAddr, node: SocketAddr, delay: &Delay) -> io::Result<()> {
+async fn forward_while_up(front: SocketAddr, node: SocketAddr, faults: &Faults) -> io::Result<()> {
     TcpStream::connect(node).await?;
     let listener = TcpListener::bind(front).await?;
     loop {
         let (caller, _) = listener.accept().await?;
         let callee = TcpStream::connect(node).await?;
-        tokio::spawn(relay(caller, callee, delay.clone()));
+        tokio::spawn(relay(caller, callee, faults.clone()));
     }
 }
 
 /// Forwards one connection until the node closes it.
-async fn relay(caller: TcpStream, callee: TcpStream, delay: Delay) -> io::Result<()> {
+async fn relay(caller: TcpStream, callee: TcpStream, faults: Faults) -> io::Result<()> {
+    let mut first = [0];
+    if faults.gate.is_some() {
+        caller.peek(&mut first).await?;
+    }
     caller.set_nodelay(true)?;
     callee.set_nodelay(true)?;
     let (requests, mut to_caller) = caller.into_split();
     let (mut replies, to_node) = callee.into_split();
     let (held, due) = mpsc::channel(CHUNKS_MAX);
     tokio::spawn(receive(requests, held));
-    tokio::spawn(deliver(due, to_node, delay));
-    tokio::io::copy(&mut replies, &mut to_caller).await?;
-    Ok(())
+    tokio::spawn(deliver(due, to_node, faults.delay));
+    match faults.gate {
+        Some(gate) if first == [DATA_CONNECTION] => gate.forward(replies, to_caller).await,
+        _ => tokio::io::copy(&mut replies, &mut to_caller)
+            .await
+            .map(drop),
+    }
 }
 
 /// Bytes, and the time at which they arrived.

@@ -1,6 +1,7 @@
 //! Polls a condition until it holds.
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 /// The delay between two attempts.
@@ -28,5 +29,55 @@ pub async fn until<T>(
             Err(_) => return Err(last).with_context(|| format!("not within {within:?}: {what}")),
         }
         tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Waits until `count` returns at least `target`, for as long as it keeps growing. Unlike [`until`], this requires
+/// no rate of work, which would depend on the machine.
+///
+/// # Errors
+/// If the count has not grown for `stall`.
+pub async fn until_count<T: Copy + Ord + Display>(
+    what: &str,
+    stall: Duration,
+    target: T,
+    mut count: impl AsyncFnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<()> {
+    let mut highest = None;
+    while highest < Some(target) {
+        let grown = until(what, stall, async || {
+            let current = count().await?;
+            ensure!(Some(current) > highest, "stalled at {current} of {target}");
+            Ok(current)
+        });
+        highest = Some(grown.await?);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STALL: Duration = Duration::from_millis(200);
+
+    #[tokio::test]
+    async fn count_may_take_longer_than_the_stall_limit_while_it_grows() -> anyhow::Result<()> {
+        let mut count = 0;
+        until_count("it grows", STALL, 3, async || {
+            std::thread::sleep(STALL);
+            count += 1;
+            Ok(count)
+        })
+        .await?;
+        assert_eq!(count, 3);
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn stalled_count_fails_with_its_value() {
+        let result = until_count("it grows", STALL, 3, async || Ok(2)).await;
+        let error = format!("{:#}", result.unwrap_err());
+        assert!(error.ends_with("stalled at 2 of 3"), "{error}");
     }
 }
