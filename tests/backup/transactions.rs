@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::proto::Consistency::Quorum;
-use quorate_tests::{Cluster, Direct, Random, until, with_cluster};
+use quorate_tests::{Cluster, Direct, Random, until, until_count, with_cluster};
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 
@@ -43,12 +43,9 @@ impl Transfers {
     }
 
     async fn wait_for_more(&self) -> anyhow::Result<()> {
-        let before = self.acknowledged.borrow().len();
-        until("more transfers are acknowledged", WITHIN, async || {
-            ensure!(self.acknowledged.borrow().len() >= before + 2 * CLIENTS);
-            Ok(())
-        })
-        .await
+        let acknowledged = async || Ok(self.acknowledged.borrow().len());
+        let target = self.acknowledged.borrow().len() + 2 * CLIENTS;
+        until_count("transfers are acknowledged", WITHIN, target, acknowledged).await
     }
 
     /// Returns the numbers of transfers that a copy from some instant within `period` can have.
@@ -268,7 +265,8 @@ fn restores_keep_the_total_of_a_bank_whose_nodes_were_killed() -> anyhow::Result
     check_restores(6, true)
 }
 
-/// Starts a backup, and pauses it before it has read all of the table `bank.plain`.
+/// Starts a backup, and pauses it before it has read all of the table `bank.plain`. The cluster must not
+/// detect silent nodes.
 async fn start_paused_backup(cluster: &mut Cluster) -> anyhow::Result<String> {
     // A node that does not reply holds the backup up.
     cluster.pause(3)?;
@@ -284,7 +282,9 @@ async fn start_paused_backup(cluster: &mut Cluster) -> anyhow::Result<String> {
 #[ignore = "release tier: process"]
 fn backup_of_transactional_tables_follows_changes_during_the_job() -> anyhow::Result<()> {
     let repository = TestRepository::new()?;
-    let setup = shop::setup(3).set("auto_snapshot=false");
+    let setup = shop::setup(3)
+        .without_silence_detection()
+        .set("auto_snapshot=false");
     with_cluster(setup.set(&repository.setting()), async |cluster| {
         create_bank(cluster).await?;
         cql(cluster, "CREATE TABLE bank.plain (k int PRIMARY KEY)").await?;
@@ -353,7 +353,8 @@ fn backup_of_transactional_tables_follows_changes_during_the_job() -> anyhow::Re
 #[ignore = "release tier: process"]
 fn backup_of_transactional_tables_fails_clearly_without_enough_replicas() -> anyhow::Result<()> {
     let repository = TestRepository::new()?;
-    with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
+    let setup = shop::setup(3).without_silence_detection();
+    with_cluster(setup.set(&repository.setting()), async |cluster| {
         create_bank(cluster).await?;
         cql(cluster, "CREATE TABLE bank.plain (k int PRIMARY KEY)").await?;
         cql(cluster, &transfer("bank", &TABLES, 0, 1, 5)).await?;

@@ -5,13 +5,14 @@ use crate::repository::TestRepository;
 use crate::shop::{self, WITHIN, admin, admin_field, number};
 use anyhow::ensure;
 use quorate_client::proto::Consistency::{One, Quorum};
-use quorate_tests::{until, with_cluster};
+use quorate_tests::{until_count, with_cluster};
 use std::cell::Cell;
 
 #[test]
 fn a_backup_under_load_outlasts_a_killed_node_and_a_bootstrap() -> anyhow::Result<()> {
     let repository = TestRepository::new()?;
-    with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
+    let setup = shop::setup(3).without_silence_detection();
+    with_cluster(setup.set(&repository.setting()), async |cluster| {
         shop::create(cluster, 3).await?;
         admin(cluster, "backup init main").await?;
         admin(cluster, "backup archive main --on").await?;
@@ -29,11 +30,14 @@ fn a_backup_under_load_outlasts_a_killed_node_and_a_bootstrap() -> anyhow::Resul
             anyhow::Ok(())
         };
         let operate = async {
-            let before = until("there are rows for several files", WITHIN, async || {
-                ensure!(acknowledged.get() > 500);
-                Ok(acknowledged.get())
-            })
+            until_count(
+                "there are rows for several files",
+                WITHIN,
+                500,
+                async || Ok(acknowledged.get()),
+            )
             .await?;
+            let before = acknowledged.get();
             // A node that does not reply holds the backup up until it is killed.
             cluster.pause(3)?;
             let job = admin_field(cluster, "backup run main --detach", "/job").await?;
