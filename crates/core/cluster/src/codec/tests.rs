@@ -1,5 +1,7 @@
 //! Round trips, the worked examples of `docs/formats/metadata.md`, and bytes that are wrong.
 
+mod levels;
+
 use super::*;
 use crate::testing::applied;
 use crate::{

@@ -556,3 +556,36 @@ fn restored_table_has_a_new_feed_and_snapshots_omit_its_log() {
         testing::check_derived(&cluster.0);
     }
 }
+
+#[test]
+fn restore_of_a_level_6_catalog_is_refused_until_finalize() {
+    let mut cluster = Cluster::new();
+    let options = options("k.t", Some("k.copy"));
+    cluster.0.level = Level(6);
+    cluster.drop_table("t");
+    cluster.0.level = Level(5);
+    let refused = cluster.undrop(&options).unwrap_err().to_string();
+    assert!(refused.contains("requires format level 6"), "{refused}");
+    cluster.0.level = Level(6);
+    cluster.undrop(&options).unwrap();
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+}
+
+#[test]
+fn restore_that_spans_finalize_keeps_its_catalog_and_options() {
+    let mut cluster = Cluster::new();
+    cluster.0.level = Level(5);
+    let limit = Property::Map(testing::texts(&[("max_reads_per_second", "7")]));
+    let limit = TableChange::SetOptions([(RateLimit::NAME.to_owned(), limit)].into());
+    cluster.apply(&testing::alter_table("t", limit));
+    let saved = testing::table(&cluster.0, "t").options.clone();
+    cluster.drop_table("t");
+    cluster.undrop(&options("k.t", None)).unwrap();
+    let level = Level(6);
+    cluster.apply(&Transformation::Nodes(NodeChange::Finalize { level }));
+    let (_, plan, state) = cluster.0.backups.restore().unwrap();
+    assert_eq!(Level::of_encoded(&plan.catalog), Some(Level(5)));
+    assert_eq!(state.tables[0].options, saved);
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    assert_eq!(testing::table(&cluster.0, "t").options, saved);
+}
