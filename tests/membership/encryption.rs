@@ -2,7 +2,7 @@
 
 use anyhow::{Context, ensure};
 use quorate_client::Client;
-use quorate_tests::{CertificateDefect, Cluster, Setup, until, with_cluster};
+use quorate_tests::{CertificateDefect, Cluster, Setup, until, until_count, with_cluster};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
@@ -88,21 +88,28 @@ fn certificates_change_under_load_and_no_request_fails() -> anyhow::Result<()> {
             Arc::clone(&ends),
             Arc::clone(&written),
         ));
+        let reloads = |number| {
+            let log = cluster.log(number)?;
+            anyhow::Ok(log.matches("reloaded the TLS certificates").count())
+        };
         for _ in 0..5 {
+            let mut expected = Vec::new();
             for number in 1..=3 {
+                // The client port and the internode port each reload the files.
+                expected.push((number, reloads(number)? + 2));
                 cluster.reissue(number, CertificateDefect::None)?;
             }
-            let before = written.load(Ordering::Relaxed);
-            until("the load goes on", WITHIN, async || {
-                tokio::time::sleep(Duration::from_millis(500)).await;
-                let now = written.load(Ordering::Relaxed);
-                ensure!(now > before + 20, "{before} writes, then {now}");
-                Ok(())
+            for (number, count) in expected {
+                until_count("the files are reloaded", WITHIN, count, async || {
+                    reloads(number)
+                })
+                .await?;
+            }
+            let target = written.load(Ordering::Relaxed) + 20;
+            until_count("the load goes on", WITHIN, target, async || {
+                Ok(written.load(Ordering::Relaxed))
             })
             .await?;
-        }
-        for number in 1..=3 {
-            logged(cluster, number, &["reloaded the TLS certificates"]).await?;
         }
         ends.store(true, Ordering::Relaxed);
         load.await??;

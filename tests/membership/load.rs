@@ -3,9 +3,10 @@
 use crate::KEYSPACE;
 use anyhow::ensure;
 use quorate_client::{Client, PreparedStatement, RequestOptions};
-use quorate_tests::{Cluster, until};
-use std::sync::Arc;
+use quorate_tests::{Cluster, until_count};
+use quorate_types::sync::lock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
@@ -13,37 +14,33 @@ const WORKERS: i64 = 6;
 /// The delay between requests, which leaves the nodes time for background work.
 const PAUSE: Duration = Duration::from_millis(4);
 
-/// The number and size of the large rows. Streaming them takes more than a second.
-const SCANS: i64 = 200;
-const SCAN_BYTES: usize = 1 << 20;
+/// The time without a finished round after which the workload counts as stalled. It exceeds the driver's timeouts for a
+/// write and a read, so that a slow request is reported as such.
+const STALL: Duration = Duration::from_secs(30);
+
+/// The size of a large row.
+pub(crate) const SCAN_BYTES: usize = 1 << 20;
 
 /// The state that the workers share.
 #[derive(Debug, Default)]
 struct Shared {
     stop: AtomicBool,
     done: AtomicI64,
+    /// The descriptions of the failed requests.
+    failed: Mutex<Vec<String>>,
 }
 
 /// Workers that continuously write rows and read them back.
 pub(crate) struct Load {
     shared: Arc<Shared>,
-    workers: Vec<JoinHandle<Vec<Failed>>>,
+    workers: Vec<JoinHandle<()>>,
 }
 
-/// The description of a failed request.
-type Failed = String;
-
-/// Repeatedly writes a key and reads it back. Returns the failures.
-async fn work(
-    client: Client,
-    statements: [PreparedStatement; 2],
-    worker: i64,
-    load: Arc<Shared>,
-) -> Vec<Failed> {
+/// Repeatedly writes a key and reads it back, until the load is stopped or a request fails.
+async fn work(client: Client, statements: [PreparedStatement; 2], worker: i64, load: Arc<Shared>) {
     let [insert, select] = statements;
-    let mut failed = Vec::new();
     for iteration in 0_i64.. {
-        if load.stop.load(Ordering::Relaxed) || failed.len() > 5 {
+        if load.stop.load(Ordering::Relaxed) {
             break;
         }
         let key = iteration * WORKERS + worker;
@@ -62,12 +59,18 @@ async fn work(
             Ok(value) => Some(format!("{value} was read, expected {iteration}")),
             Err(error) => Some(error.to_string()),
         };
-        let took = started.elapsed();
-        failed.extend(problem.map(|problem| format!("key {key}: {problem}, after {took:?}")));
+        if let Some(problem) = problem {
+            let took = started.elapsed();
+            let now = jiff::Timestamp::now();
+            let failure = format!("{now} key {key}: {problem}, after {took:?}");
+            // The test may end with another error first.
+            eprintln!("a request failed: {failure}");
+            lock(&load.failed).push(failure);
+            break;
+        }
         load.done.fetch_add(1, Ordering::Relaxed);
         tokio::time::sleep(PAUSE).await;
     }
-    failed
 }
 
 impl Load {
@@ -100,8 +103,8 @@ impl Load {
         Ok(load)
     }
 
-    /// Adds large rows, so that a movement lasts long enough for the test to intervene.
-    pub(crate) async fn fill(cluster: &mut Cluster) -> anyhow::Result<()> {
+    /// Creates the table `shop.scans` with `rows` rows of [`SCAN_BYTES`].
+    pub(crate) async fn fill(cluster: &mut Cluster, rows: i64) -> anyhow::Result<()> {
         let client = cluster.client().await?;
         client
             .execute("CREATE TABLE shop.scans (k bigint PRIMARY KEY, v blob)", ())
@@ -109,7 +112,7 @@ impl Load {
         let insert = client
             .prepare("INSERT INTO shop.scans (k, v) VALUES (?, ?)")
             .await?;
-        for key in 0..SCANS {
+        for key in 0..rows {
             let scan = vec![0xa5_u8; SCAN_BYTES];
             let options = RequestOptions::default();
             client
@@ -119,36 +122,32 @@ impl Load {
         Ok(())
     }
 
-    /// Waits until the workers have completed `count` more rounds.
+    /// Waits until the workers have completed `count` more rounds. Fails as soon as a request has failed.
     pub(crate) async fn wait_for_requests(&self, count: i64) -> anyhow::Result<()> {
         let done = || self.shared.done.load(Ordering::Relaxed);
-        let enough = done() + count;
-        until(
-            "requests are answered",
-            Duration::from_secs(30),
-            async || {
-                let done = done();
-                ensure!(done >= enough, "{done} of {enough}");
-                Ok(())
-            },
-        )
-        .await
+        let target = done() + count;
+        until_count("requests are answered", STALL, target, async || {
+            Ok(if self.check().is_ok() { done() } else { target })
+        })
+        .await?;
+        self.check()
     }
 
-    /// Stops the workers, asserts that no request failed, and returns the number of rows written.
-    pub(crate) async fn end(self) -> anyhow::Result<i64> {
+    /// Stops the workers, checks that no request failed, and returns the number of rows written.
+    pub(crate) async fn end(mut self) -> anyhow::Result<i64> {
         self.shared.stop.store(true, Ordering::Relaxed);
-        let mut failed = Vec::new();
-        for worker in self.workers {
-            failed.extend(worker.await?);
+        for worker in &mut self.workers {
+            worker.await?;
         }
+        self.check()?;
         let done = self.shared.done.load(Ordering::Relaxed);
-        assert!(
-            failed.is_empty(),
-            "{} of {done} failed: {failed:#?}",
-            failed.len()
-        );
         eprintln!("{done} requests, none failed");
         Ok(done)
+    }
+
+    fn check(&self) -> anyhow::Result<()> {
+        let failed = lock(&self.shared.failed);
+        ensure!(failed.is_empty(), "requests failed: {:#?}", *failed);
+        Ok(())
     }
 }

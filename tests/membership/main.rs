@@ -5,6 +5,7 @@ mod address;
 mod cluster_creation;
 mod config_check;
 mod encryption;
+mod hold;
 mod join;
 mod load;
 mod local;

@@ -1,11 +1,12 @@
 //! Tests a node's HTTP monitoring endpoints, and the dashboard and alerts with a real Prometheus.
 
+use crate::hold::{FEW_SCANS, add_paused_node};
 use crate::load::Load;
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
 use quorate_node::metrics::catalogue::{ALERTS, CATALOGUE};
 use quorate_tests::{
-    CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with, until,
+    CertificateDefect, Cluster, ReplyGate, SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with, until,
     with_cluster,
 };
 use serde_json::Value;
@@ -112,6 +113,33 @@ fn promtool(arguments: &[&str], input: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Scrapes node 1 while it has a write in flight. Each write waits for a delayed replica, and the next follows at once.
+async fn observe_request_in_flight(
+    cluster: &Cluster,
+    seen: &mut Observations,
+) -> anyhow::Result<()> {
+    let node = cluster.direct(1)?;
+    cluster.delay(3, Duration::from_millis(200))?;
+    let writes = async {
+        loop {
+            let delete = "DELETE FROM shop.log WHERE k = -3";
+            if let Err(refusal) = node.execute(delete, Vec::new(), Consistency::All).await {
+                return refusal;
+            }
+        }
+    };
+    let observed = until("a request is seen in flight", MINUTE, async || {
+        seen.scrape(cluster, 1).await?;
+        ensure!(seen.has_changed("quorate_requests_in_flight"));
+        Ok(())
+    });
+    tokio::select! {
+        refusal = writes => return Err(refusal.into()),
+        observed = observed => observed?,
+    }
+    cluster.delay(3, Duration::ZERO)
+}
+
 /// Truncates a table during writes through node 1, until one of the writes is replanned.
 async fn force_replan(cluster: &Cluster) -> anyhow::Result<()> {
     let node = cluster.direct(1)?;
@@ -202,7 +230,8 @@ async fn exercise_backups(
         "one node measures the restorable time",
         MINUTE,
         async || {
-            for number in 1..=3 {
+            // That is the node with the lowest host ID, which may be the one that has joined.
+            for number in 1..=4 {
                 seen.scrape(cluster, number).await?;
             }
             ensure!(seen.has_changed("quorate_archive_restorable_age_seconds"));
@@ -263,9 +292,15 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
         "repositories={{ main = {{ url = 'file://{}' }} }}",
         backups.path().display()
     );
+    let gate = ReplyGate::default();
     with_cluster(
         Setup::nodes(3)
             .secured()
+            // The gate cannot look into encrypted connections.
+            .set("internode_tls_certificate=")
+            .set("internode_tls_key=")
+            .set("internode_tls_authority=")
+            .with_gate(&gate, 1..=3)
             .set("metrics_login=true")
             .set(&repositories),
         async |cluster| {
@@ -279,12 +314,8 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
             cluster.admin(1, &["repair"]).await?;
             exercise_consistency(cluster).await?;
             create_feed(cluster).await?;
-            Load::fill(cluster).await?;
-            cluster.add()?;
-            until("it is paused", MINUTE, async || {
-                cluster.admin(2, &["movement", "pause"]).await
-            })
-            .await?;
+            add_paused_node(cluster, &gate, FEW_SCANS).await?;
+            gate.open();
             let directory = tempfile::tempdir()?;
             let nodes: Vec<String> = (1..=4)
                 .map(|number| cluster.http_address(number))
@@ -351,6 +382,7 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
             for (setting, file) in [
                 ("certificate", security.certificate("old")),
                 ("key", security.key("old")),
+                ("authority", security.authority()),
             ] {
                 cluster.set(1, &format!("internode_tls_{setting}={}", file.display()))?;
             }
@@ -464,18 +496,17 @@ mod real_time {
             "repositories={{ main = {{ url = 'file://{}' }} }}",
             repository.path().display()
         );
-        let setup = Setup::nodes(3).short_timeouts().set(&setting);
+        let gate = ReplyGate::default();
+        let setup = Setup::nodes(3)
+            .short_timeouts()
+            .with_gate(&gate, 1..=3)
+            .set(&setting);
         with_cluster(setup, async |cluster| {
             let mut seen = Observations::default();
             seen.scrape(cluster, 1).await?;
             let load = Load::begin(cluster).await?;
             load.wait_for_requests(300).await?;
-            until("a request is seen in flight", MINUTE, async || {
-                seen.scrape(cluster, 1).await?;
-                ensure!(seen.has_changed("quorate_requests_in_flight"));
-                Ok(())
-            })
-            .await?;
+            observe_request_in_flight(cluster, &mut seen).await?;
             force_replan(cluster).await?;
             cluster.admin(1, &["flush"]).await?;
             cluster.kill(3)?;
@@ -525,12 +556,8 @@ mod real_time {
                 .await?;
             exercise_slow_replica(cluster).await?;
             cluster.wait_until_ready().await?;
-            Load::fill(cluster).await?;
-            let new = cluster.add()?;
-            until("it is paused", MINUTE, async || {
-                cluster.admin(2, &["movement", "pause"]).await
-            })
-            .await?;
+            let new = add_paused_node(cluster, &gate, FEW_SCANS).await?;
+            gate.open();
             until("it says what it waits for", MINUTE, async || {
                 let (status, why) = cluster.page(new, "/ready").await?;
                 ensure!(status == 503 && why.contains("movement"), "{why}");

@@ -1,12 +1,14 @@
 //! Tests range movements under load: nodes join, leave and are replaced, and rows reach their new replicas.
 
 use crate::KEYSPACE;
+use crate::hold::{FEW_SCANS, add_paused_node, hold_copying, wait_for_output};
 use crate::load::Load;
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Setup, fails_with, fails_with_any, until, wire, with_cluster};
+use quorate_tests::{
+    Cluster, ReplyGate, Setup, fails_with, fails_with_any, until, until_count, wire, with_cluster,
+};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use uuid::Uuid;
 
 async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
@@ -76,16 +78,6 @@ fn replication_factor_changes_keep_every_row() -> anyhow::Result<()> {
     })
 }
 
-/// Waits until the output of `admin movement` contains `what`.
-async fn wait_for_output(cluster: &Cluster, what: &str) -> anyhow::Result<()> {
-    until(what, Duration::from_mins(4), async || {
-        let output = cluster.admin(2, &["movement"]).await?;
-        ensure!(output.contains(what), "{output}");
-        Ok(())
-    })
-    .await
-}
-
 /// Waits until no movement is in progress. Asks node 1, which started it, since others may not know of it
 /// yet.
 async fn wait_for_movement_end(cluster: &Cluster) -> anyhow::Result<()> {
@@ -100,78 +92,99 @@ async fn wait_for_movement_end(cluster: &Cluster) -> anyhow::Result<()> {
     .await
 }
 
-/// Pauses a movement as soon as it exists. The command fails until then.
-async fn pause_at_once(cluster: &Cluster, asked: u8) -> anyhow::Result<()> {
-    until("a movement is paused", Duration::from_mins(4), async || {
-        let output = cluster.admin(asked, &["movement", "pause"]).await?;
-        ensure!(output.contains("paused"), "{output}");
-        Ok(())
+/// Checks that a movement is at `step` on nodes 1 to 3, and that they see every node as up.
+async fn expect_all_up(cluster: &Cluster, step: &str) -> anyhow::Result<()> {
+    for asked in 1..=3 {
+        let output = cluster.admin(asked, &["movement"]).await?;
+        ensure!(
+            output.contains(step) && !output.contains("Down"),
+            "node {asked}: {output}"
+        );
+    }
+    Ok(())
+}
+
+/// Starts a node while a movement is held at `step`, and waits until it counts as up.
+async fn start_again(cluster: &mut Cluster, number: u8, step: &str) -> anyhow::Result<()> {
+    cluster.start(number)?;
+    until("all nodes are up", Duration::from_mins(1), async || {
+        expect_all_up(cluster, step).await
     })
     .await
 }
 
-/// Starts a node and waits until nodes 1 to 3 see it as up.
-async fn start_again(cluster: &mut Cluster, number: u8) -> anyhow::Result<()> {
-    cluster.start(number)?;
-    let address = cluster.internode_address(number)?;
-    until("it listens", Duration::from_mins(1), async || {
-        Ok(TcpStream::connect(&address).await?)
-    })
-    .await?;
-    until("all take it for up", Duration::from_mins(1), async || {
-        for asked in 1..=3 {
+/// Kills a node during a movement, and waits until nodes 1 to 3 see it as down. Until then, they would also see it as up
+/// after its restart, before it can serve.
+async fn kill(cluster: &mut Cluster, number: u8) -> anyhow::Result<()> {
+    cluster.kill(number)?;
+    until("the node is down", Duration::from_mins(1), async || {
+        for asked in (1..=3).filter(|asked| *asked != number) {
             let output = cluster.admin(asked, &["movement"]).await?;
-            ensure!(!output.contains("Down"), "{output}");
+            ensure!(output.contains("Down"), "node {asked}: {output}");
         }
         Ok(())
     })
     .await
 }
 
-/// Kills and restarts a node while the workload continues.
-async fn kill_and_start(cluster: &mut Cluster, load: &Load, number: u8) -> anyhow::Result<()> {
-    cluster.kill(number)?;
-    wait_for_output(cluster, "Down").await?;
+/// Kills and restarts a node while the workload continues, and a movement is held at `step`.
+async fn kill_and_start(
+    cluster: &mut Cluster,
+    load: &Load,
+    number: u8,
+    step: &str,
+) -> anyhow::Result<()> {
+    kill(cluster, number).await?;
     load.wait_for_requests(100).await?;
-    start_again(cluster, number).await
+    start_again(cluster, number, step).await
 }
 
-/// Runs `admin leave` on node 3, and kills that command when the movement reaches `step`.
-async fn start_leave_and_disconnect(cluster: &Cluster, step: &str) -> anyhow::Result<()> {
+/// Lets a movement stream without node 3, which loses ranges, and waits until the repair needs that node.
+async fn hold_settling(cluster: &mut Cluster, gate: &ReplyGate) -> anyhow::Result<()> {
+    kill(cluster, 3).await?;
+    gate.open();
+    cluster.admin(2, &["movement", "resume"]).await?;
+    wait_for_output(cluster, "settling").await?;
+    wait_for_output(cluster, "to be up").await
+}
+
+/// Runs `admin leave` on node 3, and kills that command while its movement is held in `copying`.
+async fn start_leave_and_disconnect(cluster: &Cluster, gate: &ReplyGate) -> anyhow::Result<()> {
+    hold_copying(gate);
     tokio::select! {
-        left = cluster.admin(3, &["leave"]) => anyhow::bail!("it has ended before {step}: {left:?}"),
-        seen = wait_for_output(cluster, step) => seen,
+        left = cluster.admin(3, &["leave"]) => anyhow::bail!("the command has ended: {left:?}"),
+        seen = wait_for_output(cluster, "copying") => seen,
     }
 }
 
 #[test]
 #[ignore = "release tier: process"]
 fn movement_survives_crashes_in_every_step() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
+    let gate = ReplyGate::default();
+    with_cluster(Setup::nodes(3).with_gate(&gate, 1..=4), async |cluster| {
         let load = Load::begin(cluster).await?;
-        Load::fill(cluster).await?;
-        let new = cluster.add()?;
-        pause_at_once(cluster, 2).await?;
-        wait_for_output(cluster, "copying, paused").await?;
-        kill_and_start(cluster, &load, new).await?;
-        kill_and_start(cluster, &load, 1).await?;
-        // Streaming can finish without a node that loses ranges, but post-streaming repair cannot.
-        cluster.kill(3)?;
-        wait_for_output(cluster, "Down").await?;
-        cluster.admin(2, &["movement", "resume"]).await?;
-        wait_for_output(cluster, "settling").await?;
-        wait_for_output(cluster, "to be up").await?;
+        let new = add_paused_node(cluster, &gate, FEW_SCANS).await?;
+        for number in [new, 1] {
+            kill_and_start(cluster, &load, number, "copying, paused").await?;
+        }
+        hold_settling(cluster, &gate).await?;
         cluster.admin(2, &["movement", "pause"]).await?;
-        start_again(cluster, 3).await?;
-        kill_and_start(cluster, &load, new).await?;
-        kill_and_start(cluster, &load, 1).await?;
+        start_again(cluster, 3, "settling, paused").await?;
+        for number in [new, 1] {
+            kill_and_start(cluster, &load, number, "settling, paused").await?;
+        }
         cluster.admin(2, &["movement", "resume"]).await?;
         cluster.wait_until_ready().await?;
-        start_leave_and_disconnect(cluster, "copying").await?;
+
+        start_leave_and_disconnect(cluster, &gate).await?;
         cluster.admin(2, &["movement", "abort"]).await?;
         // After the abort, all four nodes remain members.
         cluster.wait_until_ready().await?;
-        start_leave_and_disconnect(cluster, "settling").await?;
+
+        // The movement outlasts its command, and a crash of the leaving node.
+        start_leave_and_disconnect(cluster, &gate).await?;
+        hold_settling(cluster, &gate).await?;
+        cluster.start(3)?;
         wait_for_output(cluster, "No range movement is in progress").await?;
         let status = cluster.admin(2, &["status"]).await?;
         ensure!(status.matches("UN").count() == 3, "{status}");
@@ -187,16 +200,24 @@ fn movement_survives_crashes_in_every_step() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: process"]
 fn streaming_resumes_after_node_crashes() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
+    const SCANS: i64 = 200;
+    /// The new node gains about 150 large rows, so three such parts leave some to stream.
+    const PAGES_PER_CRASH: u64 = 20;
+    let gate = ReplyGate::default();
+    with_cluster(Setup::nodes(3).with_gate(&gate, 1..=3), async |cluster| {
         let load = Load::begin(cluster).await?;
-        Load::fill(cluster).await?;
+        Load::fill(cluster, SCANS).await?;
+        hold_copying(&gate);
         let new = cluster.add()?;
         wait_for_output(cluster, "copying").await?;
         for number in [new, 1, new] {
-            cluster.kill(number)?;
-            load.wait_for_requests(30).await?;
-            start_again(cluster, number).await?;
+            let target = gate.passed() + PAGES_PER_CRASH;
+            gate.permit(PAGES_PER_CRASH);
+            let passed = async || Ok(gate.passed());
+            until_count("pages are streamed", Duration::from_mins(1), target, passed).await?;
+            kill_and_start(cluster, &load, number, "copying").await?;
         }
+        gate.open();
         cluster.wait_until_ready().await?;
         let written = usize::try_from(load.end().await?)?;
         for number in 1..=new {
@@ -204,7 +225,7 @@ fn streaming_resumes_after_node_crashes() -> anyhow::Result<()> {
         }
         let scans = cluster.direct(new)?;
         let scans = scans.read_all_pages("SELECT k FROM shop.scans", Consistency::All, 50);
-        ensure!(scans.await?.len() == 200, "some scans are gone");
+        ensure!(scans.await?.len() == SCANS as usize, "some scans are gone");
         Ok(())
     })
 }
@@ -272,13 +293,14 @@ fn adding_and_removing_a_datacenter_keeps_every_row() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: process"]
 fn movement_can_be_paused_and_resumed() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
+    let gate = ReplyGate::default();
+    with_cluster(Setup::nodes(3).with_gate(&gate, 1..=3), async |cluster| {
         let load = Load::begin(cluster).await?;
-        Load::fill(cluster).await?;
         let plan = cluster.admin(1, &["plan", "leave"]).await;
         fails_with(plan, "only 2 nodes would remain")?;
-        let new = cluster.add()?;
-        pause_at_once(cluster, 1).await?;
+        let new = add_paused_node(cluster, &gate, FEW_SCANS).await?;
+        // Only the pause holds the movement from here on.
+        gate.open();
         load.wait_for_requests(300).await?;
         let output = cluster.admin(2, &["movement"]).await?;
         ensure!(output.contains("paused"), "{output}");

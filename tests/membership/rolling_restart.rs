@@ -25,7 +25,7 @@ async fn restart_each_under_load(
 #[test]
 fn stopping_node_is_not_ready_but_serves_during_the_stop_delay() -> anyhow::Result<()> {
     with_cluster(
-        Setup::nodes(3).set("stop_delay_ms=60000"),
+        Setup::nodes(3).set("stop_delay_ms=3600000"),
         async |cluster| {
             let minute = Duration::from_mins(1);
             let ready = async |cluster: &Cluster| cluster.page(2, "/ready").await;
