@@ -1,7 +1,7 @@
 //! Tests lightweight transactions (LWTs) over both protocols while nodes are killed and paused. Each LWT is
 //! applied at most once, and a client can resolve an unknown outcome.
 
-use crate::{KEYSPACE, inject_faults};
+use crate::{KEYSPACE, Workload, inject_faults};
 use anyhow::{Context, ensure};
 use futures_util::future::join_all;
 use quorate_client::{
@@ -20,8 +20,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 const CLIENTS: u64 = 16;
-/// The total number of increments by all clients.
-const INCREMENTS: i32 = 4_000;
+/// The number of increments that must be applied or refused.
+const INCREMENTS: u64 = 4_000;
 const NUMBERS: i32 = 4;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of clients that compete to insert a row, and the number of such races.
@@ -165,18 +165,17 @@ fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Resul
         ];
         let tallies: Arc<[Mutex<Tally>]> = (0..NUMBERS).map(|_| Mutex::default()).collect();
         let names = Arc::new(AtomicI32::new(0));
+        let workload = Arc::new(Workload::default());
         let mut clients = JoinSet::new();
         for number in 0..CLIENTS {
             let lwt_client = lwt_clients[number as usize % 2].clone();
             let (reader, tallies, names) =
                 (client.clone(), Arc::clone(&tallies), Arc::clone(&names));
             let mut random = Random::new(seed.wrapping_add(number));
+            let workload = Arc::clone(&workload);
             clients.spawn(async move {
-                loop {
+                while !workload.is_stopped.load(Ordering::Relaxed) {
                     let name = names.fetch_add(1, Ordering::Relaxed);
-                    if name >= INCREMENTS {
-                        return;
-                    }
                     let key = i32::try_from(random.below(NUMBERS as u64)).unwrap_or(0);
                     let Some(outcome) = add(&reader, &lwt_client, key, name).await else {
                         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -185,6 +184,9 @@ fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Resul
                     let Some(tally) = tallies.get(key as usize) else {
                         return;
                     };
+                    if matches!(outcome, Outcome::Applied | Outcome::NotApplied) {
+                        workload.answered.fetch_add(1, Ordering::Relaxed);
+                    }
                     let mut tally = lock(tally);
                     match outcome {
                         Outcome::Applied => tally.applied.insert(name),
@@ -194,7 +196,7 @@ fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Resul
                 }
             });
         }
-        inject_faults(cluster, clients, Random::new(seed)).await?;
+        inject_faults(cluster, &workload, INCREMENTS, clients, Random::new(seed)).await?;
         let (mut applied, mut unknown) = (0, 0);
         for (key, tally) in (0..NUMBERS).zip(tallies.iter()) {
             let cql = format!("SELECT n, names FROM shop.numbers WHERE k = {key}");
@@ -226,7 +228,7 @@ fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Resul
             applied += tally.applied.len();
             unknown += tally.unknown.len();
         }
-        eprintln!("{applied} of {INCREMENTS} additions were applied, {unknown} answers were lost");
+        eprintln!("{applied} additions were applied, {unknown} answers were lost");
         ensure!(applied > 200, "only {applied} additions were applied");
         Ok(())
     })

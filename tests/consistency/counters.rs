@@ -1,7 +1,7 @@
 //! Tests counters while nodes are killed and paused. Every acknowledged increment is counted, and none is
 //! counted twice.
 
-use crate::{KEYSPACE, inject_faults};
+use crate::{KEYSPACE, Workload, inject_faults};
 use anyhow::{Context, ensure};
 use quorate_client::proto::value::Kind;
 use quorate_client::proto::{Consistency, Value};
@@ -12,7 +12,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 const CLIENTS: u64 = 16;
-const INCREMENTS: i64 = 10_000;
+/// The number of increments that must be acknowledged.
+const INCREMENTS: u64 = 8_000;
 const COUNTERS: i32 = 4;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -37,13 +38,14 @@ fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
             .await?;
         let nodes = [cluster.direct(1)?, cluster.direct(2)?, cluster.direct(3)?];
         let tallies: Arc<[Tally]> = (0..COUNTERS).map(|_| Tally::default()).collect();
-        let left = Arc::new(AtomicI64::new(INCREMENTS));
+        let workload = Arc::new(Workload::default());
         let mut clients = JoinSet::new();
         for number in 0..CLIENTS {
             let (nodes, tallies) = (nodes.clone(), Arc::clone(&tallies));
-            let (left, mut random) = (Arc::clone(&left), Random::new(seed.wrapping_add(number)));
+            let workload = Arc::clone(&workload);
+            let mut random = Random::new(seed.wrapping_add(number));
             clients.spawn(async move {
-                while left.fetch_sub(1, Ordering::Relaxed) > 0 {
+                while !workload.is_stopped.load(Ordering::Relaxed) {
                     let key = i32::try_from(random.below(COUNTERS as u64)).unwrap_or(0);
                     let Some((node, tally)) = random.choice(&nodes).zip(tallies.get(key as usize))
                     else {
@@ -52,6 +54,7 @@ fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
                     let cql = format!("UPDATE shop.counts SET n = n + 1 WHERE k = {key}");
                     let done = node.execute(&cql, Vec::new(), Consistency::Quorum).await;
                     let count = if done.is_ok() {
+                        workload.answered.fetch_add(1, Ordering::Relaxed);
                         &tally.acknowledged
                     } else {
                         // The increment may or may not have been applied. Back off, since the node may be
@@ -63,8 +66,7 @@ fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
                 }
             });
         }
-        inject_faults(cluster, clients, Random::new(seed)).await?;
-        let mut all = 0;
+        inject_faults(cluster, &workload, INCREMENTS, clients, Random::new(seed)).await?;
         for (key, tally) in (0..COUNTERS).zip(tallies.iter()) {
             let cql = format!("SELECT n FROM shop.counts WHERE k = {key}");
             let rows = until("the counter is read", TIMEOUT, async || {
@@ -81,9 +83,7 @@ fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
                 (acknowledged..=acknowledged + unknown).contains(value),
                 "the counter {key} is {value}: {acknowledged} were acknowledged, {unknown} are unknown"
             );
-            all += acknowledged;
         }
-        ensure!(all > INCREMENTS / 2, "only {all} increments were acknowledged");
         Ok(())
     })
     .with_context(|| format!("seed {seed}"))

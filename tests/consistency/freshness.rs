@@ -59,7 +59,8 @@ async fn wait_for_single_replica_reads(cluster: &Cluster, client: &Client) -> an
 
 #[test]
 fn bounded_and_session_reads_find_writes_that_their_replica_lacks() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3).with_proxy(3), async |cluster| {
+    let setup = Setup::nodes(3).with_proxy(3).without_silence_detection();
+    with_cluster(setup, async |cluster| {
         let client = cluster.client().await?;
         for statement in SCHEMA {
             client.send(statement).await?;
@@ -69,7 +70,8 @@ fn bounded_and_session_reads_find_writes_that_their_replica_lacks() -> anyhow::R
             .await?;
         wait_for_single_replica_reads(cluster, &client).await?;
 
-        cluster.delay(3, Duration::from_secs(1))?;
+        // Node 3 receives none of these writes before the reads, however long they take.
+        cluster.delay(3, Duration::from_hours(1))?;
         let session = client.session();
         for id in 1..=2 {
             let insert = format!("INSERT INTO shop.items (id, kind) VALUES ({id}, {id})");

@@ -1,15 +1,17 @@
 //! Tests hinted handoff: writes that a replica missed are stored as hints and delivered later.
 
 use crate::KEYSPACE;
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::proto::Consistency;
 use quorate_client::{Client, RequestOptions};
-use quorate_tests::{Cluster, Setup, fails_with, integer, text, until, with_cluster};
+use quorate_tests::{Cluster, Setup, fails_with, integer, text, until_count, with_cluster};
 use std::time::Duration;
 
 const WRITES: i32 = 10_000;
 const IN_FLIGHT: usize = 64;
+/// The time after which a number of hints that does not change is a failure.
+const STALL: Duration = Duration::from_secs(30);
 
 async fn write_all(client: &Client) -> anyhow::Result<()> {
     let insert = client
@@ -28,19 +30,20 @@ async fn write_all(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
+async fn pending_hints(cluster: &Cluster, coordinators: &[u8]) -> anyhow::Result<u64> {
+    let mut pending = 0;
+    for number in coordinators {
+        pending += cluster.direct(*number)?.pending_hints().await?;
+    }
+    Ok(pending)
+}
+
 /// Waits until none of the given nodes has a pending hint.
 async fn wait_for_hint_delivery(cluster: &Cluster, coordinators: &[u8]) -> anyhow::Result<()> {
-    until(
-        "all hints are delivered",
-        Duration::from_secs(30),
-        async || {
-            for number in coordinators {
-                let pending = cluster.direct(*number)?.pending_hints().await?;
-                ensure!(pending == 0, "node {number} keeps {pending} hints");
-            }
-            Ok(())
-        },
-    )
+    let stored = pending_hints(cluster, coordinators).await?;
+    until_count("all hints are delivered", STALL, stored, async || {
+        Ok(stored.saturating_sub(pending_hints(cluster, coordinators).await?))
+    })
     .await
 }
 
@@ -51,16 +54,10 @@ async fn wait_for_stored_hints(
     coordinators: &[u8],
     count: u64,
 ) -> anyhow::Result<()> {
-    let within = Duration::from_secs(5);
-    until("each write leaves one hint", within, async || {
-        let mut kept = 0;
-        for number in coordinators {
-            kept += cluster.direct(*number)?.pending_hints().await?;
-        }
-        ensure!(kept == count, "{kept} hints, expected {count}");
-        Ok(())
-    })
-    .await
+    let stored = async || pending_hints(cluster, coordinators).await;
+    until_count("each write leaves a hint", STALL, count, stored).await?;
+    assert_eq!(stored().await?, count);
+    Ok(())
 }
 
 /// Returns the sorted rows of the only running node, read at ONE.

@@ -17,7 +17,8 @@ mod transactions;
 mod verify;
 mod views;
 
-use quorate_tests::{Cluster, Random};
+use quorate_tests::{Cluster, Random, until_count};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -25,26 +26,49 @@ use tokio::task::JoinSet;
 const KEYSPACE: &str =
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
 
-/// Repeatedly kills or pauses one of three nodes at random, until all clients have finished.
+/// The duration of a pause, and the least time for which a killed node stays down.
+const FAULT_DURATION: Duration = Duration::from_millis(300);
+/// The number of requests that must be answered between two faults.
+const ANSWERS_BETWEEN_FAULTS: u64 = 200;
+
+/// The state that the clients of [`inject_faults`] share with it.
+#[derive(Debug, Default)]
+struct Workload {
+    /// The number of requests whose outcome their client knows.
+    answered: AtomicU64,
+    is_stopped: AtomicBool,
+}
+
+/// Repeatedly kills or pauses one of three nodes at random, until `answers` requests have been answered. Then stops
+/// the clients.
 async fn inject_faults(
     cluster: &mut Cluster,
-    mut clients: JoinSet<()>,
+    workload: &Workload,
+    answers: u64,
+    clients: JoinSet<()>,
     mut random: Random,
 ) -> anyhow::Result<()> {
-    let watching = tokio::spawn(async move { while clients.join_next().await.is_some() {} });
-    while !watching.is_finished() {
+    let answered = || workload.answered.load(Ordering::Relaxed);
+    while answered() < answers {
         let number = u8::try_from(random.below(3))? + 1;
         if random.one_in(2) {
             cluster.kill(number)?;
-            tokio::time::sleep(Duration::from_millis(300)).await;
+            tokio::time::sleep(FAULT_DURATION).await;
             cluster.start(number)?;
         } else {
             cluster.pause(number)?;
-            tokio::time::sleep(Duration::from_millis(300)).await;
+            tokio::time::sleep(FAULT_DURATION).await;
             cluster.resume(number)?;
         }
         cluster.wait_until_ready().await?;
-        tokio::time::sleep(Duration::from_millis(400)).await;
+        let target = answered() + ANSWERS_BETWEEN_FAULTS;
+        let stall = Duration::from_mins(1);
+        until_count("requests are answered", stall, target, async || {
+            Ok(answered())
+        })
+        .await?;
     }
-    Ok(watching.await?)
+    workload.is_stopped.store(true, Ordering::Relaxed);
+    clients.join_all().await;
+    Ok(())
 }

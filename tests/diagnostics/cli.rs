@@ -1,5 +1,6 @@
 //! The diagnostic commands of `quorate admin`, against real nodes.
 
+use crate::incidents::during;
 use anyhow::ensure;
 use quorate_tests::proto::Consistency;
 use quorate_tests::{
@@ -159,18 +160,17 @@ fn bundle_and_monitor_role_get_no_keys_literals_or_passwords() -> anyhow::Result
         let directory = tempfile::tempdir()?;
         let path = directory.path().join("bundle.tar.zst");
         let bundle = format!("bundle {}", path.display());
-        // A partition stays hot only for seconds, and a busy node may miss a report.
-        let (hidden, files) = until(
+        // The partition stays hot for as long as it is written.
+        let insert = format!("INSERT INTO shop.carts (k) VALUES ('{MARKER}\u{1b}')");
+        let write = async || {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            execute(cluster, &insert).await
+        };
+        // A busy node may miss a report.
+        let collect = until(
             "a complete bundle has the hot partition",
             TIMEOUT,
             async || {
-                for _ in 0..10 {
-                    execute(
-                        cluster,
-                        &format!("INSERT INTO shop.carts (k) VALUES ('{MARKER}\u{1b}')"),
-                    )
-                    .await?;
-                }
                 let shown = admin(cluster, ROOT, "toppartitions", 0).await?;
                 ensure!(shown.contains(MARKER), "{shown}");
                 let hidden = admin(cluster, watcher, "top", 0).await?;
@@ -197,8 +197,8 @@ fn bundle_and_monitor_role_get_no_keys_literals_or_passwords() -> anyhow::Result
                 }
                 Ok((hidden, files))
             },
-        )
-        .await?;
+        );
+        let (hidden, files) = during(write, collect).await?;
         ensure!(!hidden.contains(MARKER), "{hidden}");
         let events = admin(cluster, watcher, "events", 0).await?;
         ensure!(

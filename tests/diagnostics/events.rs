@@ -66,22 +66,45 @@ fn history_lists_changes_and_outages_and_survives_restarts() -> anyhow::Result<(
     })
 }
 
+async fn wait_for_uptime(cluster: &Cluster, secs: u64) -> anyhow::Result<()> {
+    until("both nodes have run long enough", TIMEOUT, async || {
+        let nodes = report(cluster, 1, "nodes").await?.nodes;
+        let stats = nodes.iter().filter_map(|node| node.stats.as_ref());
+        ensure!(stats.filter(|stats| stats.uptime_secs >= secs).count() == 2);
+        Ok(())
+    })
+    .await
+}
+
+/// Checks that node 1 shows a sample from its copy of the history of node 2, which must not reply itself.
+async fn expect_copied_sample(cluster: &Cluster) -> anyhow::Result<()> {
+    let second = cluster.internode_address(2)?;
+    let path = format!("history?series=memory&node={second}");
+    let history = report(cluster, 1, &path).await?.history;
+    let history = history.context("no history")?;
+    let mut values = history.series.iter().flat_map(|series| &series.values);
+    ensure!(
+        history.copied == [second] && values.any(Option::is_some),
+        "{history:?}"
+    );
+    Ok(())
+}
+
 #[test]
 fn down_node_keeps_its_charts_and_shows_its_downtime_and_hints() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(2), async |cluster| {
         create_table(cluster, 2).await?;
         let second = cluster.internode_address(2)?;
-        // The second round of copies is the first that finds a sample, and a busy node may miss one.
-        until("a round has copied a sample", TIMEOUT, async || {
-            let nodes = report(cluster, 1, "nodes").await?.nodes;
-            let stats: Vec<_> = nodes
-                .iter()
-                .filter_map(|node| node.stats.as_ref())
-                .collect();
-            ensure!(stats.len() == 2 && stats.iter().all(|stats| stats.uptime_secs >= 17));
-            Ok(())
-        })
-        .await?;
+        // The second round of copies is the first that finds a sample, and a busy node may miss rounds. A copy is
+        // shown only while its node does not reply.
+        for secs in (12..60).step_by(10) {
+            wait_for_uptime(cluster, secs).await?;
+            cluster.pause(2)?;
+            if expect_copied_sample(cluster).await.is_ok() {
+                break;
+            }
+            cluster.resume(2)?;
+        }
         cluster.kill(2)?;
         cluster.wait_until_ready().await?;
         let insert = "INSERT INTO shop.events (k, c) VALUES (1, 1)";
@@ -107,16 +130,7 @@ fn down_node_keeps_its_charts_and_shows_its_downtime_and_hints() -> anyhow::Resu
             Ok(())
         })
         .await?;
-        let path = format!("history?series=memory&node={second}");
-        let history = report(cluster, 1, &path)
-            .await?
-            .history
-            .context("no history")?;
-        ensure!(
-            history.copied == [second] && history.series[0].values.iter().any(Option::is_some),
-            "{history:?}"
-        );
-        Ok(())
+        expect_copied_sample(cluster).await
     })
 }
 

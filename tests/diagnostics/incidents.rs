@@ -7,7 +7,9 @@ use quorate_diagnostics::Report;
 use quorate_diagnostics::doctor::{self, Finding};
 use quorate_node::metrics::catalogue::ALERTS;
 use quorate_tests::proto::Consistency;
-use quorate_tests::{Cluster, Setup, fails_with, preloading_program, program, until, with_cluster};
+use quorate_tests::{
+    Cluster, Setup, fails_with, preloading_program, program, until, until_count, with_cluster,
+};
 use std::fs;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -152,7 +154,7 @@ async fn until_healthy(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 /// Repeats `load` until `diagnosis` ends.
-async fn during<T>(
+pub(crate) async fn during<T>(
     load: impl AsyncFn() -> anyhow::Result<()>,
     diagnosis: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
@@ -174,12 +176,11 @@ fn new_and_busy_cluster_has_no_findings() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         assert_eq!(report(cluster, 2, "doctor").await?.findings, []);
         let client = create_table(cluster, 3).await?;
-        let watch = until("10,000 requests are reported", TWO_MINUTES, async || {
+        let watch = until_count("requests are reported", TWO_MINUTES, 10_000, async || {
             let overview = report(cluster, 1, "overview").await?;
             assert_eq!(overview.findings, []);
             let stats = overview.nodes.iter().filter_map(|node| node.stats.as_ref());
-            ensure!(stats.map(|stats| stats.total.requests).sum::<u64>() >= 10_000);
-            Ok(())
+            Ok(stats.map(|stats| stats.total.requests).sum::<u64>())
         });
         during(
             async || insert(&client, (0..1_000).map(|k| (k, 0)), 100).await,
@@ -256,20 +257,22 @@ fn filtering_scan_is_traced_to_its_statement() -> anyhow::Result<()> {
                 .await?;
             anyhow::Ok(())
         };
-        let finding = during(scan, diagnose(cluster, 1, "filtering_scan", "shop.events")).await?;
-        ensure!(
-            finding.message.contains("WHERE v = ? ALLOW FILTERING"),
-            "{finding:?}"
-        );
-        follow(cluster, &finding, "filtering").await
+        let diagnosis = async {
+            let finding = diagnose(cluster, 1, "filtering_scan", "shop.events").await?;
+            ensure!(
+                finding.message.contains("WHERE v = ? ALLOW FILTERING"),
+                "{finding:?}"
+            );
+            follow(cluster, &finding, "filtering").await
+        };
+        during(scan, diagnosis).await
     })
 }
 
 #[test]
 fn paused_node_is_healthy_in_no_view_and_reports_its_pause() -> anyhow::Result<()> {
-    // With this threshold, a paused node is never marked down.
     with_cluster(
-        Setup::nodes(3).set("phi_threshold=10000"),
+        Setup::nodes(3).without_silence_detection(),
         async |cluster| {
             create_table(cluster, 3).await?;
             let paused = cluster.internode_address(3)?;
@@ -351,13 +354,15 @@ mod real_time {
                     .await?;
                 anyhow::Ok(())
             };
-            let finding =
-                during(poll, diagnose(cluster, 1, "tombstone_scan", "shop.events")).await?;
-            ensure!(
-                finding.message.contains("up to 6000 tombstones"),
-                "{finding:?}"
-            );
-            follow(cluster, &finding, "6000").await?;
+            let diagnosis = async {
+                let finding = diagnose(cluster, 1, "tombstone_scan", "shop.events").await?;
+                ensure!(
+                    finding.message.contains("up to 6000 tombstones"),
+                    "{finding:?}"
+                );
+                follow(cluster, &finding, "6000").await
+            };
+            during(poll, diagnosis).await?;
             let queries = report(cluster, 1, "slow_queries").await?.slow_queries;
             ensure!(
                 queries

@@ -19,9 +19,8 @@ async fn report(cluster: &Cluster, command: &[&str]) -> anyhow::Result<Report> {
 
 #[test]
 fn movement_that_waits_for_a_silent_node_is_listed_and_cancelled() -> anyhow::Result<()> {
-    // With this threshold, a paused node counts as up throughout the test.
     with_cluster(
-        Setup::nodes(3).set("phi_threshold=10000"),
+        Setup::nodes(3).without_silence_detection(),
         async |cluster| {
             let node = cluster.direct(1)?;
             let replication = |factor: u8| {

@@ -5,7 +5,8 @@ use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
 use quorate_client::proto::Consistency::{All, One, Quorum};
 use quorate_tests::{
-    Cluster, Random, Setup, fails_with, paths_below, preloading_program, until, with_cluster,
+    Cluster, Random, ReplyGate, Setup, fails_with, paths_below, preloading_program, until,
+    with_cluster,
 };
 use std::fs;
 use std::path::PathBuf;
@@ -211,19 +212,19 @@ fn two_nodes_rebuild_the_same_block() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: process"]
 fn an_interrupted_rebuild_fences_only_its_table() -> anyhow::Result<()> {
-    with_cluster(setup().with_proxy(2), async |cluster| {
+    let gate = ReplyGate::default();
+    with_cluster(setup().with_gate(&gate, [1, 2]), async |cluster| {
         fill(cluster, "orders", 1).await?;
         fill(cluster, "logs", 50).await?;
         corrupt_largest_file(cluster, 3).await?;
+        // The sources can compare their digests, but not one row of `logs` reaches node 3.
+        gate.close(900);
         touch(cluster, "logs").await;
-        until_logged(cluster, 3, "is fenced").await?;
-        // The refill takes several round trips to this source, which is killed during the first.
-        cluster.delay(2, Duration::from_secs(1))?;
         until_logged(cluster, 3, "quarantined").await?;
         cluster.kill(2)?;
-        cluster.delay(2, Duration::ZERO)?;
         expect_rows(cluster, 1, "orders", Quorum).await?;
         cluster.kill(3)?;
+        gate.open();
         cluster.start(3)?;
         cluster.wait_until_ready().await?;
         for number in [1, 3] {

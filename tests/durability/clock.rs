@@ -153,12 +153,15 @@ fn a_clock_that_is_behind_loses_no_lease_increment_or_deletion() -> anyhow::Resu
                 "{table} has {rows} rows instead of {expected}"
             );
         }
-        ensure!(
-            cluster
-                .metric(3, "quorate_condition{condition=\"clock_behind\"}")
-                .await?
-                > 0.0
-        );
-        Ok(())
+        until(
+            "node 3 reports its clock",
+            Duration::from_mins(1),
+            async || {
+                let series = "quorate_condition{condition=\"clock_behind\"}";
+                ensure!(cluster.metric(3, series).await? > 0.0);
+                Ok(())
+            },
+        )
+        .await
     })
 }

@@ -49,7 +49,8 @@ async fn is_up(cluster: &Cluster, number: u8) -> anyhow::Result<bool> {
 
 #[test]
 fn node_exits_after_commit_log_failure_and_cluster_continues() -> anyhow::Result<()> {
-    with_cluster(setup(3), async |cluster| {
+    // Only the exit of node 3 can then make the others mark it down.
+    with_cluster(setup(3).without_silence_detection(), async |cluster| {
         let client = cluster.client().await?;
         let insert = prepared(&client, 3).await?;
         // Without the directory, no new segment can be created.
@@ -65,7 +66,7 @@ fn node_exits_after_commit_log_failure_and_cluster_continues() -> anyhow::Result
             last.starts_with("error: the node stopped because it can no longer write: "),
             "its last words are: {last}"
         );
-        until("the others know", Duration::from_secs(5), async || {
+        until("the others know", Duration::from_secs(20), async || {
             ensure!(!is_up(cluster, 3).await?, "it is still taken for running");
             Ok(())
         })

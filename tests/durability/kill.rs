@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 use futures_util::TryStreamExt;
 use quorate_client::{Client, ClientError, PreparedStatement, Query, RequestOptions};
-use quorate_tests::{Cluster, Random, Setup, until, with_cluster};
+use quorate_tests::{Cluster, Random, Setup, until_count, with_cluster};
 use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -84,14 +84,11 @@ async fn round(
         })
         .collect();
     let enough = write_log.count() + 50 + i64::try_from(random.below(250))?;
-    let loaded = until(
+    let loaded = until_count(
         "writes are acknowledged",
         Duration::from_secs(20),
-        async || {
-            let count = write_log.count();
-            ensure!(count >= enough, "{count} of {enough}");
-            Ok(())
-        },
+        enough,
+        async || Ok(write_log.count()),
     )
     .await;
     cluster.kill_all()?;

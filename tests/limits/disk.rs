@@ -195,7 +195,10 @@ fn node_recovers_from_a_full_disk_without_restart_or_data_loss() -> anyhow::Resu
             for is_flushed in [false, true, true] {
                 rows.write(refused).await?;
                 let writing = tokio::spawn(write_until_refused(rows.clone(), refused));
-                tokio::time::sleep(Duration::from_millis(500)).await;
+                until("writes are under way", MINUTE, async || {
+                    rows.expect([refused + 20]).await
+                })
+                .await?;
                 disk.fill_to_the_last_block().await?;
                 refused = writing.await??;
                 if is_flushed {

@@ -1,8 +1,8 @@
 //! Clients that execute numbered statements in the background, without retries, and keep every outcome.
 
 use super::{Outcome, TIMEOUT, run};
-use anyhow::ensure;
-use quorate_tests::{Cluster, Direct, until};
+use anyhow::Context;
+use quorate_tests::{Cluster, Direct, until_count};
 use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -80,15 +80,14 @@ impl Load {
         is_expected: impl Fn(&Outcome) -> bool,
     ) -> anyhow::Result<()> {
         let first = self.next_number();
-        until("statements end as expected", TIMEOUT, async || {
+        let found = async || {
             let outcomes = lock(&self.progress.outcomes);
             let recent = outcomes.range(first..).map(|(_, outcome)| outcome);
-            let found = recent.filter(|outcome| is_expected(outcome)).count();
-            let last = outcomes.last_key_value();
-            ensure!(found >= count, "{found} of {count}; the last was {last:?}");
-            Ok(())
-        })
-        .await
+            Ok(recent.filter(|outcome| is_expected(outcome)).count())
+        };
+        until_count("statements end as expected", TIMEOUT, count, found)
+            .await
+            .with_context(|| format!("the last was {:?}", self.outcomes().last_key_value()))
     }
 
     /// Lets the clients finish their current statements, and returns all outcomes.

@@ -178,12 +178,15 @@ func load(session *gocql.Session) {
 	}
 	more := func(what string, count *atomic.Int64) {
 		wanted := count.Load() + 300
-		until(what, func() error {
-			if have := count.Load(); have < wanted {
-				return fmt.Errorf("%d of %d", have, wanted)
-			}
-			return nil
-		})
+		// The time limit applies to each request, so that no rate is required.
+		for seen := count.Load(); seen < wanted; seen = count.Load() {
+			until(what, func() error {
+				if count.Load() == seen {
+					return fmt.Errorf("%d of %d", seen, wanted)
+				}
+				return nil
+			})
+		}
 	}
 	more("requests go through the node", &through)
 	ask("stop 3")

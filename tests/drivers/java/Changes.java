@@ -160,8 +160,12 @@ final class Changes {
         /** Waits for so many more; a worker that ended had a failure. */
         void more(String what, AtomicLong count, List<Future<?>> workers) throws Exception {
             long wanted = count.get() + MORE;
-            Common.until(what, () ->
-                    count.get() >= wanted || workers.stream().anyMatch(Future::isDone));
+            // The time limit applies to each request, so that no rate is required.
+            while (count.get() < wanted && workers.stream().noneMatch(Future::isDone)) {
+                long seen = Math.min(count.get(), wanted - 1);
+                Common.until(what, () ->
+                        count.get() > seen || workers.stream().anyMatch(Future::isDone));
+            }
             for (Future<?> worker : workers) {
                 if (worker.isDone()) {
                     worker.get();

@@ -80,9 +80,13 @@ async function load(client) {
       counts.last += through(result, last) ? 1 : 0;
     }
   };
-  const more = (what, which) => {
+  // The time limit applies to each request, so that no rate is required.
+  const more = async (what, which) => {
     const wanted = counts[which] + MORE;
-    return until(what, () => counts[which] >= wanted);
+    while (counts[which] < wanted) {
+      const seen = counts[which];
+      await until(what, () => counts[which] > seen);
+    }
   };
   const script = async () => {
     await more('requests go through the node', 'last');

@@ -23,14 +23,19 @@ def connect(user=None, password=None, version=5, node=0):
     return cluster, cluster.connect()
 
 
-def wait_for_superuser():
-    """The founding node makes the superuser a moment after it serves."""
+def wait_for_login(user, password, node=0):
+    """A new role or password reaches each node a moment later. That includes the first superuser."""
     for _ in range(100):
         try:
-            return connect("ada", PASSWORD)
+            return connect(user, password, node=node)
         except NoHostAvailable:
             time.sleep(0.2)
-    raise AssertionError("the first superuser cannot log in")
+    raise AssertionError(f"{user} cannot log in at node {node}")
+
+
+def wait_for_all_logins(user, password):
+    for node in range(len(NODES)):
+        wait_for_login(user, password, node)[0].shutdown()
 
 
 def refused_login(*arguments, **options):
@@ -73,7 +78,7 @@ def eventually_refused(session, statement):
     raise AssertionError(f"still allowed: {statement}")
 
 
-superuser, ada = wait_for_superuser()
+superuser, ada = wait_for_login("ada", PASSWORD)
 for version in (3, 4, 5):
     refused_login(version=version)
     refused_login("ada", "wrong-canary", version=version)
@@ -84,9 +89,9 @@ ada.execute(
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}"
 )
 ada.execute("CREATE TABLE shop.carts (user int PRIMARY KEY, item text)")
-ada.execute(f"CREATE ROLE bob WITH PASSWORD = '{BOB_PASSWORD}' AND LOGIN = true")
 ada.execute("CREATE ROLE clerk")
-time.sleep(0.5)
+ada.execute(f"CREATE ROLE bob WITH PASSWORD = '{BOB_PASSWORD}' AND LOGIN = true")
+wait_for_all_logins("bob", BOB_PASSWORD)
 
 _, bob = connect("bob", BOB_PASSWORD, node=1)
 READ, WRITE = "SELECT * FROM shop.carts", "INSERT INTO shop.carts (user) VALUES (1)"
@@ -123,9 +128,8 @@ ada.execute("REVOKE clerk FROM bob")
 eventually_refused(bob, READ)
 
 ada.execute(f"ALTER ROLE bob WITH PASSWORD = 'new-{BOB_PASSWORD}'")
-time.sleep(0.5)
+wait_for_all_logins("bob", f"new-{BOB_PASSWORD}")
 refused_login("bob", BOB_PASSWORD)
-connect("bob", f"new-{BOB_PASSWORD}", node=2)[0].shutdown()
 for row in ada.execute("SELECT query_string FROM system.prepared_statements"):
     assert "canary" not in row.query_string, "a password is shown"
 

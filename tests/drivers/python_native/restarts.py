@@ -86,11 +86,13 @@ class Load:
         """Every worker does more rounds, whatever has happened."""
         wanted = [done + ROUNDS for done in self.done]
 
-        def check():
+        def left():
             self.check()
-            return all(done >= want for done, want in zip(self.done, wanted))
+            return sum(max(want - done, 0) for done, want in zip(self.done, wanted))
 
-        until(f"the load goes on {when}", check, within=30)
+        # The time limit applies to each round, so that no rate is required.
+        while seen := left():
+            until(f"the load goes on {when}", lambda: left() < seen, within=30)
 
 
 def restart_under_load(session, hosts):

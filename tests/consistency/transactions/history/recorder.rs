@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use quorate_client::Access;
 use quorate_client::proto::{Consistency, Options};
 use quorate_harness::CLIENT_PORT;
-use quorate_tests::{Cluster, Direct, Random, rows_of, until};
+use quorate_tests::{Cluster, Direct, Random, rows_of, until_count};
 use quorate_types::sync::lock;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -85,16 +85,17 @@ impl Recorder {
     /// Waits until `count` more operations are recorded.
     pub(super) async fn wait_for(&mut self, count: usize) -> anyhow::Result<()> {
         let target = lock(&self.shared.history).len() + count;
-        until("operations are recorded", 2 * TIMEOUT, async || {
-            if let Some(ended) = self.clients.try_join_next() {
-                // The inner error ends the wait at once.
-                return Ok(ended?);
-            }
-            let recorded = lock(&self.shared.history).len();
-            ensure!(recorded >= target, "{recorded} of {target}");
-            Ok(Ok(()))
+        let mut ended = None;
+        until_count("operations are recorded", 2 * TIMEOUT, target, async || {
+            // A client ends early only with an error, which ends the wait at once.
+            ended = self.clients.try_join_next();
+            Ok(match ended {
+                Some(_) => target,
+                None => lock(&self.shared.history).len(),
+            })
         })
-        .await?
+        .await?;
+        ended.unwrap_or(Ok(Ok(())))?
     }
 
     /// Stops the clients, and returns the history in the checker's format.
