@@ -18,8 +18,8 @@ use futures_util::{FutureExt, StreamExt};
 use proto::execute_request::Statement as StatementKind;
 use proto::session_request::Request;
 use proto::session_response::Response;
-use quorate_types::RequestError;
 use quorate_types::sync::lock;
+use quorate_types::{ProtocolBug, RequestError};
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -153,6 +153,11 @@ impl<'a> Dispatch<'a> {
     fn abandon(&self, index: usize) -> Option<ClientError> {
         let routing = &self.routing;
         let node = routing.nodes.get(index)?;
+        let is_also_silent = |other| {
+            other != index
+                && !routing.is_responsive(other)
+                && !ProtocolBug::RetryBesideSilentNode.is_injected()
+        };
         // The retry of an increment cancels the first attempt, and may then need every replica.
         let may_need_down_node = !self.job.prefers_leader
             && routing
@@ -161,7 +166,7 @@ impl<'a> Dispatch<'a> {
                 .iter()
                 .enumerate()
                 .filter(|(_, node)| node.state != "Left")
-                .any(|(other, node)| !node.up || other != index && !routing.is_responsive(other));
+                .any(|(other, node)| !node.up || is_also_silent(other));
         let mut state = lock(&self.state);
         let has_alternative = state.plan.iter().any(|other| {
             routing.is_same_datacenter(index, *other) && routing.is_responsive(*other)

@@ -143,6 +143,10 @@ pub enum ProtocolBug {
     KeepIdAcrossTruncate,
     /// A leader acknowledges an LWT that it has applied after confirming an empty outbox to a TRUNCATE.
     AcknowledgeAfterDrain,
+    /// A replica acknowledges a write that it has queued after confirming an empty outbox to a TRUNCATE.
+    QueueAfterDrain,
+    /// A leader acknowledges an LWT that it finds applied while a TRUNCATE may discard its change.
+    FindAppliedAfterDrain,
     /// A consumer of a feed skips the segments that a replica lacks.
     SkipHole,
     /// A consumer of a feed skips the segments that have expired.
@@ -153,6 +157,12 @@ pub enum ProtocolBug {
     WindowBeyondHead,
     /// The current rows of a change are delivered although they lack the change.
     RowsWithoutWriteBack,
+    /// A node that adopts another metadata history keeps its records of a movement in the discarded one.
+    KeepForkedMovement,
+    /// The archive is flushed only once, although a node has begun a new run meanwhile.
+    FlushArchiveOnce,
+    /// The driver retries an increment on another node although a second node is silent.
+    RetryBesideSilentNode,
 }
 
 impl ProtocolBug {

@@ -93,6 +93,8 @@ pub enum InjectedBug {
     ExpireViewHints,
     /// A metadata replica is replaced only if it is down, never to cover more datacenters.
     KeepMetadataReplicas,
+    /// A node that adopts another metadata history keeps its records of a movement in the discarded one.
+    KeepForkedMovement,
     /// A backup reads only the replica that uploads the range.
     BackUpOneReplica,
     /// A restore from a snapshot does not repair the imported tables.
@@ -109,6 +111,8 @@ pub enum InjectedBug {
     DateWritesEarly,
     /// The archive leaves out mutations.
     ArchiveNoWrites,
+    /// The archive is flushed only once, although a node has begun a new run meanwhile.
+    FlushArchiveOnce,
     /// A replica acknowledges a write without storing it.
     DropAcknowledgedWrite,
     /// A receipt counts the replicas of all datacenters towards the quorum of one datacenter.
@@ -195,6 +199,10 @@ pub enum InjectedBug {
     KeepIdAcrossTruncate,
     /// A leader acknowledges an LWT that it has applied after confirming an empty outbox to a TRUNCATE.
     AcknowledgeAfterDrain,
+    /// A replica acknowledges a write that it has queued after confirming an empty outbox to a TRUNCATE.
+    QueueAfterDrain,
+    /// A leader acknowledges an LWT that it finds applied while a TRUNCATE may discard its change.
+    FindAppliedAfterDrain,
     /// A sequencer uses the page of a replica that has newer metadata.
     IgnoreNewerEpoch,
     /// A node leaves the cluster without handing over its outboxes.
@@ -222,6 +230,16 @@ pub enum InjectedBug {
 impl InjectedBug {
     /// Returns the switch that injects this bug into the nodes' own code, if there is one.
     pub(crate) const fn in_protocol(self) -> Option<ProtocolBug> {
+        match self {
+            Self::KeepForkedMovement => Some(ProtocolBug::KeepForkedMovement),
+            Self::FlushArchiveOnce => Some(ProtocolBug::FlushArchiveOnce),
+            _ if self.concerns_feeds() => self.in_feeds(),
+            _ if self.concerns_transactions() => self.in_transactions(),
+            _ => self.in_receipts(),
+        }
+    }
+
+    const fn in_receipts(self) -> Option<ProtocolBug> {
         Some(match self {
             Self::CountAllDatacenters => ProtocolBug::CountAllDatacenters,
             Self::IgnoreOneLayout => ProtocolBug::IgnoreOneLayout,
@@ -243,8 +261,7 @@ impl InjectedBug {
             Self::GapReportedDelivered => ProtocolBug::GapReportedDelivered,
             Self::RetrySupersedesItself => ProtocolBug::RetrySupersedesItself,
             Self::MajoritiesForQuorums => ProtocolBug::MajoritiesForQuorums,
-            _ if self.concerns_feeds() => return self.in_feeds(),
-            _ => return self.in_transactions(),
+            _ => return None,
         })
     }
 
@@ -279,6 +296,8 @@ impl InjectedBug {
             Self::TruncateWithOutbox => ProtocolBug::TruncateWithOutbox,
             Self::KeepIdAcrossTruncate => ProtocolBug::KeepIdAcrossTruncate,
             Self::AcknowledgeAfterDrain => ProtocolBug::AcknowledgeAfterDrain,
+            Self::QueueAfterDrain => ProtocolBug::QueueAfterDrain,
+            Self::FindAppliedAfterDrain => ProtocolBug::FindAppliedAfterDrain,
             Self::IgnoreNewerEpoch => ProtocolBug::IgnoreNewerEpoch,
             Self::LeaveWithOutbox => ProtocolBug::LeaveWithOutbox,
             Self::IgnoreClone => ProtocolBug::IgnoreClone,
@@ -308,8 +327,7 @@ impl InjectedBug {
 
     /// Returns whether the bug tests the receipt checker.
     pub(crate) const fn concerns_receipts(self) -> bool {
-        self.in_protocol().is_some() && !self.concerns_transactions() && !self.concerns_feeds()
-            || matches!(self, Self::DropAcknowledgedWrite)
+        self.in_receipts().is_some() || matches!(self, Self::DropAcknowledgedWrite)
     }
 
     /// Returns whether the bug keeps nodes from finding out that they have lost writes.

@@ -2,6 +2,7 @@
 //! ranges move or a tombstone is purged, and arrives afterwards. Each scenario tests one rule of movements,
 //! repair watermarks or indexes, and loses or resurrects rows if that rule is disabled.
 
+mod adoption;
 mod availability;
 mod consistency;
 mod disk_faults;
@@ -22,6 +23,7 @@ use clap::ValueEnum;
 use futures_util::StreamExt;
 use futures_util::future::{join, join_all};
 use quorate_internode::PeerRequest;
+use quorate_paxos::Request;
 use quorate_request::{Options, Outcome};
 use quorate_types::ConsistencyLevel;
 use quorate_types::ConsistencyLevel::{All, One, Quorum};
@@ -117,12 +119,16 @@ pub enum Scenario {
     CopiesOfDifferentAges,
     /// The same, but the newest copy starts so late that the metadata forks. Either side then adopts the other.
     MetadataForks,
+    /// Nodes adopt a history during its movement, whose id their own history has used for another one.
+    AdoptionMeetsMovement,
     /// A dead node with the only replica of its ranges is replaced, and the table is verified.
     OnlyReplicaIsReplaced,
     /// A backup is taken while a replica lacks rows, and is restored.
     BackupOfStaleReplica,
     /// A snapshot is taken while a replica lacks deletions, and is restored after a node has joined.
     SnapshotOfStaleReplica,
+    /// A restarted node begins its run after the others have flushed their archives for a restore.
+    ArchiveFlushMeetsRestart,
     // The scenarios from here on are in `transactions.rs`.
     /// Many clients send transactions, LWTs and reads to the same few partitions.
     PartitionsAreHot,
@@ -214,6 +220,10 @@ pub enum Scenario {
     WriteSpansTruncate,
     /// An LWT is decided after its leader has confirmed an empty outbox to a TRUNCATE.
     LwtSpansTruncate,
+    /// Replicas queue a write after they have confirmed empty outboxes to a TRUNCATE.
+    WriteFollowsDrain,
+    /// Replicas apply an LWT after that confirmation, and a round after the TRUNCATE finds it applied.
+    LwtIsFoundApplied,
     /// A table is truncated while only a former replica has a change.
     TruncateFollowsMovement,
     /// A table is truncated while a node that has left cannot hand over its outbox.
@@ -292,6 +302,8 @@ impl Scenario {
             InjectedBug::HideFullDisk => Self::JoinBesideFullDisk,
             InjectedBug::ExpireViewHints => Self::ViewReplicaIsAway,
             InjectedBug::KeepMetadataReplicas => Self::DatacenterReturns,
+            InjectedBug::KeepForkedMovement => Self::AdoptionMeetsMovement,
+            InjectedBug::FlushArchiveOnce => Self::ArchiveFlushMeetsRestart,
             InjectedBug::BackUpOneReplica => Self::BackupOfStaleReplica,
             InjectedBug::SkipRestoreRepair | InjectedBug::PurgeInStaging => {
                 Self::SnapshotOfStaleReplica
@@ -343,6 +355,8 @@ impl Scenario {
                 Self::WriteSpansTruncate
             }
             InjectedBug::AcknowledgeAfterDrain => Self::LwtSpansTruncate,
+            InjectedBug::QueueAfterDrain => Self::WriteFollowsDrain,
+            InjectedBug::FindAppliedAfterDrain => Self::LwtIsFoundApplied,
             InjectedBug::IgnoreNewerEpoch => Self::SequencerMissesTruncate,
             InjectedBug::LeaveWithOutbox => Self::OutboxOutlastsNode,
             InjectedBug::PullFromReplicasOnly | InjectedBug::CleanupEmptiesOutbox => {
@@ -398,7 +412,9 @@ impl Scenario {
             self.with_tuning(plan)
         } else if self >= Self::PartitionsAreHot {
             self.with_transaction_timing(plan)
-        } else if (Self::MinorityFails..=Self::JoinBesideStalledDisk).contains(&self) {
+        } else if (Self::MinorityFails..=Self::JoinBesideStalledDisk).contains(&self)
+            || self == Self::ArchiveFlushMeetsRestart
+        {
             self.with_default_timing(plan)
         } else {
             plan
@@ -443,9 +459,11 @@ impl Scenario {
             Self::DatacenterReturns => runner.datacenter_returns().await,
             Self::CopiesOfDifferentAges => runner.copies_of_different_ages().await,
             Self::MetadataForks => runner.metadata_forks().await,
+            Self::AdoptionMeetsMovement => runner.adoption_meets_movement().await,
             Self::OnlyReplicaIsReplaced => runner.only_replica_is_replaced().await,
             Self::BackupOfStaleReplica => runner.backup_of_stale_replica().await,
             Self::SnapshotOfStaleReplica => runner.snapshot_of_stale_replica().await,
+            Self::ArchiveFlushMeetsRestart => runner.archive_flush_meets_restart().await,
             Self::DiskStalls => runner.disk_stalls().await,
             Self::DatacenterMissesTruncate => runner.datacenter_misses_truncate().await,
             Self::PartitionsAreHot => runner.partitions_are_hot().await,
@@ -492,6 +510,8 @@ impl Scenario {
             Self::WritesOvertakePass => runner.feeds().await?.writes_overtake_pass().await,
             Self::WriteSpansTruncate => runner.feeds().await?.write_spans_truncate().await,
             Self::LwtSpansTruncate => runner.feeds().await?.lwt_spans_truncate().await,
+            Self::WriteFollowsDrain => runner.feeds().await?.write_follows_drain().await,
+            Self::LwtIsFoundApplied => runner.feeds().await?.lwt_is_found_applied().await,
             Self::TruncateFollowsMovement => {
                 runner.feeds().await?.truncate_follows_movement().await
             }
@@ -519,6 +539,14 @@ impl Scenario {
             Self::WindowsPrecedeChanges => runner.feeds().await?.windows_precede_changes().await,
         }
     }
+}
+
+/// Returns whether a request belongs to a Paxos round of the metadata log.
+const fn is_metadata_round(request: &PeerRequest) -> bool {
+    matches!(
+        request,
+        PeerRequest::Metadata(Request::Prepare { .. } | Request::Propose { .. })
+    )
 }
 
 struct ScenarioRunner(Cluster);

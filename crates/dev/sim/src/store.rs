@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorate_repository::{
     InlineRuntime, MemoryStore, RepositoryAccess, Store, StoreError, StoreResult,
 };
+use quorate_types::HostId;
 use quorate_types::sync::lock;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -21,6 +22,8 @@ const STALL_CHANCE: f64 = 0.002;
 const LOST_RESPONSE_CHANCE: f64 = 0.01;
 /// The longest outage or stall.
 const FAULT_MICROS_MAX: u64 = 2_000_000;
+/// The interval at which a held request checks whether it may proceed.
+const HOLD_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The simulated store. Clones share the same state.
 #[derive(Clone)]
@@ -35,6 +38,8 @@ struct State {
     rng: Rng,
     is_faulty: bool,
     outage_ends_micros: u64,
+    /// The nodes whose archives are held.
+    held_archives: Vec<HostId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,6 +82,7 @@ impl SimStore {
             rng: Rng::stream(seed, "store", 0),
             is_faulty: false,
             outage_ends_micros: 0,
+            held_archives: Vec::new(),
         };
         Self {
             executor,
@@ -89,6 +95,18 @@ impl SimStore {
     /// Starts or stops the faults.
     pub(crate) fn set_faulty(&self, is_faulty: bool) {
         lock(&self.state).is_faulty = is_faulty;
+    }
+
+    /// Delays the requests for the log objects of these nodes, until a later call omits them.
+    pub(crate) fn hold_archives(&self, hosts: Vec<HostId>) {
+        lock(&self.state).held_archives = hosts;
+    }
+
+    fn is_held(&self, name: &str) -> bool {
+        lock(&self.state)
+            .held_archives
+            .iter()
+            .any(|host| name.contains(&format!("/{host}/")))
     }
 
     /// Returns a node's access to the repository.
@@ -108,16 +126,17 @@ impl SimStore {
         operation: impl FnOnce(&MemoryStore, &str) -> StoreResult<T> + Send + 'static,
     ) -> StoreResult<T> {
         let (latency, fault) = lock(&self.state).draw(self.executor.now_micros());
-        let (objects, name, delay) = (
-            self.objects.clone(),
-            name.to_owned(),
-            self.executor.sleep(latency),
-        );
+        let store = self.clone();
+        let name = name.to_owned();
+        let delay = self.executor.sleep(latency);
         let (reply, response) = oneshot::channel();
         self.executor.spawn(Group::WORLD, async move {
             delay.await;
+            while store.is_held(&name) {
+                store.executor.sleep(HOLD_INTERVAL).await;
+            }
             if fault != Some(Fault::Outage) {
-                let result = operation(&objects, &name).await;
+                let result = operation(&store.objects, &name).await;
                 if fault.is_none() {
                     // The sender may have crashed.
                     let _ = reply.send(result);

@@ -6,6 +6,7 @@ use crate::{Client, Operation, Outcome, RequestError, Speculation};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use quorate_mock::{Action, HANG_LIMIT, MockCluster, ReservedPort, hold_clock};
+use quorate_types::ProtocolBug;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 use tokio::time::{Instant, advance, timeout};
@@ -130,6 +131,52 @@ async fn keyed_request_waits_if_a_retry_cannot_help() {
         write.await.unwrap();
         assert_eq!(cluster.executed_on(), [0]);
     }
+}
+
+/// Sends an increment to node 1 of three, which falls silent after node 0 has. Node 2 answers, and all count as up.
+/// Returns the number of retries, once the increment has either left node 1 or waited there for a second.
+async fn retries_beside_two_silent_nodes() -> u64 {
+    let cluster = MockCluster::start(3, |_, request| answer(request));
+    let builder = speculating(&cluster).contact_points([cluster.address(2)]);
+    let client = builder.build().await.unwrap();
+    connect_all(&client).await;
+    cluster.pause(&[0]);
+    let mut read = pin!(client.execute("SELECT", ()));
+    wait(read.as_mut(), 200).await;
+    read.await.unwrap();
+
+    connect_all(&client).await;
+    cluster.pause(&[0, 1]);
+    let increment = client.cql("WRITE").idempotency_key(Operation::new());
+    let mut increment = pin!(increment.execute());
+    for _ in 0..100 {
+        wait(increment.as_mut(), 10).await;
+        if client.metrics().retries > 0 {
+            // Node 2 answers in real time, so it could miss a probe if the clock moved on.
+            break;
+        }
+    }
+    let routing = client.inner.routing.load_full();
+    let silent: Vec<bool> = routing.nodes.iter().map(|node| node.is_silent()).collect();
+    assert_eq!(silent, [true, true, false]);
+    cluster.pause(&[0]);
+    increment.await.unwrap();
+    client.metrics().retries
+}
+
+#[tokio::test(start_paused = true)]
+async fn increment_stays_on_its_silent_node_while_another_is_silent() {
+    let _clock = hold_clock();
+    assert_eq!(retries_beside_two_silent_nodes().await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn injected_retry_beside_a_silent_node_is_caught() {
+    let _clock = hold_clock();
+    ProtocolBug::inject(Some(ProtocolBug::RetryBesideSilentNode));
+    let retries = retries_beside_two_silent_nodes().await;
+    ProtocolBug::inject(None);
+    assert_eq!(retries, 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -23,7 +23,7 @@ use quorate_cluster::{Ancestry, CorruptMetadata, Metadata, TableSchema};
 use quorate_engine::{Engine, EngineError};
 use quorate_internode::{Destination, MessageHeader, PeerReply, PeerRequest};
 use quorate_paxos::Request;
-use quorate_types::{Endpoint, Epoch, HostId, TokenRange, WriteTimestamp};
+use quorate_types::{Endpoint, Epoch, HostId, ProtocolBug, TokenRange, WriteTimestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -226,7 +226,7 @@ impl<W: World> Adoption<'_, W> {
         shared: Epoch,
     ) -> Result<(), StorageError> {
         let mut valid = BTreeSet::new();
-        if self.own.layout.changed > shared {
+        if self.own.layout.changed > shared && !ProtocolBug::KeepForkedMovement.is_injected() {
             // Repairs since then have compared other replicas, and the movement's id will be used again.
             CleanupState::default().persist(self.world).await?;
         } else {

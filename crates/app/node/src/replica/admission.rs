@@ -3,7 +3,7 @@
 use super::LocalReplica;
 use crate::World;
 use quorate_cluster::Access;
-use quorate_types::{Epoch, TableId, TokenRange};
+use quorate_types::{Epoch, ProtocolBug, TableId, TokenRange};
 
 /// The metadata under which a plan was admitted. It is checked again after the request has been executed.
 #[derive(Debug, Clone, Copy)]
@@ -56,8 +56,9 @@ impl<W: World> LocalReplica<W> {
         let transactions = &metadata.transactions;
         let is_drained = transactions.is_fenced(table, epoch) || transactions.is_frozen(table);
         // Likewise, an empty outbox may have been confirmed before this write was queued.
-        let may_be_discarded =
-            access == Access::Write && metadata.may_discard_changes(table, epoch);
+        let may_be_discarded = access == Access::Write
+            && metadata.may_discard_changes(table, epoch)
+            && !ProtocolBug::QueueAfterDrain.is_injected();
         !has_moved && !is_drained && !may_be_discarded && !metadata.is_outdated(table, epoch)
     }
 }

@@ -76,6 +76,13 @@ pub(super) struct WriteQueues {
     log: Queue,
     hints: Queue,
     blobs: Queue,
+    delayed: Option<DelayedWrites>,
+}
+
+/// The writes to a table that the node has admitted, but that have not reached the queue of the commit log.
+struct DelayedWrites {
+    table: TableId,
+    jobs: Vec<Job>,
 }
 
 impl WriteQueues {
@@ -191,6 +198,12 @@ impl SimEngine {
         let (done, answer) = oneshot::channel();
         let is_idle = {
             let mut state = lock(&self.0.state);
+            if let Some(delayed) = &mut state.queues.delayed
+                && matches!(&effect, Effect::Write(mutation) if mutation.table == delayed.table)
+            {
+                delayed.jobs.push(Job { effect, done });
+                return answer;
+            }
             let queue = state.queues.of(kind);
             queue.waiting.push(Job { effect, done });
             queue.syncing.is_empty()
@@ -199,6 +212,33 @@ impl SimEngine {
             self.start_sync(kind);
         }
         answer
+    }
+
+    /// Stops further writes to a table just before the queue, as if their threads were preempted. Unlike on a stalled
+    /// disk, later syncs overtake them.
+    pub(crate) fn delay_writes(&self, table: TableId) {
+        let jobs = Vec::new();
+        lock(&self.0.state).queues.delayed = Some(DelayedWrites { table, jobs });
+    }
+
+    pub(crate) fn has_delayed_writes(&self) -> bool {
+        let state = lock(&self.0.state);
+        let delayed = state.queues.delayed.as_ref();
+        delayed.is_some_and(|delayed| !delayed.jobs.is_empty())
+    }
+
+    /// Ends [`Self::delay_writes`], and queues the writes.
+    pub(crate) fn queue_delayed_writes(&self) {
+        let is_idle = {
+            let queues = &mut lock(&self.0.state).queues;
+            if let Some(delayed) = queues.delayed.take() {
+                queues.log.waiting.extend(delayed.jobs);
+            }
+            queues.log.syncing.is_empty()
+        };
+        if is_idle {
+            self.start_sync(QueueKind::Log);
+        }
     }
 
     fn start_sync(&self, kind: QueueKind) {

@@ -2,6 +2,7 @@
 //! their common steps, and those that run the random workload.
 
 mod consumers;
+mod drains;
 mod outboxes;
 mod proposals;
 

@@ -161,7 +161,7 @@ impl ScenarioRunner {
         Ok(copies)
     }
 
-    async fn wait_for_one_history(&self) -> Result<(), String> {
+    pub(super) async fn wait_for_one_history(&self) -> Result<(), String> {
         self.start(0).await?;
         let states: BTreeSet<_> = (0..NODES)
             .filter_map(|node| self.0.node(node))

@@ -5,6 +5,7 @@ use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
 use quorate_backup::{Manifest, TransactionCut};
 use quorate_cluster::{BackupChange, LogReplay, Metadata, Refused, Selection};
+use quorate_types::ProtocolBug;
 
 /// The default of `Archive::keep_secs`, which also applies after the archive has been turned off.
 pub(super) const KEEP_SECS_DEFAULT: u32 = 7 * 24 * 60 * 60;
@@ -137,7 +138,9 @@ impl<W: World> BackupService<W> {
             self.ask_nodes_to_archive(&metadata, until_secs).await;
             // If a restarted node has begun its run meanwhile, the others must confirm their uploads on that timeline.
             let later = self.context.current_metadata();
-            if later.lineage.last_run() != metadata.lineage.last_run() {
+            if later.lineage.last_run() != metadata.lineage.last_run()
+                && !ProtocolBug::FlushArchiveOnce.is_injected()
+            {
                 self.ask_nodes_to_archive(&later, until_secs).await;
             }
         }

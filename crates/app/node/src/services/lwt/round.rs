@@ -25,7 +25,7 @@ use quorate_lwt::prepare::merge_reads;
 use quorate_lwt::steps::ends_transactions;
 use quorate_lwt::{Promises, ReplicaPromise, RequestState, RoundError, Voters};
 use quorate_query::{Conditional, Transaction};
-use quorate_types::{Epoch, HostId, RequestError, Token};
+use quorate_types::{Epoch, HostId, ProtocolBug, RequestError, Token};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -373,8 +373,9 @@ impl Item<'_> {
         let set = metadata.replicas_in(instance.table, Token::of_key(&instance.key));
         let is_policy_met =
             set.is_none_or(|set| set.majority_satisfies_policy(serial_scope.as_deref()));
-        let can_acknowledge =
-            is_policy_met && !metadata.may_discard_changes(instance.table, request.epoch);
+        let may_be_discarded = metadata.may_discard_changes(instance.table, request.epoch)
+            && !ProtocolBug::FindAppliedAfterDrain.is_injected();
+        let can_acknowledge = is_policy_met && !may_be_discarded;
         let holders: Vec<HostId> = promises.iter().map(|one| one.host).collect();
         let datacenter = Arc::from(&*String::from_utf8_lossy(&request.datacenter));
         let shortfall = shortfall(metadata, instance, request.level, &datacenter, &holders);

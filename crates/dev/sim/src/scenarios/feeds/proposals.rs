@@ -28,7 +28,7 @@ fn proposes_rows(request: &PeerRequest) -> bool {
 }
 
 impl FeedScript {
-    fn lwt_led_by(&self, leader: NodeIndex) -> Result<FeedWrite, String> {
+    pub(super) fn lwt_led_by(&self, leader: NodeIndex) -> Result<FeedWrite, String> {
         let partition = self.partition(|replicas| replicas.first() == Some(&leader))?;
         Ok(FeedWrite::new(WriteKind::Lwt, partition, Quorum))
     }
