@@ -4,7 +4,7 @@
 #   scripts/old-release.sh 0.2.0        by name
 #   scripts/old-release.sh efcb19d      by commit
 #
-# Each release is built once per machine, unoptimized, into $QUORATE_CACHE/releases/<commit>.
+# Each release is built once per machine, with its dev profile, into $QUORATE_CACHE/releases/<commit>.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -15,6 +15,7 @@ readonly releases=(
     "0.2.0 efcb19d413eda0c51c276e14afd1777ab66f6a97"
     "0.3.0 dfe17b240ae1c54eaa43f4b97ddb39aaf20bdf60"
     "0.4.0 9e61f6ed8c5a43185eaece615481a07627fdf07b" # Its binary calls itself 0.3.0.
+    "0.5.0 077455aea2716bc0817c6b3d571c15190766b1e1"
 )
 
 commit=
@@ -37,10 +38,16 @@ build() {
         echo "commit $commit is not in this clone; run: git fetch --unshallow" >&2
         exit 1
     fi
-    # Sets the ROCKSDB_* variables. All releases use the same version of RocksDB, built from source.
-    local environment
-    environment=$(crates/io/storage/rocksdb/build.sh --env)
-    eval "$environment"
+    # A release runs with RocksDB built from source, as it was shipped.
+    if git cat-file -e "$commit:crates/io/storage/rocksdb/library.sh" 2>/dev/null; then
+        # From 0.5.0, a release has its own sys crate, whose debug builds would download another version.
+        export QUORATE_ROCKSDB=source
+    else
+        # Sets the ROCKSDB_* variables for the published sys crate. These releases use the same version as this one.
+        local environment
+        environment=$(crates/io/storage/rocksdb/build.sh --env)
+        eval "$environment"
+    fi
     # The releases share a target directory, so that dependencies are compiled once. Cargo detects
     # changes by modification time: tar -m makes these sources newer than the previous build.
     rm -rf "$cache/source"
@@ -48,7 +55,7 @@ build() {
     git archive "$commit" | tar -x -m -C "$cache/source"
     (
         cd "$cache/source"
-        CARGO_TARGET_DIR=$cache/target CARGO_INCREMENTAL=0 \
+        CARGO_TARGET_DIR=$cache/target CARGO_INCREMENTAL=0 QUORATE_COMMIT=${commit:0:8} \
             CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_PROFILE_DEV_DEBUG=false \
             cargo build --locked -p quorate
     )
