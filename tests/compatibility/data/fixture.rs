@@ -1,11 +1,12 @@
 //! Restores a fixture into a test cluster, and compares the cluster's answers with the recorded ones.
 
 use super::transcript;
-use super::transcript::PROMPT;
+use super::transcript::{Files, PROMPT};
 use anyhow::{Context, ensure};
 use quorate_tests::proto::Consistency;
 use quorate_tests::{Cluster, Setup, paths_below};
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 /// The data directories that one release wrote, and that release's answers.
@@ -15,6 +16,7 @@ pub(super) struct Fixture {
     /// The level of the cluster when the build under test has opened it.
     pub(super) level: u32,
     pub(super) nodes: u8,
+    kind: &'static str,
 }
 
 impl Fixture {
@@ -23,17 +25,36 @@ impl Fixture {
     pub(super) const LEVEL_2: Self = Self::new("0.2.0", 2);
     pub(super) const LEVEL_3: Self = Self::new("0.3.0", 3);
     pub(super) const LEVEL_4: Self = Self::new("0.4.0", 4);
+    pub(super) const LEVEL_5: Self = Self::new("0.5.0", 5);
 
     const fn new(release: &'static str, level: u32) -> Self {
         Self {
             release,
             level,
             nodes: 1,
+            kind: "1-node",
         }
     }
 
     pub(super) const fn on_three_nodes(self) -> Self {
-        Self { nodes: 3, ..self }
+        Self {
+            nodes: 3,
+            kind: "3-node",
+            ..self
+        }
+    }
+
+    /// Selects the three nodes that were killed during transactions. They have none of the data of `workload.cql`.
+    pub(super) const fn with_undecided_transactions(self) -> Self {
+        Self {
+            nodes: 3,
+            kind: "transactions",
+            ..self
+        }
+    }
+
+    pub(super) fn files(self) -> Files {
+        Files::of(self.release, self.kind)
     }
 
     pub(super) fn has_counters_and_paxos_state(self) -> bool {
@@ -57,7 +78,7 @@ impl Fixture {
             cluster.add()?;
         }
         cluster.kill_all()?;
-        let (archive, _) = transcript::fixture_paths(self.release, self.nodes);
+        let archive = self.files().archive;
         for number in 1..=self.nodes {
             let directory = cluster.data_directory(number)?;
             if directory.exists() {
@@ -110,21 +131,13 @@ impl Fixture {
         consistency: Consistency,
         is_selected: impl Fn(&str) -> bool,
     ) -> anyhow::Result<()> {
-        let (_, path) = transcript::fixture_paths(self.release, self.nodes);
-        let text = fs::read_to_string(path)?;
-        let mut recorded: Vec<(&str, String)> = Vec::new();
-        for line in text.split_inclusive('\n') {
-            match line.strip_prefix(PROMPT) {
-                Some(query) => recorded.push((query.trim_end(), String::new())),
-                None => recorded.last_mut().context("no query")?.1.push_str(line),
-            }
-        }
+        let mut recorded = read_transcript(&self.files().transcript)?;
         recorded.retain(|(query, _)| is_selected(query));
         ensure!(!recorded.is_empty(), "no query is selected");
         let address = cluster.client_address(number)?;
         let mut differences = Vec::new();
         for (query, expected) in recorded {
-            let actual = transcript::answer(&address, query, consistency).await?;
+            let actual = transcript::answer(&address, &query, consistency).await?;
             if actual != expected {
                 let release = self.release;
                 differences.push(format!(
@@ -135,4 +148,16 @@ impl Fixture {
         ensure!(differences.is_empty(), differences.join("\n"));
         Ok(())
     }
+}
+
+/// Returns each query of a transcript with its answer.
+pub(super) fn read_transcript(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
+    let mut recorded: Vec<(String, String)> = Vec::new();
+    for line in fs::read_to_string(path)?.split_inclusive('\n') {
+        match line.strip_prefix(PROMPT) {
+            Some(query) => recorded.push((query.trim_end().to_owned(), String::new())),
+            None => recorded.last_mut().context("no query")?.1.push_str(line),
+        }
+    }
+    Ok(recorded)
 }

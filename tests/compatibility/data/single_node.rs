@@ -43,6 +43,11 @@ fn level_4_data_opens_and_upgrades() -> anyhow::Result<()> {
 }
 
 #[test]
+fn level_5_data_opens_and_upgrades() -> anyhow::Result<()> {
+    opens_and_upgrades(Fixture::LEVEL_5)
+}
+
+#[test]
 fn level_4_table_accepts_transactions_only_after_finalizing() -> anyhow::Result<()> {
     let fixture = Fixture::LEVEL_4;
     with_cluster(Fixture::setup(), async |cluster| {

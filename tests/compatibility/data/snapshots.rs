@@ -1,25 +1,12 @@
 //! Restores the snapshots in a fixture: a manual one, and the automatic ones of a DROP and a TRUNCATE.
 
-use super::fixture::Fixture;
-use super::transcript::TIMEOUT;
+use super::clock::{self, LEVEL_4_TIME, LEVEL_5_TIME};
+use super::fixture::{Fixture, read_transcript};
+use super::transcript::{self, TIMEOUT};
 use super::upgrade::expect;
-use quorate_tests::{preloading_program, until, with_cluster};
-use std::time::UNIX_EPOCH;
-
-/// A time, in seconds since 1970, a few hours after the fixtures of level 4 were written.
-const LEVEL_4_TIME: i64 = 1_798_617_600;
-
-/// A preloaded library that adds `OFFSET` seconds to the wall clock.
-const SHIFTED_CLOCK: &str = r"
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-int clock_gettime(clockid_t clock, struct timespec *time) {
-    int result = syscall(SYS_clock_gettime, clock, time);
-    if (clock == CLOCK_REALTIME) time->tv_sec += OFFSET;
-    return result;
-}
-";
+use anyhow::{Context, ensure};
+use quorate_tests::proto::Consistency;
+use quorate_tests::{Cluster, until, with_cluster};
 
 /// Queries of the restored tables, with the rows that `workload.cql` had written at the time of each snapshot.
 const RESTORED: &[(&str, &[&str])] = &[
@@ -53,17 +40,65 @@ const RESTORED: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// The same for the tables that exist from level 5.
+const RESTORED_FROM_LEVEL_5: &[(&str, &[&str])] = &[
+    (
+        "SELECT balance FROM old.accounts WHERE k IN (1, 2)",
+        &["70", "30"],
+    ),
+    (
+        "SELECT amount FROM old.ledger WHERE k IN (0, 1, 2)",
+        &["0", "30"],
+    ),
+    ("SELECT count(*) FROM old.orders", &["4"]),
+    (
+        "SELECT toJson(c), toJson(m) FROM old.spelled",
+        &[r#""1.50" | "{\"2.500\": 1}""#],
+    ),
+];
+
+/// The tables with options of level 5, and the changes that `workload.cql` makes to them after the manual snapshot.
+const LATER_CHANGES: &[(&str, &[(&str, &str)])] = &[
+    (
+        "options",
+        &[("'3600'", "'7200'"), ("'500'", "'600'"), ("'50'", "'60'")],
+    ),
+    ("newer_options", &[("'full'", "'mixed_reads'")]),
+    ("quorums", &[]),
+    ("accounts", &[]),
+    ("ledger", &[]),
+];
+
+/// Checks that restored tables have the options with which the release described the originals.
+async fn check_options(fixture: Fixture, cluster: &Cluster) -> anyhow::Result<()> {
+    let recorded = read_transcript(&fixture.files().transcript)?;
+    let address = cluster.client_address(1)?;
+    for (table, changes) in LATER_CHANGES {
+        let original = format!("DESCRIBE TABLE shop.{table}");
+        let found = recorded.iter().find(|(query, _)| *query == original);
+        let (_, expected) = found.context("the table is not in the transcript")?;
+        let query = format!("DESCRIBE TABLE old.{table}");
+        let answer = transcript::answer(&address, &query, Consistency::One).await?;
+        let mut altered = answer
+            .replace("\"old\"", "\"shop\"")
+            .replace(" old.", " shop.");
+        for (before, after) in *changes {
+            ensure!(altered.contains(before), "{before} is not in {answer}");
+            altered = altered.replace(before, after);
+        }
+        ensure!(
+            altered == *expected,
+            "expected:\n{expected}found:\n{altered}"
+        );
+    }
+    Ok(())
+}
+
 /// The nodes' clocks start at `time`, because automatic snapshots expire after a day.
 fn restores_snapshots(fixture: Fixture, time: i64) -> anyhow::Result<()> {
-    let directory = tempfile::tempdir()?;
-    let offset = time - i64::try_from(UNIX_EPOCH.elapsed()?.as_secs())?;
-    let code = SHIFTED_CLOCK.replace("OFFSET", &offset.to_string());
-    let program = preloading_program(directory.path(), directory.path(), &code)?;
     with_cluster(Fixture::setup(), async |cluster| {
         fixture.restore(cluster)?;
-        for number in 1..=fixture.nodes {
-            cluster.install(number, Some(program.clone()))?;
-        }
+        let _clock = clock::set(cluster, fixture.nodes, time)?;
         fixture.open(cluster).await?;
         for command in [
             "undrop shop.dropped --as undropped",
@@ -78,6 +113,12 @@ fn restores_snapshots(fixture: Fixture, time: i64) -> anyhow::Result<()> {
         for (query, rows) in RESTORED {
             until(query, TIMEOUT, async || expect(cluster, query, rows).await).await?;
         }
+        if fixture.level >= 5 {
+            for (query, rows) in RESTORED_FROM_LEVEL_5 {
+                expect(cluster, query, rows).await?;
+            }
+            check_options(fixture, cluster).await?;
+        }
         Ok(())
     })
 }
@@ -90,4 +131,14 @@ fn level_4_snapshots_are_restored() -> anyhow::Result<()> {
 #[test]
 fn level_4_snapshots_are_restored_with_a_node_that_missed_the_drop() -> anyhow::Result<()> {
     restores_snapshots(Fixture::LEVEL_4.on_three_nodes(), LEVEL_4_TIME)
+}
+
+#[test]
+fn level_5_snapshots_are_restored() -> anyhow::Result<()> {
+    restores_snapshots(Fixture::LEVEL_5, LEVEL_5_TIME)
+}
+
+#[test]
+fn level_5_snapshots_are_restored_with_a_node_that_missed_the_drop() -> anyhow::Result<()> {
+    restores_snapshots(Fixture::LEVEL_5.on_three_nodes(), LEVEL_5_TIME)
 }

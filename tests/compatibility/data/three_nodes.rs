@@ -2,7 +2,7 @@
 //! and node 2 holds a logged batch that was never applied.
 
 use super::fixture::Fixture;
-use super::transcript::TIMEOUT;
+use super::transcript::{SESSION, TIMEOUT};
 use super::{blobs, upgrade};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -50,11 +50,13 @@ fn opens_and_upgrades(fixture: Fixture) -> anyhow::Result<()> {
         })
         .await?;
 
-        // Node 3 alone must now have every row, except in the keyspace with one replica.
+        // Node 3 alone must now have every row, except in the keyspace with one replica. It cannot serve the
+        // session, whose token says that a quorum has the write.
         cluster.kill(1)?;
         cluster.kill(2)?;
         cluster.wait_until_ready().await?;
-        let is_replicated = |query: &str| !query.contains("spread.rows");
+        let is_replicated =
+            |query: &str| !query.contains("spread.rows") && !query.starts_with(SESSION);
         let verified = fixture.verify_where(cluster, 3, Consistency::One, is_replicated);
         verified.await?;
         cluster.start(1)?;
@@ -79,6 +81,11 @@ fn a_level_3_cluster_with_a_lagging_node_opens_and_upgrades() -> anyhow::Result<
 #[test]
 fn a_level_4_cluster_with_a_lagging_node_opens_and_upgrades() -> anyhow::Result<()> {
     opens_and_upgrades(Fixture::LEVEL_4.on_three_nodes())
+}
+
+#[test]
+fn a_level_5_cluster_with_a_lagging_node_opens_and_upgrades() -> anyhow::Result<()> {
+    opens_and_upgrades(Fixture::LEVEL_5.on_three_nodes())
 }
 
 /// A node that joins after the upgrade does not know when the legacy build truncated a table.

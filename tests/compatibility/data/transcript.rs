@@ -13,14 +13,34 @@ use std::time::{Duration, SystemTime};
 pub(crate) const PROMPT: &str = "> ";
 /// A query that is not CQL: it lists every token with its owner.
 pub(crate) const RING: &str = "RING";
+/// Precedes a paging state in hexadecimal, and the query that resumes from it.
+pub(crate) const PAGE: &str = "PAGE ";
+/// Precedes a session token in hexadecimal, and the query that is sent with it.
+pub(crate) const SESSION: &str = "SESSION ";
 /// The longest wait for any state.
 pub(crate) const TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Returns the path of a fixture's archive and of its transcript.
-pub(crate) fn fixture_paths(release: &str, nodes: u8) -> (PathBuf, PathBuf) {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("compatibility/fixtures");
-    let path = |extension| directory.join(format!("{release}-{nodes}-node.{extension}"));
-    (path("tar.gz"), path("txt"))
+/// The files of a fixture.
+pub(crate) struct Files {
+    /// The data directories.
+    pub(crate) archive: PathBuf,
+    /// The queries and their answers.
+    pub(crate) transcript: PathBuf,
+    /// The feed cursors, and the events that follow each. Releases before level 5 have none.
+    pub(crate) changes: PathBuf,
+}
+
+impl Files {
+    /// `kind` is `1-node`, `3-node` or `transactions`.
+    pub(crate) fn of(release: &str, kind: &str) -> Self {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("compatibility/fixtures");
+        let path = |extension| directory.join(format!("{release}-{kind}.{extension}"));
+        Self {
+            archive: path("tar.gz"),
+            transcript: path("txt"),
+            changes: path("changes.txt"),
+        }
+    }
 }
 
 /// Connects as the role that `line` names, and returns the connection and the statement.
@@ -46,10 +66,27 @@ pub(crate) async fn answer(
     if statement == RING {
         return ring(node).await;
     }
+    let mut options = proto::Options {
+        consistency: consistency.into(),
+        ..proto::Options::default()
+    };
+    let statement = if let Some(rest) = statement.strip_prefix(PAGE) {
+        let (state, statement) = split_token(rest)?;
+        options.paging_state = state.into();
+        statement
+    } else if let Some(rest) = statement.strip_prefix(SESSION) {
+        let (token, statement) = split_token(rest)?;
+        options.session_token = Some(token.into());
+        statement
+    } else {
+        statement
+    };
     // A remaining TTL is shown as the second of expiry, which requires the second of the read.
     until("a read within one second", TIMEOUT, async || {
         let second = unix_seconds()?;
-        let outcome = node.execute(statement, Vec::new(), consistency).await;
+        let outcome = node
+            .execute_with(statement, Vec::new(), options.clone())
+            .await;
         ensure!(!statement.contains("ttl(") || unix_seconds()? == second);
         Ok(match outcome {
             Ok(response) => rows(response, second),
@@ -57,6 +94,15 @@ pub(crate) async fn answer(
         })
     })
     .await?
+}
+
+/// Returns the bytes that the first word of `text` has in hexadecimal, and the rest of the text.
+fn split_token(text: &str) -> anyhow::Result<(Vec<u8>, &str)> {
+    let (word, rest) = text.split_once(' ').context("no statement")?;
+    let digits = word.strip_prefix("0x").context("no token")?.as_bytes();
+    let parse = |pair| Ok(u8::from_str_radix(str::from_utf8(pair)?, 16)?);
+    let bytes: anyhow::Result<_> = digits.chunks(2).map(parse).collect();
+    Ok((bytes?, rest))
 }
 
 fn unix_seconds() -> anyhow::Result<i64> {
@@ -133,7 +179,7 @@ fn value(cell: &proto::Value) -> String {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
     format!("0x{}", digits.collect::<Vec<_>>().concat())
 }

@@ -22,12 +22,7 @@ pub(super) async fn complete(fixture: Fixture, cluster: &mut Cluster) -> anyhow:
     fixture.verify(cluster).await?;
     expect(cluster, "SELECT v FROM shop.scratch", &["\"new\""]).await?;
 
-    // Finalizing is refused until every node has recorded its new build.
-    let mut admin = cluster.direct(1)?.admin;
-    until("the cluster is finalized", TIMEOUT, async || {
-        Ok(admin.finalize(proto::FinalizeRequest {}).await?)
-    })
-    .await?;
+    finalize(cluster).await?;
     for number in 1..=fixture.nodes {
         let mut admin = cluster.direct(number)?.admin;
         admin.flush(proto::FlushRequest::default()).await?;
@@ -40,6 +35,16 @@ pub(super) async fn complete(fixture: Fixture, cluster: &mut Cluster) -> anyhow:
     }
     fixture.verify(cluster).await?;
     change_old_tables(fixture, cluster).await
+}
+
+pub(super) async fn finalize(cluster: &Cluster) -> anyhow::Result<()> {
+    // Finalizing is refused until every node has recorded its new build.
+    let mut admin = cluster.direct(1)?.admin;
+    until("the cluster is finalized", TIMEOUT, async || {
+        admin.finalize(proto::FinalizeRequest {}).await?;
+        Ok(())
+    })
+    .await
 }
 
 /// Writes rows that are older than the fixture's tombstones. They stay invisible only if the tombstones survived.
@@ -72,16 +77,33 @@ async fn change_old_tables(fixture: Fixture, cluster: &Cluster) -> anyhow::Resul
         expect(cluster, update, &["true"]).await?;
         expect(cluster, "SELECT v FROM shop.conditional", &["3"]).await?;
     }
+    if fixture.level >= 5 {
+        let transfer = "BEGIN TRANSACTION UPDATE shop.accounts SET balance -= 1 WHERE k = 1; \
+            UPDATE shop.ledger SET amount += 1 WHERE k = 2; COMMIT TRANSACTION";
+        run(cluster, transfer).await?;
+        expect(
+            cluster,
+            "SELECT balance FROM shop.accounts WHERE k = 1",
+            &["64"],
+        )
+        .await?;
+        expect(
+            cluster,
+            "SELECT amount FROM shop.ledger WHERE k = 2",
+            &["6"],
+        )
+        .await?;
+    }
     Ok(())
 }
 
-async fn restart(fixture: Fixture, cluster: &mut Cluster) -> anyhow::Result<()> {
+pub(super) async fn restart(fixture: Fixture, cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.kill_all()?;
     (1..=fixture.nodes).try_for_each(|number| cluster.start(number))?;
     cluster.wait_until_ready().await
 }
 
-async fn run(cluster: &Cluster, statement: &str) -> anyhow::Result<()> {
+pub(super) async fn run(cluster: &Cluster, statement: &str) -> anyhow::Result<()> {
     let node = cluster.direct(1)?;
     let outcome = node.execute(statement, Vec::new(), Consistency::All).await;
     outcome.map(drop).with_context(|| statement.to_owned())

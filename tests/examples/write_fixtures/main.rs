@@ -1,8 +1,14 @@
-//! Writes a data fixture with a real release: `write_fixtures <release> <nodes>`.
+//! Writes a data fixture with a real release: `write_fixtures <release> <1, 3 or transactions>`.
 //!
 //! See `compatibility/README.md` for the contents of a fixture and for when to run this.
 
+#[path = "../../compatibility/data/changes.rs"]
+mod changes;
+#[path = "../../compatibility/data/locks.rs"]
+mod locks;
 mod nodes;
+mod tokens;
+mod transactions;
 #[path = "../../compatibility/data/transcript.rs"]
 mod transcript;
 mod workload;
@@ -15,7 +21,7 @@ use std::fmt::Write;
 use std::path::Path;
 use std::process::Command;
 use tokio_stream::StreamExt;
-use transcript::{PROMPT, RING, TIMEOUT};
+use transcript::{Files, PROMPT, RING, TIMEOUT};
 
 /// The number of metadata entries after which every release has written a snapshot.
 const ENTRIES_FOR_SNAPSHOT: u32 = 520;
@@ -23,17 +29,20 @@ const ENTRIES_FOR_SNAPSHOT: u32 = 520;
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let (release, count) = match arguments.as_slice() {
-        [release, count] if count == "1" || count == "3" => (release, count.parse()?),
-        _ => bail!("usage: write_fixtures <release> <1 or 3>"),
+    let (release, kind) = match arguments.as_slice() {
+        [release, kind] if ["1", "3", "transactions"].contains(&kind.as_str()) => (release, kind),
+        _ => bail!("usage: write_fixtures <release> <1, 3 or transactions>"),
     };
     let mut nodes = Nodes::new(release)?;
-    let written = write(&mut nodes, release, count).await;
+    let written = match kind.parse() {
+        Ok(count) => write(&mut nodes, release, count).await,
+        Err(_) => transactions::write(&mut nodes, &Files::of(release, kind)).await,
+    };
     written.inspect_err(|_| nodes.print_logs())
 }
 
 async fn write(nodes: &mut Nodes, release: &str, count: u8) -> anyhow::Result<()> {
-    let (archive, transcript) = transcript::fixture_paths(release, count);
+    let files = Files::of(release, &format!("{count}-node"));
     for number in 1..=count {
         nodes.start(number)?;
         nodes.wait_until_ready().await?;
@@ -46,6 +55,9 @@ async fn write(nodes: &mut Nodes, release: &str, count: u8) -> anyhow::Result<()
     nodes
         .run_all(&section("flushed")?, Consistency::All)
         .await?;
+    let cursors = tokens::cursors(nodes, &section("cursors")?).await?;
+    let after_cursors = section("flushed after cursors")?;
+    nodes.run_all(&after_cursors, Consistency::All).await?;
     if count == 1 {
         for number in 0..ENTRIES_FOR_SNAPSHOT {
             let alter = format!("ALTER TABLE shop.scratch WITH comment = '{number}'");
@@ -60,6 +72,7 @@ async fn write(nodes: &mut Nodes, release: &str, count: u8) -> anyhow::Result<()
     nodes.run_all(&truncation, Consistency::All).await?;
     nodes.kill(3)?;
     nodes.wait_until_ready().await?;
+    let session_read = tokens::session_read(nodes, &section("session")?).await?;
     let unflushed = section("unflushed")?;
     nodes.run_all(&unflushed, Consistency::Quorum).await?;
     if count == 3 {
@@ -68,7 +81,7 @@ async fn write(nodes: &mut Nodes, release: &str, count: u8) -> anyhow::Result<()
         wait_for_marker(&hints, workload::LAST_WRITE_MARKER).await?;
     }
     nodes.kill_all()?;
-    pack(nodes.directory(), count, &archive)?;
+    pack(nodes.directory(), count, &files.archive)?;
 
     // The expected answers are those of the same release after it has reopened the archived state.
     nodes.replay_batches_soon();
@@ -77,12 +90,26 @@ async fn write(nodes: &mut Nodes, release: &str, count: u8) -> anyhow::Result<()
     if count == 3 {
         wait_for_batch(nodes).await?;
     }
+    let mut queries = vec![RING.to_owned()];
+    queries.extend(section("queries")?);
+    queries.extend(session_read);
+    for query in section("paged")? {
+        queries.push(tokens::second_page(nodes, &query).await?);
+    }
+    write_transcript(&queries, &files.transcript).await?;
+    if !cursors.is_empty() {
+        tokens::write_changes(nodes, &cursors, &files.changes).await?;
+    }
+    Ok(())
+}
+
+async fn write_transcript(queries: &[String], path: &Path) -> anyhow::Result<()> {
     let mut text = String::new();
-    for query in [RING.to_owned()].into_iter().chain(section("queries")?) {
-        let answer = transcript::answer(&Nodes::address(1), &query, Consistency::All).await?;
+    for query in queries {
+        let answer = transcript::answer(&Nodes::address(1), query, Consistency::All).await?;
         write!(text, "{PROMPT}{query}\n{answer}")?;
     }
-    Ok(std::fs::write(transcript, text)?)
+    Ok(std::fs::write(path, text)?)
 }
 
 /// Writes all rows to SSTs. A repair and a compaction also store repair watermarks.

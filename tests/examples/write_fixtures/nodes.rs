@@ -52,6 +52,11 @@ impl Nodes {
         })
     }
 
+    /// Returns the binary of the release.
+    pub(crate) fn program(&self) -> &Path {
+        &self.program
+    }
+
     /// Returns the directory that contains `node1`, `node2` and so on.
     pub(crate) fn directory(&self) -> &Path {
         self.directory.path()
@@ -138,8 +143,22 @@ impl Nodes {
             };
             let outcome = node.execute_with(statement, Vec::new(), options).await;
             outcome.with_context(|| statement.to_owned())?;
+            if statement.starts_with("ALTER") && statement.contains("transactional_mode") {
+                self.wait_for_movement().await?;
+            }
         }
         Ok(())
+    }
+
+    /// Waits for the repairs that follow the enabling of a transactional mode.
+    async fn wait_for_movement(&self) -> anyhow::Result<()> {
+        let mut admin = self.direct(1)?.admin;
+        until("no movement is running", TIMEOUT, async || {
+            let movement = admin.movement(proto::MovementRequest {}).await?;
+            ensure!(movement.get_ref().id == 0, "{movement:?}");
+            Ok(())
+        })
+        .await
     }
 
     fn run_command(&self, line: &str) -> anyhow::Result<()> {
@@ -156,6 +175,11 @@ impl Nodes {
     pub(crate) fn pause(&self, number: u8) -> anyhow::Result<()> {
         let child = self.running.get(&number).context("the node is down")?;
         signal(child.id(), "STOP")
+    }
+
+    pub(crate) fn resume(&self, number: u8) -> anyhow::Result<()> {
+        let child = self.running.get(&number).context("the node is down")?;
+        signal(child.id(), "CONT")
     }
 
     /// Sends SIGKILL to a node, if it is running, so that it flushes nothing.

@@ -93,7 +93,62 @@ CREATE TABLE shop.deep (k int PRIMARY KEY, v frozen<list<frozen<list<frozen<list
 INSERT INTO shop.deep (k, v) VALUES (1, [[[[[[[[[[[[[[[[[[7]]]]]]]]]]]]]]]]]])
 CREATE TABLE shop.tuned (k int PRIMARY KEY) WITH consistency = {'min_write_level': 'QUORUM', 'max_staleness': '200ms'} AND per_partition_rate_limit = {'max_reads_per_second': 1000, 'max_writes_per_second': 100} AND allow_auto_snapshot = false
 admin settings set slow_query_ms 1234
+
+-- [flushed] from-level 5
+-- Every table option with a value other than its default. Level 5 stores the newer options in the spare bits of
+-- booleans, so the second table has them beside the other value of each boolean.
+CREATE TABLE shop.options (k int PRIMARY KEY, v text) WITH additional_write_policy = '90p' AND allow_auto_snapshot = false AND bloom_filter_fp_chance = 0.05 AND caching = {'keys': 'NONE', 'rows_per_partition': '10'} AND cdc = {'enabled': true, 'ttl': 3600, 'streams': 2} AND comment = 'every option' AND compaction = {'class': 'LeveledCompactionStrategy', 'sstable_size_in_mb': '64'} AND compression = {'class': 'ZstdCompressor', 'chunk_length_in_kb': '64'} AND consistency = {'min_write_level': 'QUORUM', 'min_read_level': 'LOCAL_QUORUM', 'max_staleness': '300ms', 'target_latency': '20ms', 'staleness_slo': '99.5%'} AND memtable = 'trie' AND crc_check_chance = 0.5 AND default_time_to_live = 86400 AND extensions = {'owner': 0x0102} AND $GC_GRACE AND incremental_backups = false AND max_index_interval = 4096 AND memtable_flush_period_in_ms = 3600000 AND min_index_interval = 64 AND per_partition_rate_limit = {'max_reads_per_second': 500, 'max_writes_per_second': 50} AND read_repair = 'NONE' AND speculative_retry = 'ALWAYS' AND transactional_mode = 'mixed_reads'
+CREATE TABLE shop.newer_options (k int PRIMARY KEY) WITH consistency = {'min_write_level': 'ALL'} AND per_partition_rate_limit = {'max_writes_per_second': 70} AND transactional_mode = 'full'
+CREATE TABLE shop.quorums (k int PRIMARY KEY) WITH consistency = {'read_quorum': '1'} AND cdc = true
+-- Every kind of constraint, also beside a mask.
+CREATE TABLE shop.checked (code text CHECK REGEXP() = '[A-Z]{2}-\d+' PRIMARY KEY, name text NOT NULL CHECK LENGTH() <= 8, stock int CHECK stock >= 0 AND stock < 100, weight decimal CHECK weight > 0.5, day date CHECK day != '2000-01-01', details text CHECK JSON, pin text MASKED WITH mask_default() CHECK OCTET_LENGTH() = 4) WITH $GC_GRACE
+INSERT INTO shop.checked (code, name, stock, weight, day, details, pin) VALUES ('AB-1', 'bolt', 7, 1.5, '2024-02-29', '{}', '1234')
+GRANT SELECT ON shop.checked TO readers
+-- A table that is transactional from its creation, and one whose mode is enabled later.
+CREATE TABLE shop.accounts (k int PRIMARY KEY, balance int CHECK balance >= 0) WITH transactional_mode = 'full' AND $GC_GRACE
+CREATE TABLE shop.ledger (k int PRIMARY KEY, amount int) WITH $GC_GRACE
+INSERT INTO shop.ledger (k, amount) VALUES (0, 0)
+ALTER TABLE shop.ledger WITH transactional_mode = 'mixed_reads'
+INSERT INTO shop.accounts (k, balance) VALUES (1, 100)
+INSERT INTO shop.accounts (k, balance) VALUES (2, 0)
+BEGIN TRANSACTION UPDATE shop.accounts SET balance -= 30 WHERE k = 1; UPDATE shop.accounts SET balance += 30 WHERE k = 2; INSERT INTO shop.ledger (k, amount) VALUES (1, 30); COMMIT TRANSACTION
+-- A change feed that replaces an earlier one, and has a truncation.
+CREATE TABLE shop.orders (k int, c int, owner text static, state text, tags set<text>, PRIMARY KEY (k, c)) WITH cdc = true AND $GC_GRACE
+ALTER TABLE shop.orders WITH cdc = false
+ALTER TABLE shop.orders WITH cdc = {'enabled': true, 'ttl': 2592000, 'streams': 4}
+INSERT INTO shop.orders (k, c, state) VALUES (0, 0, 'before TRUNCATE')
+TRUNCATE shop.orders
+INSERT INTO shop.orders (k, c, state) VALUES (1, 1, 'before the cursor')
+INSERT INTO shop.orders (k, c, state) VALUES (2, 1, 'before the cursor')
+INSERT INTO shop.orders (k, c, state) VALUES (3, 1, 'before the cursor')
+INSERT INTO shop.orders (k, c, state) VALUES (4, 1, 'before the cursor')
+-- Keys that keep their written form.
+CREATE TABLE shop.spelled (k int, c decimal, m map<decimal, int>, PRIMARY KEY (k, c)) WITH $GC_GRACE
+INSERT INTO shop.spelled (k, c, m) VALUES (1, 1.50, {2.500: 1})
+-- A dropped column that returns with another type.
+CREATE TABLE shop.retyped (k int PRIMARY KEY, v text) WITH $GC_GRACE
+INSERT INTO shop.retyped (k, v) VALUES (1, 'dropped')
+ALTER TABLE shop.retyped DROP v
+ALTER TABLE shop.retyped ADD v blob
+INSERT INTO shop.retyped (k, v) VALUES (2, 0xff)
+-- The SHA-512 crypt hash of 'fifth'.
+CREATE ROLE dave WITH HASHED PASSWORD = '$6$fixturesalt$8cT2U4HCCO7oL5AdOLUO8O3zcApNObBd4F1dTtMZL5SGWAqIBaxNph/mqY.iJtygwHP5bCSkaKxkL7VW1THXW.' AND LOGIN = true
+GRANT readers TO dave
+CREATE TABLE shop.sessions (k int PRIMARY KEY, v text) WITH $GC_GRACE
+
+-- [flushed] from-level 4
 admin snapshot create manual shop
+
+-- Arguments of `quorate changes`. The generator keeps the last cursor of each, or the second of an initial scan.
+-- [cursors] from-level 5
+shop.orders --from oldest
+shop.orders --from oldest --streams 1-2
+shop.orders --initial-scan --rows
+
+-- [flushed after cursors] from-level 5
+UPDATE shop.orders SET state = 'flushed', owner = 'ada', tags = {'new'} WHERE k = 1 AND c = 1
+INSERT INTO shop.orders (k, c, state) VALUES (5, 1, 'flushed') IF NOT EXISTS
+DELETE FROM shop.orders WHERE k = 2
 
 -- [truncation]
 INSERT INTO shop.emptied (k, v) VALUES (2, 'unflushed before TRUNCATE')
@@ -103,7 +158,15 @@ TRUNCATE shop.scratch
 -- [truncation] from-level 1
 UPDATE shop.conditional SET v = 2 WHERE k = 1 IF v = 1
 
--- In a three-node fixture, node 3 is down for this section.
+-- [truncation] from-level 5
+BEGIN TRANSACTION UPDATE shop.accounts SET balance -= 5 WHERE k = 1; UPDATE shop.accounts SET balance += 5 WHERE k = 2; INSERT INTO shop.ledger (k, amount) VALUES (2, 5); COMMIT TRANSACTION
+
+-- In a three-node fixture, node 3 is down for the next two sections.
+-- A write in a session, and the read that gets its token.
+-- [session] from-level 5
+INSERT INTO shop.sessions (k, v) VALUES (1, 'in a session')
+SELECT k, v FROM shop.sessions WHERE k = 1
+
 -- [unflushed] only-level 0
 -- Later releases start a range movement here, which would wait for node 3.
 ALTER KEYSPACE resized WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}
@@ -119,6 +182,19 @@ INSERT INTO shop.items (k, name, price, tags, look) VALUES (3, 'cherry', 4, {'re
 
 -- [unflushed] from-level 4
 INSERT INTO shop.reviews (k, body, labels) VALUES (3, 'It brews slowly.', 'slow,tea')
+
+-- [unflushed] from-level 5
+-- In a single-node fixture, the options above are in the metadata snapshot, and these in log entries.
+CREATE TABLE shop.late_options (k int PRIMARY KEY, v int MASKED WITH DEFAULT CHECK v > 0) WITH allow_auto_snapshot = false AND cdc = {'enabled': true, 'streams': 1} AND consistency = {'min_write_level': 'QUORUM', 'max_staleness': '1s'} AND incremental_backups = false AND per_partition_rate_limit = {'max_reads_per_second': 9} AND transactional_mode = 'full'
+ALTER TABLE shop.options WITH cdc = {'ttl': 7200} AND per_partition_rate_limit = {'max_reads_per_second': 600, 'max_writes_per_second': 60}
+ALTER TABLE shop.newer_options WITH transactional_mode = 'mixed_reads'
+ALTER TABLE shop.checked ALTER stock CHECK stock >= 0 AND stock < 50
+ALTER TABLE shop.checked ALTER name MASKED WITH mask_outer(1, 1)
+INSERT INTO shop.spelled (k, c, m) VALUES (1, 3.000, {4.0: 2})
+ALTER TABLE shop.orders ADD note text
+UPDATE shop.orders SET note = 'unflushed', tags = tags + {'paid'} WHERE k = 1 AND c = 1
+DELETE FROM shop.orders WHERE k = 3 AND c >= 1
+INSERT INTO shop.orders (k, c, state) VALUES (6, 1, 'unflushed')
 
 -- [unflushed]
 ALTER KEYSPACE resized WITH durable_writes = false
@@ -216,3 +292,30 @@ SELECT k FROM shop.reviews WHERE labels LIKE 'tea'
 SELECT k, v FROM shop.deep
 DESCRIBE TABLE shop.tuned
 SELECT value FROM system_views.settings WHERE name = 'slow_query_ms'
+
+-- [queries] from-level 5
+DESCRIBE TABLE shop.options
+DESCRIBE TABLE shop.newer_options
+DESCRIBE TABLE shop.quorums
+DESCRIBE TABLE shop.late_options
+DESCRIBE TABLE shop.checked
+DESCRIBE TABLE shop.accounts
+DESCRIBE TABLE shop.ledger
+DESCRIBE TABLE shop.orders
+SELECT code, name, stock, weight, day, details, pin FROM shop.checked
+dave/fifth: SELECT code, name, pin FROM shop.checked
+SELECT k, balance, writetime(balance) FROM shop.accounts
+SELECT k, amount, writetime(amount) FROM shop.ledger
+SELECT k, c, owner, state, writetime(state), tags, note FROM shop.orders
+SELECT JSON k, c, m FROM shop.spelled
+SELECT k, v FROM shop.retyped
+-- A write that violates the altered constraint.
+INSERT INTO shop.checked (code, name, stock) VALUES ('AB-2', 'nut', 50)
+
+-- The transcript has these queries with the paging state that follows their first row.
+-- [paged] from-level 5
+SELECT p, c, v FROM shop.events
+SELECT c, v FROM shop.events WHERE p = 'kept' ORDER BY c DESC LIMIT 3
+SELECT p, count(*) FROM shop.events GROUP BY p
+SELECT k, v FROM spread.rows WHERE k IN (1, 2, 3)
+SELECT k FROM shop.items WHERE tags CONTAINS 'red'

@@ -1,8 +1,7 @@
 //! Selects the statements of `workload.cql` that apply to a fixture.
 
 use anyhow::{Context, bail};
-
-const SCRIPT: &str = include_str!("workload.cql");
+use std::path::Path;
 
 /// A logged batch that its coordinator abandons. Its write to `emptied` precedes the TRUNCATE of that table.
 pub(crate) const BATCH: &str = "BEGIN BATCH USING TIMESTAMP 1700000000000000 \
@@ -20,9 +19,11 @@ const GC_GRACE: &str = "gc_grace_seconds = 1500000000";
 
 /// Returns the statements of a section for a release of `level` (0 for the legacy format) on `nodes` nodes.
 pub(crate) fn section(name: &str, level: u32, nodes: u8) -> anyhow::Result<Vec<String>> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/write_fixtures/workload.cql");
+    let script = std::fs::read_to_string(path)?;
     let mut statements = Vec::new();
     let mut is_selected = false;
-    for line in SCRIPT.lines() {
+    for line in script.lines() {
         if let Some(heading) = line.strip_prefix("-- [") {
             let (section, condition) = heading.split_once(']').context("unclosed heading")?;
             let applies = match condition.trim().split_once(' ') {
