@@ -13,12 +13,13 @@ set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly latest_release=9e61f6ed
+readonly latest_release=077455ae
 # The releases whose examples must build, each with its documents that contain Rust code.
 readonly example_releases=(
     "d5e6002"
     "dfe17b2 README.md docs/from-cassandra.md"
     "9e61f6ed crates/app/client/README.md docs/reference/compatibility.md"
+    "077455ae crates/app/client/README.md docs/reference/compatibility.md"
 )
 # Must support the rustdoc JSON format of the toolchain: 57 for Rust 1.95.
 readonly semver_checks_version=0.51.0

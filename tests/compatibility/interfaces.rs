@@ -6,7 +6,9 @@
 mod admin_json;
 mod admin_mock;
 mod baseline;
+mod changes_json;
 mod cli;
+mod dev;
 mod driver;
 mod http;
 mod import_json;

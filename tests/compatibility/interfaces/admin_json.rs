@@ -11,6 +11,7 @@ use tokio::process::Command;
 /// Every verb, and every variant of a verb that has its own output. `ID` stands for a host id.
 const VERBS: &[&str] = &[
     "apply leave",
+    "apply leave absent --if-member",
     "apply rack rack2",
     "apply rebalance",
     "apply remove ID",
@@ -21,6 +22,7 @@ const VERBS: &[&str] = &[
     "backup prune main --keep 1",
     "backup prune main --keep 1 --dry-run",
     "backup run main",
+    "backup run main --datacenter dc1",
     "backup schedule main",
     "backup verify main",
     "compact",
@@ -67,8 +69,12 @@ const VERBS: &[&str] = &[
     "tasks cancel 1",
     "undrop shop",
     "verify",
+    "verify --accept-loss",
     "whatif shop.carts --read ONE",
 ];
+
+/// The verbs that are refused unless a node is fenced.
+const RECOVERY_VERBS: &[&str] = &["accept-data-loss ID"];
 
 async fn run(address: &str, verb: &str) -> anyhow::Result<String> {
     let arguments = verb.replace("ID", "00000000-0000-0000-0000-000000000001");
@@ -80,7 +86,8 @@ async fn run(address: &str, verb: &str) -> anyhow::Result<String> {
     // `verify` and `repair` exit with 3 if the mock's responses describe a failure.
     ensure!(
         output.status.success()
-            || (matches!(verb, "verify" | "repair") && output.status.code() == Some(3)),
+            || (matches!(verb, "verify" | "verify --accept-loss" | "repair")
+                && output.status.code() == Some(3)),
         "`admin {verb}` failed: {}",
         String::from_utf8_lossy(&output.stderr)
     );
@@ -99,6 +106,7 @@ async fn admin_verbs_print_their_released_keys() -> anyhow::Result<()> {
         for name in cli::subcommands("quorate admin")? {
             let is_listed = VERBS
                 .iter()
+                .chain(RECOVERY_VERBS)
                 .chain(reports::VERBS)
                 .any(|verb| verb.split(' ').next() == Some(&name));
             ensure!(is_listed, "add `{name}` to VERBS before recording");
@@ -116,6 +124,10 @@ async fn admin_verbs_print_their_released_keys() -> anyhow::Result<()> {
                 &run(&absent, verb).await?,
             )?);
         }
+    }
+    let fenced = admin_mock::start(Fields::Fenced).await?;
+    for verb in RECOVERY_VERBS {
+        facts.extend(shape(verb, &run(&fenced, verb).await?)?);
     }
     baseline::check("admin_json", &facts)
 }

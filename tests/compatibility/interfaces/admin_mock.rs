@@ -27,6 +27,8 @@ pub(super) enum Fields {
     Set,
     /// Scalar fields are absent, which shows the keys that can be null.
     Absent,
+    /// Like `Set`, and the node is fenced.
+    Fenced,
 }
 
 struct Mock {
@@ -115,6 +117,9 @@ impl Mock {
         for field in &message.field {
             let tag = u32::try_from(field.number())?;
             match field.r#type() {
+                Type::String if self.fields == Fields::Fenced && field.name() == "conditions" => {
+                    encoding::string::encode(tag, &"fenced".to_owned(), &mut out);
+                }
                 _ if UNSET.contains(&(method, field.name())) => {}
                 Type::Message => {
                     encoding::bytes::encode(

@@ -2,7 +2,9 @@
 //!
 //! `scripts/driver-api.sh` compares the whole API with the latest release.
 
-use quorate_client::{CqlType, FailureReason, Scalar, Value};
+use quorate_client::{
+    CqlType, FailureReason, FromRow, FromValue, Params, Scalar, ToValue, UserType, Value,
+};
 
 #[test]
 fn scalar_constants_work_as_values_and_patterns() {
@@ -78,4 +80,24 @@ fn to_wire_and_to_text_keep_deref_coercion_and_inference() {
     assert_eq!(value.to_wire(&Scalar::Int.into()), wire);
     assert_eq!(value.to_text(element).as_deref(), Some("7"));
     assert_eq!(value.to_text(&Scalar::Int.into()).as_deref(), Some("7"));
+}
+
+/// The API check cannot see the attributes that a derive macro accepts, or the traits that it implements.
+#[test]
+fn derive_macros_accept_the_attributes_of_release_0_5_0() {
+    #[derive(Debug, PartialEq, UserType, FromRow, Params)]
+    struct User {
+        #[quorate(rename = "login")]
+        name: String,
+        #[quorate(skip)]
+        visits: u8,
+    }
+    fn has_released_traits<T: FromRow + Params + FromValue + ToValue>(value: T) -> T {
+        value
+    }
+    let user = has_released_traits(User {
+        name: "ada".to_owned(),
+        visits: 1,
+    });
+    assert_eq!((user.name.as_str(), user.visits), ("ada", 1));
 }

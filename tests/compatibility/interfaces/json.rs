@@ -44,6 +44,11 @@ const COLUMNS: &[(&str, &str, &str)] = &[
 const READ: &str = "SELECT * FROM shop.items WHERE id = 1";
 const WRITE: &str = "INSERT INTO shop.items (id) VALUES (2)";
 const CONDITIONAL: &str = "INSERT INTO shop.items (id) VALUES (3) IF NOT EXISTS";
+const PUBLISHED: &str = "INSERT INTO shop.orders (id) VALUES (1)";
+const TRANSACTION: &str = "BEGIN TRANSACTION LET payer = (SELECT balance FROM shop.accounts WHERE id = 1); \
+    IF payer.balance IS NULL THEN UPDATE shop.accounts SET balance = 1 WHERE id = 2; END IF COMMIT TRANSACTION";
+const UNAPPLIED: &str = "BEGIN TRANSACTION LET payer = (SELECT balance FROM shop.accounts WHERE id = 1); \
+    IF payer.balance > 0 THEN UPDATE shop.accounts SET balance = 1 WHERE id = 2; END IF COMMIT TRANSACTION";
 
 async fn create_row(cluster: &mut Cluster) -> anyhow::Result<()> {
     let list = |part: fn(&(&str, &str, &str)) -> String| {
@@ -58,6 +63,8 @@ async fn create_row(cluster: &mut Cluster) -> anyhow::Result<()> {
         "CREATE TYPE shop.point (x int)",
         &format!("CREATE TABLE shop.items (id int PRIMARY KEY, {definitions})"),
         &format!("INSERT INTO shop.items (id, {names}) VALUES (1, {values})"),
+        "CREATE TABLE shop.orders (id int PRIMARY KEY) WITH cdc = true",
+        "CREATE TABLE shop.accounts (id int PRIMARY KEY, balance int) WITH transactional_mode = 'full'",
     ] {
         client.execute(statement, ()).await?;
     }
@@ -126,6 +133,9 @@ fn rows_receipts_logs_and_version_have_their_released_keys() -> anyhow::Result<(
                 ("read", READ),
                 ("write", WRITE),
                 ("conditional write", CONDITIONAL),
+                ("write with a feed", PUBLISHED),
+                ("transaction", TRANSACTION),
+                ("transaction whose condition is false", UNAPPLIED),
             ] {
                 facts.extend(shape(
                     &format!("receipt of a {kind}"),

@@ -105,6 +105,9 @@ fn released_metrics_keep_their_types_and_labels() -> anyhow::Result<()> {
             "INSERT INTO shop.items (id) VALUES (2) IF NOT EXISTS",
             "SELECT * FROM shop.items WHERE id = 1",
             "SELECT * FROM shop.items",
+            "CREATE TABLE shop.accounts (id int PRIMARY KEY) WITH transactional_mode = 'full' AND cdc = true",
+            "BEGIN TRANSACTION INSERT INTO shop.accounts (id) VALUES (1); \
+             INSERT INTO shop.accounts (id) VALUES (2); COMMIT TRANSACTION",
         ] {
             node.execute(
                 statement,

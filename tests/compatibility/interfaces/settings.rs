@@ -25,9 +25,13 @@ const ALTERNATIVES: [&[&str]; 2] = [
         r#"commit_log_damage = "skip""#,
         r#"commit_log_sync = "periodic""#,
         r#"default_consistency = "ONE""#,
+        r#"internode_compression = "all""#,
         r#"log_filter = "warn,quorate=debug""#,
     ],
-    &[r#"commit_log_sync = "batch""#],
+    &[
+        r#"commit_log_sync = "batch""#,
+        r#"internode_compression = "none""#,
+    ],
 ];
 
 #[derive(Debug, Clone, Copy)]
