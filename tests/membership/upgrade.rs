@@ -3,7 +3,7 @@
 use crate::load::Load;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Setup, old_release, until, with_cluster};
+use quorate_tests::{Cluster, Setup, old_release, program, rows_of, until, with_cluster};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -29,6 +29,60 @@ async fn write_everything(cluster: &Cluster, number: u8, step: usize) -> anyhow:
     Ok(())
 }
 
+/// Options whose encoding differs between levels 5 and 6.
+const OPTIONS: &str = "transactional_mode = 'full' AND cdc = {'enabled': true, 'streams': 2} \
+    AND consistency = {'min_write_level': 'QUORUM'} AND per_partition_rate_limit = {'max_reads_per_second': 1000}";
+
+/// Creates a table with the options of level 5 through one node, and writes it in a transaction with the first such
+/// table. All nodes must describe it alike.
+async fn write_level_5(cluster: &mut Cluster, number: u8, step: usize) -> anyhow::Result<()> {
+    let node = cluster.direct(number)?;
+    let create = format!(
+        "CREATE TABLE shop.ledger{step} (k int PRIMARY KEY, v int CHECK v >= 0) WITH {OPTIONS}"
+    );
+    node.execute(&create, Vec::new(), Consistency::Quorum)
+        .await?;
+    cluster.wait_until_ready().await?;
+    let transaction = format!(
+        "BEGIN TRANSACTION INSERT INTO shop.ledger0 (k, v) VALUES ({step}, 1); \
+         INSERT INTO shop.ledger{step} (k, v) VALUES (-1, 1); COMMIT TRANSACTION"
+    );
+    node.execute(&transaction, Vec::new(), Consistency::Quorum)
+        .await?;
+
+    let describe = format!("DESCRIBE TABLE shop.ledger{step}");
+    let expected = rows_of(
+        node.execute(&describe, Vec::new(), Consistency::One)
+            .await?,
+    );
+    for number in 1..=3 {
+        let node = cluster.direct(number)?;
+        let described = node
+            .execute(&describe, Vec::new(), Consistency::One)
+            .await?;
+        assert_eq!(rows_of(described), expected, "node {number}");
+    }
+    Ok(())
+}
+
+/// Checks that the feed of the first table of [`write_level_5`] has each of its changes once.
+async fn check_level_5(cluster: &Cluster, steps: i64) -> anyhow::Result<()> {
+    let output = tokio::process::Command::from(program()?)
+        .args(["changes", "shop.ledger0", "--from=oldest", "--stop-at-end"])
+        .args(["--host", &cluster.client_address(1)?])
+        .output()
+        .await?;
+    ensure!(output.status.success(), "{output:?}");
+    let mut keys = Vec::new();
+    for line in str::from_utf8(&output.stdout)?.lines() {
+        let event: serde_json::Value = serde_json::from_str(line)?;
+        keys.extend(event.pointer("/key/k").and_then(serde_json::Value::as_i64));
+    }
+    keys.sort_unstable();
+    assert_eq!(keys, Vec::from_iter(-1..steps));
+    Ok(())
+}
+
 async fn is_not_finalized(cluster: &Cluster, number: u8, why: &str) -> anyhow::Result<()> {
     let output = cluster.admin(number, &["finalize"]).await;
     ensure!(
@@ -43,6 +97,12 @@ async fn is_not_finalized(cluster: &Cluster, number: u8, why: &str) -> anyhow::R
 #[test]
 #[ignore = "release tier: upgrade"]
 fn rolling_upgrade_from_the_latest_release_fails_no_request() -> anyhow::Result<()> {
+    upgrade_roll_back_and_upgrade("0.5.0", 5)
+}
+
+#[test]
+#[ignore = "release tier: upgrade"]
+fn rolling_upgrade_from_level_4_fails_no_request() -> anyhow::Result<()> {
     upgrade_roll_back_and_upgrade("0.4.0", 4)
 }
 
@@ -107,6 +167,9 @@ fn upgrade_roll_back_and_upgrade(release: &str, level: u32) -> anyhow::Result<()
             cluster.start(number)?;
             cluster.wait_until_ready().await?;
             write_everything(cluster, number, step).await?;
+            if level >= 5 {
+                write_level_5(cluster, number, step).await?;
+            }
             if step == 0 {
                 let status = cluster.direct(1)?.status().await?;
                 assert_eq!(status.level, level);
@@ -123,6 +186,9 @@ fn upgrade_roll_back_and_upgrade(release: &str, level: u32) -> anyhow::Result<()
         }
         ensure!(!cluster.admin(1, &["status"]).await?.contains("finalize"));
         let written = load.end().await?;
+        if level >= 5 {
+            check_level_5(cluster, 9).await?;
+        }
         let number =
             async |text: &str| anyhow::Ok(client.execute(text, ()).await?.single::<i64>()?);
         assert_eq!(number("SELECT count(*) FROM shop.log").await?, written);
