@@ -4,7 +4,7 @@ use crate::repository::TestRepository;
 use crate::shop::{self, ITEMS, WITHIN, admin, admin_fails, admin_field, contents, cql, number};
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency::{All, One, Quorum};
-use quorate_tests::{copy_directory, fails_with, old_release, until, with_cluster};
+use quorate_tests::{Cluster, copy_directory, fails_with, old_release, until, with_cluster};
 use std::fs;
 use std::path::Path;
 
@@ -173,9 +173,13 @@ fn the_backups_of_all_formats_restore_with_their_roles() -> anyhow::Result<()> {
         write_fixture(&release, &fixtures.join(&release))?;
     }
     for fixture in fs::read_dir(fixtures)? {
+        let fixture = fixture?.path();
+        let is_before_level_5 = ["level-4", "0.4.0"]
+            .iter()
+            .any(|name| fixture.ends_with(name));
         let repository = TestRepository::new()?;
         fs::remove_dir(repository.path("objects"))?;
-        copy_directory(&fixture?.path(), &repository.path("objects"))?;
+        copy_directory(&fixture, &repository.path("objects"))?;
         with_cluster(
             shop::setup(1).secured().set(&repository.setting()),
             async |cluster| {
@@ -218,6 +222,9 @@ fn the_backups_of_all_formats_restore_with_their_roles() -> anyhow::Result<()> {
                         .len(),
                     1
                 );
+                if !is_before_level_5 {
+                    check_level_5(cluster, at).await?;
+                }
                 shop::expect_usable(cluster, "old").await
             },
         )?;
@@ -274,9 +281,60 @@ fn a_backup_is_verified_without_a_cluster() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The change between the two backups of a fixture, which the second stores as a delta.
+/// The change between the two backups of a fixture, which the second stores as a delta or a patch.
 const FIXTURE_UPDATE: &str = "UPDATE shop.events SET body = 'changed' WHERE k = 0 AND n = 30";
 
+/// The tables of a fixture that need level 5. The first has every option with a value other than its default.
+const FIXTURE_LEVEL_5: [&str; 4] = [
+    "CREATE TABLE shop.accounts (k int PRIMARY KEY, balance int CHECK balance >= 0, \
+     pin text MASKED WITH mask_default() CHECK LENGTH() = 4) WITH additional_write_policy = '90p' \
+     AND allow_auto_snapshot = false AND bloom_filter_fp_chance = 0.05 \
+     AND caching = {'keys': 'NONE', 'rows_per_partition': '10'} AND cdc = {'enabled': true, 'ttl': 3600, 'streams': 2} \
+     AND comment = 'every option' AND compaction = {'class': 'LeveledCompactionStrategy'} \
+     AND compression = {'class': 'ZstdCompressor'} AND consistency = {'min_write_level': 'QUORUM'} \
+     AND memtable = 'trie' AND crc_check_chance = 0.5 AND default_time_to_live = 630720000 \
+     AND extensions = {'owner': 0x0102} AND gc_grace_seconds = 3600 AND incremental_backups = false \
+     AND max_index_interval = 4096 AND memtable_flush_period_in_ms = 3600000 AND min_index_interval = 64 \
+     AND per_partition_rate_limit = {'max_reads_per_second': 500} AND read_repair = 'NONE' \
+     AND speculative_retry = 'ALWAYS' AND transactional_mode = 'full'",
+    "BEGIN BATCH INSERT INTO shop.accounts (k, balance) VALUES (1, 100); \
+     INSERT INTO shop.accounts (k, balance) VALUES (2, 0); APPLY BATCH",
+    "CREATE TABLE shop.prices (k int, price decimal, PRIMARY KEY (k, price))",
+    "INSERT INTO shop.prices (k, price) VALUES (1, 1.50)",
+];
+/// Runs between the two backups of a fixture, and again after them.
+const FIXTURE_TRANSFER: &str = "BEGIN TRANSACTION UPDATE shop.accounts SET balance -= 30 WHERE k = 1; \
+    UPDATE shop.accounts SET balance += 30 WHERE k = 2; COMMIT TRANSACTION";
+/// Follows the backups, so that only the archive has the schema with this change.
+const FIXTURE_ALTER: &str =
+    "ALTER TABLE shop.accounts WITH per_partition_rate_limit = {'max_writes_per_second': 50}";
+
+/// Compares the tables of level 5 with new ones: as restored into `old`, and at the end of the archive, `at`.
+async fn check_level_5(cluster: &Cluster, at: jiff::Timestamp) -> anyhow::Result<()> {
+    let expect_equal = async |keyspace: &str| {
+        for select in [
+            "DESCRIBE TABLE KS.accounts",
+            "SELECT * FROM KS.accounts",
+            "SELECT JSON * FROM KS.prices",
+        ] {
+            let restored = format!("{:?}", cql(cluster, &select.replace("KS", keyspace)).await?);
+            let new = format!("{:?}", cql(cluster, &select.replace("KS", "shop")).await?);
+            assert_eq!(restored, new.replace("shop", keyspace), "{select}");
+        }
+        anyhow::Ok(())
+    };
+    for statement in FIXTURE_LEVEL_5.into_iter().chain([FIXTURE_TRANSFER]) {
+        cql(cluster, statement).await?;
+    }
+    expect_equal("old").await?;
+    for statement in [FIXTURE_ALTER, FIXTURE_TRANSFER] {
+        cql(cluster, statement).await?;
+    }
+    admin(cluster, &format!("restore main shop --as later --at {at}")).await?;
+    expect_equal("later").await
+}
+
+/// Writes the fixture of a release of level 5 or later.
 fn write_fixture(release: &str, directory: &Path) -> anyhow::Result<()> {
     ensure!(
         !directory.exists(),
@@ -297,12 +355,22 @@ fn write_fixture(release: &str, directory: &Path) -> anyhow::Result<()> {
             )
             .await?;
             cql(cluster, "GRANT SELECT ON shop.items TO clerk").await?;
+            for statement in FIXTURE_LEVEL_5 {
+                cql(cluster, statement).await?;
+            }
             admin(cluster, "backup init main").await?;
             admin(cluster, "backup run main").await?;
             cql(cluster, FIXTURE_UPDATE).await?;
+            cql(cluster, FIXTURE_TRANSFER).await?;
             admin(cluster, "backup archive main --on").await?;
             admin(cluster, "backup run main").await?;
+            cql(cluster, FIXTURE_ALTER).await?;
+            cql(cluster, FIXTURE_TRANSFER).await?;
             cql(cluster, "UPDATE shop.hits SET n = n + 5 WHERE k = -1").await?;
+            // A restore leaves out the transactions of the five seconds before its time.
+            for _ in 0..8 {
+                crate::point_in_time::next_second().await?;
+            }
             admin(cluster, "backup archive main --off").await.map(drop)
         },
     )?;
