@@ -14,10 +14,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
-/// The number of slow pings after which a peer in this datacenter, or in another, is distant.
+/// The maximum number of pings to a peer in this datacenter, and in another.
 const LOCAL_PINGS: u32 = 8;
 const REMOTE_PINGS: u32 = 2;
-/// The number of consecutive pings that must confirm the shortest one. The times of a peer that is merely busy vary.
+/// The number of consecutive pings that must confirm a slow one in this datacenter. The times of a busy peer vary.
 const CONFIRMING_PINGS: u32 = 2;
 /// The round trip to another datacenter that does not reply at the start of a step.
 const ASSUMED_ROUND_TRIP: Duration = Duration::from_millis(100);
@@ -85,9 +85,8 @@ impl<W: World> MovementService<W> {
         }
         let context = &self.context;
         let is_local = datacenter == context.identity().datacenter;
-        let mut shortest = PING_TIMEOUT;
-        let mut confirmations = 0;
-        for _ in 0..if is_local { LOCAL_PINGS } else { REMOTE_PINGS } {
+        let mut pings = Pings::new(is_local);
+        while pings.needs_more() {
             let to = context.cluster.destination_of(host)?;
             let sent_at = context.now();
             let call = context
@@ -96,24 +95,95 @@ impl<W: World> MovementService<W> {
             if call.await.is_err() {
                 break;
             }
-            let took = context.now().since(sent_at);
-            if took < DISTANT_ROUND_TRIP {
-                return Some(took);
-            }
-            confirmations = if took.abs_diff(shortest) < shortest / 20 {
-                confirmations + 1
-            } else {
-                0
-            };
-            shortest = shortest.min(took);
-            if confirmations == CONFIRMING_PINGS {
-                break;
+            pings.record(context.now().since(sent_at));
+        }
+        let round_trip = pings.round_trip()?;
+        if round_trip >= DISTANT_ROUND_TRIP {
+            lock(&self.distances.0).insert(datacenter, round_trip);
+        }
+        Some(round_trip)
+    }
+}
+
+/// The pings of one peer, which decide whether it is distant.
+struct Pings {
+    is_local: bool,
+    count: u32,
+    shortest: Duration,
+    confirmations: u32,
+}
+
+impl Pings {
+    const fn new(is_local: bool) -> Self {
+        Self {
+            is_local,
+            count: 0,
+            shortest: PING_TIMEOUT,
+            confirmations: 0,
+        }
+    }
+
+    fn record(&mut self, took: Duration) {
+        if took.abs_diff(self.shortest) < self.shortest / 20 {
+            self.confirmations += 1;
+        } else {
+            self.confirmations = 0;
+        }
+        self.shortest = self.shortest.min(took);
+        self.count += 1;
+    }
+
+    fn is_conclusive(&self) -> bool {
+        self.shortest < DISTANT_ROUND_TRIP || self.confirmations == CONFIRMING_PINGS
+    }
+
+    fn needs_more(&self) -> bool {
+        let count_max = if self.is_local {
+            LOCAL_PINGS
+        } else {
+            REMOTE_PINGS
+        };
+        self.count < count_max && !self.is_conclusive()
+    }
+
+    /// Returns the shortest ping, or `None` if the distance is unknown.
+    fn round_trip(&self) -> Option<Duration> {
+        // A distant peer gets up to eight times as much work at once, which would overload one that is only busy.
+        let is_credible = !self.is_local || self.is_conclusive();
+        (is_credible && self.shortest < PING_TIMEOUT).then_some(self.shortest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the round trip in milliseconds, and the number of pings. A ping beyond `millis` fails.
+    fn measure(is_local: bool, millis: &[u64]) -> (Option<u128>, u32) {
+        let mut pings = Pings::new(is_local);
+        for took in millis {
+            if pings.needs_more() {
+                pings.record(Duration::from_millis(*took));
             }
         }
-        if shortest == PING_TIMEOUT {
-            return None;
-        }
-        lock(&self.distances.0).insert(datacenter, shortest);
-        Some(shortest)
+        (pings.round_trip().map(|time| time.as_millis()), pings.count)
+    }
+
+    #[test]
+    fn busy_peer_in_the_local_datacenter_is_not_distant() {
+        assert_eq!(measure(true, &[31, 9, 54, 17, 6, 120, 12, 8, 1]), (None, 8));
+        assert_eq!(measure(true, &[31, 9]), (None, 2));
+        assert_eq!(measure(true, &[31, 9, 1, 40]), (Some(1), 3));
+    }
+
+    #[test]
+    fn steady_pings_make_a_local_peer_distant() {
+        assert_eq!(measure(true, &[160, 80, 81, 80, 80]), (Some(80), 4));
+    }
+
+    #[test]
+    fn remote_peer_needs_no_confirmation() {
+        assert_eq!(measure(false, &[160, 80, 70]), (Some(80), 2));
+        assert_eq!(measure(false, &[]), (None, 0));
     }
 }
