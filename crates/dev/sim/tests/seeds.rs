@@ -294,15 +294,16 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
         InjectedBug::TakeOldPlans | InjectedBug::FailedAfterSend => 2,
         InjectedBug::KeepRanges | InjectedBug::KeepShardId => 5,
         InjectedBug::DeleteViewEntriesNow => 6,
-        InjectedBug::CountReplicaTwice => 3,
         InjectedBug::HideCorruptFile => 8,
         InjectedBug::SkipIndexCandidates
+        | InjectedBug::CountReplicaTwice
+        | InjectedBug::ManifestWithoutData
         | InjectedBug::DateWritesEarly
         | InjectedBug::ArchiveNoWrites
         | InjectedBug::ExportAfterTruncation => 9,
         InjectedBug::CountAllDatacenters => 10,
-        InjectedBug::ManifestWithoutData | InjectedBug::SkipDrain => 12,
-        InjectedBug::DropIdempotencyKeys => 23,
+        InjectedBug::SkipDrain => 12,
+        InjectedBug::DropIdempotencyKeys => 24,
         InjectedBug::LosePromises | InjectedBug::SkipReadRepair => 28,
         _ => 0,
     }
