@@ -1,19 +1,22 @@
 # `make demo` and `make test` work on a fresh machine: each target installs the tools that it needs.
 # CONTRIBUTING.md describes the test targets.
 #
-# scripts/env.sh sets the target directory for every cargo command. After `make setup`, plain cargo uses it too.
+# Cargo runs in scripts/mirror.sh, so that a new clone compiles only the crates that differ from the last build.
 
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo dev tour server test test-release check build optimized install package image kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
+.PHONY: help demo dev tour server test test-programs simulator other-targets test-release qualify check build optimized install package image kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
+IN_MIRROR := scripts/mirror.sh
+# A shell expression for the folder of release files.
+DIST := $${DIST_DIR:-$$CARGO_TARGET_DIR/dist}
 # Cargo would run this script too, but would hide its progress.
 ROCKSDB := crates/io/storage/rocksdb/library.sh
 DEVELOPMENT_NOTE := echo 'This is a development build. For production or benchmarks, use `make install` or `make package`.'
-RELEASE_STEP := $(IN_ENV) scripts/progress.sh 'Compiling the release build' 22
+RELEASE_STEP := $(IN_MIRROR) scripts/progress.sh 'Compiling the release build' 22
 
 # Without the right to write there: make install PREFIX=~/.local
 PREFIX ?= /usr/local
@@ -31,52 +34,74 @@ dev: server ## run three nodes until Ctrl-C, and keep their data in quorate-dev;
 		exec "$$CARGO_TARGET_DIR/debug/quorate" dev $(or $(NODES),3)'
 
 tour: build ## the long demo, with the release binary: a cluster grows, shrinks, loses nodes and is restored
-	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/dist/quorate exec scripts/tour.sh'
+	@$(IN_ENV) bash -c 'QUORATE_BIN=$(DIST)/quorate exec scripts/tour.sh'
 
 server: setup ## the development build, which make demo, make dev and make test share
 	@$(ROCKSDB) debug >/dev/null
-	@$(IN_ENV) scripts/progress.sh 'Compiling the development build' 10 cargo server
+	@$(IN_MIRROR) scripts/progress.sh 'Compiling the development build' 10 cargo server
 
 build: rocksdb ## the release binary, its symbols beside it; prints where
 	@$(RELEASE_STEP) scripts/release.sh
 
 install: build ## put `quorate` on the PATH: PREFIX/bin, /usr/local by default
-	@$(IN_ENV) bash -c 'install -D "$$CARGO_TARGET_DIR/dist/quorate" "$(PREFIX)/bin/quorate"'
+	@$(IN_ENV) bash -c 'install -D "$(DIST)/quorate" "$(PREFIX)/bin/quorate"'
 	@echo "installed $(PREFIX)/bin/quorate"
 
 optimized: ## the release binary with profile-guided optimization, unless PGO=0; prints where
-	@$(IN_ENV) scripts/pgo.sh scripts/release.sh
+	@$(IN_MIRROR) scripts/pgo.sh scripts/release.sh
 
 package: optimized ## a Debian package and a tarball, with PGO unless PGO=0; prints where
-	@$(IN_ENV) scripts/package.sh
+	@$(IN_MIRROR) scripts/package.sh
 
 image: ## a container image with the static binary alone, as an OCI layout; prints where
 	@scripts/setup.sh image
-	@$(IN_ENV) scripts/pgo.sh scripts/static.sh
-	@$(IN_ENV) bash -c 'scripts/image.sh "$$CARGO_TARGET_DIR/dist/static/quorate" "$$CARGO_TARGET_DIR/dist/image"'
+	@$(IN_MIRROR) scripts/pgo.sh scripts/static.sh
+	@$(IN_MIRROR) bash -c 'scripts/image.sh "$(DIST)/static/quorate" "$(DIST)/image"'
 
 kubernetes: image ## the Helm chart in a real cluster of one machine, and under simulated failures (root, Go)
 	@scripts/setup.sh kubernetes
-	@$(IN_ENV) bash -c 'tests/kubernetes/helm/run.sh "$$CARGO_TARGET_DIR/dist/image"'
-	@$(IN_ENV) bash -c 'tests/kubernetes/run.sh "$$CARGO_TARGET_DIR/dist/image"'
+	@$(IN_MIRROR) bash -c 'tests/kubernetes/helm/run.sh "$(DIST)/image"'
+	@$(IN_MIRROR) bash -c 'tests/kubernetes/run.sh "$(DIST)/image"'
 
 upgrade: ## rolling upgrades from earlier releases, and back
-	@scripts/test-release.sh upgrade
+	@$(MAKE) --no-print-directory test-release PARTS=upgrade
 
 endurance: build setup-test ## ten minutes of load on three nodes of 512 MiB each (root)
-	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/dist/quorate QUORATE_LOAD_SECONDS=600 exec \
+	@$(IN_MIRROR) bash -c 'QUORATE_BIN=$(DIST)/quorate QUORATE_LOAD_SECONDS=600 exec \
 		cargo test --workspace --test limits three_nodes_of_512 -- --include-ignored --nocapture'
 
 # tidy is not a prerequisite because it also runs as a test.
-test: setup-test server ## the fast tier of the tests; run it for every change
-	@$(IN_ENV) scripts/progress.sh 'Compiling the tests' 9 cargo test --workspace --no-run
-	@$(IN_ENV) scripts/run_tests.py
+test: test-programs simulator ## the fast tier of the tests; run it for every change. CI adds WITH=stress
+	@scripts/run_tests.py --part fast $(addprefix --part ,$(WITH))
+
+test-programs: setup-test
+	@$(ROCKSDB) debug >/dev/null
+	@$(IN_MIRROR) scripts/progress.sh 'Compiling the server and the tests' 15 cargo test-programs --no-run
+	@$(IN_MIRROR) cargo test-libraries --no-run --quiet
+
+simulator: setup-test
+	@$(IN_MIRROR) scripts/progress.sh 'Compiling the simulator' 7 cargo test-simulator --no-run
+
+# No test runs the benchmarks or the fuzz targets, but they must keep compiling.
+other-targets: setup
+	@$(IN_MIRROR) cargo build --workspace --bench '*'
+	@$(IN_MIRROR) cargo check --locked --manifest-path tests/fuzz/Cargo.toml
 
 test-release: ## the release tier, or some parts of it: make test-release PARTS="fuzz budget"
-	@scripts/test-release.sh $(PARTS)
+	@scripts/setup.sh python
+	@set -f; scripts/test_release.py $(if $(filter 1,$(SHIPPED)),--shipped) $(PARTS)
+
+# Passes a variable as an option. The value reaches the script unchanged, whatever characters it has.
+option = $(if $(value $2),'--$1=$(subst ','\'',$(value $2))')
+unexport WHY
+
+qualify: ## everything that a release needs, recorded and resumable: make qualify MINUTES=150, or STATUS=1
+	@scripts/setup.sh python
+	@exec scripts/qualify.py $(if $(filter-out 0,$(STATUS)),--status) $(call option,minutes,MINUTES) $(call option,units,UNITS) \
+		$(call option,candidate,CANDIDATE) $(call option,affected,AFFECTED) $(call option,explain,EXPLAIN) $(call option,why,WHY)
 
 check: ## lints and tests of one crate, while you work on it: make check CRATE=query
-	@cd crates/*/$${CRATE:?which crate? make check CRATE=query} && $(CURDIR)/$(IN_ENV) \
+	@cd crates/*/$${CRATE:?which crate? make check CRATE=query} && $(CURDIR)/$(IN_MIRROR) \
 		sh -c 'cargo clippy --all-targets -- -D warnings && cargo test'
 
 style: setup-test fmt-check lint clippy ## format and lints of all languages; CI runs it before make test
@@ -86,25 +111,25 @@ verify: style doc tidy ## format, lints, documentation and tidy, without tests
 bench: rocksdb ## all benchmarks of benches/
 	@scripts/setup.sh budget java latte
 	@$(RELEASE_STEP) cargo build --release -p quorate
-	@$(IN_ENV) cargo bench -p quorate-benches --no-fail-fast
+	@$(IN_MIRROR) cargo bench -p quorate-benches --no-fail-fast
 
 budget: ## what a request costs in instructions, allocations and context switches; fails at 2% over budget; PGO=1 measures the binary with PGO
 	@scripts/setup.sh budget
-	@PGO=$(or $(PGO),0) $(IN_ENV) scripts/pgo.sh scripts/static.sh
-	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/static/quorate.full exec \
+	@PGO=$(or $(PGO),0) $(IN_MIRROR) scripts/pgo.sh scripts/static.sh
+	@$(IN_MIRROR) bash -c 'QUORATE_BENCH_BIN=$(DIST)/static/quorate.full exec \
 		cargo bench --profile dev --workspace --bench budget'
 
 compare: optimized ## Quorate and Cassandra under the same requests (several hours; Cassandra needs Java 17 and Maven)
 	@scripts/setup.sh latte
-	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/quorate exec \
+	@$(IN_MIRROR) bash -c 'QUORATE_BENCH_BIN=$(DIST)/quorate exec \
 		cargo bench --profile dev --config profile.dev.package.quorate-benches.opt-level=2 \
 		--workspace --bench compare -- $(SECTIONS)'
 
 soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to; WORKLOAD=transactions or feeds runs only that workload
-	@$(IN_ENV) scripts/soak.sh $(or $(SEEDS),10000..20000) $(WORKLOAD)
+	@$(IN_MIRROR) scripts/soak.sh $(or $(SEEDS),10000..20000) $(WORKLOAD)
 
 fuzz: setup ## the parsers of untrusted input against a minute of malformed input per target
-	@scripts/fuzz.sh
+	@$(IN_MIRROR) scripts/fuzz.sh
 
 docs: ## the manual as a searchable site; prints where
 	@scripts/docs.sh
@@ -129,15 +154,15 @@ fmt: ## format the Rust code, and group its imports by module
 	@cargo fmt --manifest-path tests/fuzz/Cargo.toml -- --config imports_granularity=Module $(RUSTFMT_FLAGS)
 
 tidy:
-	@$(IN_ENV) cargo run --quiet -p quorate-tidy
+	@$(IN_MIRROR) cargo run --quiet -p quorate-tidy
 
 clippy:
 	@$(ROCKSDB) debug >/dev/null
-	@$(IN_ENV) scripts/progress.sh 'Running clippy' 10 cargo clippy --workspace --all-targets -- -D warnings
+	@$(IN_MIRROR) scripts/progress.sh 'Running clippy' 10 cargo clippy --workspace --all-targets -- -D warnings
 
 # With the examples, cargo selects the same features as for clippy and reuses its work on the dependencies.
 doc:
-	@RUSTDOCFLAGS="-D warnings" $(IN_ENV) cargo doc --workspace --no-deps --lib --bin quorate --examples
+	@RUSTDOCFLAGS="-D warnings" $(IN_MIRROR) cargo doc --workspace --no-deps --lib --bin quorate --examples
 
 lint:
 	@scripts/lint.py

@@ -5,7 +5,8 @@
 #
 # Cargo compiles a crate again if its path or a modification time differs, and a new clone changes both. The mirror
 # has a fixed path, and a file in it is rewritten only when its content changes. Files that git ignores are not
-# mirrored. Changes that the command makes to the other files are copied back to the checkout.
+# mirrored. Other files that the command creates or changes are copied back to the checkout. Deletions are not, so
+# it is always safe to empty the cache.
 #
 # Commands of one checkout can run at the same time. Those of another checkout wait for them.
 set -euo pipefail
@@ -27,7 +28,7 @@ copy_back() {
     local before changes
     before=$(git_in mirror write-tree)
     git_in mirror add --all
-    changes=$(git_in mirror diff --cached --binary --no-renames "$before")
+    changes=$(git_in mirror diff --cached --binary --no-renames --diff-filter=d "$before")
     # A binary patch ends in an empty line, which the substitution has removed.
     [[ -z $changes ]] || git_in checkout apply --whitespace=nowarn <<<"$changes"$'\n' ||
         { echo "mirror: the checkout has changed too; the command's changes to these files are discarded" >&2 && false; }
@@ -35,12 +36,12 @@ copy_back() {
 
 take_over() {
     # The objects are needed only while copying, so a new repository keeps the state small.
-    rm -rf "$state"/{git,*.index,*.index.lock,owner} "$mirror"/{.git,.cargo/local.toml}
+    rm -rf "$state"/{git,*.index,owner} "$mirror"/{.git,.cargo/local.toml}
     env -u GIT_DIR -u GIT_WORK_TREE git init --quiet --bare --template= "$state/git"
-    git_in mirror add --all
     echo "$checkout" >"$state/owner"
 }
 
+# Descriptor 9 is locked while files are copied. Running commands share the lock on descriptor 8.
 exec 9>"$state/copying" 8>"$state/running"
 flock 9
 until [[ -f $state/owner && $(<"$state/owner") == "$checkout" ]]; do
@@ -55,9 +56,15 @@ until [[ -f $state/owner && $(<"$state/owner") == "$checkout" ]]; do
         flock 9
     fi
 done
+rm -f "$state"/*.index.lock
+if flock --nonblock 8; then
+    # Any difference is left over from an interrupted command, and is overwritten below.
+    git_in mirror add --all
+else
+    # Another command of this checkout is running, and may have changed files.
+    copy_back || true
+fi
 flock --shared 8
-# Another command of this checkout may still be running, and may have changed files.
-copy_back || true
 git_in checkout add --all
 git_in mirror read-tree --reset -u "$(git_in checkout write-tree)"
 [[ ! -f $checkout/.cargo/local.toml ]] || cp -p "$checkout/.cargo/local.toml" "$mirror/.cargo/"
@@ -72,7 +79,7 @@ flock --unlock 9
 directory=$(pwd -P)/
 [[ $directory == "$checkout"/* && -d $mirror${directory#"$checkout"} ]] || directory=$checkout
 status=0
-(cd "$mirror${directory#"$checkout"}" && exec "$@") 8>&- 9>&- || status=$?
+(cd "$mirror${directory#"$checkout"}" && exec setpriv --pdeathsig TERM "$@") 8>&- 9>&- || status=$?
 
 flock 9
 copy_back || status=1

@@ -2,7 +2,7 @@
 # Makes a Debian package and a tarball of the release binary, and prints their paths. Called by `make package` inside scripts/env.sh.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-folder=$CARGO_TARGET_DIR/dist
+folder=${DIST_DIR:-$CARGO_TARGET_DIR/dist}
 version=$("$folder/quorate" --version | cut -d ' ' -f 2)
 architecture=$(dpkg --print-architecture)
 # The newest symbol version that the binary needs depends on the machine that built it.

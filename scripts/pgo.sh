@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
 # Runs a release build with profile-guided optimization (PGO). Called inside scripts/env.sh.
 #
-#   scripts/pgo.sh COMMAND...
+#   scripts/pgo.sh COMMAND...                    runs COMMAND with compiler flags that use the profile
+#   scripts/pgo.sh --instrumented [COMMAND...]   builds the instrumented server, or runs COMMAND with its flags
 #
-# It builds an instrumented server, runs benches/training.rs on it, and then runs COMMAND with compiler flags that use
-# the profile. The profile is kept until the server or the workload changes. With PGO=0, it only runs COMMAND.
+# To record the profile, it builds an instrumented server and runs benches/training.rs on it. The profile is kept until
+# the source or the workload changes. With PGO=0, it only runs COMMAND.
+#
+# PGO_PROFILE names an archive of the profile. If the file exists, it is used although the source may have changed:
+# functions that differ are then compiled without a profile. Otherwise the profile is written to it.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -17,38 +21,81 @@ build() { # description, command
 scripts/setup.sh
 case ${PGO:-1} in
     0)
-        build 'Compiling the release build' "$@"
+        [[ $1 == --instrumented ]] || build 'Compiling the release build' "$@"
         exit
         ;;
     1) ;;
     *) echo "pgo: PGO is '$PGO'; set it to 0 or 1" >&2 && exit 2 ;;
 esac
 scripts/setup.sh dev pgo
-export CARGO_PROFILE_RELEASE_LTO=thin
 folder=$CARGO_TARGET_DIR/pgo
 profile=$folder/quorate.profdata
-# With an explicit target, cargo does not pass the flags to build scripts and macros.
 target=$(rustc --print host-tuple)
-instrumented=$CARGO_TARGET_DIR/$target/release/quorate
-# The tool must match the compiler's version of LLVM.
-profdata=$(rustc --print target-libdir)/../bin/llvm-profdata
-[[ -x $profdata ]] || profdata=llvm-profdata-$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+# With an explicit target, cargo does not pass the flags to build scripts and macros. A profile finds a function by its
+# symbol, into which cargo would hash the path of the wrapper.
+settings=(CARGO_PROFILE_RELEASE_LTO=thin "CARGO_BUILD_TARGET=$target" RUSTC_WORKSPACE_WRAPPER=)
 
-# With instrumentation, rustc keeps unused code, which refers to the parts of RocksDB that are not compiled.
-QUORATE_ROCKSDB_PGO=generate:$folder/rocksdb RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-generate=$folder/raw -Clink-arg=-lgcov" \
-    build 'Compiling the instrumented build' \
-    cargo rustc --release --target "$target" -p quorate --bin quorate -- -Clink-arg=-Wl,--gc-sections
+build_instrumented() ( # command; by default, one that builds the server
+    # With instrumentation, rustc keeps unused code, which refers to the parts of RocksDB that are not compiled.
+    (($#)) || set -- cargo rustc --release -p quorate --bin quorate -- -Clink-arg=-Wl,--gc-sections
+    export "${settings[@]}" "QUORATE_ROCKSDB_PGO=generate:$folder/rocksdb"
+    export "RUSTFLAGS=${RUSTFLAGS:-} -Cprofile-generate=$folder/raw -Clink-arg=-lgcov"
+    build 'Compiling the instrumented build' "$@"
+)
 
-inputs=$(cat "$instrumented" benches/training.rs benches/src/application.rs | sha256sum)
-if [[ ! -f $profile || $(cat "$folder/inputs" 2>/dev/null) != "$inputs" ]]; then
+# Describes the inputs that the symbols of all functions depend on.
+toolchain() {
+    rustc --version
+    echo "$target, c++ $("${CXX:-c++}" -dumpversion)"
+    sha256sum Cargo.toml Cargo.lock
+}
+
+record_profile() {
+    # The tool must match the compiler's version of LLVM.
+    local profdata
+    profdata=$(rustc --print target-libdir)/../bin/llvm-profdata
+    [[ -x $profdata ]] || profdata=llvm-profdata-$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+    build_instrumented
     rm -rf "$folder"
-    QUORATE_BENCH_BIN=$instrumented scripts/progress.sh 'Recording the profile' 14 \
+    QUORATE_BENCH_BIN=$CARGO_TARGET_DIR/$target/release/quorate scripts/progress.sh 'Recording the profile' 14 \
         env -u LLVM_PROFILE_FILE cargo bench --profile dev --workspace --bench training
     "$profdata" merge --output "$profile" "$folder"/raw/*.profraw
-    echo "$inputs" >"$folder/inputs"
+    rm -rf "$folder/raw"
+    toolchain >"$folder/toolchain"
+}
+
+if [[ $1 == --instrumented ]]; then
+    build_instrumented "${@:2}"
+    exit
 fi
 
+if [[ -f ${PGO_PROFILE:-} ]]; then
+    inputs=$(sha256sum <"$PGO_PROFILE")
+    if [[ $(cat "$folder/inputs" 2>/dev/null) != "$inputs" ]]; then
+        rm -rf "$folder"
+        mkdir -p "$folder"
+        tar --extract --zstd --touch --file "$PGO_PROFILE" --directory "$folder"
+    fi
+    if ! toolchain | diff "$folder/toolchain" - >&2; then
+        echo "pgo: $PGO_PROFILE is for other compilers or dependencies; delete it to record a new profile" >&2
+        exit 1
+    fi
+else
+    inputs=$({
+        toolchain
+        find crates proto benches/training.rs benches/src -type f -print0 | LC_ALL=C sort -z | xargs -0 sha256sum
+    } | sha256sum)
+    [[ $(cat "$folder/inputs" 2>/dev/null) == "$inputs" ]] || record_profile
+    if [[ -n ${PGO_PROFILE:-} ]]; then
+        (cd "$folder" && find . -name '*.gcda' -o -name '*.profdata' -o -name toolchain | LC_ALL=C sort |
+            tar --create --files-from - --owner 0 --group 0 --numeric-owner) | zstd -19 --quiet >"$folder/archive"
+        mv "$folder/archive" "$PGO_PROFILE"
+        inputs=$(sha256sum <"$PGO_PROFILE")
+    fi
+fi
+echo "$inputs" >"$folder/inputs"
+
 # -pgso=false keeps LLVM from optimizing for size the code that the workload has not run.
-export RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-use=$profile -Cllvm-args=-pgso=false"
-export CARGO_BUILD_TARGET=$target QUORATE_ROCKSDB_PGO=use:$folder/rocksdb
+export "${settings[@]}" "QUORATE_ROCKSDB_PGO=use:$folder/rocksdb"
+export "RUSTFLAGS=${RUSTFLAGS:-} -Cprofile-use=$profile -Cllvm-args=-pgso=false"
 build 'Compiling the optimized build' "$@"

@@ -5,7 +5,7 @@
 # gdb, perf and the program's own backtraces read `quorate.debug` when both lie in one folder.
 # Fails when the program needs more of a machine than glibc.
 set -euo pipefail
-folder=$CARGO_TARGET_DIR/dist
+folder=${DIST_DIR:-$CARGO_TARGET_DIR/dist}
 program=$CARGO_TARGET_DIR/${CARGO_BUILD_TARGET:-.}/release/quorate
 
 cargo build --release -p quorate

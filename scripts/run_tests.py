@@ -3,12 +3,12 @@
 
 Tests run in three groups. The first two run at the same time:
 
-  in-process  the test programs of crates/ and benches/ and the doc tests, one program at a time
+  in-process  the test programs of crates/ and benches/, the doc tests and the tests of scripts, one at a time
   cluster     the tests in tests/, which start real nodes, each in a process of its own
   real time   tests that limit how long something takes, one at a time after all others
 
 A test that is marked #[ignore = "release tier: PART"] runs only with --part PART. A failed test is
-never run again.
+never run again. Everything is built and run in the mirror (scripts/mirror.sh).
 """
 
 import argparse
@@ -29,7 +29,8 @@ from enum import Enum
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-# The parts of scripts/test-release.sh that consist of Rust tests.
+FAST_TIER = "fast"
+# The parts of tests/qualification/units.toml that consist of Rust tests.
 PARTS = [
     "stress",
     "process",
@@ -46,8 +47,10 @@ PARTS = [
 ]
 # This suite floods a node and checks that it still answers other clients in time.
 REAL_TIME_SUITE = "untrusted"
-# The tests of this program take minutes each, so each is a job of its own.
+# The tests of this program run many simulations each, so each is a job of its own.
 SIMULATOR_SUITE = "seeds"
+# That program has a build of its own, and tests in only these parts.
+SIMULATOR_PARTS = {FAST_TIER, "stress", "process"}
 # Clusters mostly wait, so more of them than there are processors can run at once.
 CLUSTERS_AT_ONCE = min(len(os.sched_getaffinity(0)) + 1, 8)
 # A job that takes longer is considered hung. Some tests first compile a tool or an old release.
@@ -67,6 +70,30 @@ class Program:
     name: str
     path: str
     package: Path
+
+
+@dataclass(frozen=True)
+class Selection:
+    """The tests to run."""
+
+    parts: list[str]
+    filters: list[str]
+    only: list[str]
+    excluded: list[str]
+
+    def has_program(self, name: str) -> bool:
+        return name not in self.excluded and (not self.only or name in self.only)
+
+    @property
+    def has_whole_fast_tier(self) -> bool:
+        return FAST_TIER in self.parts and not (self.filters or self.only or self.excluded)
+
+    def may_have_simulator(self, programs: list[Program]) -> bool:
+        """Returns False if no test of the simulator is selected, given the other programs."""
+        prefixes = tuple(f"{program.name}::" for program in programs)
+        names_other_programs = bool(self.filters) and all(text.startswith(prefixes) for text in self.filters)
+        has_part = not SIMULATOR_PARTS.isdisjoint(self.parts)
+        return has_part and self.has_program(SIMULATOR_SUITE) and not names_other_programs
 
 
 @dataclass(frozen=True)
@@ -91,9 +118,9 @@ class Outcome:
     skipped: list[str]
 
 
-def build() -> tuple[list[Program], Path]:
-    """Compiles all tests. Returns the test programs and the server."""
-    command = ["cargo", "test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]
+def build(alias: str) -> tuple[list[Program], dict[str, Path]]:
+    """Compiles tests with an alias of .cargo/config.toml. Returns the test programs and the other binaries."""
+    command = ["cargo", alias, "--no-run", "--message-format=json-render-diagnostics"]
     built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:
         sys.exit("the tests do not compile")
@@ -106,11 +133,11 @@ def build() -> tuple[list[Program], Path]:
                 programs.append(Program(name, path, package))
             else:
                 binaries[name] = Path(path)
-    return sorted(programs, key=lambda program: program.name), binaries["quorate"]
+    return sorted(programs, key=lambda program: program.name), binaries
 
 
-def list_tests(program: Program) -> dict[str, str | None]:
-    """Returns each test of a program with its part of the release tier, or None if it is in the fast tier."""
+def list_tests(program: Program) -> dict[str, str]:
+    """Returns each test of a program with its part."""
 
     def output(*arguments: str) -> str:
         return subprocess.check_output([program.path, *arguments], cwd=program.package, text=True)
@@ -118,7 +145,8 @@ def list_tests(program: Program) -> dict[str, str | None]:
     def names(*arguments: str) -> list[str]:
         return re.findall(r"^(.+): test$", output("--list", "--format=terse", *arguments), re.MULTILINE)
 
-    tests: dict[str, str | None] = dict.fromkeys(names())
+    parts = sorted(SIMULATOR_PARTS - {FAST_TIER}) if program.name == SIMULATOR_SUITE else PARTS
+    tests = dict.fromkeys(names(), FAST_TIER)
     if ignored := names("--ignored"):
         # The list omits the reasons. Asking for ignored tests without --ignored prints them and runs nothing.
         reasons = dict(re.findall(r"^test (\S+) .*ignored, (.*)$", output("--exact", *ignored), re.MULTILINE))
@@ -126,10 +154,10 @@ def list_tests(program: Program) -> dict[str, str | None]:
             reason = reasons.get(name, "")
             if reason.startswith("manual: "):
                 del tests[name]
-            elif (part := reason.removeprefix("release tier: ")) in PARTS:
+            elif (part := reason.removeprefix("release tier: ")) in parts:
                 tests[name] = part
             else:
-                expected = f'"manual: WHY" or "release tier: PART" with a part of {PARTS}'
+                expected = f'"manual: WHY" or "release tier: PART" with a part of {parts}'
                 sys.exit(f"{program.name}::{name} would never run: the reason in its #[ignore] must be {expected}")
     return tests
 
@@ -141,20 +169,25 @@ def group_of(program: Program, test: str) -> Group:
     return Group.CLUSTER if starts_nodes else Group.IN_PROCESS
 
 
-def plan(programs: list[Program], part: str | None, filters: list[str]) -> list[Job]:
-    """Returns the jobs for the tests of a tier whose full name contains one of the filters."""
+def plan(programs: list[Program], selection: Selection) -> list[Job]:
+    """Returns the jobs for the selected tests."""
 
     def job(program: Program, name: str, group: Group, tests: list[str]) -> Job:
         return Job(name, group, [program.path, "--include-ignored", "--exact", *tests], program.package, len(tests))
 
+    if unknown := {*selection.only, *selection.excluded} - {program.name for program in programs} - {SIMULATOR_SUITE}:
+        sys.exit(f"there is no test program named {sorted(unknown)}")
     jobs: list[Job] = []
+    filters = selection.filters
     unused = set(filters)
     for program in programs:
+        if not selection.has_program(program.name):
+            continue
         in_process: list[str] = []
         for test, test_part in list_tests(program).items():
             name = f"{program.name}::{test}"
             matching = {text for text in filters if text in name}
-            if test_part != part or (filters and not matching):
+            if test_part not in selection.parts or (filters and not matching):
                 continue
             unused -= matching
             if (group := group_of(program, test)) == Group.IN_PROCESS and program.name != SIMULATOR_SUITE:
@@ -164,10 +197,13 @@ def plan(programs: list[Program], part: str | None, filters: list[str]) -> list[
         if in_process:
             jobs.append(job(program, program.name, Group.IN_PROCESS, in_process))
     if unused or not jobs:
-        sys.exit(f"no test in {f'part {part}' if part else 'the fast tier'} matches {sorted(unused)}")
-    if part is None and not filters:
-        command = ["cargo", "test", "--workspace", "--doc", "--no-fail-fast"]
-        jobs.append(Job("doc tests", Group.IN_PROCESS, command, ROOT, None))
+        sys.exit(f"no test in the parts {selection.parts} matches {sorted(unused) or selection.only}")
+    if selection.has_whole_fast_tier:
+        for name, command in {
+            "doc tests": ["cargo", "test-programs", "--doc", "--no-fail-fast"],
+            "tests of scripts": [sys.executable, "-B", "-m", "unittest", "discover", "-s", "tests/scripts"],
+        }.items():
+            jobs.append(Job(name, Group.IN_PROCESS, command, ROOT, None))
     return jobs
 
 
@@ -210,6 +246,8 @@ class Runner:
             output = f"{log.read()}\n{ending}"
         counts = re.findall(r"^test result: \w+\. (\d+) passed; (\d+) failed", output, re.MULTILINE)
         passed, failed = sum(int(count[0]) for count in counts), sum(int(count[1]) for count in counts)
+        if succeeded and (ran := re.search(r"^Ran (\d+) tests in ", output, re.MULTILINE)) and not counts:
+            passed = int(ran[1])
         if not succeeded or job.expected_tests not in (None, passed):
             failed = max(failed, 1)
         skipped = re.findall(r"SKIPPED (.*)", output)[:passed]
@@ -266,17 +304,38 @@ def report(outcomes: list[Outcome], skipping_fails: bool) -> bool:
     return not failures and not (skipped and skipping_fails)
 
 
+def enter_mirror() -> None:
+    """Starts this script again in the mirror, unless it is already there."""
+    cache = subprocess.check_output([ROOT / "scripts/env.sh", "printenv", "QUORATE_CACHE"], text=True).rstrip("\n")
+    if Path(cache, "tree").resolve() != ROOT:
+        os.chdir(ROOT)
+        os.execv("scripts/mirror.sh", ["scripts/mirror.sh", "scripts/run_tests.py", *sys.argv[1:]])
+
+
 def main() -> int:
+    def names(text: str) -> list[str]:
+        return text.split(",")
+
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("filters", nargs="*", metavar="FILTER", help="run tests whose PROGRAM::NAME contains this")
-    parser.add_argument("--part", choices=PARTS, help="run this part of the release tier instead of the fast tier")
+    parser.add_argument("--part", choices=[FAST_TIER, *PARTS], action="append", help="run this part; may be repeated")
+    parser.add_argument("--only", type=names, default=[], metavar="PROGRAM,...", help="run only these test programs")
+    parser.add_argument("--exclude", type=names, default=[], metavar="PROGRAM,...", help="run all other test programs")
     parser.add_argument("--no-skips", action="store_true", help="fail if a test lacks privileges (default in CI)")
     parser.add_argument("--list", action="store_true", help="print the jobs and their groups instead of running them")
     arguments = parser.parse_args()
+    if binary := os.environ.get("QUORATE_BIN"):
+        os.environ["QUORATE_BIN"] = os.path.abspath(binary)
+    enter_mirror()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
-    programs, server = build()
-    jobs = plan(programs, arguments.part, arguments.filters)
+    selection = Selection(arguments.part or [FAST_TIER], arguments.filters, arguments.only, arguments.exclude)
+    programs, binaries = build("test-programs")
+    server = binaries["quorate"]
+    programs += [program for program in build("test-libraries")[0] if program not in programs]
+    if selection.may_have_simulator(programs):
+        programs += build("test-simulator")[0]
+    jobs = plan(programs, selection)
     if arguments.list:
         print(*(f"{job.group.value:11} {job.name}" for job in jobs), sep="\n")
         return 0
@@ -298,8 +357,8 @@ def main() -> int:
         seconds = json.loads(times_file.read_text())
     jobs.sort(key=lambda job: -seconds.get(job.name, JOB_SECONDS_MAX))
 
-    if arguments.part is None and not arguments.filters:
-        print("== Running the tests: expect 10 to 30 minutes on two cores, and less on more", flush=True)
+    if selection.has_whole_fast_tier:
+        print("== Running the tests: expect 10 to 20 minutes on two cores, and less on more", flush=True)
     runner = Runner(len(jobs))
     runner.run_groups(jobs, {Group.IN_PROCESS: 1, Group.CLUSTER: CLUSTERS_AT_ONCE})
     runner.run_groups(jobs, {Group.REAL_TIME: 1})

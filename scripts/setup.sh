@@ -11,6 +11,7 @@
 #   image        make image
 #   kubernetes   make kubernetes
 #   containers   the tests of the Dockerfile and the Compose file
+#   fresh        the README's commands on a minimal Debian system
 #   console      the browser tests
 #   drivers      the tests with the Go, Java and Node.js drivers
 #   latte        the load generator
@@ -19,7 +20,7 @@
 #   wasm         the WebAssembly examples
 #   processor    the tests on emulated processors
 #   s3           the tests with an S3 server and an Azure emulator
-#   go, java, node, openssl, shellcheck   these tools alone
+#   go, java, node, openssl, python, shellcheck   these tools alone
 #
 # Debian packages need root, or sudo without a password. Otherwise the script prints the command to
 # run and fails.
@@ -197,6 +198,7 @@ check() { # job
             need_program clang clang "compiles the C example"
             need_program wasm-ld lld "links the C example"
             ;;
+        fresh) need_program debootstrap debootstrap "installs a minimal Debian system" ;;
         porcupine) check go ;;
         processor) need_program qemu-x86_64 qemu-user "emulates older processors" ;;
         s3)
@@ -218,6 +220,7 @@ check() { # job
             need_program node nodejs "runs JavaScript programs"
             need_program npm npm "installs JavaScript packages"
             ;;
+        python) need_program python3 python3 "runs the release tier" ;;
         shellcheck) need_program shellcheck shellcheck "lints shell scripts" ;;
         *) die "unknown job '$1'; the top of $0 lists the jobs" ;;
     esac

@@ -24,5 +24,6 @@ grep -hA40 '^  [a-z]' "$logs"/* | grep -v '^seed ' || true
 grep -h 'panicked$' "$logs"/* || true
 ran=$(cat "$logs"/* | grep -c '^seed ') || true
 failed=$(cat "$logs"/* | grep -cE '^  cargo run|panicked$') || true
-echo "$ran of $((last - first)) seeds ran, $failed failed"
+echo "$ran of $((last - first)) seeds ran"
+echo "seeds: $((ran - failed)) passed, $failed failed"
 [[ $ran -eq $((last - first)) && $failed -eq 0 ]]

@@ -4,7 +4,7 @@
 #
 # Machines get the other one (release.sh): their glibc may look names up by libraries of its own, which this one must not load.
 set -euo pipefail
-folder=$CARGO_TARGET_DIR/dist/static
+folder=${DIST_DIR:-$CARGO_TARGET_DIR/dist}/static
 
 cargo rustc --release -p quorate --bin quorate -- -C target-feature=+crt-static
 install -D "$CARGO_TARGET_DIR/${CARGO_BUILD_TARGET:-.}/release/quorate" "$folder/quorate.full"

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Starts Apache Cassandra and one Quorate node on loopback, and runs compare.py against both. Run it through
-# scripts/env.sh. With `transactions` as the first argument, it starts Cassandra 6 and runs compare_transactions.py.
-# Other arguments go to that script. DIFFERENTIAL_NETWORK selects other loopback addresses.
+# scripts/mirror.sh. With `transactions` as the first argument, it starts Cassandra 6 and runs compare_transactions.py.
+# Other arguments go to that script. DIFFERENTIAL_NETWORK selects other loopback addresses, and QUORATE_BIN
+# another binary than the development build.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 readonly network=${DIFFERENTIAL_NETWORK:-127.0.249}
@@ -15,7 +16,7 @@ cargo server --quiet --example differential_cassandra
 
 work=$(mktemp -d)
 export QUORATE_INITIAL_SUPERUSER_PASSWORD=cassandra
-"$CARGO_TARGET_DIR/debug/quorate" serve --set "data_directory=$work/data" --set "listen_address=$host" \
+"${QUORATE_BIN:-$CARGO_TARGET_DIR/debug/quorate}" serve --set "data_directory=$work/data" --set "listen_address=$host" \
     --set "seeds=$host" --set initial_superuser=cassandra --set user_functions=true --set commit_log_sync=periodic \
     --set "internode_secret=a secret for this test" 2>"$work/log" &
 node=$!

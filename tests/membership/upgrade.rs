@@ -79,7 +79,7 @@ async fn check_level_5(cluster: &Cluster, steps: i64) -> anyhow::Result<()> {
         keys.extend(event.pointer("/key/k").and_then(serde_json::Value::as_i64));
     }
     keys.sort_unstable();
-    assert_eq!(keys, Vec::from_iter(-1..steps));
+    assert_eq!(keys, (-1..steps).collect::<Vec<_>>());
     Ok(())
 }
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Installs Quorate with `cargo install --git` and from the Debian package, each into a temporary
-# directory, and uses both programs from there. Run it through scripts/env.sh after `make package`.
+# Installs Quorate into a temporary directory, and uses the program from there. Run it through scripts/env.sh.
 #
-# cargo installs the last commit, not the working tree.
+#   install.sh package   from the Debian package of `make package`
+#   install.sh cargo     with `cargo install --git`, after `make build`; it installs the last commit
 set -euo pipefail
 checkout=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 work=$(mktemp -d)
@@ -47,23 +47,33 @@ check() { # program
     echo "ok: $1"
 }
 
-version=$("$CARGO_TARGET_DIR/dist/quorate" --version | cut -d ' ' -f 2)
-dpkg-deb --extract "$CARGO_TARGET_DIR/dist/quorate_${version}_$(dpkg --print-architecture).deb" package
-check "$work/package/usr/bin/quorate"
-[[ -s package/usr/share/man/man1/quorate.1 ]] || fail "the package has no man page"
-bash -c '. package/usr/share/bash-completion/completions/quorate && complete -p quorate' >/dev/null ||
-    fail "the package has no working completion script for bash"
+install_package() {
+    dpkg-deb --extract "${DIST_DIR:-$CARGO_TARGET_DIR/dist}/quorate_${version}_$(dpkg --print-architecture).deb" package
+    check "$work/package/usr/bin/quorate"
+    [[ -s package/usr/share/man/man1/quorate.1 ]] || fail "the package has no man page"
+    bash -c '. package/usr/share/bash-completion/completions/quorate && complete -p quorate' >/dev/null ||
+        fail "the package has no working completion script for bash"
+}
 
-# Cargo identifies workspace crates by relative path, so this build would replace those of the checkout in a
-# shared target directory. It gets a copy, in which the dependencies are already compiled.
-mkdir target
-cp -a "$CARGO_TARGET_DIR/release" target/
-rm -rf target/release/.fingerprint/quorate-*
-# The build sees only the variables that locate the toolchain and give access to the network.
-mapfile -t clean < <(env | grep -iE '^(HOME|PATH|CARGO_HOME|RUSTUP_.*|CARGO_(HTTP|NET|REGISTR).*|SSL_CERT_.*|[a-z]+_proxy)=')
-commit=$(git -C "$checkout" rev-parse --short=8 HEAD)
-env -i "${clean[@]}" cargo install --locked --git "file://$checkout" --target-dir target --root "$work/cargo" quorate
-rm -rf target
-check "$work/cargo/bin/quorate"
-installed=$(cargo/bin/quorate --version)
-[[ $installed == "quorate $version (commit $commit"* ]] || fail "expected version $version and commit $commit: $installed"
+install_with_cargo() {
+    # Cargo identifies workspace crates by relative path, so this build would replace those of the checkout in a
+    # shared target directory. It gets a copy, in which the dependencies are already compiled.
+    mkdir target
+    cp -a "$CARGO_TARGET_DIR/release" target/
+    rm -rf target/release/.fingerprint/quorate-*
+    # The build sees only the variables that locate the toolchain and give access to the network.
+    mapfile -t clean < <(env | grep -iE '^(HOME|PATH|CARGO_HOME|RUSTUP_.*|CARGO_(HTTP|NET|REGISTR).*|SSL_CERT_.*|[a-z]+_proxy)=')
+    commit=$(git -C "$checkout" rev-parse --short=8 HEAD)
+    env -i "${clean[@]}" cargo install --locked --git "file://$checkout" --target-dir target --root "$work/cargo" quorate
+    rm -rf target
+    check "$work/cargo/bin/quorate"
+    installed=$(cargo/bin/quorate --version)
+    [[ $installed == "quorate $version (commit $commit"* ]] || fail "expected version $version and commit $commit: $installed"
+}
+
+version=$(sed -n 's/^version = "\(.*\)"$/\1/p' "$checkout/Cargo.toml")
+case ${1:-} in
+    package) install_package ;;
+    cargo) install_with_cargo ;;
+    *) fail "usage: install.sh package | cargo" ;;
+esac

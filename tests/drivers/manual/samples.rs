@@ -51,8 +51,7 @@ fn python(source: &Path) -> anyhow::Result<Command> {
 /// Compiles a program against the libraries that were built for the workspace's tests.
 fn rust(source: &Path) -> anyhow::Result<Command> {
     let built = run(quorate_harness::cargo().args([
-        "test",
-        "--workspace",
+        "test-programs",
         "--no-run",
         "--message-format=json",
     ]))?;

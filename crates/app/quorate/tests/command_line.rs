@@ -4,7 +4,8 @@
 use std::process::{Command, Output};
 
 fn quorate(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_quorate"))
+    let built = env!("CARGO_BIN_EXE_quorate");
+    Command::new(std::env::var_os("QUORATE_BIN").unwrap_or_else(|| built.into()))
         .args(arguments)
         .output()
         .expect("the program starts")

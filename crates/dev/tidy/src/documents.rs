@@ -6,10 +6,16 @@ use crate::Finding;
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The files that are allowed to be large, each with the reason. Git keeps every version forever.
-pub const LARGE_FILES: &[(&str, &str)] = &[(
-    "scripts/demo/flights.csv.gz",
-    "the real data that the demo loads, compressed",
-)];
+pub const LARGE_FILES: &[(&str, &str)] = &[
+    (
+        "scripts/demo/flights.csv.gz",
+        "the real data that the demo loads, compressed",
+    ),
+    (
+        "tests/qualification/0.6.0.profile.tar.zst",
+        "the PGO profile of the release, which `make qualify` records",
+    ),
+];
 
 /// Reports a file above [`FILE_BYTES_MAX`] that is not in `listed`.
 pub fn check_size(place: &str, bytes: u64, listed: &[(&str, &str)]) -> Option<Finding> {

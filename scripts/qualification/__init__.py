@@ -1,0 +1,1 @@
+"""The units of the release tier, and the record of a qualification. docs/qualification.md describes both."""
