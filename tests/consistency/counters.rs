@@ -83,6 +83,11 @@ fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
                 (acknowledged..=acknowledged + unknown).contains(value),
                 "the counter {key} is {value}: {acknowledged} were acknowledged, {unknown} are unknown"
             );
+            // With more unknown outcomes, that range would also allow every increment to count twice.
+            ensure!(
+                unknown < acknowledged,
+                "the counter {key} has {unknown} unknown increments, and only {acknowledged} acknowledged"
+            );
         }
         Ok(())
     })

@@ -50,11 +50,8 @@ fn python(source: &Path) -> anyhow::Result<Command> {
 
 /// Compiles a program against the libraries that were built for the workspace's tests.
 fn rust(source: &Path) -> anyhow::Result<Command> {
-    let built = run(quorate_harness::cargo().args([
-        "test-programs",
-        "--no-run",
-        "--message-format=json",
-    ]))?;
+    let built =
+        run(quorate_harness::cargo().args(["test-programs", "--no-run", "--message-format=json"]))?;
     let binary = source.with_extension("");
     let mut rustc = Command::new("rustc");
     rustc
