@@ -13,6 +13,8 @@ IN_ENV := scripts/env.sh
 IN_MIRROR := scripts/mirror.sh
 # A shell expression for the folder of release files.
 DIST := $${DIST_DIR:-$$CARGO_TARGET_DIR/dist}
+# Cargo cannot tell clippy's results for the mirror from those for a checkout, unless their flags differ.
+CLIPPY_FLAGS := -D warnings --cfg mirror
 # Cargo would run this script too, but would hide its progress.
 ROCKSDB := crates/io/storage/rocksdb/library.sh
 DEVELOPMENT_NOTE := echo 'This is a development build. For production or benchmarks, use `make install` or `make package`.'
@@ -50,13 +52,13 @@ install: build ## put `quorate` on the PATH: PREFIX/bin, /usr/local by default
 optimized: ## the release binary with profile-guided optimization, unless PGO=0; prints where
 	@$(IN_MIRROR) scripts/pgo.sh scripts/release.sh
 
-package: optimized ## a Debian package and a tarball, with PGO unless PGO=0; prints where
-	@$(IN_MIRROR) scripts/package.sh
+# A binary is built and used in one command, because another checkout could replace it between two.
+package: ## a Debian package and a tarball, with PGO unless PGO=0; prints where
+	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/release.sh && scripts/package.sh'
 
 image: ## a container image with the static binary alone, as an OCI layout; prints where
 	@scripts/setup.sh image
-	@$(IN_MIRROR) scripts/pgo.sh scripts/static.sh
-	@$(IN_MIRROR) bash -c 'scripts/image.sh "$(DIST)/static/quorate" "$(DIST)/image"'
+	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/static.sh && scripts/image.sh "$(DIST)/static/quorate" "$(DIST)/image"'
 
 kubernetes: image ## the Helm chart in a real cluster of one machine, and under simulated failures (root, Go)
 	@scripts/setup.sh kubernetes
@@ -88,21 +90,25 @@ other-targets: setup
 	@$(IN_MIRROR) cargo check --locked --manifest-path tests/fuzz/Cargo.toml
 
 test-release: ## the release tier, or some parts of it: make test-release PARTS="fuzz budget"
-	@scripts/setup.sh python
-	@set -f; scripts/test_release.py $(if $(filter 1,$(SHIPPED)),--shipped) $(PARTS)
+	@$(call accept,PARTS SHIPPED PGO)scripts/setup.sh python
+	@set -f; scripts/test_release.py $(if $(filter-out 0,$(SHIPPED)),--shipped) $(PARTS)
 
 # Passes a variable as an option. The value reaches the script unchanged, whatever characters it has.
 option = $(if $(value $2),'--$1=$(subst ','\'',$(value $2))')
 unexport WHY
 
+# Refuses other variables on the command line, because a mistyped one would start hours of unwanted work.
+given = $(foreach name,$(.VARIABLES),$(if $(findstring command,$(origin $(name))),$(name)))
+accept = $(foreach name,$(filter-out $1 QUORATE_% CARGO_%,$(given)),$(error $@ has no variable $(name); it takes $1))
+
 qualify: ## everything that a release needs, recorded and resumable: make qualify MINUTES=150, or STATUS=1
-	@scripts/setup.sh python
+	@$(call accept,STATUS MINUTES UNITS CANDIDATE AFFECTED EXPLAIN WHY)scripts/setup.sh python
 	@exec scripts/qualify.py $(if $(filter-out 0,$(STATUS)),--status) $(call option,minutes,MINUTES) $(call option,units,UNITS) \
 		$(call option,candidate,CANDIDATE) $(call option,affected,AFFECTED) $(call option,explain,EXPLAIN) $(call option,why,WHY)
 
 check: ## lints and tests of one crate, while you work on it: make check CRATE=query
 	@cd crates/*/$${CRATE:?which crate? make check CRATE=query} && $(CURDIR)/$(IN_MIRROR) \
-		sh -c 'cargo clippy --all-targets -- -D warnings && cargo test'
+		sh -c 'cargo clippy --all-targets -- $(CLIPPY_FLAGS) && cargo test'
 
 style: setup-test fmt-check lint clippy ## format and lints of all languages; CI runs it before make test
 
@@ -115,8 +121,7 @@ bench: rocksdb ## all benchmarks of benches/
 
 budget: ## what a request costs in instructions, allocations and context switches; fails at 2% over budget; PGO=1 measures the binary with PGO
 	@scripts/setup.sh budget
-	@PGO=$(or $(PGO),0) $(IN_MIRROR) scripts/pgo.sh scripts/static.sh
-	@$(IN_MIRROR) bash -c 'QUORATE_BENCH_BIN=$(DIST)/static/quorate.full exec \
+	@PGO=$(or $(PGO),0) $(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/static.sh && QUORATE_BENCH_BIN=$(DIST)/static/quorate.full exec \
 		cargo bench --profile dev --workspace --bench budget'
 
 compare: optimized ## Quorate and Cassandra under the same requests (several hours; Cassandra needs Java 17 and Maven)
@@ -158,7 +163,7 @@ tidy:
 
 clippy:
 	@$(ROCKSDB) debug >/dev/null
-	@$(IN_MIRROR) scripts/progress.sh 'Running clippy' 10 cargo clippy --workspace --all-targets -- -D warnings
+	@$(IN_MIRROR) scripts/progress.sh 'Running clippy' 10 cargo clippy --workspace --all-targets -- $(CLIPPY_FLAGS)
 
 # With the examples, cargo selects the same features as for clippy and reuses its work on the dependencies.
 doc:

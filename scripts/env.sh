@@ -11,8 +11,8 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
 export QUORATE_CACHE=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$QUORATE_CACHE/target}
-# scripts/setup.sh installs Go here if the system's is missing or too old.
-[[ ! -d $QUORATE_CACHE/go/bin ]] || PATH=$QUORATE_CACHE/go/bin:$PATH
+# scripts/setup.sh installs Go here if the system's is missing or too old, possibly during the command.
+[[ :$PATH: == *":$QUORATE_CACHE/go/bin:"* ]] || PATH=$QUORATE_CACHE/go/bin:$PATH
 
 if (($#)); then
     exec "$@"

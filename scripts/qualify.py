@@ -47,7 +47,7 @@ def resolve(revision: str) -> str:
     try:
         return git("rev-parse", "--verify", "--end-of-options", f"{revision}^{{commit}}")
     except UsageError:
-        raise UsageError(f"this clone has no commit '{revision}'; a shallow one needs git fetch --unshallow") from None
+        raise UsageError(f"this clone has no commit '{revision}'; fetch it, with --unshallow if necessary") from None
 
 
 def manifest_of(commit: str) -> Manifest:
@@ -70,7 +70,7 @@ def commit_record(record: Record, subject: str) -> None:
 
 
 def set_candidate(record: Record, revision: str, affected: list[str], reason: str | None) -> None:
-    """Names the commit to qualify. With a reason, the checks that are not affected keep their results."""
+    """Names the commit to qualify. The checks that are not affected keep their results."""
     commit = resolve(revision)
     version = tomllib.loads(git("show", f"{commit}:Cargo.toml"))["workspace"]["package"]["version"]
     if version != VERSION:
@@ -79,9 +79,11 @@ def set_candidate(record: Record, revision: str, affected: list[str], reason: st
         raise UsageError(f"{commit[:8]} is already the candidate")
     manifest = manifest_of(commit)
     kept: list[str] = []
-    if reason and record.candidate:
+    if record.passes and not affected:
+        raise UsageError("say which results no longer count: AFFECTED=all, or a list or AFFECTED=none, with WHY")
+    if record.candidate and affected and affected != ["all"]:
         before = manifest_of(record.candidate.commit).units
-        repeated = manifest.select(affected)
+        repeated = [] if affected == ["none"] else manifest.select(affected)
         kept = [
             unit.name
             for unit in manifest.checks
@@ -91,8 +93,9 @@ def set_candidate(record: Record, revision: str, affected: list[str], reason: st
         ]
     else:
         PROFILE.unlink(missing_ok=True)
+    voided = [unit.name for unit in manifest.checks if unit.name in record.passes and unit.name not in kept]
     record.append(Candidate(commit, [unit.name for unit in manifest.checks], kept, reason))
-    print(f"the candidate for {VERSION} is {commit[:8]}; {len(kept)} results are kept")
+    print(f"the candidate for {VERSION} is {commit[:8]}" + (f"; these run again: {' '.join(voided)}" if voided else ""))
 
 
 class Qualification:
@@ -113,7 +116,14 @@ class Qualification:
 
     def is_present(self, unit: Unit) -> bool:
         """Returns whether a prerequisite need not run. Other checkouts may have replaced a build without a product."""
-        return self.executor.path(unit.product).exists() if unit.product else unit.name in self.completed
+        if not unit.product:
+            return unit.name in self.completed
+        product = self.executor.path(unit.product)
+        # A unit that did not pass may have left half of its product. The profile appears whole, or comes from git.
+        return product.exists() and (product == PROFILE or self.stamp(unit).exists())
+
+    def is_done(self, unit: Unit) -> bool:
+        return unit.name in self.record.passes if unit.is_check else self.is_present(unit)
 
     def stamp(self, unit: Unit) -> Path:
         return self.work / "passed" / unit.name.replace("/", "-")
@@ -121,9 +131,8 @@ class Qualification:
     def missing(self) -> list[Unit]:
         return [unit for unit in self.manifest.checks if unit.name not in self.record.passes]
 
-    @contextmanager
-    def checked_out(self) -> Iterator[None]:
-        """Puts the candidate into the mirror, and keeps the builds of other checkouts waiting."""
+    def check_out(self) -> None:
+        """Prepares the clone and the candidate's folder, and deletes the folders of other candidates."""
         for folder in self.work.parent.glob("*"):
             if folder != self.work:
                 shutil.rmtree(folder)
@@ -133,17 +142,6 @@ class Qualification:
         git("fetch", "--quiet", "--update-shallow", ROOT, self.commit, directory=self.clone)
         git("checkout", "--quiet", "--force", "-B", "candidate", self.commit, directory=self.clone)
         self.restore_clone()
-        command: list[str | Path] = [self.clone / "scripts/mirror.sh", "sh", "-c", "echo && exec cat"]
-        with subprocess.Popen(
-            command, env=self.executor.environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, process_group=0
-        ) as holder:
-            try:
-                if not (holder.stdout and holder.stdout.readline()):
-                    raise UsageError("cannot copy the candidate into the mirror")
-            except KeyboardInterrupt:
-                os.killpg(holder.pid, signal.SIGTERM)
-                raise
-            yield
 
     def restore_clone(self) -> str:
         """Undoes all changes to the candidate's files, and returns their list."""
@@ -158,18 +156,25 @@ class Qualification:
         # A unit that has failed runs again only by name, or when its cause is known.
         blocked = self.record.unexplained - set(patterns)
         has_failed = False
-        with self.checked_out():
-            while True:
-                checks = [unit for unit in self.missing() if unit in selected]
-                unit = self.schedule.next_unit(checks, blocked, (deadline - time.monotonic()) / 60)
+        self.check_out()
+        with self.executor.holding_mirror():
+            while pending := [unit for unit in selected if not self.is_done(unit)]:
+                unit = self.schedule.next_unit(pending, blocked, (deadline - time.monotonic()) / 60)
                 if unit is None:
-                    return not has_failed
+                    if self.schedule.next_unit(pending, blocked, math.inf):
+                        print("stopped: no remaining unit fits within MINUTES")
+                    else:
+                        print("stopped: the remaining units have failed, or need a unit that has")
+                    break
                 verdict = self.run_unit(unit)
                 if verdict == "interrupted":
                     raise KeyboardInterrupt
                 if verdict == "failed":
                     blocked.add(unit.name)
                     has_failed = True
+            else:
+                print("all selected units have passed")
+        return not has_failed
 
     def run_unit(self, unit: Unit) -> str:
         seed = None
@@ -179,13 +184,14 @@ class Qualification:
             seed = failure.seed if failure else secrets.randbits(32)
         path = self.work / "logs" / f"{self.stamp(unit).name}.log"
         print(f"{time.strftime('%H:%M')} {unit.name}: expect {self.schedule.cost(unit)[0]:.0f} min", flush=True)
+        is_repeated_build = not unit.is_check and not unit.product and self.stamp(unit).exists()
+        self.stamp(unit).unlink(missing_ok=True)
         with path.open("w") as log:
             outcome = self.executor.run(unit, seed, log)
         if changes := self.restore_clone():
             outcome.fail(f"the unit changed the candidate's files: {changes}")
-        if outcome.verdict == "passed" and unit.product and not self.is_present(unit):
+        if outcome.verdict == "passed" and unit.product and not self.executor.path(unit.product).exists():
             outcome.fail(f"the unit did not create {unit.product}")
-        is_repeated_build = not unit.is_check and not unit.product and self.stamp(unit).exists()
         if outcome.verdict != "passed" or not is_repeated_build:
             self.record.append(self.result(unit, seed, outcome))
         if outcome.verdict == "passed":
@@ -237,7 +243,8 @@ class Qualification:
         counted = [unit for unit in checks if record.counts(unit.name)]
         earlier = sum(record.passes[unit.name].commit != self.commit for unit in counted)
         print(
-            f"{VERSION} at {self.commit[:8]}: {len(counted)} of {len(checks)} checks have passed"
+            f"{VERSION} at {self.commit[:8]}{'' if record.candidate else ' (no candidate yet)'}: "
+            f"{len(counted)} of {len(checks)} checks have passed"
             + (f", {earlier} of them on earlier candidates" if earlier else "")
             + f"; {record.cpu_seconds / 3600:.1f} CPU hours so far"
         )
@@ -246,12 +253,14 @@ class Qualification:
             print(f"the rest will take about {hours:.1f} hours on two cores, and {cpu_hours:.1f} CPU hours")
         if not record.outstanding():
             print("the candidate is qualified")
-        if git("diff", "--name-only", self.commit, "--", ".", f":!{FOLDER}/{VERSION}.*"):
-            print("this checkout differs from the candidate; to qualify it, commit it and use CANDIDATE=HEAD")
+        if git("diff", "--name-only", self.commit, "--", ".", f":!{FOLDER}/{VERSION}.*", ":!CHANGELOG.md"):
+            print("this checkout differs from the candidate, and the differences are not tested")
 
 
 @contextmanager
 def exclusive() -> Iterator[None]:
+    # Without an identity, the record could not be committed at the end.
+    git("var", "GIT_COMMITTER_IDENT")
     folder = Path(build_environment(ROOT)["QUORATE_CACHE"]) / "qualification"
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / "lock").open("w") as lock:
@@ -264,21 +273,24 @@ def exclusive() -> Iterator[None]:
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    action = parser.add_mutually_exclusive_group()
-    action.add_argument("--status", action="store_true", help="list what is missing and what it will cost")
-    action.add_argument("--candidate", metavar="COMMIT", help="qualify this commit from now on")
-    action.add_argument("--explain", metavar="UNIT", help="record the cause of this unit's failure")
+    parser.add_argument("--status", action="store_true", help="list what is missing and what it will cost")
+    parser.add_argument("--candidate", metavar="COMMIT", help="qualify this commit from now on")
+    parser.add_argument("--explain", metavar="UNIT", help="record the cause of this unit's failure")
     parser.add_argument("--why", help="the cause, or why the other results still count for the new candidate")
     parser.add_argument("--affected", type=str.split, default=[], help="what must run again for the new candidate")
     parser.add_argument("--units", type=str.split, default=[], help="run only these parts, units or globs")
-    parser.add_argument("--minutes", type=float, default=math.inf, help="start no unit that would end later")
+    parser.add_argument("--minutes", default="inf", help="start no unit that would end later")
     arguments = parser.parse_args()
-    arguments.why = arguments.why and arguments.why.strip()
-    if not arguments.minutes > 0:
-        raise UsageError("MINUTES must be a positive number")
+    if not re.fullmatch(r"inf|\d*\.?\d+", arguments.minutes) or float(arguments.minutes) == 0:
+        raise UsageError(f"MINUTES must be a positive number, not '{arguments.minutes}'")
+    arguments.minutes = float(arguments.minutes)
+    if arguments.why is not None and not re.search(r"\w", arguments.why):
+        raise UsageError("WHY must give the reason in words")
+    if sum(map(bool, (arguments.status, arguments.candidate, arguments.explain))) > 1:
+        raise UsageError("use only one of STATUS, CANDIDATE and EXPLAIN")
     if arguments.affected and not arguments.candidate:
         raise UsageError("AFFECTED needs CANDIDATE")
-    if (arguments.explain or arguments.affected) and not arguments.why:
+    if (arguments.explain or arguments.affected not in ([], ["all"])) and not arguments.why:
         raise UsageError("EXPLAIN and AFFECTED need WHY")
     if arguments.why and not (arguments.explain or arguments.candidate):
         raise UsageError("WHY needs EXPLAIN or CANDIDATE")
@@ -320,8 +332,8 @@ def main() -> int:
             commit_record(record, f"name a candidate for {VERSION}")
         elif arguments.explain:
             if arguments.explain not in record.unexplained:
-                waiting = " ".join(sorted(record.unexplained)) or "none"
-                raise UsageError(f"'{arguments.explain}' has no failure without a cause; these units have: {waiting}")
+                waiting = ", ".join(sorted(record.unexplained))
+                raise UsageError(f"EXPLAIN takes one of: {waiting}" if waiting else "there is no failure to explain")
             record.append(Cause(arguments.explain, arguments.why))
             commit_record(record, f"explain a failure of {arguments.explain}"[:56])
         elif not run_units(record, arguments.units, deadline):

@@ -248,6 +248,8 @@ class Runner:
         passed, failed = sum(int(count[0]) for count in counts), sum(int(count[1]) for count in counts)
         if succeeded and (ran := re.search(r"^Ran (\d+) tests in ", output, re.MULTILINE)) and not counts:
             passed = int(ran[1])
+            # The tests of scripts need no privileges, and so have no reason to skip.
+            succeeded = "skipped=" not in output
         if not succeeded or job.expected_tests not in (None, passed):
             failed = max(failed, 1)
         skipped = re.findall(r"SKIPPED (.*)", output)[:passed]

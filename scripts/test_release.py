@@ -45,15 +45,13 @@ def main() -> int:
         if other_server and unit.binary == BINARIES[DEVELOPMENT_SERVER]:
             unit = replace(unit, binary=os.path.abspath(other_server).replace("$", "$$"))
         outcome = executor.run(unit, seed)
-        if outcome.verdict == "interrupted":
-            raise KeyboardInterrupt
         verdicts[unit.name] = outcome.verdict
         times = f"{outcome.wall_seconds:5.0f} s {outcome.cpu_seconds:5.0f} CPU s"
         summary.append(
-            f"{outcome.verdict:7} {times}  {unit.name}" + (f": {outcome.problem}" if outcome.problem else "")
+            f"{outcome.verdict:11} {times}  {unit.name}" + (f": {outcome.problem}" if outcome.problem else "")
         )
 
-    for check in checks:
+    def run_with_prerequisites(check: Unit) -> None:
         # A product may be from other sources, so every build runs once.
         for unit in [*manifest.prerequisites([check], lambda unit: verdicts.get(unit.name) == "passed"), check]:
             if unit.name not in verdicts:
@@ -61,7 +59,12 @@ def main() -> int:
             if verdicts[unit.name] != "passed":
                 break
         if check.name not in verdicts:
-            summary.append(f"not run {'':19}  {check.name}")
+            summary.append(f"not run {'':23}  {check.name}")
+
+    with executor.holding_mirror():
+        for check in checks:
+            if "interrupted" not in verdicts.values():
+                run_with_prerequisites(check)
     passed = sum(verdicts.get(check.name) == "passed" for check in checks)
     print("", *summary, f"units: {passed} passed, {len(checks) - passed} failed", sep="\n")
     return 0 if passed == len(checks) else 1

@@ -8,14 +8,14 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from string import Template
 from typing import IO, Literal
 
-from .units import UNIT_MINUTES_MAX, Unit
+from .units import UNIT_MINUTES_MAX, Unit, UsageError
 
 # A unit that takes longer is considered hung. The margin is for slower machines.
 HUNG_MINUTES = 3 * UNIT_MINUTES_MAX
@@ -69,6 +69,21 @@ class Executor:
     def path(self, text: str) -> Path:
         """Expands the variables in a path of the manifest."""
         return Path(Template(text).substitute(self.environment))
+
+    @contextmanager
+    def holding_mirror(self) -> Iterator[None]:
+        """Keeps other checkouts from building between two units."""
+        command: list[str | Path] = [self.checkout / "scripts/mirror.sh", "sh", "-c", "echo && exec cat"]
+        with subprocess.Popen(
+            command, env=self.environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, process_group=0
+        ) as holder:
+            try:
+                if not (holder.stdout and holder.stdout.readline()):
+                    raise UsageError(f"cannot copy {self.checkout} into the mirror")
+            except KeyboardInterrupt:
+                os.killpg(holder.pid, signal.SIGTERM)
+                raise
+            yield
 
     def run(self, unit: Unit, seed: int | None, log: IO[str] | None = None) -> Outcome:
         """Runs a unit, and writes its output to `log`, or else to standard output."""

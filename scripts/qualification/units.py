@@ -49,8 +49,10 @@ class Manifest:
         server = SHIPPED_SERVER if shipped else DEVELOPMENT_SERVER
         self.units: dict[str, Unit] = {}
         for name, fields in tomllib.loads(text).items():
+            if (command := fields.get("run")) is None:
+                raise UsageError(f"{MANIFEST}: {name} has no field 'run'")
             for value in fields.pop("each", [""]):
-                self._add(name.replace("{}", value), fields | {"run": fields["run"].replace("{}", value)}, server)
+                self._add(name.replace("{}", value), fields | {"run": command.replace("{}", value)}, server)
 
     def _add(self, name: str, fields: dict[str, Any], server: str) -> None:
         listed = fields.pop("needs", [])
@@ -70,13 +72,16 @@ class Manifest:
         return [unit for unit in self.units.values() if unit.is_check]
 
     def select(self, patterns: Iterable[str]) -> list[Unit]:
-        """Returns the checks that the patterns name: a part, a unit, or a glob of units."""
+        """Returns the units that the patterns name: a part, a unit, or a glob. A build needs its full name."""
         selected: dict[str, Unit] = {}
         for pattern in patterns:
             matches = [unit for unit in self.checks if unit.part == pattern or fnmatchcase(unit.name, pattern)]
+            if pattern in self.units:
+                matches.append(self.units[pattern])
             if not matches:
-                parts = " ".join(dict.fromkeys(unit.part for unit in self.checks))
-                raise UsageError(f"no part or unit matches '{pattern}'; the parts are: {parts}")
+                siblings = [unit.name for unit in self.units.values() if unit.part == pattern.split("/")[0]]
+                names = " ".join(siblings or dict.fromkeys(unit.part for unit in self.checks))
+                raise UsageError(f"no part or unit matches '{pattern}'; choose from: {names}")
             selected |= {unit.name: unit for unit in matches}
         return list(selected.values())
 

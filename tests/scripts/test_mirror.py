@@ -39,9 +39,35 @@ class Mirror(ToyProject):
 
     def test_edit_in_the_checkout_wins_over_the_command(self):
         self.write("file", "old\n")
-        output = self.in_mirror('echo command >file; echo editor >"$OUTSIDE/checkout/file"', status=1)
-        self.assertIn("the checkout has changed too", output)
-        self.assertEqual(self.in_mirror("cat file"), "editor\n")
+        output = self.in_mirror('echo command | tee file >other; echo editor >"$OUTSIDE/checkout/file"', status=1)
+        self.assertIn("file has changed in the checkout too", output)
+        kept = self.in_mirror('cat file other "$QUORATE_CACHE/tree.state/conflicts/file"')
+        self.assertEqual(kept.split(), ["editor", "command", "command"])
+
+    def test_second_command_sees_edits_and_keeps_the_output_of_the_first(self):
+        first = self.start(
+            "scripts/mirror.sh", "bash", "-c", "echo >>Makefile; echo started; read -r; echo end >>Makefile"
+        )
+        self.assertEqual(first.stdout.readline(), "started\n")
+        self.write("file", "new")
+        self.assertEqual(self.in_mirror("cat file"), "new")
+        self.assertEqual((first.communicate("\n")[0], first.returncode), ("", 0))
+        self.assertTrue((self.checkout / "Makefile").read_text().endswith("\n\nend\n"))
+
+    def test_tracked_files_are_mirrored_although_a_pattern_ignores_them(self):
+        self.write("ignored", "a")
+        self.write("fixture.gz", "b")
+        self.run_command("git", "add", "--force", "ignored", "fixture.gz")
+        (self.folder / ".config/git").mkdir(parents=True)
+        (self.folder / ".config/git/ignore").write_text("*.gz\n")
+        self.assertEqual(self.in_mirror("cat ignored fixture.gz"), "ab")
+
+    def test_old_contents_are_not_kept(self):
+        counts = set()
+        for content in "abc":
+            self.write("file", content)
+            counts.add(self.in_mirror('find "$QUORATE_CACHE/tree.state/git/objects" -type f | wc -l'))
+        self.assertEqual(len(counts), 1)
 
     def test_other_checkout_waits_but_the_same_does_not(self):
         self.write("file", "first\n")

@@ -88,7 +88,8 @@ class Qualification(ToyProject):
         failure, _, success = self.events()
         self.assertEqual(failure["output"], [f"seed {success['seed']} in $QUORATE_CACHE/tree"])
 
-        self.assertIn("need WHY", self.qualify("EXPLAIN=flaky", "WHY= ", status=2))
+        self.assertIn("need WHY", self.qualify("EXPLAIN=flaky", status=2))
+        self.assertIn("in words", self.qualify("EXPLAIN=flaky", "WHY=...", status=2))
         cause = 'it\'s `a` $(error b) $HOME "c", d'
         self.qualify("EXPLAIN=flaky", f"WHY={cause}")
         self.assertEqual(self.events("cause")[0]["text"], cause)
@@ -113,6 +114,21 @@ class Qualification(ToyProject):
         self.qualify(status=2)
         self.assertEqual(self.verdicts(), [("free", "passed"), ("build/broken", "failed")])
 
+    def test_product_of_a_failed_build_is_built_again(self):
+        build = {"run": f'touch "$OUTSIDE/product"; {FAILS_UNTIL_FIXED}', "product": "$OUTSIDE/product"}
+        self.define(**{'"build/half"': build, "check": {"needs": ["build/half"]}})
+        self.qualify(status=2)
+        (self.folder / "fixed").touch()
+        self.qualify("EXPLAIN=build/half", "WHY=it was broken")
+        self.qualify()
+        self.assertEqual(self.verdicts(), [("build/half", "failed"), ("build/half", "passed"), ("check", "passed")])
+
+    def test_named_build_creates_the_files_to_publish(self):
+        commit = self.define(check={})
+        self.qualify("UNITS=build/shipped")
+        self.assertEqual(self.verdicts(), [("build/shipped", "passed")])
+        self.assertTrue((self.folder / f"cache/qualification/work/{commit[:8]}/dist/quorate").exists())
+
     def test_fix_repeats_the_affected_units_and_keeps_the_others(self):
         units = {"fast": {"every_candidate": True}, "affected": {}, "edited": {}, "kept": {"needs": ["server"]}}
         self.define(**units)
@@ -123,7 +139,8 @@ class Qualification(ToyProject):
         self.assertEqual([unit for unit, _ in self.verdicts()[5:]], ["fast", "affected", "edited"])
         self.assertEqual(self.events("candidate")[1]["kept"], ["kept"])
 
-        self.qualify("CANDIDATE=HEAD")
+        self.assertIn("say which results", self.qualify("CANDIDATE=HEAD", "WHY=a fix", status=2))
+        self.qualify("CANDIDATE=HEAD", "AFFECTED=all")
         self.assertIn("0 of 4 checks", self.qualify("STATUS=1"))
         self.assertEqual(self.run_command("git", "ls-files", "*.zst"), "")
 
@@ -151,7 +168,8 @@ class Qualification(ToyProject):
         self.define(check={})
         for setting, message in {
             "UNITS=typo": "no part or unit matches 'typo'",
-            "MINUTES=soon": "invalid float value",
+            "MINUTES=soon": "positive",
+            "STATU=1": "no variable STATU",
             "MINUTES=0": "positive",
             "CANDIDATE=nowhere": "no commit 'nowhere'",
             "WHY=because": "needs EXPLAIN or CANDIDATE",
