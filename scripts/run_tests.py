@@ -334,7 +334,7 @@ def main() -> int:
     selection = Selection(arguments.part or [FAST_TIER], arguments.filters, arguments.only, arguments.exclude)
     programs, binaries = build("test-programs")
     server = binaries["quorate"]
-    programs += [program for program in build("test-libraries")[0] if program not in programs]
+    programs += [program for program in build("test-libraries")[0] if program.name == "quorate_sim"]
     if selection.may_have_simulator(programs):
         programs += build("test-simulator")[0]
     jobs = plan(programs, selection)
