@@ -74,7 +74,7 @@ endurance: build setup-test ## ten minutes of load on three nodes of 512 MiB eac
 
 # tidy is not a prerequisite because it also runs as a test.
 test: test-programs simulator ## the fast tier of the tests; run it for every change. CI adds WITH=stress
-	@scripts/run_tests.py --part fast $(addprefix --part ,$(WITH))
+	@scripts/run_tests.py --part fast $(addprefix --part ,$(WITH)) $(addprefix --only ,$(ONLY)) $(addprefix --exclude ,$(EXCLUDE))
 
 test-programs: setup-test
 	@$(ROCKSDB) debug >/dev/null

@@ -85,8 +85,8 @@ class Selection:
         return name not in self.excluded and (not self.only or name in self.only)
 
     @property
-    def has_whole_fast_tier(self) -> bool:
-        return FAST_TIER in self.parts and not (self.filters or self.only or self.excluded)
+    def has_tests_outside_programs(self) -> bool:
+        return FAST_TIER in self.parts and not (self.filters or self.only)
 
     def may_have_simulator(self, programs: list[Program]) -> bool:
         """Returns False if no test of the simulator is selected, given the other programs."""
@@ -198,7 +198,7 @@ def plan(programs: list[Program], selection: Selection) -> list[Job]:
             jobs.append(job(program, program.name, Group.IN_PROCESS, in_process))
     if unused or not jobs:
         sys.exit(f"no test in the parts {selection.parts} matches {sorted(unused) or selection.only}")
-    if selection.has_whole_fast_tier:
+    if selection.has_tests_outside_programs:
         for name, command in {
             "doc tests": ["cargo", "test-programs", "--doc", "--no-fail-fast"],
             "tests of scripts": [sys.executable, "-B", "-m", "unittest", "discover", "-s", "tests/scripts"],
@@ -359,8 +359,8 @@ def main() -> int:
         seconds = json.loads(times_file.read_text())
     jobs.sort(key=lambda job: -seconds.get(job.name, JOB_SECONDS_MAX))
 
-    if selection.has_whole_fast_tier:
-        print("== Running the tests: expect 10 to 20 minutes on two cores, and less on more", flush=True)
+    if selection.has_tests_outside_programs:
+        print("== Running the tests: expect 10 to 30 minutes on two cores, and less on more", flush=True)
     runner = Runner(len(jobs))
     runner.run_groups(jobs, {Group.IN_PROCESS: 1, Group.CLUSTER: CLUSTERS_AT_ONCE})
     runner.run_groups(jobs, {Group.REAL_TIME: 1})
