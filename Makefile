@@ -7,7 +7,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo dev tour server test test-programs simulator other-targets test-release qualify check build optimized install package image kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
+.PHONY: help demo dev tour server test test-programs test-optimized other-targets test-release qualify check build optimized install package image kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
 IN_MIRROR := scripts/mirror.sh
@@ -73,7 +73,7 @@ endurance: build setup-test ## ten minutes of load on three nodes of 512 MiB eac
 		cargo test --workspace --test limits three_nodes_of_512 -- --include-ignored --nocapture'
 
 # tidy is not a prerequisite because it also runs as a test.
-test: test-programs simulator ## the fast tier of the tests; run it for every change. CI adds WITH=stress
+test: test-programs test-optimized ## the fast tier of the tests; run it for every change. CI adds WITH=stress
 	@scripts/run_tests.py --part fast $(addprefix --part ,$(WITH)) $(addprefix --only ,$(ONLY)) $(addprefix --exclude ,$(EXCLUDE))
 
 test-programs: setup-test
@@ -81,8 +81,8 @@ test-programs: setup-test
 	@$(IN_MIRROR) scripts/progress.sh 'Compiling the server and the tests' 15 cargo test-programs --no-run
 	@$(IN_MIRROR) cargo test-libraries --no-run --quiet
 
-simulator: setup-test
-	@$(IN_MIRROR) scripts/progress.sh 'Compiling the simulator' 7 cargo test-simulator --no-run
+test-optimized: setup-test
+	@$(IN_MIRROR) scripts/progress.sh 'Optimizing the simulator and the server' 14 cargo test-optimized --no-run
 
 # No test runs the benchmarks or the fuzz targets, but they must keep compiling.
 other-targets: setup

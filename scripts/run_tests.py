@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Builds the tests of the workspace and runs them.
 
-Tests run in three groups. The first two run at the same time:
+Tests run in four groups. The first two run at the same time, and then the other two:
 
   in-process  the test programs of crates/ and benches/, the doc tests and the tests of scripts, one at a time
   cluster     the tests in tests/, which start real nodes, each in a process of its own
-  real time   tests that limit how long something takes, one at a time after all others
+  real time   tests that limit how long something takes, one at a time
+  simulator   tests that run in virtual time, at a lower priority
 
 A test that is marked #[ignore = "release tier: PART"] runs only with --part PART. A failed test is
 never run again. Everything is built and run in the mirror (scripts/mirror.sh).
@@ -51,8 +52,11 @@ REAL_TIME_SUITE = "untrusted"
 SIMULATOR_SUITE = "seeds"
 # That program has a build of its own, and tests in only these parts.
 SIMULATOR_PARTS = {FAST_TIER, "stress", "process"}
+# With a higher value, other load on the machine would starve the simulator.
+SIMULATOR_NICENESS = 5
+PROCESSORS = len(os.sched_getaffinity(0))
 # Clusters mostly wait, so more of them than there are processors can run at once.
-CLUSTERS_AT_ONCE = min(len(os.sched_getaffinity(0)) + 1, 8)
+CLUSTERS_AT_ONCE = min(PROCESSORS + 1, 8)
 # A job that takes longer is considered hung. Some tests first compile a tool or an old release.
 JOB_SECONDS_MAX = 30 * 60
 
@@ -61,6 +65,7 @@ class Group(Enum):
     IN_PROCESS = "in-process"
     CLUSTER = "cluster"
     REAL_TIME = "real time"
+    SIMULATOR = "simulator"
 
 
 @dataclass(frozen=True)
@@ -136,6 +141,13 @@ def build(alias: str) -> tuple[list[Program], dict[str, Path]]:
     return sorted(programs, key=lambda program: program.name), binaries
 
 
+def replace_file(source: Path, destination: Path) -> None:
+    """Copies a program over one that may be running."""
+    destination.parent.mkdir(parents=True, exist_ok=True)
+    destination.unlink(missing_ok=True)
+    shutil.copy(source, destination)
+
+
 def list_tests(program: Program) -> dict[str, str]:
     """Returns each test of a program with its part."""
 
@@ -166,6 +178,8 @@ def group_of(program: Program, test: str) -> Group:
     starts_nodes = program.package == ROOT / "tests"
     if "real_time" in test.split("::") or (starts_nodes and program.name == REAL_TIME_SUITE):
         return Group.REAL_TIME
+    if program.name == SIMULATOR_SUITE:
+        return Group.SIMULATOR
     return Group.CLUSTER if starts_nodes else Group.IN_PROCESS
 
 
@@ -173,7 +187,9 @@ def plan(programs: list[Program], selection: Selection) -> list[Job]:
     """Returns the jobs for the selected tests."""
 
     def job(program: Program, name: str, group: Group, tests: list[str]) -> Job:
-        return Job(name, group, [program.path, "--include-ignored", "--exact", *tests], program.package, len(tests))
+        launcher = ["nice", "-n", str(SIMULATOR_NICENESS)] if group == Group.SIMULATOR else []
+        command = [*launcher, program.path, "--include-ignored", "--exact", *tests]
+        return Job(name, group, command, program.package, len(tests))
 
     if unknown := {*selection.only, *selection.excluded} - {program.name for program in programs} - {SIMULATOR_SUITE}:
         sys.exit(f"there is no test program named {sorted(unknown)}")
@@ -190,7 +206,7 @@ def plan(programs: list[Program], selection: Selection) -> list[Job]:
             if test_part not in selection.parts or (filters and not matching):
                 continue
             unused -= matching
-            if (group := group_of(program, test)) == Group.IN_PROCESS and program.name != SIMULATOR_SUITE:
+            if (group := group_of(program, test)) == Group.IN_PROCESS:
                 in_process.append(test)
             else:
                 jobs.append(job(program, name, group, [test]))
@@ -332,8 +348,16 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     selection = Selection(arguments.part or [FAST_TIER], arguments.filters, arguments.only, arguments.exclude)
+    # Another build may replace the server in the shared target directory while the tests run.
+    under_test = ROOT / "target/under-test/quorate"
+    # Optimizing the server takes longer than a few tests would gain.
+    optimizes_server = FAST_TIER in selection.parts and not (selection.filters or binary or arguments.list)
+    if optimizes_server:
+        replace_file(build("test-optimized")[1]["quorate"], under_test)
     programs, binaries = build("test-programs")
     server = binaries["quorate"]
+    if not (optimizes_server or arguments.list):
+        replace_file(server, under_test)
     programs += [program for program in build("test-libraries")[0] if program.name == "quorate_sim"]
     if selection.may_have_simulator(programs):
         programs += build("test-simulator")[0]
@@ -342,11 +366,6 @@ def main() -> int:
         print(*(f"{job.group.value:11} {job.name}" for job in jobs), sep="\n")
         return 0
 
-    # Another build may replace the server in the shared target directory while the tests run.
-    under_test = ROOT / "target/under-test/quorate"
-    under_test.parent.mkdir(parents=True, exist_ok=True)
-    under_test.unlink(missing_ok=True)
-    shutil.copy(server, under_test)
     if os.environ.setdefault("QUORATE_BIN", str(under_test)) != str(under_test):
         print(f"QUORATE_BIN is set: test nodes run {os.environ['QUORATE_BIN']} instead of this build", flush=True)
     os.environ["PROPTEST_RNG_SEED"] = os.environ.setdefault("QUORATE_SEED", "0")
@@ -363,7 +382,7 @@ def main() -> int:
         print("== Running the tests: expect 10 to 30 minutes on two cores, and less on more", flush=True)
     runner = Runner(len(jobs))
     runner.run_groups(jobs, {Group.IN_PROCESS: 1, Group.CLUSTER: CLUSTERS_AT_ONCE})
-    runner.run_groups(jobs, {Group.REAL_TIME: 1})
+    runner.run_groups(jobs, {Group.REAL_TIME: 1, Group.SIMULATOR: min(PROCESSORS, 8)})
     outcomes = runner.outcomes
     times_file.write_text(json.dumps(seconds | {outcome.job.name: round(outcome.seconds, 1) for outcome in outcomes}))
     return 0 if report(outcomes, arguments.no_skips or os.environ.get("CI") == "true") else 1
