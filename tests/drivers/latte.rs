@@ -10,6 +10,8 @@ use std::process::Command;
 
 /// The parameter that sets the number of rows.
 const ROWS: &str = "rows=5000";
+/// The number of requests in each workload.
+const REQUESTS: u64 = 2_000;
 
 /// Returns the path of latte, compiling it on the first run.
 fn program() -> anyhow::Result<PathBuf> {
@@ -29,8 +31,9 @@ fn run_workloads(nodes: u8) -> anyhow::Result<()> {
         let folder = tempfile::TempDir::new()?;
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../benches/latte/points.rn");
         let replicas = format!("replicas={nodes}");
+        let cycles = REQUESTS.to_string();
         let workload = |function: &'static str| {
-            ["run", "-q", "-d", "2s", "-o", function, "-f", function].to_vec()
+            ["run", "-q", "-d", &cycles, "-o", function, "-f", function].to_vec()
         };
         for arguments in [
             vec!["schema", "-P", &replicas],
@@ -56,7 +59,7 @@ fn run_workloads(nodes: u8) -> anyhow::Result<()> {
                 "{function}: {result}"
             );
             let requests = number("request_count").unwrap_or(0);
-            ensure!(requests > 100, "{function}: {requests} requests");
+            ensure!(requests == REQUESTS, "{function}: {requests} requests");
             // Every read finds its row.
             let rows = number("row_count").unwrap_or(0);
             let expected = match function {

@@ -5,7 +5,7 @@
 
 use crate::clients::{NATIVE_PORT, host, wait_for_native_port};
 use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
-use crate::steady::{SCHEMA, SteadyWorkload, until_used};
+use crate::steady::{SCHEMA, SteadyWorkload, until_used, until_used_again};
 use crate::{go, java, native_python, node};
 use anyhow::{Context, ensure};
 use quorate_tests::{Cluster, Setup};
@@ -15,9 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
-
-/// The time for which requests continue after a step, so that every driver encounters its effects.
-const OBSERVATION_TIME: Duration = Duration::from_secs(1);
 
 /// Runs the same workload as the external programs, with ScyllaDB's driver and its default policies.
 async fn steady_in_rust(contact: String, ends: Arc<AtomicBool>) -> anyhow::Result<()> {
@@ -56,18 +53,18 @@ async fn operate(
     let drivers = all.len() + 1;
     until_all_are_used(cluster, drivers).await?;
     restart_all(cluster).await?;
-    none_has_failed(all, "while all were restarted").await?;
+    none_has_failed(cluster, all, "while all were restarted").await?;
 
     until_all_are_used(cluster, drivers).await?;
     cluster.admin(3, &["drain"]).await?;
-    none_has_failed(all, "while a node was drained").await?;
+    none_has_failed(cluster, all, "while a node was drained").await?;
     cluster.stop(3).await?;
     cluster.start(3)?;
     cluster.wait_until_ready().await?;
 
     // Node 1 is the drivers' only contact point.
     cluster.stop(1).await?;
-    none_has_failed(all, "while a node got SIGTERM").await
+    none_has_failed(cluster, all, "while a node got SIGTERM").await
 }
 
 async fn until_all_are_used(cluster: &Cluster, drivers: usize) -> anyhow::Result<()> {
@@ -90,16 +87,20 @@ async fn restart_all(cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.wait_until_ready().await
 }
 
+/// Waits until each driver has sent further requests, so that it has met the effects of the last step.
 async fn none_has_failed(
+    cluster: &Cluster,
     all: &mut [(&'static str, SteadyWorkload)],
     when: &str,
 ) -> anyhow::Result<()> {
-    sleep(OBSERVATION_TIME).await;
+    // Node 2 serves clients after every step.
+    let continued = until_used_again(cluster, 2, all.len() + 1).await;
+    // A driver that has failed is the better explanation.
     for (driver, steady) in all {
         let asked = steady.ask(when).await;
         asked.with_context(|| format!("{driver}, {when}"))?;
     }
-    Ok(())
+    continued
 }
 
 /// Every request must succeed within the default timeouts of the nodes and of the drivers.

@@ -2,10 +2,11 @@
 //! a request fails.
 
 use crate::ordinary_role::LOGIN;
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use quorate_client::proto::Consistency;
+use quorate_client::proto::value::Kind;
 use quorate_tests::{Cluster, until};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
@@ -81,6 +82,41 @@ pub(crate) async fn until_used(
     until("all use the node", Duration::from_mins(1), async || {
         let rows = node.read_all_pages(busy, Consistency::One, 100).await?;
         let names: BTreeSet<String> = rows.iter().map(|row| format!("{row:?}")).collect();
+        ensure!(names.len() == drivers, "{names:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Waits until `drivers` different drivers have each sent 50 further requests to a node.
+pub(crate) async fn until_used_again(
+    cluster: &Cluster,
+    number: u8,
+    drivers: usize,
+) -> anyhow::Result<()> {
+    let select = "SELECT driver_name, port, request_count FROM system_views.clients WHERE protocol_version > 2 ALLOW FILTERING";
+    let node = cluster.direct(number)?;
+    let requests_by_connection = async || {
+        let mut requests = BTreeMap::new();
+        for row in node.read_all_pages(select, Consistency::One, 100).await? {
+            let [driver, port, count] = row.as_slice() else {
+                bail!("unexpected row {row:?}");
+            };
+            let Some(Kind::Integer(count)) = count.kind else {
+                bail!("unexpected count {count:?}");
+            };
+            requests.insert((format!("{driver:?}"), format!("{port:?}")), count);
+        }
+        Ok(requests)
+    };
+    let before = requests_by_connection().await?;
+    until("all use it again", Duration::from_mins(1), async || {
+        let now = requests_by_connection().await?;
+        let names: BTreeSet<_> = now
+            .iter()
+            .filter(|&(connection, count)| *count > before.get(connection).unwrap_or(&0) + 50)
+            .map(|((name, _), _)| name)
+            .collect();
         ensure!(names.len() == drivers, "{names:?}");
         Ok(())
     })

@@ -80,9 +80,10 @@ async fn run_scenarios(
     while let Some(line) = tokio::time::timeout(TIMEOUT, lines.next_line()).await?? {
         eprintln!("{line}");
         match line.as_str() {
-            "! restart the source" => source.restart()?,
-            "! kill and restart a target node" => {
-                target.kill(1)?;
+            "! stop the source" => source.stop()?,
+            "! start the source" => source.start()?,
+            "! stop a target node" => target.kill(1)?,
+            "! start a target node" => {
                 target.start(1)?;
                 target.wait_until_ready().await?;
             }

@@ -8,6 +8,7 @@ directory `backup` below the working directory.
 
 import json
 import os
+import signal
 import ssl
 import subprocess
 import sys
@@ -25,6 +26,7 @@ RANDOM = Random(int(os.environ.get("QUORATE_SEED", "0")))
 OK, FAILED, FINDINGS = 0, 1, 3
 UNAUTHORIZED = 0x2100
 WAIT_SECONDS = 480
+STEP_SECONDS = 0.5
 
 
 def connect(host, login=None):
@@ -79,14 +81,26 @@ class Import(subprocess.Popen):
 
     def finish(self, *codes):
         """Waits for one of these exit codes, and returns the report."""
+        self.send_signal(signal.SIGCONT)
         self.wait()
         with open("report.json") as report:
             assert self.returncode in codes, f"exit code {self.returncode}: {report.read()}"
             return json.load(report)
 
+    def step(self):
+        """Lets the importer run briefly, and then pauses it. Its --rate bounds how much one step copies."""
+        self.send_signal(signal.SIGCONT)
+        time.sleep(STEP_SECONDS)
+        self.send_signal(signal.SIGSTOP)
+
     def run_until(self, condition):
-        """Waits for a condition, and checks that the importer is still running then."""
-        until(lambda: self.poll() is not None or condition())
+        """Steps until a condition holds. The importer stays paused, however long the caller then takes."""
+
+        def has_arrived():
+            self.step()
+            return self.poll() is not None or condition()
+
+        until(has_arrived)
         assert self.poll() is None, f"the importer ended early: {self.finish(OK)}"
 
 
@@ -237,8 +251,8 @@ def schema_change_stops_the_import():
     check_equal(source, target, "altered.cells")
 
 
-def import_with_faults(table, rows, share_copied, faults):
-    """Kills the importer after a fifth of a table, resumes it, and injects a fault after each further fifth."""
+def import_with_faults(table, rows, share_copied, servers):
+    """Kills the importer after a fifth of a table, resumes it, and restarts a server after each further fifth."""
     arguments = [table.split(".")[0], "--rate=4MB", "--no-verify"]
 
     def wait_for_fifth(importer, fifth):
@@ -248,9 +262,12 @@ def import_with_faults(table, rows, share_copied, faults):
     with Import(*arguments) as importer:
         wait_for_fifth(importer, 1)
     with Import(*arguments) as importer:
-        for fifth, fault in enumerate(faults, 2):
+        for fifth, server in enumerate(servers, 2):
             wait_for_fifth(importer, fifth)
-            control(fault)
+            control(f"stop {server}")
+            importer.step()
+            importer.step()
+            control(f"start {server}")
         copy = importer.finish(OK)["copy"]
     assert 0 < copy["earlier_rows"] == rows - copy["rows"] < rows, copy
     check_identical(connect(SOURCE), connect(TARGET), table, rows)
@@ -262,8 +279,7 @@ def partition_of_a_million_rows_survives_faults():
         return len(target.query(f"SELECT c FROM large.wide WHERE k = 0 AND c IN ({marks})")[1]) / 20
 
     data.fill_wide(create_keyspace("large"))
-    faults = ["kill and restart a target node", "restart the source"]
-    import_with_faults("large.wide", data.WIDE_ROWS, share_copied, faults)
+    import_with_faults("large.wide", data.WIDE_ROWS, share_copied, ["a target node", "the source"])
 
 
 def flights_survive_faults():
@@ -272,7 +288,7 @@ def flights_survive_faults():
         return len(target.query(f"SELECT DISTINCT origin, month, day FROM nyc.flights WHERE {days}")[1]) / 50
 
     data.fill_flights(create_keyspace("nyc"))
-    import_with_faults("nyc.flights", data.FLIGHTS, share_copied, ["kill and restart a target node"])
+    import_with_faults("nyc.flights", data.FLIGHTS, share_copied, ["a target node"])
 
 
 if __name__ == "__main__":

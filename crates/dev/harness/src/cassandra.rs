@@ -233,10 +233,15 @@ impl Node {
         Ok(self.spawned_at.elapsed())
     }
 
-    /// Stops the node with SIGTERM, starts it with the same data, and waits until it accepts connections.
-    pub fn restart(&mut self) -> anyhow::Result<()> {
+    /// Stops the node with SIGTERM, and waits until it has exited.
+    pub fn stop(&mut self) -> anyhow::Result<()> {
         crate::signal(self.id(), "TERM")?;
         self.process.wait()?;
+        Ok(())
+    }
+
+    /// Starts the node again after [`Self::stop`], with the same data, and waits until it accepts connections.
+    pub fn start(&mut self) -> anyhow::Result<()> {
         self.spawned_at = Instant::now();
         self.process = self.command.spawn()?;
         self.wait_until_listening().map(drop)
