@@ -20,22 +20,55 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 const CHUNK_BYTES: usize = 16 << 10;
 /// The number of chunks that a connection holds before it applies backpressure.
 const CHUNKS_MAX: usize = 16_384;
+/// The number of bytes at the start of a data connection within which the caller states its address.
+const GREETING_BYTES: usize = 128;
 
 /// The adjustable delay of a [`DelayProxy`].
 #[derive(Debug, Clone, Default)]
-pub struct Delay(watch::Sender<Duration>);
+pub struct Delay(watch::Sender<DelayRule>);
+
+#[derive(Debug, Default)]
+struct DelayRule {
+    delay: Duration,
+    /// The internode address of the only node whose data connections are delayed, or `None` for all connections.
+    caller: Option<String>,
+}
+
+impl DelayRule {
+    /// Returns the delay of a connection that began with these bytes.
+    fn delay_of(&self, greeting: &[u8]) -> Duration {
+        let applies = self.caller.as_ref().is_none_or(|caller| {
+            let mut windows = greeting.windows(caller.len());
+            greeting.first() == Some(&DATA_CONNECTION)
+                && windows.any(|window| window == caller.as_bytes())
+        });
+        if applies { self.delay } else { Duration::ZERO }
+    }
+}
 
 impl Delay {
     /// Sets the delay, also for the bytes that the proxy already holds.
     pub fn set(&self, delay: Duration) {
-        self.0.send_replace(delay);
+        self.0.send_replace(DelayRule {
+            delay,
+            caller: None,
+        });
+    }
+
+    /// Like [`Self::set`], but delays only the reads, writes and LWT messages of the node with the internode address
+    /// `caller`. This needs connections without TLS.
+    pub fn set_for_caller(&self, caller: String, delay: Duration) {
+        self.0.send_replace(DelayRule {
+            delay,
+            caller: Some(caller),
+        });
     }
 
     /// Waits until bytes that were received at `arrived` are due.
-    async fn elapse(&self, arrived: Instant) {
+    async fn elapse(&self, arrived: Instant, greeting: &[u8]) {
         let mut changes = self.0.subscribe();
         loop {
-            let due = arrived + *changes.borrow_and_update();
+            let due = arrived + changes.borrow_and_update().delay_of(greeting);
             if due <= Instant::now() || timeout_at(due, changes.changed()).await.is_err() {
                 return;
             }
@@ -196,8 +229,10 @@ async fn deliver(
     mut to_node: OwnedWriteHalf,
     delay: Delay,
 ) -> io::Result<()> {
+    let mut greeting = Vec::new();
     while let Some((arrived, bytes)) = due.recv().await {
-        delay.elapse(arrived).await;
+        greeting.extend(bytes.iter().take(GREETING_BYTES - greeting.len()));
+        delay.elapse(arrived, &greeting).await;
         to_node.write_all(&bytes).await?;
     }
     Ok(())
@@ -216,6 +251,17 @@ mod tests {
             let (mut input, mut output) = stream.into_split();
             tokio::spawn(async move { tokio::io::copy(&mut input, &mut output).await });
         }
+    }
+
+    #[test]
+    fn delay_for_one_caller_spares_other_callers_and_grpc() {
+        let rule = DelayRule {
+            delay: TIMEOUT,
+            caller: Some("127.0.9.1:7000".to_owned()),
+        };
+        assert_eq!(rule.delay_of(b"Q..127.0.9.1:7000.."), TIMEOUT);
+        assert_eq!(rule.delay_of(b"Q..127.0.9.2:7000.."), Duration::ZERO);
+        assert_eq!(rule.delay_of(b"P..127.0.9.1:7000.."), Duration::ZERO);
     }
 
     #[tokio::test]
