@@ -64,6 +64,7 @@ pub struct Setup {
     program: Option<PathBuf>,
     proxied: Vec<u8>,
     gate: Option<ReplyGate>,
+    datacenters: &'static [&'static str],
 }
 
 impl Setup {
@@ -83,7 +84,15 @@ impl Setup {
             program: None,
             proxied: Vec::new(),
             gate: None,
+            datacenters: &[],
         }
+    }
+
+    /// Names the datacenter of each node, in the order of their numbers. Further nodes have the default one.
+    #[must_use]
+    pub const fn in_datacenters(mut self, datacenters: &'static [&'static str]) -> Self {
+        self.datacenters = datacenters;
+        self
     }
 
     /// Uses the default sizes of the write buffers, cache and commit log, for tests with gigabytes of data.
@@ -191,6 +200,7 @@ pub struct Cluster {
     settings: Vec<String>,
     /// The addresses of the first nodes. The cluster is created once all of them are running.
     seeds: Vec<String>,
+    datacenters: &'static [&'static str],
     security: Option<Security>,
     access: Access,
     has_roles: bool,
@@ -207,15 +217,33 @@ pub fn with_cluster(
     setup: Setup,
     test: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
+    run_test(async {
+        let _permit = crate::admission::admit().await?;
+        let mut cluster = Cluster::launch(setup).await?;
+        test(&mut cluster).await
+    })
+}
+
+/// Like [`with_cluster`], for a test that keeps the cluster in a structure of its own.
+///
+/// # Errors
+/// Returns the test's error, after printing and saving the nodes' logs.
+pub fn with_owned_cluster(
+    setup: Setup,
+    test: impl AsyncFnOnce(Cluster) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    run_test(async {
+        let _permit = crate::admission::admit().await?;
+        test(Cluster::launch(setup).await?).await
+    })
+}
+
+fn run_test(test: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()?;
-    let outcome = runtime.block_on(async {
-        let _permit = crate::admission::admit().await?;
-        let mut cluster = Cluster::launch(setup).await?;
-        test(&mut cluster).await
-    });
+    let outcome = runtime.block_on(test);
     match &outcome {
         Ok(()) => failure::discard_logs(),
         Err(error) => failure::report(&format!("{error:#}")),
@@ -280,6 +308,7 @@ impl Cluster {
             nodes: Vec::new(),
             proxies,
             seeds: seeds.collect(),
+            datacenters: setup.datacenters,
             network,
             settings: [sizes, roles, setup.settings].concat(),
             security,
@@ -322,8 +351,10 @@ impl Cluster {
             format!("rack=rack{number}"),
         ];
         let general = SETTINGS.iter().map(|setting| (*setting).to_owned());
+        let datacenter = self.datacenters.get(self.nodes.len());
         let settings = own
             .into_iter()
+            .chain(datacenter.map(|name| format!("datacenter={name}")))
             .chain(encrypted.into_iter().flatten())
             .chain(general)
             .chain(

@@ -26,7 +26,7 @@ mod preload;
 mod releases;
 mod security;
 
-pub use cluster::{Cluster, Setup, with_cluster};
+pub use cluster::{Cluster, Setup, with_cluster, with_owned_cluster};
 pub use direct::{Direct, Refusal, integer, rows_of, text, wire};
 pub use errors::{fails_with, fails_with_any};
 pub use files::{copy_directory, paths_below};
