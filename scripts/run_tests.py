@@ -39,6 +39,7 @@ PARTS = [
     "console",
     "drivers",
     "latte",
+    "matrix",
     "migration",
     "processor",
     "s3",

@@ -1,7 +1,7 @@
 //! The harness for the integration tests, which run clusters of real processes.
 //!
 //! Each sibling directory is one test suite: `consistency`, `durability`, `membership`, `cql`, `drivers`,
-//! `untrusted` (hostile clients), `limits`, `compatibility`, `diagnostics`, `migration` and `console`.
+//! `untrusted` (hostile clients), `limits`, `compatibility`, `diagnostics`, `migration`, `console` and `matrix`.
 //! A test describes its nodes with a [`Setup`]
 //! and receives a [`Cluster`] whose nodes see each other as up. It then stops, kills, pauses or moves nodes,
 //! and sends requests through the Rust driver or, to address one node, through [`Direct`] or [`native`].

@@ -1,0 +1,137 @@
+//! Lists and samples the cells of a condition. A cell is one operation, through one protocol, at one level.
+
+use crate::condition::{Plan, Scope};
+use crate::operation::{Interface, Levels, Operation, Repetition, Schedule};
+use crate::request::Protocol;
+use quorate_tests::Random;
+use quorate_tests::proto::Consistency;
+use std::rc::Rc;
+
+#[derive(Clone)]
+pub(crate) struct Cell {
+    /// A number that no other cell of the condition has.
+    pub(crate) id: usize,
+    pub(crate) operation: Rc<dyn Operation>,
+    pub(crate) protocol: Protocol,
+    pub(crate) level: Option<Consistency>,
+}
+
+impl Cell {
+    /// Returns `OPERATION/PROTOCOL/LEVEL`.
+    pub(crate) fn name(&self) -> String {
+        format!(
+            "{}/{}/{}",
+            self.operation.name(),
+            self.protocol.name(),
+            self.level_name()
+        )
+    }
+
+    pub(crate) fn level_name(&self) -> &'static str {
+        self.level.map_or("none", |level| {
+            level.as_str_name().trim_start_matches("CONSISTENCY_")
+        })
+    }
+}
+
+/// Returns all cells of the operations under a plan.
+pub(crate) fn cells(operations: &[Rc<dyn Operation>], plan: &Plan) -> Vec<Cell> {
+    let mut cells = Vec::new();
+    for operation in operations {
+        let profile = operation.profile();
+        let is_in_scope = match plan.scope {
+            Scope::Everything => true,
+            Scope::Rows | Scope::RowsAtQuorum => {
+                profile.levels != Levels::None && profile.schedule == Schedule::Concurrent
+            }
+            Scope::Movements => profile.schedule == Schedule::Alone,
+        };
+        if !is_in_scope {
+            continue;
+        }
+        let protocols: &[Protocol] = match profile.interface {
+            Interface::BothProtocols => &[Protocol::Grpc, Protocol::Native],
+            Interface::Single => &[Protocol::Grpc],
+        };
+        for level in levels(profile.levels, plan) {
+            for &protocol in protocols {
+                cells.push(Cell {
+                    id: cells.len(),
+                    operation: Rc::clone(operation),
+                    protocol,
+                    level,
+                });
+            }
+        }
+    }
+    cells
+}
+
+/// Keeps one protocol for each operation and level, and omits the operations that consist of two requests.
+pub(crate) fn thin(cells: &mut Vec<Cell>, random: &mut Random) {
+    let mut is_grpc_turn = false;
+    let mut previous = String::new();
+    cells.retain(|cell| {
+        let profile = cell.operation.profile();
+        if profile.interface == Interface::Single {
+            return profile.repetition != Repetition::Twice;
+        }
+        if cell.protocol == Protocol::Grpc {
+            let name = cell.operation.name();
+            is_grpc_turn = if name == previous {
+                !is_grpc_turn
+            } else {
+                random.one_in(2)
+            };
+            previous = name;
+        }
+        is_grpc_turn == (cell.protocol == Protocol::Grpc)
+    });
+}
+
+fn levels(levels: Levels, plan: &Plan) -> Vec<Option<Consistency>> {
+    use Consistency::{
+        All, Any, EachQuorum, LocalOne, LocalQuorum, LocalSerial, One, Quorum, Serial,
+    };
+    let chosen: &[Consistency] = match (levels, plan.has_two_datacenters()) {
+        (Levels::None, _) => return vec![None],
+        (Levels::Quorum, _) => &[Quorum],
+        _ if plan.scope == Scope::RowsAtQuorum => &[Quorum],
+        (Levels::Common, false) => &[One, Quorum, All],
+        (Levels::Write, false) => &[Any, One, Quorum, All],
+        (Levels::Read, false) => &[One, Quorum, All, Serial],
+        (Levels::Common | Levels::Write, true) => &[LocalOne, LocalQuorum, EachQuorum, Quorum],
+        (Levels::Read, true) => &[
+            LocalOne,
+            LocalQuorum,
+            EachQuorum,
+            Quorum,
+            LocalSerial,
+            Serial,
+        ],
+    };
+    chosen.iter().copied().map(Some).collect()
+}
+
+/// Removes random items until at most `count` are left, and keeps their order.
+pub(crate) fn sample<T>(items: &mut Vec<T>, count: usize, random: &mut Random) {
+    while items.len() > count {
+        items.remove(random.below(items.len() as u64) as usize);
+    }
+}
+
+/// Returns whether a name matches a pattern, in which `*` stands for any text.
+pub(crate) fn matches(pattern: &str, name: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once('*') else {
+        return pattern == name;
+    };
+    name.strip_prefix(prefix).is_some_and(|tail| {
+        (0..=tail.len()).any(|skipped| tail.get(skipped..).is_some_and(|end| matches(rest, end)))
+    })
+}
+
+#[test]
+fn star_in_a_pattern_matches_any_text() {
+    assert!(matches("*", "") && matches("a*.c*", "ab.b.cd") && matches("a", "a"));
+    assert!(!matches("a", "ab") && !matches("*.c", "a.cd") && !matches("b*", "ab"));
+}

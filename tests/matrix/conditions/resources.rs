@@ -1,0 +1,45 @@
+//! Conditions in which memory, the network or the capacity for requests is scarce.
+
+use crate::condition::{Condition, Scope};
+use crate::site::Site;
+use std::time::Duration;
+
+/// The number of requests that an overloaded node admits at once.
+const CAPACITY: usize = 16;
+
+pub(crate) const CONDITIONS: &[Condition] = &[
+    Condition {
+        name: "small_memory",
+        plan: |plan| {
+            plan.scope = Scope::RowsAtQuorum;
+            plan.configure(|setup| setup.in_memory(512 << 20).set("memory_bytes=512MiB"));
+        },
+        ..Condition::HEALTHY
+    },
+    Condition {
+        name: "slow_link",
+        plan: |plan| {
+            plan.scope = Scope::Rows;
+            plan.configure(|setup| setup.with_proxy(2).with_proxy(3));
+        },
+        begin: |site| Box::pin(slow_down(site)),
+        // Some other conditions put the same nodes behind proxies.
+        is_pairable: false,
+        ..Condition::HEALTHY
+    },
+    Condition {
+        name: "overload",
+        plan: |plan| {
+            plan.scope = Scope::Rows;
+            plan.concurrency = 3 * CAPACITY;
+            plan.configure(|setup| setup.set(&format!("requests_in_flight_max={CAPACITY}")));
+        },
+        ..Condition::HEALTHY
+    },
+];
+
+async fn slow_down(site: &Site) -> anyhow::Result<()> {
+    let cluster = site.cluster().await;
+    cluster.delay(2, Duration::from_millis(50))?;
+    cluster.delay(3, Duration::from_millis(200))
+}

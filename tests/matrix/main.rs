@@ -1,0 +1,91 @@
+//! The matrix: every operation runs under every condition, and rules determine what must happen.
+//!
+//! `README.md` in this directory explains how to add an operation, a condition or a rule.
+
+mod cell;
+mod condition;
+mod conditions;
+mod exceptions;
+mod history;
+mod injected;
+mod operation;
+mod operations;
+mod outcome;
+mod queries;
+mod request;
+mod rules;
+mod runner;
+mod site;
+mod suite;
+mod verdict;
+
+/// The fast tier. Each test runs a sample of the cells under one random condition.
+mod sample {
+    use crate::conditions::{CIRCUMSTANCES, datacenters, healthy, nodes, retries};
+    use crate::suite::run_sample;
+
+    #[test]
+    fn healthy() -> anyhow::Result<()> {
+        run_sample(healthy::CONDITIONS)
+    }
+
+    #[test]
+    fn nodes() -> anyhow::Result<()> {
+        run_sample(nodes::CONDITIONS)
+    }
+
+    #[test]
+    fn datacenters() -> anyhow::Result<()> {
+        run_sample(datacenters::CONDITIONS)
+    }
+
+    #[test]
+    fn retries() -> anyhow::Result<()> {
+        run_sample(retries::CONDITIONS)
+    }
+
+    #[test]
+    fn other_conditions() -> anyhow::Result<()> {
+        run_sample(&CIRCUMSTANCES.concat())
+    }
+}
+
+mod all_cells {
+    /// Declares a test for each group of conditions.
+    macro_rules! groups {
+        ($($group:ident),+) => {$(
+            #[test]
+            #[ignore = "release tier: matrix"]
+            fn $group() -> anyhow::Result<()> {
+                crate::suite::run_all(crate::conditions::$group::CONDITIONS)
+            }
+        )+};
+    }
+
+    groups!(
+        healthy,
+        nodes,
+        datacenters,
+        retries,
+        time,
+        data,
+        roles,
+        resources
+    );
+}
+
+#[test]
+#[ignore = "release tier: matrix"]
+fn pairs_of_conditions() -> anyhow::Result<()> {
+    suite::run_pairs()
+}
+
+#[test]
+#[ignore = "manual: runs the cells that QUORATE_CELLS names"]
+fn chosen() -> anyhow::Result<()> {
+    let pattern = std::env::var("QUORATE_CELLS");
+    suite::run_chosen(&anyhow::Context::context(
+        pattern,
+        "QUORATE_CELLS must name cells",
+    )?)
+}

@@ -1,0 +1,260 @@
+//! The kinds of tables on which statements run, and the ways to read their rows.
+
+use crate::condition::Data;
+use crate::queries::{Rows, execute, execute_once, move_once, read};
+use crate::site::{KEYSPACE, Site};
+use quorate_cluster::TransactionalMode;
+use quorate_tests::proto::value::Kind;
+use quorate_tests::proto::{Consistency, Value};
+use std::fmt::Write;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TableKind {
+    Counter,
+    Indexed,
+    WithView,
+    WithFeed,
+    Constrained,
+    /// A table with nothing but a mode. With `Off`, it is the plain table.
+    Mode(TransactionalMode),
+}
+
+/// Lists the modes, and fails to compile if one is missing.
+macro_rules! modes {
+    ($($mode:ident),+) => {{
+        let ($(TransactionalMode::$mode)|+) = TransactionalMode::default();
+        [$(TableKind::Mode(TransactionalMode::$mode)),+]
+    }};
+}
+
+impl TableKind {
+    pub(crate) fn all() -> Vec<Self> {
+        let others = [
+            Self::Counter,
+            Self::Indexed,
+            Self::WithView,
+            Self::WithFeed,
+            Self::Constrained,
+        ];
+        [&modes!(Off, MixedReads, Full)[..], &others].concat()
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Counter => "counter",
+            Self::Indexed => "indexed",
+            Self::WithView => "view",
+            Self::WithFeed => "feed",
+            Self::Constrained => "constrained",
+            Self::Mode(TransactionalMode::Off) => "plain",
+            Self::Mode(mode) => mode.name(),
+        }
+    }
+
+    pub(crate) fn is_transactional(self) -> bool {
+        matches!(self, Self::Mode(mode) if mode != TransactionalMode::Off)
+    }
+}
+
+/// A table with the key `(k text, c int)`, the number `v` and, unless it has counters, the list `l`.
+pub(crate) struct Table {
+    pub(crate) kind: TableKind,
+    /// The name, with its keyspace.
+    pub(crate) name: String,
+}
+
+/// The columns of a row that show effects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Row {
+    pub(crate) c: i64,
+    pub(crate) v: Option<i64>,
+    pub(crate) list_length: usize,
+}
+
+impl Table {
+    pub(crate) fn new(kind: TableKind, suffix: &str) -> Self {
+        Self {
+            kind,
+            name: format!("{KEYSPACE}.t_{}{suffix}", kind.name()),
+        }
+    }
+
+    /// Creates the table, without the option that [`Self::enable`] adds.
+    pub(crate) async fn create(&self, site: &Site) -> anyhow::Result<()> {
+        self.create_with(site, "").await
+    }
+
+    /// Creates the table with its feed or mode, which needs no range movement.
+    pub(crate) async fn create_enabled(&self, site: &Site) -> anyhow::Result<()> {
+        let option = self.option().map(|option| format!(" AND {option}"));
+        self.create_with(site, &option.unwrap_or_default()).await
+    }
+
+    async fn create_with(&self, site: &Site, more_options: &str) -> anyhow::Result<()> {
+        let name = &self.name;
+        let columns = self.columns(&site.plan.data)?;
+        // A speculative read could return the rows of another replica.
+        let options = format!("speculative_retry = 'NEVER'{more_options}");
+        execute_once(
+            site,
+            &format!(
+                "CREATE TABLE IF NOT EXISTS {name} ({columns}, PRIMARY KEY (k, c)) WITH {options}"
+            ),
+        )
+        .await?;
+        let derived = match self.kind {
+            TableKind::Indexed => format!("CREATE INDEX IF NOT EXISTS ON {name} (v) USING 'sai'"),
+            TableKind::WithView => format!(
+                "CREATE MATERIALIZED VIEW IF NOT EXISTS {name}_by_v AS SELECT k, c, v, l FROM {name} \
+                 WHERE v IS NOT NULL AND k IS NOT NULL AND c IS NOT NULL PRIMARY KEY ((v, c), k)"
+            ),
+            _ => return Ok(()),
+        };
+        execute_once(site, &derived).await
+    }
+
+    fn columns(&self, data: &Data) -> anyhow::Result<String> {
+        let mask = if data.has_masked_key {
+            " MASKED WITH DEFAULT"
+        } else {
+            ""
+        };
+        let mut columns = format!("k text{mask}, c int, ");
+        columns += match self.kind {
+            TableKind::Counter => "v counter",
+            TableKind::Constrained => "v int CHECK v >= 0, w int, l list<int>, s set<int>, b text",
+            _ => "v int, w int, l list<int>, s set<int>, b text",
+        };
+        let extra_type = if self.kind == TableKind::Counter {
+            "counter"
+        } else {
+            "int"
+        };
+        for number in 0..data.extra_columns {
+            write!(columns, ", x{number} {extra_type}")?;
+        }
+        Ok(columns)
+    }
+
+    /// Enables the feed or the mode. Rows that were stored before keep the clients' timestamps, and are no changes.
+    pub(crate) async fn enable(&self, site: &Site) -> anyhow::Result<()> {
+        match self.option() {
+            Some(option) => {
+                move_once(site, &format!("ALTER TABLE {} WITH {option}", self.name)).await
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn option(&self) -> Option<String> {
+        match self.kind {
+            TableKind::WithFeed => Some("cdc = {'enabled': true, 'streams': 1}".to_owned()),
+            TableKind::Mode(mode) if self.kind.is_transactional() => {
+                Some(format!("transactional_mode = '{}'", mode.name()))
+            }
+            _ => None,
+        }
+    }
+
+    /// Stores the rows 0 and 1 of a partition, with 0 in `v` and `w`.
+    pub(crate) async fn store(&self, site: &Site, key: &str) -> anyhow::Result<()> {
+        let name = &self.name;
+        let rows = format!("WHERE k = '{key}' AND c IN (0, 1)");
+        if self.kind == TableKind::Counter {
+            return execute(site, &format!("UPDATE {name} SET v = v + 0 {rows}")).await;
+        }
+        execute(site, &format!("UPDATE {name} SET v = 0, w = 0 {rows}")).await?;
+        for write in site
+            .plan
+            .data
+            .ballast
+            .map(|ballast| ballast(name, key))
+            .unwrap_or_default()
+        {
+            execute(site, &write).await?;
+        }
+        Ok(())
+    }
+
+    fn select(&self, suffix: &str) -> String {
+        let list = if self.kind == TableKind::Counter {
+            ""
+        } else {
+            ", l"
+        };
+        format!("SELECT k, c, v{list} FROM {}{suffix}", self.name)
+    }
+
+    /// Returns a partition as one replica stores it, or `None` if that node asked another.
+    ///
+    /// A scan serves all cells of the table at once, and never runs as a transaction.
+    pub(crate) async fn on_replica(
+        &self,
+        site: &Site,
+        node: u8,
+        key: &str,
+    ) -> anyhow::Result<Option<Vec<Row>>> {
+        let rows = read(site, node, Consistency::One, &self.select("")).await?;
+        Ok((!rows.is_remote).then_some(partition(&rows, key)?))
+    }
+
+    /// Returns a partition, merged from all replicas.
+    pub(crate) async fn merged(&self, site: &Site, key: &str) -> anyhow::Result<Vec<Row>> {
+        let rows = read(
+            site,
+            site.any_live_node()?,
+            Consistency::All,
+            &self.select(""),
+        )
+        .await?;
+        partition(&rows, key)
+    }
+
+    /// Returns a partition as a serial read sees it. That read completes any LWT that can still be applied.
+    pub(crate) async fn decided(&self, site: &Site, key: &str) -> anyhow::Result<Vec<Row>> {
+        let select = self.select(&format!(" WHERE k = '{key}'"));
+        partition(
+            &*read(site, site.any_live_node()?, Consistency::Serial, &select).await?,
+            key,
+        )
+    }
+
+    /// Returns a partition's rows in the index or the view, or `None` while that is being built.
+    pub(crate) async fn derived(&self, site: &Site, key: &str) -> anyhow::Result<Option<Vec<Row>>> {
+        let suffix = if self.kind == TableKind::Indexed {
+            " WHERE v >= 0"
+        } else {
+            "_by_v"
+        };
+        let rows = read(
+            site,
+            site.any_live_node()?,
+            Consistency::All,
+            &self.select(suffix),
+        )
+        .await?;
+        Ok(partition(&rows, key).ok())
+    }
+}
+
+pub(super) fn has_key(row: &[Value], key: &str) -> bool {
+    matches!(row.first(), Some(Value { kind: Some(Kind::Text(text)) }) if text == key)
+}
+
+fn partition(rows: &Rows, key: &str) -> anyhow::Result<Vec<Row>> {
+    let rows = rows.accepted()?.iter().filter(|row| has_key(row, key));
+    Ok(rows
+        .map(|row| {
+            let number = |index: usize| match &row.get(index)?.kind {
+                Some(Kind::Integer(number)) => Some(*number),
+                Some(Kind::Parts(list)) => Some(list.parts.len() as i64),
+                _ => None,
+            };
+            Row {
+                c: number(1).unwrap_or(0),
+                v: number(2),
+                list_length: number(3).unwrap_or(0) as usize,
+            }
+        })
+        .collect())
+}

@@ -1,0 +1,199 @@
+//! The statements with which operations set up and observe their cells, as the superuser.
+//!
+//! Unlike an action, these statements are repeated after an error that a busy machine can cause, so they must be
+//! idempotent. Cells that need the same statement share one execution.
+
+use crate::outcome::Failure;
+use crate::site::{STATE_TIMEOUT, Site};
+use anyhow::bail;
+use quorate_tests::proto::value::Kind;
+use quorate_tests::proto::{self, Consistency, execute_response};
+use quorate_tests::until;
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use tokio::sync::OnceCell;
+
+type Shared<T> = RefCell<HashMap<String, Rc<OnceCell<T>>>>;
+
+/// The results that cells share.
+#[derive(Default)]
+pub(crate) struct Memo {
+    executed: Shared<()>,
+    reads: Shared<Rc<Rows>>,
+}
+
+impl Memo {
+    /// Makes later reads see the present state.
+    pub(crate) fn forget_reads(&self) {
+        self.reads.borrow_mut().clear();
+    }
+}
+
+fn entry<T>(shared: &Shared<T>, key: String) -> Rc<OnceCell<T>> {
+    Rc::clone(shared.borrow_mut().entry(key).or_default())
+}
+
+/// All pages of a result.
+#[derive(Debug, Default)]
+pub(crate) struct Rows {
+    pub(crate) rows: Vec<Vec<proto::Value>>,
+    /// Whether a node other than the coordinator was asked for data.
+    pub(crate) is_remote: bool,
+    /// The message of an error that blames the query, such as that of a missing table.
+    pub(crate) refusal: Option<String>,
+}
+
+impl Rows {
+    /// Returns the rows, or fails if the query was refused.
+    pub(crate) fn accepted(&self) -> anyhow::Result<&[Vec<proto::Value>]> {
+        match &self.refusal {
+            Some(refusal) => bail!("a query was refused: {refusal}"),
+            None => Ok(&self.rows),
+        }
+    }
+
+    /// Returns whether any text value contains `text`.
+    pub(crate) fn mention(&self, text: &str) -> bool {
+        let mut values = self.rows.iter().flatten();
+        values.any(|value| matches!(&value.kind, Some(Kind::Text(value)) if value.contains(text)))
+    }
+}
+
+/// Executes a statement at `ALL`, with the clients' clock.
+pub(crate) async fn execute(site: &Site, cql: &str) -> anyhow::Result<()> {
+    execute_at(site, Consistency::All, cql).await
+}
+
+async fn execute_at(site: &Site, level: Consistency, cql: &str) -> anyhow::Result<()> {
+    let options = proto::Options {
+        consistency: level.into(),
+        timestamp: Some(site.timestamp()),
+        ..proto::Options::default()
+    };
+    match request(site, site.any_live_node()?, cql, &options).await? {
+        // The refusal of a repetition can be due to the first attempt, as for `GRANT` of a role.
+        Err(refusal) if !refusal.is_of_repetition => bail!("{cql:.200}: {}", refusal.message),
+        _ => Ok(()),
+    }
+}
+
+/// Executes a statement unless another cell has done so, and waits until it is done.
+pub(crate) async fn execute_once(site: &Site, cql: &str) -> anyhow::Result<()> {
+    let entry = entry(&site.memo.executed, cql.to_owned());
+    entry
+        .get_or_try_init(|| Box::pin(execute(site, cql)))
+        .await
+        .copied()
+}
+
+/// Like [`execute_once`], for a write that must succeed while a node is down.
+pub(crate) async fn execute_at_quorum_once(site: &Site, cql: &str) -> anyhow::Result<()> {
+    let entry = entry(&site.memo.executed, cql.to_owned());
+    entry
+        .get_or_try_init(|| Box::pin(execute_at(site, Consistency::Quorum, cql)))
+        .await
+        .copied()
+}
+
+/// Like [`execute_once`], for a statement that may start a range movement. Waits for the end of that movement.
+pub(crate) async fn move_once(site: &Site, cql: &str) -> anyhow::Result<()> {
+    let entry = entry(&site.memo.executed, cql.to_owned());
+    let change = async {
+        execute(site, cql).await?;
+        site.wait_until_quiet().await
+    };
+    entry.get_or_try_init(|| Box::pin(change)).await.copied()
+}
+
+/// Returns the result of a query through `node`. All cells get the same result in one round of observations.
+pub(crate) async fn read(
+    site: &Site,
+    node: u8,
+    level: Consistency,
+    cql: &str,
+) -> anyhow::Result<Rc<Rows>> {
+    let entry = entry(&site.memo.reads, format!("{node} {level:?} {cql}"));
+    entry
+        .get_or_try_init(|| Box::pin(read_pages(site, node, level, cql)))
+        .await
+        .cloned()
+}
+
+async fn read_pages(
+    site: &Site,
+    node: u8,
+    level: Consistency,
+    cql: &str,
+) -> anyhow::Result<Rc<Rows>> {
+    let mut options = proto::Options {
+        consistency: level.into(),
+        receipt: true,
+        ..proto::Options::default()
+    };
+    let mut result = Rows::default();
+    loop {
+        let response = match request(site, node, cql, &options).await? {
+            Ok(response) => response,
+            Err(refusal) => {
+                result.refusal = Some(refusal.message);
+                return Ok(Rc::new(result));
+            }
+        };
+        let mut replicas = response
+            .receipt
+            .iter()
+            .flat_map(|receipt| &receipt.replicas);
+        result.is_remote |=
+            replicas.any(|replica| replica.asked && site.node_at(&replica.address) != Some(node));
+        let Some(execute_response::Result::Rows(page)) = response.result else {
+            bail!("{cql:.200} returned no rows");
+        };
+        result
+            .rows
+            .extend(page.rows.into_iter().map(|row| row.values));
+        if page.paging_state.is_empty() {
+            return Ok(Rc::new(result));
+        }
+        options.paging_state = page.paging_state;
+    }
+}
+
+struct Refusal {
+    message: String,
+    is_of_repetition: bool,
+}
+
+/// Returns the response to a statement, or its refusal.
+async fn request(
+    site: &Site,
+    node: u8,
+    cql: &str,
+    options: &proto::Options,
+) -> anyhow::Result<Result<proto::ExecuteResponse, Refusal>> {
+    let client = site.client(node, None)?;
+    let mut is_of_repetition = false;
+    until(
+        &format!("node {node} answers {cql:.200}"),
+        STATE_TIMEOUT,
+        async || match client.execute_with(cql, Vec::new(), options.clone()).await {
+            Ok(response) => Ok(Ok(response)),
+            Err(error) => {
+                let failure = Failure {
+                    code: error.code(),
+                    message: error.message.clone(),
+                };
+                if failure.is_refusal() {
+                    Ok(Err(Refusal {
+                        message: failure.message,
+                        is_of_repetition,
+                    }))
+                } else {
+                    is_of_repetition = true;
+                    Err(error.into())
+                }
+            }
+        },
+    )
+    .await
+}

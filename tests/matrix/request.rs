@@ -1,0 +1,293 @@
+//! Sends one attempt of a statement through either protocol, and gives the replies a common form.
+
+use crate::cell::Cell;
+use crate::outcome::{Failure, Outcome, classify};
+use crate::site::Site;
+use anyhow::Context;
+use bytes::{Buf, Bytes};
+use quorate_frame::{Request, Response};
+use quorate_tests::native::{self, Native};
+use quorate_tests::proto::{self, Consistency, execute_response};
+use quorate_types::ConsistencyLevel;
+use serde_json::Value;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Grpc,
+    Native,
+}
+
+impl Protocol {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Grpc => "grpc",
+            Self::Native => "native",
+        }
+    }
+}
+
+/// The parameters of one attempt. A retry has the timestamp and the key of the first attempt.
+#[derive(Debug, Clone)]
+pub(crate) struct Attempt {
+    pub(crate) coordinator: u8,
+    pub(crate) timestamp: i64,
+    pub(crate) key: Option<[u8; 16]>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Reply {
+    pub(crate) outcome: Outcome,
+    pub(crate) failure: Option<Failure>,
+    pub(crate) receipt: Receipt,
+    pub(crate) warnings: Vec<String>,
+    /// The first page, with values in the encoding of the native protocol.
+    pub(crate) rows: Vec<Vec<Option<Bytes>>>,
+    /// Set by the operation if the request succeeded with an answer that cannot be right.
+    pub(crate) wrong_answer: Option<String>,
+}
+
+/// The claims of a receipt. They are empty if the reply has none.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Receipt {
+    outcome: Option<String>,
+    /// The internode addresses of the replicas that are said to have acknowledged the write.
+    pub(crate) acknowledged: Vec<String>,
+    /// The scopes of `quorum_committed`: a datacenter, or `None` for the cluster.
+    pub(crate) quorums: Vec<Option<String>>,
+}
+
+impl Reply {
+    /// Returns a reply that has only an outcome.
+    pub(crate) fn new(outcome: Outcome) -> Self {
+        Self {
+            outcome,
+            failure: None,
+            receipt: Receipt::default(),
+            warnings: Vec::new(),
+            rows: Vec::new(),
+            wrong_answer: None,
+        }
+    }
+
+    pub(crate) fn failed(failure: Failure, receipt: Receipt) -> Self {
+        let outcome = classify(&failure, receipt.outcome.as_deref());
+        Self {
+            failure: Some(failure),
+            receipt,
+            ..Self::new(outcome)
+        }
+    }
+
+    /// Returns whether the first value is false, as `[applied]` is after a false condition.
+    pub(crate) fn begins_with_false(&self) -> bool {
+        let first = self.rows.first().and_then(|row| row.first());
+        matches!(first, Some(Some(value)) if value.as_ref() == [0])
+    }
+}
+
+/// Sends a statement with the cell's protocol and level.
+pub(crate) async fn send(
+    site: &Site,
+    cell: &Cell,
+    attempt: &Attempt,
+    cql: &str,
+) -> anyhow::Result<Reply> {
+    let level = cell.level.unwrap_or(Consistency::Quorum);
+    let serial = match level {
+        Consistency::LocalOne | Consistency::LocalQuorum | Consistency::LocalSerial => {
+            Consistency::LocalSerial
+        }
+        _ => Consistency::Serial,
+    };
+    let options = proto::Options {
+        consistency: level.into(),
+        serial_consistency: serial.into(),
+        timestamp: Some(attempt.timestamp),
+        operation: attempt
+            .key
+            .map(|key| key.to_vec())
+            .unwrap_or_default()
+            .into(),
+        receipt: true,
+        packed_rows: true,
+        ..proto::Options::default()
+    };
+    match cell.protocol {
+        Protocol::Grpc => send_grpc(site, attempt, cql, options).await,
+        Protocol::Native => send_native(site, attempt, cql, &options).await,
+    }
+}
+
+async fn send_grpc(
+    site: &Site,
+    attempt: &Attempt,
+    cql: &str,
+    options: proto::Options,
+) -> anyhow::Result<Reply> {
+    let node = site.client(attempt.coordinator, site.plan.role)?;
+    let response = match node.execute_with(cql, Vec::new(), options).await {
+        Ok(response) => response,
+        Err(refusal) => {
+            let failure = Failure {
+                code: refusal.code(),
+                message: refusal.message,
+            };
+            let receipt = refusal
+                .detail
+                .and_then(|detail| detail.receipt)
+                .map(|receipt| *receipt);
+            return Ok(Reply::failed(
+                failure,
+                receipt.map(Receipt::from_proto).unwrap_or_default(),
+            ));
+        }
+    };
+    let rows = match response.result {
+        Some(execute_response::Result::PackedRows(packed)) => {
+            unpack(packed.row_count, packed.values)?
+        }
+        _ => Vec::new(),
+    };
+    Ok(Reply {
+        receipt: response
+            .receipt
+            .map(Receipt::from_proto)
+            .unwrap_or_default(),
+        warnings: response.warnings,
+        rows,
+        ..Reply::new(success(response.applied != Some(false)))
+    })
+}
+
+fn unpack(row_count: u32, mut packed: Bytes) -> anyhow::Result<Vec<Vec<Option<Bytes>>>> {
+    let mut values = Vec::new();
+    while packed.has_remaining() {
+        let length = usize::try_from(packed.try_get_i32()?).ok();
+        values.push(length.map(|length| packed.split_to(length)));
+    }
+    let width = values.len().checked_div(row_count as usize).unwrap_or(1);
+    Ok(values.chunks(width).map(<[_]>::to_vec).collect())
+}
+
+async fn send_native(
+    site: &Site,
+    attempt: &Attempt,
+    cql: &str,
+    options: &proto::Options,
+) -> anyhow::Result<Reply> {
+    let mut payload: Vec<(&str, &[u8])> = vec![("quorate-receipt", b"")];
+    if let Some(key) = &attempt.key {
+        payload.push(("quorate-operation", key));
+    }
+    let mut request = native::statement(cql, native_level(options.consistency()), &payload);
+    if let Request::Query { parameters, .. } = &mut request.request {
+        parameters.serial_consistency = Some(native_level(options.serial_consistency()));
+        parameters.timestamp = options.timestamp;
+    }
+    let (role, password) = Site::login(site.plan.role);
+    let exchange = async {
+        let mut connection =
+            Native::log_in(&site.host(attempt.coordinator), role, password).await?;
+        connection.exchange(&request).await
+    };
+    let frame = match exchange.await {
+        Ok(frame) => frame,
+        Err(error) => {
+            let failure = Failure {
+                code: None,
+                message: format!("{error:#}"),
+            };
+            return Ok(Reply::failed(failure, Receipt::default()));
+        }
+    };
+    let receipt = match frame.custom_payload.get("quorate-receipt") {
+        Some(json) => {
+            Receipt::from_json(&serde_json::from_slice(json).context("malformed receipt")?)
+        }
+        None => Receipt::default(),
+    };
+    let rows = match frame.response {
+        Response::Error(error) => {
+            let failure = Failure {
+                code: Some(error.code()),
+                message: error.message,
+            };
+            return Ok(Reply::failed(failure, receipt));
+        }
+        Response::Rows(rows) => rows.rows,
+        _ => Vec::new(),
+    };
+    let applied = frame.custom_payload.get("quorate-applied");
+    Ok(Reply {
+        receipt,
+        warnings: frame.warnings,
+        rows,
+        ..Reply::new(success(applied.is_none_or(|applied| applied != "false")))
+    })
+}
+
+fn success(is_applied: bool) -> Outcome {
+    if is_applied {
+        Outcome::Done
+    } else {
+        Outcome::NotApplied
+    }
+}
+
+fn native_level(level: Consistency) -> ConsistencyLevel {
+    match level {
+        Consistency::Any => ConsistencyLevel::Any,
+        Consistency::One => ConsistencyLevel::One,
+        Consistency::Two => ConsistencyLevel::Two,
+        Consistency::Three => ConsistencyLevel::Three,
+        Consistency::Quorum => ConsistencyLevel::Quorum,
+        Consistency::All => ConsistencyLevel::All,
+        Consistency::LocalQuorum | Consistency::Unspecified => ConsistencyLevel::LocalQuorum,
+        Consistency::EachQuorum => ConsistencyLevel::EachQuorum,
+        Consistency::Serial => ConsistencyLevel::Serial,
+        Consistency::LocalSerial => ConsistencyLevel::LocalSerial,
+        Consistency::LocalOne => ConsistencyLevel::LocalOne,
+    }
+}
+
+impl Receipt {
+    fn from_proto(receipt: proto::Receipt) -> Self {
+        Self {
+            outcome: Some(receipt.outcome),
+            acknowledged: receipt
+                .replicas
+                .into_iter()
+                .filter(|replica| replica.answer == "acknowledged")
+                .map(|replica| replica.address)
+                .collect(),
+            quorums: receipt
+                .guarantees
+                .into_iter()
+                .filter(|guarantee| guarantee.name == "quorum_committed")
+                .map(|guarantee| guarantee.datacenter)
+                .collect(),
+        }
+    }
+
+    fn from_json(receipt: &Value) -> Self {
+        let text = |object: &Value, key| Some(object.get(key)?.as_str()?.to_owned());
+        let list = |key| {
+            receipt
+                .get(key)
+                .and_then(Value::as_array)
+                .into_iter()
+                .flatten()
+        };
+        Self {
+            outcome: text(receipt, "outcome"),
+            acknowledged: list("replicas")
+                .filter(|replica| replica["answer"] == "acknowledged")
+                .filter_map(|replica| text(replica, "address"))
+                .collect(),
+            quorums: list("guarantees")
+                .filter(|guarantee| guarantee["name"] == "quorum_committed")
+                .map(|guarantee| text(guarantee, "datacenter"))
+                .collect(),
+        }
+    }
+}

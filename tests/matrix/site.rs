@@ -1,0 +1,207 @@
+//! The cluster of one run, with the faults that the conditions have applied to it.
+
+use crate::condition::{NODES, Plan};
+use crate::queries::Memo;
+use anyhow::{Context, ensure};
+use quorate_client::Access;
+use quorate_tests::proto::{MovementRequest, MovementResponse};
+use quorate_tests::{Cluster, Direct, SUPERUSER, SUPERUSER_PASSWORD, until};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+use tokio::sync::{Mutex, MutexGuard};
+
+/// The keyspace in which each of the first nodes is a replica of all rows.
+pub(crate) const KEYSPACE: &str = "m";
+
+/// The time within which a cluster must reach a state that it reaches by itself.
+pub(crate) const STATE_TIMEOUT: Duration = Duration::from_mins(3);
+
+pub(crate) struct Site {
+    pub(crate) plan: Plan,
+    pub(crate) memo: Memo,
+    cluster: Mutex<Cluster>,
+    /// The addresses of the cluster without their last number, such as `127.0.16.`.
+    network: String,
+    state: RefCell<State>,
+}
+
+#[derive(Default)]
+struct State {
+    members: Vec<u8>,
+    outages: BTreeMap<u8, Outage>,
+    clients: BTreeMap<(u8, Option<&'static str>), Direct>,
+    last_micros: i64,
+}
+
+#[derive(Clone, Copy)]
+enum Outage {
+    Down,
+    Hung,
+}
+
+impl Site {
+    pub(crate) fn new(cluster: Cluster, plan: Plan) -> Self {
+        Self {
+            plan,
+            memo: Memo::default(),
+            network: cluster.host(1).trim_end_matches('1').to_owned(),
+            cluster: Mutex::new(cluster),
+            state: RefCell::new(State {
+                members: (1..=NODES).collect(),
+                ..State::default()
+            }),
+        }
+    }
+
+    /// Locks the cluster. Stop and start nodes through the site instead, so that it knows which can answer.
+    pub(crate) async fn cluster(&self) -> MutexGuard<'_, Cluster> {
+        self.cluster.lock().await
+    }
+
+    pub(crate) fn host(&self, node: u8) -> String {
+        format!("{}{node}", self.network)
+    }
+
+    /// Returns the number of the node that has an address, with or without a port.
+    pub(crate) fn node_at(&self, address: &str) -> Option<u8> {
+        address
+            .strip_prefix(&self.network)?
+            .split(':')
+            .next()?
+            .parse()
+            .ok()
+    }
+
+    /// Returns the name and password of a role, or those of the superuser.
+    pub(crate) fn login(role: Option<&'static str>) -> (&'static str, &'static str) {
+        role.map_or((SUPERUSER, SUPERUSER_PASSWORD), |role| (role, role))
+    }
+
+    /// Returns a gRPC client of one node, which logs in as `role` or as the superuser.
+    pub(crate) fn client(&self, node: u8, role: Option<&'static str>) -> anyhow::Result<Direct> {
+        let clients = &mut self.state.borrow_mut().clients;
+        if let Some(client) = clients.get(&(node, role)) {
+            return Ok(client.clone());
+        }
+        let (name, password) = Self::login(role);
+        let address = format!("{}:{}", self.host(node), quorate_harness::CLIENT_PORT);
+        let client = Direct::new(&address, Access::default().credentials(name, password)?)?;
+        clients.insert((node, role), client.clone());
+        Ok(client)
+    }
+
+    /// Returns the time in microseconds, which is higher with each call.
+    pub(crate) fn now_micros(&self) -> i64 {
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as i64;
+        let mut state = self.state.borrow_mut();
+        state.last_micros = now.max(state.last_micros + 1);
+        state.last_micros
+    }
+
+    /// Returns the timestamp of a client's next write.
+    pub(crate) fn timestamp(&self) -> i64 {
+        (self.plan.client_clock)(self.now_micros())
+    }
+
+    /// Returns the members that are neither down nor hung.
+    pub(crate) fn live_nodes(&self) -> Vec<u8> {
+        let state = self.state.borrow();
+        let members = state.members.iter().copied();
+        members
+            .filter(|node| !state.outages.contains_key(node))
+            .collect()
+    }
+
+    pub(crate) fn any_live_node(&self) -> anyhow::Result<u8> {
+        self.live_nodes()
+            .first()
+            .copied()
+            .context("no node is live")
+    }
+
+    /// Records that nodes have joined or left.
+    pub(crate) fn set_members(&self, members: Vec<u8>) {
+        self.state.borrow_mut().members = members;
+    }
+
+    /// Stops a node cleanly. Call [`Self::wait_for_live_nodes`] to have the others notice.
+    pub(crate) async fn stop(&self, node: u8) -> anyhow::Result<()> {
+        self.state.borrow_mut().outages.insert(node, Outage::Down);
+        self.cluster().await.stop(node).await
+    }
+
+    pub(crate) async fn kill(&self, node: u8) -> anyhow::Result<()> {
+        self.state.borrow_mut().outages.insert(node, Outage::Down);
+        self.cluster().await.kill(node)
+    }
+
+    /// Suspends a node, which the others still consider up.
+    pub(crate) async fn hang(&self, node: u8) -> anyhow::Result<()> {
+        self.state.borrow_mut().outages.insert(node, Outage::Hung);
+        self.cluster().await.pause(node)
+    }
+
+    /// Starts a node that is down, or resumes one that is hung.
+    pub(crate) async fn revive(&self, node: u8) -> anyhow::Result<()> {
+        let outage = self.state.borrow_mut().outages.remove(&node);
+        // A connection from before the outage would fail its next request.
+        self.state
+            .borrow_mut()
+            .clients
+            .retain(|(peer, _), _| *peer != node);
+        match outage {
+            Some(Outage::Down) => self.cluster().await.start(node),
+            Some(Outage::Hung) => self.cluster().await.resume(node),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until the running nodes see exactly each other as up, and have the same metadata.
+    pub(crate) async fn wait_for_live_nodes(&self) -> anyhow::Result<()> {
+        self.cluster().await.wait_until_ready().await
+    }
+
+    /// Ends all outages and delays.
+    pub(crate) async fn heal(&self) -> anyhow::Result<()> {
+        self.plan.gate.open();
+        let members = self.state.borrow().members.clone();
+        for node in members {
+            if let Ok(delay) = self.cluster().await.delay_of(node) {
+                delay.set(Duration::ZERO);
+            }
+            self.revive(node).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn movement(&self) -> anyhow::Result<MovementResponse> {
+        let mut admin = self.client(self.any_live_node()?, None)?.admin;
+        Ok(admin.movement(MovementRequest {}).await?.into_inner())
+    }
+
+    /// Returns whether a range movement is running, or the second one of a change of mode is about to.
+    pub(crate) async fn is_moving(&self) -> anyhow::Result<bool> {
+        let movement = self.movement().await?;
+        Ok(movement.id != 0 || movement.pending_modes.iter().any(|mode| mode.repair != 0))
+    }
+
+    /// Waits until no movement runs, all hints are delivered and all nodes have the same metadata.
+    pub(crate) async fn wait_until_quiet(&self) -> anyhow::Result<()> {
+        self.wait_for_live_nodes().await?;
+        until(
+            "movements and hints have ended",
+            STATE_TIMEOUT,
+            async || {
+                ensure!(!self.is_moving().await?, "{:?}", self.movement().await?);
+                for node in self.live_nodes() {
+                    let hints = self.client(node, None)?.pending_hints().await?;
+                    ensure!(hints == 0, "node {node} has {hints} hints");
+                }
+                Ok(())
+            },
+        )
+        .await?;
+        self.wait_for_live_nodes().await
+    }
+}

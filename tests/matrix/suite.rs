@@ -1,0 +1,176 @@
+//! Chooses the conditions and cells of a test, and starts the clusters for them.
+
+use crate::cell::{self, Cell, matches};
+use crate::condition::{Condition, Plan, name_of};
+use crate::history::History;
+use crate::operation::Schedule;
+use crate::site::Site;
+use crate::{conditions, operations, runner, verdict};
+use anyhow::{Context, ensure};
+use quorate_tests::{Random, with_owned_cluster};
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+/// The number of cells that the fast tier runs under each of its conditions.
+const SAMPLED_CELLS: usize = 100;
+/// The number of pairs of conditions in the release tier, and of the cells under each.
+const PAIRS: usize = 3;
+const CELLS_OF_PAIR: usize = 60;
+
+/// Runs a sample of the cells under one random condition of a group.
+pub(crate) fn run_sample(group: &[Condition]) -> anyhow::Result<()> {
+    let mut random = Random::stream(Random::seed(), &name_of(group), 0);
+    let condition = *random.choice(group).context("the group is empty")?;
+    run_at_most(&[condition], SAMPLED_CELLS, &mut random)
+}
+
+/// Runs all cells under each condition of a group.
+pub(crate) fn run_all(group: &[Condition]) -> anyhow::Result<()> {
+    let mut random = Random::stream(Random::seed(), &name_of(group), 0);
+    combine(
+        group
+            .iter()
+            .map(|&condition| run_at_most(&[condition], usize::MAX, &mut random)),
+    )
+}
+
+/// Runs a sample of the cells under random pairs of conditions.
+pub(crate) fn run_pairs() -> anyhow::Result<()> {
+    let mut random = Random::stream(Random::seed(), "pairs", 0);
+    let mut pairs = conditions::pairs();
+    cell::sample(&mut pairs, PAIRS, &mut random);
+    combine(
+        pairs
+            .iter()
+            .map(|pair| run_at_most(pair, CELLS_OF_PAIR, &mut random)),
+    )
+}
+
+/// Runs the cells that match `CONDITION/OPERATION/PROTOCOL/LEVEL`, and prints their histories.
+pub(crate) fn run_chosen(pattern: &str) -> anyhow::Result<()> {
+    let (condition_pattern, cell_pattern) = pattern.split_once('/').unwrap_or((pattern, "*"));
+    let mut chosen: Vec<Vec<Condition>> = if condition_pattern.contains('+') {
+        conditions::pairs().into_iter().map(Vec::from).collect()
+    } else {
+        conditions::all()
+            .into_iter()
+            .map(|condition| vec![condition])
+            .collect()
+    };
+    chosen.retain(|conditions| matches(condition_pattern, &name_of(conditions)));
+    ensure!(
+        !chosen.is_empty(),
+        "no condition matches {condition_pattern}"
+    );
+    let mut random = Random::new(Random::seed());
+    let mut count = 0;
+    combine(chosen.iter().map(|conditions| {
+        let plan = Plan::new(conditions);
+        let mut cells = cell::cells(&operations::all(), &plan);
+        cells.retain(|cell| matches(cell_pattern, &cell.name()));
+        cell::sample(&mut cells, plan.cells_max, &mut random);
+        count += cells.len();
+        run_cells(conditions, cells, &|cells, histories| {
+            for (cell, history) in cells.iter().zip(histories) {
+                eprintln!("{}/{}: {history}", name_of(conditions), cell.name());
+            }
+            verdict::problems(conditions, cells, histories, false)
+        })
+    }))?;
+    ensure!(count > 0, "no cell matches {pattern}");
+    Ok(())
+}
+
+fn run_at_most(conditions: &[Condition], count: usize, random: &mut Random) -> anyhow::Result<()> {
+    let plan = Plan::new(conditions);
+    let mut cells = cell::cells(&operations::all(), &plan);
+    if !plan.has_all_variants {
+        cell::thin(&mut cells, random);
+    }
+    let count = count.min(plan.cells_max);
+    let is_complete = cells.len() <= count;
+    cell::sample(&mut cells, count, random);
+    run_cells(conditions, cells, &|cells, histories| {
+        verdict::problems(conditions, cells, histories, is_complete)
+    })
+}
+
+/// Returns the problems of a run, given its cells and their histories.
+type Evaluation<'a> = &'a dyn Fn(&[Cell], &[History]) -> Vec<String>;
+
+/// Runs cells on as few clusters as their schedules allow.
+pub(crate) fn run_cells(
+    conditions: &[Condition],
+    cells: Vec<Cell>,
+    evaluate: Evaluation<'_>,
+) -> anyhow::Result<()> {
+    let (apart, together): (Vec<Cell>, Vec<Cell>) = cells
+        .into_iter()
+        .partition(|cell| cell.operation.profile().schedule == Schedule::OwnCluster);
+    let batches = std::iter::once(together.as_slice()).chain(apart.chunks(1));
+    combine(
+        batches
+            .filter(|cells| !cells.is_empty())
+            .map(|cells| run_on_cluster(conditions, cells, evaluate)),
+    )
+}
+
+fn run_on_cluster(
+    conditions: &[Condition],
+    cells: &[Cell],
+    evaluate: Evaluation<'_>,
+) -> anyhow::Result<()> {
+    let name = name_of(conditions);
+    let plan = Plan::new(conditions);
+    let started_at = Instant::now();
+    with_owned_cluster(plan.setup.clone(), async |cluster| {
+        let site = Site::new(cluster, plan);
+        let histories = Box::pin(runner::run(&site, conditions, cells))
+            .await
+            .with_context(|| {
+                format!("{name} did not finish; repeat: {}", verdict::command(&name))
+            })?;
+        eprintln!(
+            "{name}: {} cells in {:.0?}: {:?}",
+            cells.len(),
+            started_at.elapsed(),
+            outcomes(&histories)
+        );
+        let problems = evaluate(cells, &histories);
+        ensure!(
+            problems.is_empty(),
+            "{} problems under {name}:\n{}",
+            problems.len(),
+            problems.join("\n")
+        );
+        Ok(())
+    })
+}
+
+/// Counts the cells by the outcome of their last attempt.
+fn outcomes(histories: &[History]) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    for last in histories
+        .iter()
+        .filter_map(|history| history.exchanges.last())
+    {
+        *counts
+            .entry(format!("{:?}", last.reply.outcome))
+            .or_default() += 1;
+    }
+    counts
+}
+
+/// Runs all steps, even after one has failed. Each has printed its whole error.
+fn combine(results: impl Iterator<Item = anyhow::Result<()>>) -> anyhow::Result<()> {
+    let errors: Vec<String> = results
+        .filter_map(Result::err)
+        .map(|error| format!("{error:#}"))
+        .collect();
+    let summaries: Vec<&str> = errors
+        .iter()
+        .filter_map(|error| error.lines().next())
+        .collect();
+    ensure!(summaries.is_empty(), "{}", summaries.join(" "));
+    Ok(())
+}
