@@ -46,7 +46,12 @@ pub(crate) fn cells(operations: &[Rc<dyn Operation>], plan: &Plan) -> Vec<Cell> 
             }
             Scope::Movements => profile.schedule == Schedule::Alone,
         };
-        if !is_in_scope {
+        if !is_in_scope
+            || !plan
+                .conditions
+                .iter()
+                .all(|name| operation.runs_under(name))
+        {
             continue;
         }
         let protocols: &[Protocol] = match profile.interface {

@@ -38,6 +38,8 @@ impl Condition {
 
 /// The cluster, the clients and the stored data of one run.
 pub(crate) struct Plan {
+    /// The names of the conditions that made the plan.
+    pub(crate) conditions: Vec<&'static str>,
     pub(crate) setup: Setup,
     /// The datacenter of each of the first nodes.
     pub(crate) datacenters: &'static [&'static str],
@@ -101,6 +103,7 @@ pub(crate) struct Data {
 impl Plan {
     pub(crate) fn new(conditions: &[Condition]) -> Self {
         let mut plan = Self {
+            conditions: conditions.iter().map(|condition| condition.name).collect(),
             // A node that is merely slow must not be marked down, or the load would change the condition.
             // Few tokens make movements cheap, and short timeouts save the CPU time of idle nodes.
             setup: Setup::nodes(NODES)

@@ -23,6 +23,11 @@ pub(crate) trait Operation {
 
     fn profile(&self) -> Profile;
 
+    /// Returns whether the operation has cells under a condition. Omit only conditions that cannot affect it.
+    fn runs_under(&self, _condition: &str) -> bool {
+        true
+    }
+
     /// Returns the CQL of the action, from which a test checks that no kind of statement is left out.
     fn statements(&self) -> Vec<String> {
         Vec::new()
