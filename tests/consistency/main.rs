@@ -30,6 +30,8 @@ const KEYSPACE: &str =
 const FAULT_DURATION: Duration = Duration::from_millis(300);
 /// The number of requests that must be answered between two faults.
 const ANSWERS_BETWEEN_FAULTS: u64 = 200;
+/// The least number of faults, however fast the nodes answer.
+const FAULTS_MIN: u32 = 10;
 
 /// The state that the clients of [`inject_faults`] share with it.
 #[derive(Debug, Default)]
@@ -39,7 +41,7 @@ struct Workload {
     is_stopped: AtomicBool,
 }
 
-/// Repeatedly kills or pauses one of three nodes at random, until `answers` requests have been answered. Then stops
+/// Alternately kills and pauses a random one of three nodes, until `answers` requests have been answered. Then stops
 /// the clients.
 async fn inject_faults(
     cluster: &mut Cluster,
@@ -49,9 +51,11 @@ async fn inject_faults(
     mut random: Random,
 ) -> anyhow::Result<()> {
     let answered = || workload.answered.load(Ordering::Relaxed);
-    while answered() < answers {
+    let mut faults = 0;
+    while answered() < answers || faults < FAULTS_MIN {
+        faults += 1;
         let number = u8::try_from(random.below(3))? + 1;
-        if random.one_in(2) {
+        if faults % 2 == 1 {
             cluster.kill(number)?;
             tokio::time::sleep(FAULT_DURATION).await;
             cluster.start(number)?;
