@@ -47,7 +47,11 @@ build_instrumented() ( # command; by default, one that builds the server
 toolchain() {
     rustc --version
     echo "$target, c++ $("${CXX:-c++}" -dumpversion)"
-    sha256sum Cargo.toml Cargo.lock
+    {
+        sed -n '/^\[profile\.release]/,$p' Cargo.toml
+        # Without the paths of our crates, and the marks of repeated ones.
+        cargo tree -p quorate --edges normal,build --prefix none --format '{p} {f}' | sed 's| ([/*][^)]*)||g' | LC_ALL=C sort -u
+    } | sha256sum
 }
 
 record_profile() {

@@ -9,6 +9,7 @@ FAKES = {
     "fakes/rustc": 'case $1 in -vV) echo "LLVM version: 0.1" ;; *) echo fake ;; esac',
     "fakes/llvm-profdata-0": 'cp "$4" "$3"',
     "fakes/cargo": """
+[ "$1" != tree ] || cat dependencies
 [ "$1" = bench ] || exit 0
 echo trained
 mkdir -p "$CARGO_TARGET_DIR/pgo/raw" "$CARGO_TARGET_DIR/pgo/rocksdb"
@@ -23,7 +24,7 @@ class Profile(ToyProject):
         for name, script in FAKES.items():
             self.write(name, f"#!/bin/sh\n{script}\n")
             (self.checkout / name).chmod(0o755)
-        for name in ("Cargo.lock", "crates/source", "proto/a", "benches/training.rs", "benches/src/a"):
+        for name in ("dependencies", "crates/source", "proto/a", "benches/training.rs", "benches/src/a"):
             self.write(name, "first\n")
         self.environment["PATH"] = f"{self.checkout}/fakes:{self.environment['PATH']}"
 
@@ -44,8 +45,9 @@ class Profile(ToyProject):
         self.assertEqual(self.build(), ["trained", "first", "first"])
         self.environment["QUORATE_CACHE"] = str(self.folder / "other cache")
         self.write("crates/source", "second\n")
+        self.write("Cargo.lock", "a dependency of the tests\n")
         self.assertEqual(self.build(), ["first", "first"])
-        self.write("Cargo.lock", "second\n")
+        self.write("dependencies", "second\n")
         self.assertIn("for other compilers or dependencies", " ".join(self.build(status=1)))
         (self.folder / "profile.tar.zst").unlink()
         self.assertEqual(self.build(), ["trained", "second", "second"])
