@@ -99,6 +99,8 @@ enum Reply {
 struct Contact {
     replica: Arc<Replica>,
     reply: Reply,
+    /// Whether the latest request to it was for a digest.
+    is_asked_for_digest: bool,
     took: Duration,
     trailer: ReplyTrailer,
     repaired: bool,
@@ -174,7 +176,10 @@ impl Read {
         if let Some(choice) = &mut command.choice {
             choice.is_compared = plan.contacts.len() > 1;
         }
-        let read = Self::new(plan, command, read_repair, Phase::Comparing);
+        let mut read = Self::new(plan, command, read_repair, Phase::Comparing);
+        for contact in read.contacts.iter_mut().skip(1) {
+            contact.is_asked_for_digest = true;
+        }
         let effects = read
             .contacts
             .iter()
@@ -442,18 +447,19 @@ impl Read {
     }
 
     /// Requests data: from every contact that has not failed if the command `is_new`, otherwise from those that
-    /// sent a digest.
+    /// were asked for a digest.
     fn ask_again(&mut self, is_new: bool, effects: &mut Vec<Effect>) {
         for contact in &mut self.contacts {
             let is_asked = match contact.reply {
                 Reply::Digest(_) => true,
                 Reply::Data(_) => is_new,
-                // The outstanding reply may be a digest, and the requirement may come to depend on this contact.
-                Reply::Pending => is_new || self.widening.is_some(),
+                // An outstanding digest will be ignored, but the read depends on this contact if another one fails.
+                Reply::Pending => is_new || contact.is_asked_for_digest || self.widening.is_some(),
                 Reply::Failed(_) => false,
             };
             if is_asked {
                 contact.reply = Reply::Pending;
+                contact.is_asked_for_digest = false;
                 effects.push(Effect::AskData(contact.replica.host_id));
             }
         }
@@ -555,6 +561,7 @@ impl Contact {
         Self {
             replica,
             reply: Reply::Pending,
+            is_asked_for_digest: false,
             took: Duration::ZERO,
             trailer: ReplyTrailer::NONE,
             repaired: false,

@@ -137,7 +137,10 @@ impl Read {
         let host = replica.host_id;
         let comparing = matches!(self.phase, Phase::Comparing);
         let digest_is_enough = comparing && self.first_data().is_some();
-        self.contacts.push(Contact::new(replica));
+        self.contacts.push(Contact {
+            is_asked_for_digest: digest_is_enough,
+            ..Contact::new(replica)
+        });
         effects.push(if digest_is_enough {
             Effect::AskDigest(host)
         } else {

@@ -254,6 +254,16 @@ fn stale_plan_is_planned_again() {
 }
 
 #[test]
+fn replica_whose_digest_is_outstanding_at_a_mismatch_can_replace_a_lost_one() {
+    for script in ["a=7 ? b#8 c#7 b! c=7", "a=7 ? b#8 b! c#7 c=7"] {
+        assert_eq!(
+            play(ConsistencyLevel::Quorum, script),
+            "data? a; digest? b; digest? c; data? b; data? c; rows 7"
+        );
+    }
+}
+
+#[test]
 fn a_slow_read_asks_one_more_replica() {
     assert_eq!(
         play(ConsistencyLevel::Quorum, "a=7 ? c#7"),
