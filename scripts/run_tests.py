@@ -331,6 +331,15 @@ def enter_mirror() -> None:
         os.execv("scripts/mirror.sh", ["scripts/mirror.sh", "scripts/run_tests.py", *sys.argv[1:]])
 
 
+def own_directory() -> Path:
+    """Returns the place for this run's copy of the server, which no other build or run replaces."""
+    parent = ROOT / "target/under-test"
+    for earlier in parent.glob("[0-9]*"):
+        if not Path("/proc", earlier.name).exists():
+            shutil.rmtree(earlier, ignore_errors=True)
+    return parent / str(os.getpid())
+
+
 def main() -> int:
     def names(text: str) -> list[str]:
         return text.split(",")
@@ -349,8 +358,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     selection = Selection(arguments.part or [FAST_TIER], arguments.filters, arguments.only, arguments.exclude)
-    # Another build may replace the server in the shared target directory while the tests run.
-    under_test = ROOT / "target/under-test/quorate"
+    under_test = own_directory() / "quorate"
     # Optimizing the server takes longer than a few tests would gain.
     optimizes_server = FAST_TIER in selection.parts and not (selection.filters or binary or arguments.list)
     if optimizes_server:
