@@ -1,5 +1,7 @@
 //! Matches text against the regular expression of a constraint, in linear time and within the request's deadline.
 
+mod dialect;
+
 use crate::budget::Budget;
 use crate::error::invalid;
 use quorate_types::RequestError;
@@ -53,7 +55,7 @@ fn compile(pattern: &str) -> Result<DFA, RequestError> {
                 .skip_cache_capacity_check(true),
         )
         .thompson(thompson::Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX)))
-        .build(&with_ascii_classes(pattern))
+        .build(&dialect::from_java(pattern))
         .map_err(|error| {
             let mut cause: &dyn Error = &error;
             while let Some(source) = cause.source() {
@@ -65,29 +67,6 @@ fn compile(pattern: &str) -> Result<DFA, RequestError> {
                 "String '{pattern}' is not a valid regular expression: {cause}"
             ))
         })
-}
-
-/// Gives `\d`, `\s` and `\w` the meaning that they have in Cassandra, and bases word boundaries on that `\w`.
-fn with_ascii_classes(pattern: &str) -> String {
-    let (mut result, mut characters) = (String::new(), pattern.chars());
-    while let Some(character) = characters.next() {
-        match (character == '\\').then(|| characters.next()).flatten() {
-            None => result.push(character),
-            Some('d') => result += "[0-9]",
-            Some('D') => result += "[^0-9]",
-            Some('s') => result += "[[:space:]]",
-            Some('S') => result += "[^[:space:]]",
-            Some('w') => result += "[[:word:]]",
-            Some('W') => result += "[^[:word:]]",
-            Some('b') => result += r"(?-u:\b)",
-            Some('B') => result += r"(?-u:\B)",
-            // These would be word boundaries.
-            Some('<') => result += r"\x3c",
-            Some('>') => result += r"\x3e",
-            Some(escaped) => result.extend([character, escaped]),
-        }
-    }
-    result
 }
 
 fn run(
@@ -138,6 +117,20 @@ mod tests {
             (r"\\d", r"\d", true),
             (r"\<\p{L}\>", "<ä>", true),
             ("(a*)*b", &long, false),
+            (r"(?i)\w+", "Kate", true),
+            (r"(?i)\w+", "\u{212a}ate", false),
+            ("(?i)[a-z]+", "\u{17f}am", false),
+            ("(?i)k+", "kK", true),
+            ("(?i)k", "\u{212a}", false),
+            ("(?i)[^k]", "K", false),
+            ("(?i)[^k]", "\u{212a}", true),
+            ("(?i:a)b", "AB", false),
+            ("(?ix) [a b] \\  c", "B C", true),
+            ("(?i)ä", "Ä", false),
+            ("(?iu)ä", "Ä", true),
+            ("a.b", "a\rb", false),
+            ("a[.]b", "a.b", true),
+            ("(?s)a.b", "a\rb", true),
         ] {
             assert_eq!(
                 matches(pattern, text.as_bytes(), &Budget::default()),
