@@ -163,7 +163,7 @@ pub(super) fn push_value(json: &[u8], record: &mut Record) -> Result<(), String>
             let text: String = serde_json::from_slice(json).map_err(|error| invalid(&error))?;
             record.push_field(text.as_bytes(), Form::Json);
         }
-        _ => record.push_field(json, Form::Json),
+        _ => record.push_field(json, Form::JsonLiteral),
     }
     Ok(())
 }

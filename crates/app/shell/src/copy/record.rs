@@ -39,8 +39,10 @@ pub(super) enum Form {
     Plain,
     /// A CSV field in quotes.
     Quoted,
-    /// A JSON value other than null.
+    /// A JSON string.
     Json,
+    /// A JSON number, boolean, array or object. Its numbers have JSON's notation, whatever the options say.
+    JsonLiteral,
     /// A JSON null.
     Null,
     /// A column that a JSON object does not mention.

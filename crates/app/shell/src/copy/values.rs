@@ -94,7 +94,7 @@ impl Notation {
         let is_null = match form {
             Form::Missing => return Ok(Value::Unset),
             Form::Null => true,
-            Form::Json => false,
+            Form::Json | Form::JsonLiteral => false,
             Form::Plain => text == self.null,
             Form::Quoted => text == self.null && (!is_text || self.quoted_null),
         };
@@ -116,6 +116,9 @@ impl Notation {
                 Ok(self.text(trimmed, form, warning))
             }
             Some(Scalar::Text | Scalar::Ascii) => Ok(self.text(text, form, warning)),
+            Some(scalar) if form == Form::JsonLiteral => {
+                self.scalar(scalar, trimmed, Some(Separators::CQL), warning)
+            }
             Some(scalar) => {
                 if self.doubts_points && scalar.is_numeric() && is_grouped(trimmed, '.') {
                     *warning = Some(AMBIGUOUS_POINT);
@@ -331,4 +334,25 @@ pub(super) fn excerpt(text: &str) -> String {
 /// Like [`excerpt`], for bytes that may not be UTF-8.
 pub(super) fn excerpt_of_bytes(bytes: &[u8]) -> String {
     excerpt(&String::from_utf8_lossy(bytes.get(..256).unwrap_or(bytes)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::copy::json::push_value;
+    use crate::copy::record::Record;
+
+    #[test]
+    fn separators_apply_to_json_strings_and_not_to_json_numbers() {
+        let mut notation = Notation::new(&CopyOptions::default());
+        notation.separators = Separators::detect(&["1.250,75"]);
+        let double = Scalar::Double.into();
+        for (json, expected) in [("2.125", "2.125"), ("\"1.250,75\"", "1250.75")] {
+            let mut record = Record::new(1);
+            push_value(json.as_bytes(), &mut record).unwrap();
+            let (text, form) = record.fields().next().unwrap();
+            let value = notation.read(&double, str::from_utf8(text).unwrap(), form, &mut None);
+            assert_eq!(value.unwrap().to_text(&double).unwrap(), expected);
+        }
+    }
 }
