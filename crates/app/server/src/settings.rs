@@ -554,11 +554,19 @@ impl Settings {
         let seeds = self.seeds.iter().map(|seed| match seed.parse() {
             Ok(endpoint) => Ok(endpoint),
             // A bare host means our own port.
-            Err(_) if !seed.contains(':') => Ok(Endpoint {
-                host: seed.clone(),
-                port: self.internode_port,
-            }),
-            Err(error) => Err(error).context("invalid entry in seeds"),
+            Err(error) => {
+                let bracketed = seed
+                    .strip_prefix('[')
+                    .and_then(|rest| rest.strip_suffix(']'));
+                let host = bracketed.unwrap_or(seed);
+                if seed.contains(':') && host.parse::<std::net::Ipv6Addr>().is_err() {
+                    return Err(error).context("invalid entry in seeds");
+                }
+                Ok(Endpoint {
+                    host: host.to_owned(),
+                    port: self.internode_port,
+                })
+            }
         });
         seeds.collect()
     }
@@ -788,7 +796,7 @@ mod tests {
         ];
         let flags = [
             "page_size=9".to_owned(),
-            "seeds=127.0.0.1:7000, 127.0.0.2".to_owned(),
+            "seeds=127.0.0.1:7000, 127.0.0.2, fd00::1, [fd00::2]".to_owned(),
         ];
         let settings = Settings::load(None, environment.into_iter(), &flags).unwrap();
         assert_eq!((settings.page_size, settings.rack.as_str()), (9, "r9"));
@@ -799,7 +807,15 @@ mod tests {
             .iter()
             .map(ToString::to_string)
             .collect();
-        assert_eq!(seeds, ["127.0.0.1:7000", "127.0.0.2:7000"]);
+        assert_eq!(
+            seeds,
+            [
+                "127.0.0.1:7000",
+                "127.0.0.2:7000",
+                "[fd00::1]:7000",
+                "[fd00::2]:7000"
+            ]
+        );
     }
 
     #[test]

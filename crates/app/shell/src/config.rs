@@ -130,11 +130,12 @@ fn parse(path: &Path) -> anyhow::Result<Config> {
     let text = read(path)?;
     toml::from_str(&text).map_err(|error: toml::de::Error| {
         let line = line_of(&text, error.span().map_or(0, |span| span.start));
+        let content = text.lines().nth(line - 1).unwrap_or_default();
+        if let Some(problem) = quorate_types::paste_problem(content) {
+            return anyhow!("{}:{line}: {problem}", path.display());
+        }
         // The parser's messages can quote a value.
-        let key = text
-            .lines()
-            .nth(line - 1)
-            .and_then(|line| line.split('=').next());
+        let key = content.split('=').next();
         let message = match key.map(str::trim) {
             Some("password") => "expected one password for each connection, as a quoted string",
             _ => error.message(),

@@ -88,6 +88,9 @@ impl Input {
 
 /// Describes a TOML error without quoting the line, which may contain a secret.
 fn syntax_problem(line: &str, message: &str) -> String {
+    if let Some(problem) = quorate_types::paste_problem(line) {
+        return format!("invalid TOML: {problem}");
+    }
     // The parser reports an overflow with the names of Rust's integer types.
     let overflows = ["u64", "i128", "u128"];
     let problem = if overflows.iter().any(|name| message.contains(*name)) {
