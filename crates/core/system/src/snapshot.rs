@@ -139,6 +139,8 @@ pub struct NodeView {
     pub internode: SocketAddr,
     /// The address for CQL clients, if the node advertises one.
     pub native: Option<SocketAddr>,
+    /// Whether it is running.
+    pub is_up: bool,
     /// The schema version it has, when that is known.
     pub schema_version: Option<Uuid>,
 }

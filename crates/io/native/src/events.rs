@@ -52,7 +52,11 @@ impl View {
                 let address = node.native.as_ref()?.socket_address()?;
                 Some((node.host_id, (address, frontend.is_ready(node.host_id))))
             });
-        let nodes: BTreeMap<_, _> = nodes.collect();
+        let own = metadata
+            .nodes
+            .get(&me)
+            .and_then(|node| node.native.as_ref()?.socket_address());
+        let nodes = one_for_each_address(nodes.filter(|(_, (address, _))| Some(*address) != own));
         let placements = metadata.nodes.values();
         let placements = placements.filter(|node| nodes.contains_key(&node.host_id));
         let placements =
@@ -159,7 +163,10 @@ impl View {
             let known = before.keyspaces.get(name);
             match known {
                 None => add(SchemaChangeKind::Created, itself(name)),
-                Some(known) if known.replication != keyspace.replication => {
+                Some(known)
+                    if known.replication != keyspace.replication
+                        || known.durable_writes != keyspace.durable_writes =>
+                {
                     add(SchemaChangeKind::Updated, itself(name));
                 }
                 Some(_) => {}
@@ -183,6 +190,24 @@ impl View {
         }
         events
     }
+}
+
+/// Keeps one of the nodes that claim an address, preferably one that is up. A node that is down keeps its address in
+/// the metadata after another has taken it, but an event names only the address.
+fn one_for_each_address(
+    nodes: impl Iterator<Item = (HostId, (SocketAddr, bool))>,
+) -> BTreeMap<HostId, (SocketAddr, bool)> {
+    let mut by_address = BTreeMap::new();
+    for (host, (address, is_up)) in nodes {
+        let chosen = by_address.entry(address).or_insert((host, is_up));
+        if is_up {
+            *chosen = (host, is_up);
+        }
+    }
+    by_address
+        .into_iter()
+        .map(|(address, (host, is_up))| (host, (address, is_up)))
+        .collect()
 }
 
 const fn topology(change: TopologyChange, address: SocketAddr) -> Event {
@@ -235,6 +260,45 @@ mod tests {
             keyspaces: BTreeMap::from([("shop".to_owned(), Arc::new(keyspace))]),
             routines: Routines::new(),
         }
+    }
+
+    #[test]
+    fn exchanged_addresses_end_with_both_nodes_up() {
+        let unique = |nodes: &[(u128, u8, bool)]| {
+            let mut view = view(nodes, &[]);
+            view.nodes = one_for_each_address(view.nodes.into_iter());
+            view
+        };
+        let views = [
+            unique(&[(1, 1, false), (2, 2, false)]),
+            unique(&[(1, 2, true), (2, 2, false)]),
+            unique(&[(1, 2, true), (2, 1, true)]),
+        ];
+        assert_eq!(
+            views[1].nodes,
+            BTreeMap::from([(host(1), (address(2), true))])
+        );
+        assert_eq!(
+            views[2].since(&views[1]),
+            [
+                topology(TopologyChange::NewNode, address(1)),
+                status(StatusChange::Up, address(1))
+            ]
+        );
+    }
+
+    #[test]
+    fn change_of_durable_writes_updates_the_keyspace() {
+        let mut altered = view(&[], &[]);
+        Arc::make_mut(altered.keyspaces.get_mut("shop").unwrap()).durable_writes = false;
+        let target = SchemaTarget::Keyspace {
+            keyspace: "shop".to_owned(),
+        };
+        let change = SchemaChangeKind::Updated;
+        assert_eq!(
+            altered.since(&view(&[], &[])),
+            [Event::Schema(SchemaChange { change, target })]
+        );
     }
 
     #[test]

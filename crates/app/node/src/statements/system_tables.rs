@@ -172,6 +172,7 @@ impl<W: World> SystemTables<W> {
                 host_id: node.host_id,
                 internode: node.internode.shown_address(node.native.as_ref()),
                 native: node.native.as_ref().and_then(Endpoint::socket_address),
+                is_up: gossip.is_up(node.host_id),
                 schema_version: Some(if is_current { current } else { Uuid::nil() }),
             }
         });

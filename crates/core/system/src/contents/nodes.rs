@@ -69,6 +69,7 @@ struct Peer<'a> {
     node: &'a Node,
     internode: SocketAddr,
     native: SocketAddr,
+    is_up: bool,
     schema_version: WireValue,
 }
 
@@ -79,13 +80,14 @@ fn other_nodes<'a>(snapshot: &'a Snapshot<'_>) -> impl Iterator<Item = Peer<'a>>
         let is_usable = node.state.owns_ranges() && !node.tokens.is_empty();
         is_usable && node.host_id != snapshot.local.host_id
     });
-    others.filter_map(|node| {
+    let peers = others.filter_map(|node| {
         let mut views = snapshot.nodes.iter();
         let view = views.find(|view| view.host_id == node.host_id);
         let internode = view.map(|view| view.internode);
         let native = view.and_then(|view| view.native);
         Some(Peer {
             node,
+            is_up: view.is_some_and(|view| view.is_up),
             internode: internode.or_else(|| numeric(&node.internode))?,
             native: native.or_else(|| node.native.as_ref().and_then(numeric))?,
             schema_version: view
@@ -93,7 +95,14 @@ fn other_nodes<'a>(snapshot: &'a Snapshot<'_>) -> impl Iterator<Item = Peer<'a>>
                 .map(uuid)
                 .unwrap_or_default(),
         })
-    })
+    });
+    // A node that is down keeps its address after another has taken it, and the address is the key of a row.
+    let mut peers: Vec<Peer<'_>> = peers.collect();
+    peers.sort_by_key(|peer| !peer.is_up);
+    let mut taken = BTreeSet::from([snapshot.local.broadcast]);
+    peers
+        .into_iter()
+        .filter(move |peer| taken.insert(peer.internode) || peer.is_up)
 }
 
 /// Returns the endpoint as a socket address, or `None` if its host is a name.

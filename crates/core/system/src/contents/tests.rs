@@ -169,6 +169,7 @@ fn snapshot(metadata: &Metadata) -> Snapshot<'_> {
             host_id: HostId(Uuid::from_u128(2)),
             internode: socket("10.0.0.2:7000"),
             native: Some(socket("[2001:db8::2]:9142")),
+            is_up: true,
             schema_version: Some(Uuid::from_u128(5)),
         }],
         prepared: Vec::new(),
