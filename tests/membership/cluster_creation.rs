@@ -174,3 +174,35 @@ fn renew_metadata_replaces_a_corrupt_log_and_keeps_the_rows() -> anyhow::Result<
         Ok(())
     })
 }
+
+#[test]
+fn only_seed_does_not_create_a_cluster_to_replace_itself() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(2), async |cluster| {
+        let only_seed = format!("seeds=[\"{}\"]", cluster.host(1));
+        let restart_empty = |cluster: &mut Cluster, arguments: &[&str]| {
+            cluster.kill(1)?;
+            std::fs::remove_dir_all(cluster.data_directory(1)?)?;
+            cluster.start_with(1, &[&["--set", only_seed.as_str()], arguments].concat())
+        };
+        let lost = "52bde68a-bfea-4207-814c-49d3df07ea12";
+        restart_empty(cluster, &["--replace", lost])?;
+        wait_for_log(cluster, 1, "seeds must name a member that is running").await?;
+        fails_with(
+            cluster.direct(1)?.status().await,
+            "cannot serve requests yet",
+        )?;
+
+        restart_empty(cluster, &["--found-cluster"])?;
+        for number in [1, 2] {
+            until("doctor names the conflict", WITHIN, async || {
+                fails_with(
+                    cluster.admin(number, &["doctor"]).await,
+                    "Another cluster has the same name",
+                )?;
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
+    })
+}

@@ -22,6 +22,7 @@ pub(crate) mod live_settings;
 pub(crate) mod liveness;
 pub(crate) mod losses;
 pub(crate) mod markers;
+mod namesakes;
 pub(crate) mod peer_calls;
 pub(crate) mod published;
 pub(crate) mod runs;
@@ -99,6 +100,7 @@ pub(crate) struct NodeContext<W: World> {
     pub(crate) health: Health<W>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) forks: Arc<Forks<W>>,
+    pub(crate) namesakes: namesakes::Namesakes,
     pub(crate) forwarding: forwarding::Forwarding,
     pub(crate) requests: Requests,
     pub(crate) lag: lag::Lag<W>,
@@ -145,6 +147,7 @@ impl<W: World> NodeContext<W> {
             lag: lag::Lag::new(&world, &cluster, &fence),
             forwarding: forwarding::Forwarding::new(&cluster.peek(), fence.incarnation),
             runs: runs::Runs::default(),
+            namesakes: namesakes::Namesakes::default(),
             markers: markers::Markers::default(),
             loss_store: losses::LossStore::load(&world, &cluster.peek(), cluster.me()),
             superseded_log: superseded_log::SupersededLog::default(),

@@ -222,6 +222,11 @@ impl<W: World> Node<W> {
         self.0.base.gossiper.suspect(at, is_refused);
     }
 
+    /// Reports that the node at `at` has refused a connection because it belongs to another cluster with the same name.
+    pub fn record_namesake(&self, at: &Endpoint) {
+        self.0.context.namesakes.record(at, self.0.context.now());
+    }
+
     /// Checks whether this node is ready, so that another node may be stopped.
     ///
     /// # Errors

@@ -436,8 +436,17 @@ async fn open(
     }
     let detector = node.clone();
     tokio::spawn(critical_job(&node, "exit detection", async move {
-        while let Some(Suspicion { at, is_refused }) = suspicions.recv().await {
-            detector.suspect(&at, is_refused);
+        while let Some(Suspicion {
+            at,
+            is_refused,
+            is_namesake,
+        }) = suspicions.recv().await
+        {
+            if is_namesake {
+                detector.record_namesake(&at);
+            } else {
+                detector.suspect(&at, is_refused);
+            }
         }
     }));
     Ok(Opened {

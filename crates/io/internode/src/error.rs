@@ -19,6 +19,9 @@ pub enum CallError {
     Overloaded,
 }
 
+/// The start of the text of [`AdmissionError::OtherClusterId`] in every release, by which the caller recognizes it.
+pub(crate) const OTHER_CLUSTER_ID: &str = "two clusters are named";
+
 /// The reason why a connection from another node is refused. The caller receives it as text.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmissionError {
@@ -38,7 +41,7 @@ pub enum AdmissionError {
     OtherClusterName,
     /// The clusters have the same name but different ids.
     #[error(
-        "two clusters are named '{name}': node {me} belongs to {my_cluster}, node {caller} to {caller_cluster}"
+        "{OTHER_CLUSTER_ID} '{name}': node {me} belongs to {my_cluster}, node {caller} to {caller_cluster}"
     )]
     OtherClusterId {
         /// The name of both clusters.

@@ -20,6 +20,8 @@ pub struct Suspicion {
     pub at: Endpoint,
     /// Whether the connection was refused, which means that nothing listens at the address.
     pub is_refused: bool,
+    /// Whether the node at the address belongs to another cluster with the same name.
+    pub is_namesake: bool,
 }
 
 /// An error in connecting to a peer, or on an open connection.
@@ -128,6 +130,12 @@ impl Outages {
         drop(logged);
         if !is_rejected {
             self.suspect(peer, error.cause == Cause::Refused);
+        } else if error.message.contains(crate::error::OTHER_CLUSTER_ID) {
+            self.report(Suspicion {
+                at: peer.clone(),
+                is_refused: false,
+                is_namesake: true,
+            });
         }
     }
 
@@ -138,10 +146,17 @@ impl Outages {
     }
 
     pub(crate) fn suspect(&self, at: &Endpoint, is_refused: bool) {
-        let at = at.clone();
+        self.report(Suspicion {
+            at: at.clone(),
+            is_refused,
+            is_namesake: false,
+        });
+    }
+
+    fn report(&self, suspicion: Suspicion) {
         if let Some(watcher) = &*lock(&self.watcher) {
             // If the channel is full, drop the report: the next failure repeats it.
-            let _ = watcher.try_send(Suspicion { at, is_refused });
+            let _ = watcher.try_send(suspicion);
         }
     }
 }

@@ -3,6 +3,7 @@
 use crate::World;
 use crate::context::NodeContext;
 use quorate_internode::{AdmissionError, Certificate, Introduction};
+use quorate_types::ClusterId;
 
 /// Checks the introduction and the certificate of a connecting node.
 pub(super) fn admit<W: World>(
@@ -16,6 +17,7 @@ pub(super) fn admit<W: World>(
     }
     let my_cluster = context.current_metadata().cluster_id;
     if !my_cluster.admits(caller.cluster) {
+        context.namesakes.record(&caller.address, context.now());
         return Err(AdmissionError::OtherClusterId {
             name: name.clone(),
             me,
@@ -26,6 +28,12 @@ pub(super) fn admit<W: World>(
     }
     if let Some(certificate) = certificate {
         verify_certificate(context, caller, certificate)?;
+    }
+    if my_cluster == ClusterId::NONE && caller.cluster != ClusterId::NONE {
+        context
+            .namesakes
+            .early_caller
+            .get_or_init(|| caller.address.clone());
     }
     match caller.host {
         Some(expected) if expected != me => Err(AdmissionError::OtherNode { me, expected }),

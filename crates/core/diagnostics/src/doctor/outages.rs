@@ -1,13 +1,27 @@
 //! Checks for nodes that are down, do not answer, or have recently paused.
 
-use super::text::{period, quoted, shortened};
+use super::text::{listed, period, quoted, shortened};
 use super::{Findings, has_condition, measured, setting};
 use crate::{NodeReport, Report, SILENT, Supervisor};
+use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 
 const PAUSE_REPORTED_SECS: u64 = 600;
 
 pub(super) fn check(report: &Report, findings: &mut Findings) {
+    let namesakes: BTreeSet<&String> = measured(report)
+        .flat_map(|(_, stats)| &stats.namesakes)
+        .collect();
+    if !namesakes.is_empty() {
+        let message = format!(
+            "Another cluster has the same name, and clients may write to the wrong one. Its nodes: {}.",
+            listed(&namesakes.iter().copied().collect::<Vec<_>>())
+        );
+        let advice = "A seed that starts without its data can create such a cluster. Stop the nodes of the one that is not wanted. To replace the seed, start it with an empty data directory, --replace, and seeds that name a running member. To compare the clusters, run on both:";
+        findings
+            .critical("cluster_conflict", "cluster", message)
+            .fix(advice, "quorate admin status");
+    }
     // The nodes on the other side of a fork look down, and have a finding of their own.
     for node in report
         .nodes
@@ -16,7 +30,7 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
     {
         if node.up {
             silent(report, node, findings);
-        } else {
+        } else if !namesakes.contains(&node.address) {
             down(report, node, findings);
         }
     }
@@ -72,7 +86,7 @@ fn down(report: &Report, node: &NodeReport, findings: &mut Findings) {
         (None, _) => "The node is down.".to_owned(),
     };
     let replace = format!(
-        "Only if its data is lost, start an empty node with --replace {}.",
+        "Only if its data is lost, start an empty node with --replace {}, and with a running member among its seeds.",
         node.host_id
     );
     let supervisor = report

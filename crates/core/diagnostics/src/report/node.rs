@@ -66,6 +66,8 @@ pub struct NodeStats {
     pub sees_down: Vec<String>,
     /// The time for which it has considered each of them down.
     pub peers_down_secs: BTreeMap<String, u64>,
+    /// The addresses of the nodes of another cluster with the same name that it met in the last minute.
+    pub namesakes: Vec<String>,
     /// The client requests in progress.
     pub requests_in_flight: u64,
     /// The open client connections.

@@ -3,7 +3,8 @@
 //! A node joins only after a member has contacted it, which proves that its advertised address works.
 //!
 //! Only one seed creates the cluster, and only when every other seed has confirmed that it is not in one. A node that
-//! has lost its disk must not create a second cluster while the others are unreachable.
+//! has lost its disk must not create a second cluster while the others are unreachable. Neither does
+//! a node that replaces another, or one that a member has contacted, whatever its seeds say.
 
 use super::replacement::HeartbeatWatch;
 use super::{SEED_TIMEOUT, StartError, Startup};
@@ -63,11 +64,21 @@ impl<W: World> Startup<W> {
                 .filter(|(_, answer)| answer.is_none())
                 .map(|(seed, _)| *seed)
                 .collect();
-            if self.context.config.found_cluster || (founds && silent.is_empty()) {
+            let config = &self.context.config;
+            let caller = self.context.namesakes.early_caller.get();
+            let what = if config.replaces.is_some() {
+                wait_for_member("this node is to replace a member", caller)
+            } else if config.found_cluster {
                 return self.found().await;
-            }
-            self.context
-                .log_wait(&mut last_logged, wait_for_cluster(founds, founder, &silent));
+            } else if founds && silent.is_empty() {
+                if caller.is_none() {
+                    return self.found().await;
+                }
+                wait_for_member("a cluster with this name exists", caller)
+            } else {
+                wait_for_cluster(founds, founder, &silent)
+            };
+            self.context.log_wait(&mut last_logged, what);
             self.context.world.sleep(RETRY_PAUSE).await;
         }
     }
@@ -333,6 +344,13 @@ impl<W: World> Startup<W> {
     pub(crate) fn set_seed_aliases(&self, own_names: Vec<Endpoint>) {
         self.own_names.store(Arc::new(own_names));
     }
+}
+
+fn wait_for_member(reason: &str, caller: Option<&Endpoint>) -> String {
+    let example = caller.map_or_else(String::new, |caller| format!(", such as {caller}"));
+    format!(
+        "{reason}, but no seed that answers is in the cluster; seeds must name a member that is running{example}"
+    )
 }
 
 fn wait_for_cluster(founds: bool, founder: &Endpoint, silent: &[&Endpoint]) -> String {

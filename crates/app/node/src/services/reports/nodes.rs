@@ -108,6 +108,7 @@ impl<W: World> LocalReporter<W> {
                 .err()
                 .map(|reason| reason.to_string()),
             sees_down: down.iter().map(|(address, _)| address.clone()).collect(),
+            namesakes: context.namesakes.addresses(context.now()),
             peers_down_secs: down.into_iter().collect(),
             requests_in_flight: context.requests.in_flight.load(Relaxed) as u64,
             replica_lag_ms: context
