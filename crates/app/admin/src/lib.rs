@@ -430,7 +430,7 @@ pub enum MovementAction {
     Pause,
     /// Resume a paused movement
     Resume,
-    /// Roll back the movement: nodes keep their previous ranges, and joining nodes are removed
+    /// Roll back the movement: nodes keep their previous ranges, and joining nodes are removed. Without a movement, cancel the queued changes
     Abort,
 }
 

@@ -122,9 +122,19 @@ pub(crate) struct Movement {
     pub(crate) progress: Vec<CopyProgress>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) pending_modes: Vec<PendingMode>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) queued: Vec<QueuedChange>,
     /// The message to print once the movement has finished.
     #[serde(skip)]
     pub(crate) end: Option<String>,
+}
+
+/// A schema change that waits for a movement of its own.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct QueuedChange {
+    pub(crate) subject: String,
+    pub(crate) option: String,
+    pub(crate) obstacle: Option<String>,
 }
 
 /// A table whose `transactional_mode` is not yet fully enabled.
@@ -327,7 +337,13 @@ impl Report {
             table: one.table,
             repair: Some(one.repair).filter(|repair| *repair != 0),
         });
+        let queued = answer.queued.into_iter().map(|change| QueuedChange {
+            subject: change.subject,
+            option: change.option,
+            obstacle: Some(change.obstacle).filter(|obstacle| !obstacle.is_empty()),
+        });
         Self::Movement(Movement {
+            queued: queued.collect(),
             pending_modes: pending_modes.collect(),
             id: Some(answer.id).filter(|id| *id != 0),
             step: Some(answer.step).filter(|step| !step.is_empty()),

@@ -197,6 +197,13 @@ async fn apply(
         _ => &[],
     };
     let now = wait_for_movement(service, begun, leaves).await?;
+    if let LayoutChange::Replication { keyspace, .. } = &change
+        && now.queued.iter().any(|queued| queued.subject == *keyspace)
+    {
+        return Err(Status::aborted(format!(
+            "the change of keyspace {keyspace} has not taken effect. It is queued, and starts by itself; `quorate admin movement` shows what it waits for"
+        )));
+    }
     if id != 0 && now.aborted == id {
         return Err(Status::aborted(
             "the range movement was aborted, and replica placement is unchanged. Unless an operator aborted it, check the nodes' logs for the node that was down",
@@ -279,10 +286,18 @@ async fn movement(service: &mut Service, action: Option<MovementAction>) -> Resu
             Report::movement(service.pause_movement(request).await?.into_inner())
         }
         Some(MovementAction::Abort) => {
+            let before = service
+                .movement(proto::MovementRequest {})
+                .await?
+                .into_inner();
             let request = proto::AbortMovementRequest {};
             let aborted = service.abort_movement(request).await?.into_inner();
-            let done = "Aborted the range movement: replica placement is unchanged".to_owned();
-            Report::movement(aborted).with_final_message(done)
+            let done = if !before.queued.is_empty() && aborted.aborted == before.aborted {
+                "Cancelled the queued changes"
+            } else {
+                "Aborted the range movement: replica placement is unchanged"
+            };
+            Report::movement(aborted).with_final_message(done.to_owned())
         }
     })
 }

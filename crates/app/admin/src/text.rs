@@ -183,8 +183,16 @@ pub(crate) fn movement_summary(movement: &Movement) -> String {
             ),
         }
     });
+    let queued = movement.queued.iter().map(|change| {
+        let line = format!("Queued: the {} of {}", change.option, change.subject);
+        match &change.obstacle {
+            Some(obstacle) => format!("\n{}; {}", printable(&line), printable(obstacle)),
+            None => format!("\n{}", printable(&line)),
+        }
+    });
     std::iter::once(movement_state(movement))
         .chain(modes)
+        .chain(queued)
         .collect()
 }
 

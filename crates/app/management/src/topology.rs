@@ -41,7 +41,16 @@ impl<W: World> AdminApi<W> {
                 },
             })
         });
+        let queued = metadata.queue.changes().map(|change| {
+            let obstacle = self.node.movements().queue_obstacle(&metadata, &change);
+            proto::movement_response::QueuedChange {
+                subject: change.subject(&metadata),
+                option: change.option().to_owned(),
+                obstacle: obstacle.map(|error| error.to_string()).unwrap_or_default(),
+            }
+        });
         proto::MovementResponse {
+            queued: queued.collect(),
             pending_modes: pending_modes.collect(),
             is_paused: movement.is_some_and(|movement| movement.is_paused),
             progress: progress.collect(),

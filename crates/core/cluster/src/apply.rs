@@ -25,6 +25,7 @@ mod jobs;
 mod keyspaces;
 mod legacy;
 mod metadata_replicas;
+mod movement_queue;
 mod movements;
 mod nodes;
 mod restore_schema;
@@ -86,6 +87,7 @@ impl Metadata {
         next.follow_feeds(self)?;
         next.snapshot_removed_rows(self, &change);
         next.follow_placement();
+        next.follow_queue();
         next.note_new_tables(self, &change);
         let undrained = next.follow_transactions(self);
         if requires_drain && !undrained.is_empty() {

@@ -23,6 +23,7 @@ impl Metadata {
         catalog.history = crate::History::default();
         catalog.lineage = crate::Lineage::default();
         catalog.movement = None;
+        catalog.queue = crate::MovementQueue::default();
         catalog.feeds = crate::FeedMetadata::default();
         catalog.waiting.clear();
         catalog.truncating.clear();

@@ -28,9 +28,9 @@ mod views;
 mod wire;
 
 use crate::{
-    BackupChange, DroppedColumns, LayoutEpochs, Level, Metadata, Movement, MovementStep, Node,
-    NodeChange, NodePosition, NodeState, PendingJoin, Refused, RoleChange, SchemaChange,
-    TableSchema, Transformation,
+    BackupChange, DroppedColumns, LayoutEpochs, Level, Metadata, Movement, MovementChange,
+    MovementStep, Node, NodeChange, NodePosition, NodeState, PendingJoin, Refused, RoleChange,
+    SchemaChange, TableSchema, Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -202,6 +202,11 @@ impl Transformation {
             Self::Schema(SchemaChange::CreateIndex { .. } | SchemaChange::DropIndex { .. }) => {
                 Level::INDEXES
             }
+            Self::Movement(
+                MovementChange::Postpone { .. }
+                | MovementChange::StartQueued { .. }
+                | MovementChange::CancelQueued { .. },
+            ) => Level::MOVEMENT_QUEUE,
             Self::View(_) => Level::VIEWS,
             Self::Backup(BackupChange::BeginTimeline { .. } | BackupChange::CloseGap { .. }) => {
                 Level::TIMELINES

@@ -75,8 +75,8 @@ pub use level::Level;
 pub use metadata::{Metadata, Missing};
 pub use movement::{
     Access, Assignment, LayoutChange, LayoutEpochs, LivenessView, MissingParticipants, Movement,
-    MovementPlan, MovementStep, NodePlan, NodePosition, PendingJoin, PlanError, PlannedChange,
-    Planner, PolicyShortfall, SILENCE, Takeovers,
+    MovementPlan, MovementQueue, MovementStep, NodePlan, NodePosition, PendingJoin, PlanError,
+    PlannedChange, Planner, PolicyShortfall, QueueBackoff, QueuedChange, SILENCE, Takeovers,
 };
 pub use node::{Node, NodeState};
 pub use options::{

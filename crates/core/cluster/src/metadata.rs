@@ -65,6 +65,8 @@ pub struct Metadata {
     pub transactions: crate::TransactionMetadata,
     /// The change feeds.
     pub feeds: crate::FeedMetadata,
+    /// The schema changes that wait for a range movement.
+    pub queue: crate::MovementQueue,
     derived: Arc<Derived>,
 }
 
@@ -131,6 +133,7 @@ impl PartialEq for Metadata {
             && self.lineage == other.lineage
             && self.transactions == other.transactions
             && self.feeds == other.feeds
+            && self.queue == other.queue
     }
 }
 
@@ -158,6 +161,7 @@ impl Metadata {
             lineage: crate::Lineage::default(),
             transactions: crate::TransactionMetadata::default(),
             feeds: crate::FeedMetadata::default(),
+            queue: crate::MovementQueue::default(),
             derived: Arc::default(),
         }
     }

@@ -29,6 +29,7 @@ mod liveness;
 mod participants;
 mod plan_error;
 mod planner;
+mod queue;
 mod ranges;
 mod takeover;
 #[cfg(test)]
@@ -39,6 +40,7 @@ pub use liveness::{LivenessView, SILENCE};
 pub use participants::{MissingParticipants, PolicyShortfall};
 pub use plan_error::PlanError;
 pub use planner::{LayoutChange, PlannedChange, Planner};
+pub use queue::{MovementQueue, QueueBackoff, QueuedChange};
 pub use takeover::{Assignment, Takeovers};
 
 use crate::{

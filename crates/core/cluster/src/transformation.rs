@@ -154,6 +154,21 @@ pub enum MovementChange {
         /// The movement's ID.
         movement: Epoch,
     },
+    /// Aborts a movement, and puts its schema changes back into the queue.
+    Postpone {
+        /// The movement's ID.
+        movement: Epoch,
+    },
+    /// Starts the movement of a queued change.
+    StartQueued {
+        /// The change.
+        change: crate::QueuedChange,
+    },
+    /// Takes changes out of the queue.
+    CancelQueued {
+        /// The changes.
+        changes: Vec<crate::QueuedChange>,
+    },
 }
 
 /// A schema change requested by a statement.

@@ -2,10 +2,28 @@
 
 use crate::{Change, Metadata, ReplicationStrategy};
 
+const QUEUED: &str = "is queued, because its range movement cannot run now. It starts automatically, and takes effect \
+    when that movement finishes (see `quorate admin movement`)";
+
 impl Metadata {
-    /// Returns the warnings for a change that led to this state: a replication factor above the number of nodes, or
-    /// a change of replication or quorum policy that is still pending.
+    /// Returns the warnings for a change that led to this state: a replication factor above the number of nodes, a
+    /// loss of replicas, or a change of replication or quorum policy that is still pending or queued.
     pub fn warnings(&self, change: &Change) -> Vec<String> {
+        if let Change::TableAltered { keyspace, name, id } = change
+            && self.queue.has_table(*id)
+        {
+            let option = match (
+                self.queue.modes.contains_key(id),
+                self.queue.consistency.contains_key(id),
+            ) {
+                (true, true) => "transactional_mode and consistency",
+                (true, false) => "transactional_mode",
+                (false, _) => "consistency",
+            };
+            return vec![format!(
+                "The change of the {option} of table {keyspace}.{name} {QUEUED}"
+            )];
+        }
         if let Change::TableAltered { keyspace, name, id } = change
             && self.pending_mode(*id).is_some()
             && self.has_policy_movement(*id)
@@ -27,13 +45,31 @@ impl Metadata {
         let (Change::KeyspaceCreated(name) | Change::KeyspaceAltered(name)) = change else {
             return Vec::new();
         };
-        let Ok(keyspace) = self.keyspace(name) else {
+        let (Ok(keyspace), Some(latest)) = (self.keyspace(name), self.latest_replication(name))
+        else {
             return Vec::new();
         };
-        let pending = self.movement.as_ref();
-        let pending = pending.and_then(|movement| movement.replication.get(name));
-        let mut warnings = self.too_few_nodes(name, pending.unwrap_or(&keyspace.replication));
-        if pending.is_some() {
+        let mut warnings = self.too_few_nodes(name, latest);
+        let is_queued = self.queue.replication.contains_key(name);
+        let losses = lost_replicas(&keyspace.replication, latest);
+        if !losses.is_empty() {
+            // While the change is queued, an abort would hit the movement that is ahead of it.
+            let remedy = if is_queued {
+                "run ALTER KEYSPACE with the current factors before it starts"
+            } else {
+                "run `quorate admin movement abort` before it takes effect"
+            };
+            warnings.push(format!(
+                "The replication factor of keyspace {name} falls {}. The nodes that are no longer replicas will delete \
+                 their copies. To cancel the change, {remedy}",
+                losses.join(" and ")
+            ));
+        }
+        if is_queued {
+            warnings.push(format!(
+                "The change of the replication of keyspace {name} {QUEUED}"
+            ));
+        } else if *latest != keyspace.replication {
             warnings.push(format!(
                 "The data of keyspace {name} is being streamed to its new replicas; the new \
                  replication settings take effect when that finishes (see `quorate admin \
@@ -60,6 +96,31 @@ impl Metadata {
             }
             ReplicationStrategy::Local => Vec::new(),
         }
+    }
+}
+
+/// Describes each fall of a replication factor from `old` to `new`.
+pub(crate) fn lost_replicas(old: &ReplicationStrategy, new: &ReplicationStrategy) -> Vec<String> {
+    use ReplicationStrategy::NetworkTopology;
+    match (old, new) {
+        (NetworkTopology { factors }, NetworkTopology { .. }) => factors
+            .iter()
+            .filter(|(datacenter, factor)| new.factor_in(datacenter) < **factor)
+            .map(|(datacenter, factor)| {
+                format!(
+                    "from {factor} to {} in datacenter {datacenter}",
+                    new.factor_in(datacenter)
+                )
+            })
+            .collect(),
+        _ if new.total_factor() < old.total_factor() => {
+            vec![format!(
+                "from {} to {}",
+                old.total_factor(),
+                new.total_factor()
+            )]
+        }
+        _ => Vec::new(),
     }
 }
 

@@ -19,7 +19,8 @@ mod table;
 mod task;
 
 pub use cluster::{
-    ClusterSummary, DatacenterReplication, KeyspaceSummary, Margin, RepositorySummary, RingToken,
+    BlockedChange, ClusterSummary, DatacenterReplication, KeyspaceSummary, Margin,
+    RepositorySummary, RingToken,
 };
 pub use feed::{FeedBlocker, FeedReport, OutboxAge};
 pub use history::{History, Series};

@@ -26,7 +26,7 @@ pub struct InvalidReplication(pub String);
 
 const PACKAGE: &str = "org.apache.cassandra.locator.";
 const REPLICATION_FACTOR: &str = "replication_factor";
-/// The replication factor of each datacenter when `NetworkTopologyStrategy` specifies none.
+/// The replication factor of a new keyspace, or of each of its datacenters, when the map specifies none.
 const DEFAULT_KEYSPACE_FACTOR: u32 = 1;
 
 impl ReplicationStrategy {
@@ -84,7 +84,7 @@ impl ReplicationStrategy {
     }
 
     /// Parses a replication map of CREATE or ALTER KEYSPACE. `datacenters` are those of the cluster; `previous` is
-    /// the strategy that an ALTER replaces.
+    /// the strategy that an ALTER replaces, whose factors are kept if the map has none.
     pub fn parse(
         keyspace: &str,
         written: &BTreeMap<String, String>,
@@ -99,7 +99,7 @@ impl ReplicationStrategy {
         let mut options = written.clone();
         options.remove("class");
         match class.strip_prefix(PACKAGE).unwrap_or(class) {
-            "SimpleStrategy" => parse_simple(keyspace, &options),
+            "SimpleStrategy" => parse_simple(keyspace, &options, previous),
             "NetworkTopologyStrategy" => {
                 parse_network_topology(keyspace, options, datacenters, previous)
             }
@@ -121,6 +121,29 @@ impl ReplicationStrategy {
             }
         }
     }
+
+    /// Like [`Self::parse`], but by the rules of the format levels before 6. A map without a factor keeps the previous
+    /// one only in a change from `SimpleStrategy` to `NetworkTopologyStrategy`, and a factor of 0 needs its datacenter.
+    pub fn parse_before_level_6(
+        keyspace: &str,
+        written: &BTreeMap<String, String>,
+        datacenters: &BTreeSet<String>,
+        previous: Option<&Self>,
+    ) -> Result<Self, InvalidReplication> {
+        let strategy = Self::parse(keyspace, written, datacenters, previous)?;
+        let mut names = written.keys().filter(|name| *name != "class").peekable();
+        match (previous, &strategy) {
+            (Some(Self::Simple { .. }), Self::NetworkTopology { .. }) => {}
+            _ if names.peek().is_none() => {
+                return Self::parse(keyspace, written, datacenters, None);
+            }
+            _ => {}
+        }
+        match names.find(|name| *name != REPLICATION_FACTOR && !datacenters.contains(*name)) {
+            Some(name) => unknown_datacenter(name, keyspace, datacenters),
+            None => Ok(strategy),
+        }
+    }
 }
 
 fn invalid<T>(message: impl Into<String>) -> Result<T, InvalidReplication> {
@@ -130,10 +153,11 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, InvalidReplication> {
 fn parse_simple(
     keyspace: &str,
     options: &BTreeMap<String, String>,
+    previous: Option<&ReplicationStrategy>,
 ) -> Result<ReplicationStrategy, InvalidReplication> {
     let factor = match options.get(REPLICATION_FACTOR) {
         Some(factor) => parse_factor(factor)?,
-        None => 1,
+        None => previous.map_or(DEFAULT_KEYSPACE_FACTOR, ReplicationStrategy::total_factor),
     };
     match options.keys().find(|name| *name != REPLICATION_FACTOR) {
         Some(name) => invalid(unrecognized(name, "SimpleStrategy", keyspace)),
@@ -142,7 +166,7 @@ fn parse_simple(
 }
 
 /// Parses the options of `NetworkTopologyStrategy`. `replication_factor` applies to every datacenter that is not
-/// named, except that an ALTER keeps existing factors. Without any factor, every datacenter gets the default.
+/// named, except that an ALTER keeps existing factors. Without any factor, the others get the default.
 fn parse_network_topology(
     keyspace: &str,
     mut options: BTreeMap<String, String>,
@@ -156,27 +180,24 @@ fn parse_network_topology(
     let mut factors = BTreeMap::new();
     for (datacenter, text) in &options {
         let factor = parse_factor(text)?;
-        if !datacenters.contains(datacenter) {
-            let message = unrecognized(datacenter, "NetworkTopologyStrategy", keyspace);
-            let names: Vec<&str> = datacenters.iter().map(String::as_str).collect();
-            return invalid(format!(
-                "{message}; the cluster's datacenters are: {}",
-                names.join(", ")
-            ));
+        // A script that retires a datacenter must still work when the datacenter is gone.
+        if factor > 0 && !datacenters.contains(datacenter) {
+            return unknown_datacenter(datacenter, keyspace, datacenters);
         }
         factors.insert(datacenter.clone(), factor);
     }
-    match (expanded, previous) {
-        (Some(_), Some(ReplicationStrategy::NetworkTopology { factors: kept })) => {
-            for (datacenter, factor) in kept {
-                factors.entry(datacenter.clone()).or_insert(*factor);
-            }
+    if expanded.is_none() && factors.is_empty() {
+        expanded = Some(match previous {
+            Some(ReplicationStrategy::Simple { factor }) => *factor,
+            _ => DEFAULT_KEYSPACE_FACTOR,
+        });
+    }
+    if expanded.is_some()
+        && let Some(ReplicationStrategy::NetworkTopology { factors: kept }) = previous
+    {
+        for (datacenter, factor) in kept {
+            factors.entry(datacenter.clone()).or_insert(*factor);
         }
-        (None, Some(ReplicationStrategy::Simple { factor })) if factors.is_empty() => {
-            expanded = Some(*factor);
-        }
-        (None, _) if factors.is_empty() => expanded = Some(DEFAULT_KEYSPACE_FACTOR),
-        _ => {}
     }
     if let Some(factor) = expanded {
         for datacenter in datacenters {
@@ -202,6 +223,19 @@ fn parse_factor(text: &str) -> Result<u32, InvalidReplication> {
             ))
         }),
     }
+}
+
+fn unknown_datacenter<T>(
+    name: &str,
+    keyspace: &str,
+    datacenters: &BTreeSet<String>,
+) -> Result<T, InvalidReplication> {
+    let message = unrecognized(name, "NetworkTopologyStrategy", keyspace);
+    let names: Vec<&str> = datacenters.iter().map(String::as_str).collect();
+    invalid(format!(
+        "{message}; the cluster's datacenters are: {}",
+        names.join(", ")
+    ))
 }
 
 fn unrecognized(option: &str, class: &str, keyspace: &str) -> String {

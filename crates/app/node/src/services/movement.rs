@@ -14,8 +14,10 @@ mod guard;
 mod lanes;
 mod layout;
 mod liveness;
+mod queue;
 mod streaming;
 
+pub(crate) use queue::queue_obstacle;
 pub(crate) use quorate_cluster::SILENCE;
 pub use quorate_cluster::{LayoutChange, MovementPlan, NodePlan};
 
@@ -156,20 +158,18 @@ impl<W: World> MovementService<W> {
     }
 
     /// Aborts the current range movement. The previous replicas keep their ranges, and joining nodes are
-    /// removed.
+    /// removed. If no movement is in progress, cancels the queued schema changes.
     ///
     /// # Errors
-    /// If no movement is in progress, or if the change cannot be committed.
+    /// If there is nothing to abort or cancel, or if the change cannot be committed.
     pub async fn abort_movement(&self) -> Result<(), RequestError> {
         let metadata = self.context.current_metadata();
         let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
-            return Err(RequestError::Invalid(
-                "no range movement is in progress".to_owned(),
-            ));
+            return self.cancel_queued(&metadata).await;
         };
         let abort = Transformation::Movement(MovementChange::Abort { movement });
-        let (_, metadata) = self.metadata_service.commit(abort).await?;
-        if metadata.layout.aborted != movement {
+        let (change, metadata) = self.metadata_service.commit(abort).await?;
+        if !metadata.is_cancelled(movement, &change) {
             return Err(has_ended(movement));
         }
         Ok(())

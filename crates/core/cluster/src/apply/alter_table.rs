@@ -88,13 +88,14 @@ impl Metadata {
         }
         let mut altered = TableSchema::new(editor.head, editor.columns.into_values().collect());
         self.check_constraints(&altered)?;
+        let old_queue = self.queue.clone();
         let pending = if let TableChange::SetOptions(properties) = change {
             self.defer_options(&old, &mut altered, properties)?
         } else {
             self.check_transactional_mode(&altered, &BTreeMap::new())?;
             None
         };
-        if altered == *old && pending.is_none() {
+        if altered == *old && pending.is_none() && self.queue == old_queue {
             return Ok(Change::None);
         }
         altered.epoch = self.epoch;
@@ -122,18 +123,23 @@ impl Metadata {
         properties: &BTreeMap<String, Property>,
     ) -> Result<Option<TableConsistency>, Refused> {
         self.check_transactional_mode(altered, properties)?;
+        let sets_mode = properties.contains_key(TransactionalMode::NAME);
+        if sets_mode {
+            self.queue.modes.remove(&old.id);
+        }
         if !properties.contains_key(TableConsistency::NAME) {
-            if properties.contains_key(TransactionalMode::NAME) {
+            if sets_mode {
                 return self.defer_transactional_mode(old, altered);
             }
             return Ok(None);
         }
+        self.queue.consistency.remove(&old.id);
         if altered.is_transactional() && !old.is_transactional() {
             return invalid(
                 "Set transactional_mode and consistency in separate statements, because each needs its own repair",
             );
         }
-        if self.pending_mode(old.id).is_some() {
+        if self.pending_mode(old.id).is_some() && (sets_mode || !self.must_queue()?) {
             self.check_no_movement()?;
             return invalid(old.aborted_mode_message());
         }

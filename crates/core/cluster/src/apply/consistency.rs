@@ -31,13 +31,33 @@ impl Metadata {
         current
             .into_iter()
             .chain(pending)
-            .try_for_each(|strategy| check_replication(table, strategy))
+            .chain(self.queue.replication.get(&table.keyspace))
+            .try_for_each(|strategy| check_replication(table, &table.options.consistency, strategy))
     }
 
-    /// Keeps the option of `old` in `altered` if the new one needs a repair first. Returns the option for which a
-    /// movement must start.
-    pub(super) fn defer_consistency(
+    /// Checks that a strategy has enough replicas for the current, pending and queued option of each table.
+    pub(super) fn check_quorums(
         &self,
+        keyspace: &Keyspace,
+        strategy: &ReplicationStrategy,
+    ) -> Result<(), Refused> {
+        for table in keyspace
+            .tables
+            .values()
+            .filter(|table| table.view.is_none())
+        {
+            std::iter::once(&table.options.consistency)
+                .chain(self.pending_consistency(table))
+                .chain(self.queue.consistency.get(&table.id))
+                .try_for_each(|option| check_replication(table, option, strategy))?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the option of `old` in `altered` if the new one needs a repair first. Queues the new one, or returns it
+    /// if its movement can start now.
+    pub(super) fn defer_consistency(
+        &mut self,
         old: &TableSchema,
         altered: &mut TableSchema,
     ) -> Result<Option<TableConsistency>, Refused> {
@@ -49,11 +69,14 @@ impl Metadata {
             return Ok(None);
         }
         altered.options.consistency = current;
-        if pending == Some(&wanted) {
+        if pending == Some(&wanted) && self.pending_mode(old.id).is_none() {
             // The statement was repeated.
             return Ok(None);
         }
-        self.check_no_movement()?;
+        if self.must_queue()? {
+            self.queue.consistency.insert(old.id, wanted);
+            return Ok(None);
+        }
         Ok(Some(wanted))
     }
 
@@ -72,16 +95,12 @@ impl Metadata {
     }
 }
 
-impl Keyspace {
-    /// Checks that the keyspace has enough replicas for the option of each of its tables.
-    pub(super) fn check_quorums(&self) -> Result<(), Refused> {
-        let mut tables = self.tables.values().filter(|table| table.view.is_none());
-        tables.try_for_each(|table| check_replication(table, &self.replication))
-    }
-}
-
-fn check_replication(table: &TableSchema, strategy: &ReplicationStrategy) -> Result<(), Refused> {
-    let checked = table.options.consistency.check_replication(strategy);
+fn check_replication(
+    table: &TableSchema,
+    option: &TableConsistency,
+    strategy: &ReplicationStrategy,
+) -> Result<(), Refused> {
+    let checked = option.check_replication(strategy);
     checked.map_err(|why| {
         Refused::Config(format!(
             "The consistency option of table {} cannot be satisfied: {why}",

@@ -1,11 +1,14 @@
 //! CREATE, ALTER and DROP KEYSPACE, and dropping tables.
 
+use super::movements::no_replica_left;
 use super::{invalid, is_plain_name};
 use crate::placement::RingMembers;
+use crate::warnings::lost_replicas;
 use crate::{
-    Change, Keyspace, Metadata, Movement, Refused, ReplicationStrategy, Resource,
-    is_replicated_system_keyspace, is_system_keyspace,
+    Change, Keyspace, Level, Metadata, Movement, Refused, ReplicationStrategy, Resource,
+    SchemaChange, Transformation, is_replicated_system_keyspace, is_system_keyspace,
 };
+use quorate_ring::InvalidReplication;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -61,7 +64,7 @@ impl Metadata {
                 name.len()
             ));
         }
-        let replication = ReplicationStrategy::parse(name, replication, &self.datacenters(), None)?;
+        let replication = self.parse_replication(name, replication)?;
         let keyspace = Keyspace {
             name: name.to_owned(),
             replication,
@@ -91,53 +94,122 @@ impl Metadata {
         let Some(old) = self.keyspaces.get(name) else {
             return missing_keyspace(name, if_exists);
         };
-        let mut altered = Keyspace::clone(old);
-        if let Some(written) = replication {
-            altered.replication = ReplicationStrategy::parse(
-                name,
-                written,
-                &self.datacenters(),
-                Some(&old.replication),
-            )?;
-        }
+        let old = Arc::clone(old);
+        let old_queue = self.queue.clone();
+        let mut altered = Keyspace::clone(&old);
         if let Some(durable_writes) = durable_writes {
             altered.durable_writes = durable_writes;
         }
-        let movement = self.movement.as_ref();
-        let is_changing = movement.is_some_and(|movement| movement.replication.contains_key(name));
-        if replication.is_some() && is_changing {
-            // This includes a change back to the current strategy, which must be done by aborting the movement.
-            self.check_no_movement()?;
+        let mut pending = None;
+        if let Some(written) = replication {
+            let strategy = self.parse_replication(name, written)?;
+            self.queue.replication.remove(name);
+            pending = self.defer_replication(&mut altered, strategy)?;
         }
-        if altered == **old {
+        if altered == *old && pending.is_none() && self.queue == old_queue {
             return Ok(Change::None);
         }
-        let mut replication = BTreeMap::new();
-        if altered.replication != old.replication {
-            self.check_no_movement()?;
-            let members = RingMembers::new(&self.nodes, self.ring());
-            altered.check_quorums()?;
-            // Under a quorum policy, even a strategy with the same replicas may have other quorums.
-            let has_policy = old
-                .tables
-                .values()
-                .any(|table| table.options.consistency.has_policy());
-            let stays =
-                !has_policy && members.has_same_placement(&old.replication, &altered.replication);
-            if !stays && !old.tables.is_empty() {
-                // The new strategy takes effect when the data has been streamed to its replicas.
-                let pending = std::mem::replace(&mut altered.replication, old.replication.clone());
-                replication.insert(name.to_owned(), pending);
-            }
-        }
         self.keyspaces.insert(name.to_owned(), Arc::new(altered));
-        if !replication.is_empty() {
+        if let Some(pending) = pending {
             self.move_ranges(Movement {
-                replication,
+                replication: BTreeMap::from([(name.to_owned(), pending)]),
                 ..Movement::default()
             })?;
         }
         Ok(Change::KeyspaceAltered(name.to_owned()))
+    }
+
+    /// Gives `keyspace` the strategy if no data has to move. Otherwise queues the strategy, or returns it if its
+    /// movement can start now.
+    fn defer_replication(
+        &mut self,
+        keyspace: &mut Keyspace,
+        strategy: ReplicationStrategy,
+    ) -> Result<Option<ReplicationStrategy>, Refused> {
+        let movement = self.movement.as_ref();
+        let moving_to = movement.and_then(|movement| movement.replication.get(&keyspace.name));
+        if moving_to.is_none() && strategy == keyspace.replication {
+            return Ok(None);
+        }
+        let must_queue = self.must_queue()?;
+        if moving_to == Some(&strategy) {
+            // The statement was repeated.
+            return Ok(None);
+        }
+        // Behind the running change, this one would have to stream copies that the running one is about to delete.
+        let loses = |from| moving_to.is_some_and(|to| !lost_replicas(from, to).is_empty());
+        if loses(&keyspace.replication) && loses(&strategy) {
+            self.check_no_movement()?;
+        }
+        self.check_quorums(keyspace, &strategy)?;
+        let has_tables = !keyspace.tables.is_empty();
+        // A running movement would overwrite the strategy even of a keyspace whose tables have been dropped.
+        if must_queue && (has_tables || moving_to.is_some()) {
+            if has_tables && strategy.total_factor() == 0 {
+                return Err(no_replica_left(&keyspace.name));
+            }
+            self.queue
+                .replication
+                .insert(keyspace.name.clone(), strategy);
+            return Ok(None);
+        }
+        // Under a quorum policy, even a strategy with the same replicas may have other quorums.
+        let mut tables = keyspace.tables.values();
+        let has_policy = tables.any(|table| table.options.consistency.has_policy());
+        let members = RingMembers::new(&self.nodes, self.ring());
+        let stays = !has_policy && members.has_same_placement(&keyspace.replication, &strategy);
+        if has_tables && !stays {
+            return Ok(Some(strategy));
+        }
+        keyspace.replication = strategy;
+        Ok(None)
+    }
+
+    /// Parses the replication map of CREATE or ALTER KEYSPACE by the rules of the cluster's level (**LV1**).
+    fn parse_replication(
+        &self,
+        name: &str,
+        written: &BTreeMap<String, String>,
+    ) -> Result<ReplicationStrategy, InvalidReplication> {
+        let parse = if self.level >= Level::KEPT_FACTORS {
+            ReplicationStrategy::parse
+        } else {
+            ReplicationStrategy::parse_before_level_6
+        };
+        parse(
+            name,
+            written,
+            &self.datacenters(),
+            self.latest_replication(name),
+        )
+    }
+
+    /// Rewrites the replication map of a statement that the cluster's level would apply by older rules, so that it has
+    /// the effect that it has from level 6.
+    pub fn spell_out_factors(&self, transformation: &mut Transformation) {
+        if self.level < Level::KEPT_FACTORS
+            && let Transformation::Schema(
+                SchemaChange::CreateKeyspace {
+                    name,
+                    replication: Some(written),
+                    ..
+                }
+                | SchemaChange::AlterKeyspace {
+                    name,
+                    replication: Some(written),
+                    ..
+                },
+            ) = transformation
+            && let Ok(strategy) = ReplicationStrategy::parse(
+                name,
+                written,
+                &self.datacenters(),
+                self.latest_replication(name),
+            )
+            && self.parse_replication(name, written).as_ref() != Ok(&strategy)
+        {
+            *written = strategy.options();
+        }
     }
 
     pub(super) fn drop_keyspace(&mut self, name: &str, if_exists: bool) -> Result<Change, Refused> {

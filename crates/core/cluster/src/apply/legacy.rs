@@ -98,7 +98,7 @@ impl Metadata {
         if let Some(options) = replication {
             let previous = Some(&keyspace.replication);
             keyspace.replication =
-                ReplicationStrategy::parse(name, options, &datacenters, previous)?;
+                ReplicationStrategy::parse_before_level_6(name, options, &datacenters, previous)?;
         }
         keyspace.durable_writes = durable_writes.unwrap_or(keyspace.durable_writes);
         Ok(Change::KeyspaceAltered(name.to_owned()))

@@ -15,6 +15,12 @@ fn refused<T>(message: impl Into<String>) -> Result<T, Refused> {
     Err(Refused::Node(message.into()))
 }
 
+pub(super) fn no_replica_left(keyspace: &str) -> Refused {
+    Refused::Node(format!(
+        "data of keyspace {keyspace} would have no replica left"
+    ))
+}
+
 impl Metadata {
     pub(super) fn change_movement(&mut self, change: &MovementChange) -> Result<Change, Refused> {
         match change {
@@ -36,6 +42,9 @@ impl Metadata {
                 is_paused,
             } => Ok(self.pause(*movement, *is_paused)),
             MovementChange::Abort { movement } => Ok(self.abort(*movement)),
+            MovementChange::Postpone { movement } => self.postpone(*movement),
+            MovementChange::StartQueued { change } => self.start_queued(change),
+            MovementChange::CancelQueued { changes } => Ok(self.cancel_queued(changes)),
         }
     }
 
@@ -188,10 +197,7 @@ impl Metadata {
                 !set.natural.is_empty() && next.is_some_and(|next| next.replicas.is_empty())
             };
             if moving.iter().any(|(_, set)| has_none(set)) {
-                return refused(format!(
-                    "data of keyspace {} would have no replica left",
-                    keyspace.name
-                ));
+                return Err(no_replica_left(&keyspace.name));
             }
         }
         self.assign_participants();
@@ -292,7 +298,7 @@ impl Metadata {
     }
 
     /// Restores the previous layout (**MV1**). Nodes that were joining are marked as left.
-    fn abort(&mut self, id: Epoch) -> Change {
+    pub(super) fn abort(&mut self, id: Epoch) -> Change {
         if self
             .movement
             .take_if(|movement| movement.id == id)
@@ -316,7 +322,7 @@ impl Metadata {
         Change::Nodes
     }
 
-    pub(super) fn check_no_movement(&self) -> Result<(), Refused> {
+    pub(crate) fn check_no_movement(&self) -> Result<(), Refused> {
         match &self.movement {
             None => Ok(()),
             Some(movement) => refused(format!(

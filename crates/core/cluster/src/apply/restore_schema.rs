@@ -47,7 +47,7 @@ impl Metadata {
                 check_names_are_free(&keyspace, &table)?;
                 keyspace.tables.insert(table.name.clone(), Arc::new(table));
             }
-            keyspace.check_quorums()?;
+            self.check_quorums(&keyspace, &keyspace.replication)?;
             keyspace
                 .resolve_user_types(None)
                 .map_err(|name| unknown(&name))?;

@@ -28,8 +28,9 @@ impl Metadata {
         if table.view.is_some() {
             check_view_has_no_mode(table)?;
         }
-        if table.is_counter() && (table.is_transactional() || self.pending_mode(table.id).is_some())
-        {
+        let gains_mode =
+            self.pending_mode(table.id).is_some() || self.queue.modes.contains_key(&table.id);
+        if table.is_counter() && (table.is_transactional() || gains_mode) {
             return invalid(format!(
                 "Counters are not supported in table {}, which has a transactional_mode; use a bigint column and += in a transaction",
                 table.full_name()
@@ -38,8 +39,8 @@ impl Metadata {
         Ok(())
     }
 
-    /// Keeps the mode of `altered` off if the statement enables it. Returns the option that requests satisfy during
-    /// the movement that must start, if any.
+    /// Keeps the mode of `altered` off if the statement enables it. Queues the mode, or returns the option that
+    /// requests satisfy during the movement that must start, if any.
     pub(super) fn defer_transactional_mode(
         &mut self,
         old: &TableSchema,
@@ -59,7 +60,15 @@ impl Metadata {
             // The statement was repeated.
             return Ok(None);
         }
-        self.check_no_movement()?;
+        if wanted == TransactionalMode::Off {
+            // The queue would first enable the mode, which is what this statement means to prevent.
+            self.check_no_movement()?;
+        }
+        if self.must_queue()? {
+            altered.options.transactional_mode = old.options.transactional_mode;
+            self.queue.modes.insert(old.id, wanted);
+            return Ok(None);
+        }
         self.transactions.enabling.insert(old.id, wanted);
         let mut consistency = altered.options.consistency;
         if !matches!(

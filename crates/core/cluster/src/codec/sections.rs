@@ -8,7 +8,7 @@ use super::wire::{Coded, Reader, Writer, coded_struct, write_all};
 use super::{CorruptMetadata, corrupt};
 use crate::{
     BackupState, ClusterSettings, ClusterValue, History, HistoryMark, Level, Metadata,
-    TransactionMetadata,
+    MovementQueue, TransactionMetadata,
 };
 
 // A new section takes the next tag. It must keep its default value until the cluster has the format level that
@@ -20,6 +20,7 @@ tagged_fields!(Metadata, "section" {
     4 => lineage,
     5 => transactions,
     6 => feeds,
+    7 => queue,
 });
 
 /// Writes the optional sections.
@@ -91,6 +92,13 @@ coded_struct!(ClusterValue {
     value,
     author,
     changed_at_ms
+});
+
+coded_struct!(MovementQueue {
+    replication,
+    modes,
+    consistency,
+    is_paused
 });
 
 coded_struct!(HistoryMark { epoch, hash });

@@ -3,8 +3,8 @@
 use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{
-    ColumnDefinition, MovementChange, NodeChange, Property, RoleChange, SchemaChange, TableChange,
-    TableDefinition, Transformation, TypeChange, ViewChange,
+    ColumnDefinition, MovementChange, NodeChange, Property, QueuedChange, RoleChange, SchemaChange,
+    TableChange, TableDefinition, Transformation, TypeChange, ViewChange,
 };
 
 /// The code of [`Transformation::Authored`].
@@ -14,7 +14,7 @@ coded_enum!(Transformation, "transformation" {
     10 => CreateFirstSuperuser { name, salted_hash },
     18 => Authored { author, asked },
     61 => ChangeSetting { name, value },
-} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement, 45..=48 => View, 51..=60 | 62..=64 => Backup, 70..=72 => Drain, 73..=75 => Feed);
+} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 | 76..=78 => Movement, 45..=48 => View, 51..=60 | 62..=64 => Backup, 70..=72 => Drain, 73..=75 => Feed);
 
 coded_enum!(NodeChange, "node change" {
     1 => Initialize { cluster_id, cluster_name, first, num_tokens },
@@ -31,6 +31,15 @@ coded_enum!(MovementChange, "movement change" {
     26 => Abort { movement },
     28 => Pause { movement, is_paused },
     29 => Reposition { positions, planned },
+    76 => Postpone { movement },
+    77 => StartQueued { change },
+    78 => CancelQueued { changes },
+});
+
+coded_enum!(QueuedChange, "queued change" {
+    1 => Replication { keyspace },
+    2 => Mode { table },
+    3 => Consistency { table },
 });
 
 coded_enum!(SchemaChange, "schema change" {

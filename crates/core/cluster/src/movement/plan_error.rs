@@ -69,6 +69,11 @@ pub enum PlanError {
         /// The node's address.
         address: Endpoint,
     },
+    /// The movement would be aborted, because writes would need replicas that are down.
+    #[error(
+        "the movement would make writes fail while nodes are down: start them, or remove or replace them"
+    )]
+    ReducesAvailability,
     /// A node has too little disk space for the ranges that it would gain.
     #[error(
         "node {address} would receive about {gained} bytes, but has only {free} bytes of disk space available: add a node first"

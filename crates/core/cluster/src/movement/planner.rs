@@ -166,6 +166,8 @@ impl<L: LivenessView> Planner<'_, L> {
         keyspace: &str,
         factors: &BTreeMap<String, u32>,
     ) -> Result<Transformation, PlanError> {
+        // The log would queue the change, but a plan describes a movement that starts now.
+        self.metadata.check_no_movement()?;
         for (datacenter, factor) in factors {
             let nodes = self.metadata.present_nodes();
             let nodes = nodes.filter(|node| node.datacenter == *datacenter).count();

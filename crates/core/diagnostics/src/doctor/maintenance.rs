@@ -79,6 +79,21 @@ fn repairs(report: &Report, findings: &mut Findings) {
 }
 
 fn movements(report: &Report, findings: &mut Findings) {
+    for change in report
+        .cluster
+        .iter()
+        .flat_map(|cluster| &cluster.blocked_changes)
+    {
+        let message = format!(
+            "A change of its {} was accepted, but has not taken effect: {}.",
+            change.option, change.obstacle
+        );
+        let advice =
+            "The change starts by itself once the cause is removed. To list the queued changes:";
+        findings
+            .warning("change_blocked", &change.subject, message)
+            .fix(advice, "quorate admin movement");
+    }
     for task in report
         .tasks
         .iter()

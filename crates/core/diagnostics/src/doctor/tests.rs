@@ -59,6 +59,7 @@ fn examine_with(changes: &str) -> Vec<Finding> {
 
 /// On each line, a check and changes that trigger it.
 const FAULTS: &str = r#"
+cluster_conflict   /nodes/0/up=false /nodes/0/stats=null /nodes/1/stats/namesakes=["a"]
 node_down          /nodes/0/up=false /nodes/0/stats=null /nodes/1/stats/sees_down=["a"]
 node_silent        /nodes/0/stats=null /missing=[{"node":"a"}]
 node_silent        /nodes/0/stats=null /nodes/0/conditions=["silent"]
@@ -101,6 +102,7 @@ settings_differ    /differing_settings=[{"name":"hinted_handoff","values":{"true
 repair_overdue     /tables/0/repair_age_secs=300000
 repair_overdue     /tables/0/ranges_never_repaired=1
 movement_stuck     /tasks/0/stalled_secs=1000
+change_blocked     /cluster/blocked_changes=[{"subject":"shop","option":"replication"}]
 hot_partition      /hot_partitions/0/writes_per_second=900
 large_partition    /large_partitions/0/bytes=104857600
 large_partition    /large_partitions/0/tombstones=100000

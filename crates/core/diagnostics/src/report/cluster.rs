@@ -22,6 +22,20 @@ pub struct ClusterSummary {
     pub keyspaces: Vec<KeyspaceSummary>,
     /// The backup repositories that have been used or scheduled.
     pub repositories: Vec<RepositorySummary>,
+    /// The queued schema changes that cannot start.
+    pub blocked_changes: Vec<BlockedChange>,
+}
+
+/// A schema change that was accepted, but whose range movement cannot start.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BlockedChange {
+    /// The keyspace, or the table with its keyspace.
+    pub subject: String,
+    /// The name of the option that changes.
+    pub option: String,
+    /// Why the movement cannot start.
+    pub obstacle: String,
 }
 
 /// The replication and availability of a keyspace.

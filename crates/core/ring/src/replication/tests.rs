@@ -136,3 +136,44 @@ fn full_class_names_are_read_and_shown() {
     assert_eq!(strategy.total_factor(), 2);
     assert_eq!(network(&[("dc1", 3), ("dc2", 2)]).total_factor(), 5);
 }
+
+#[test]
+fn alter_without_a_factor_keeps_the_replicas() {
+    let simple = |factor| ReplicationStrategy::Simple { factor };
+    let spread = network(&[("dc1", 3), ("dc2", 2)]);
+    assert_eq!(parse(&[SIMPLE], Some(&simple(3))), Ok(simple(3)));
+    assert_eq!(parse(&[SIMPLE], Some(&spread)), Ok(simple(5)));
+    assert_eq!(parse(&[NETWORK], Some(&spread)), Ok(spread));
+}
+
+#[test]
+fn factor_of_zero_may_name_an_absent_datacenter() {
+    let previous = network(&[("dc1", 2), ("dc2", 2), ("gone", 2)]);
+    assert_eq!(
+        parse(
+            &[NETWORK, ("replication_factor", "1"), ("gone", "0")],
+            Some(&previous)
+        ),
+        Ok(network(&[("dc1", 2), ("dc2", 2)]))
+    );
+}
+
+#[test]
+fn earlier_levels_keep_their_rules() {
+    let datacenters = ["dc1".to_owned()].into();
+    let parse = |written: &[(&str, &str)], previous| {
+        ReplicationStrategy::parse_before_level_6(
+            "k",
+            &texts(written),
+            &datacenters,
+            Some(previous),
+        )
+    };
+    let simple = ReplicationStrategy::Simple { factor: 3 };
+    let spread = network(&[("dc1", 3)]);
+    assert_eq!(parse(&[SIMPLE], &simple).unwrap().total_factor(), 1);
+    assert_eq!(parse(&[NETWORK], &spread).unwrap().total_factor(), 1);
+    assert_eq!(parse(&[NETWORK], &simple).unwrap().total_factor(), 3);
+    let retired = parse(&[NETWORK, ("dc1", "3"), ("gone", "0")], &spread);
+    assert!(retired.unwrap_err().0.contains("{gone}"));
+}

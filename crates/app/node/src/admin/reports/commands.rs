@@ -32,11 +32,11 @@ impl<W: World> ReportService<W> {
             {
                 return Err(not_cancellable(id));
             }
-            let (_, metadata) = self
+            let (change, metadata) = self
                 .metadata_service
                 .commit(Transformation::Movement(MovementChange::Abort { movement }))
                 .await?;
-            if metadata.layout.aborted != movement {
+            if !metadata.is_cancelled(movement, &change) {
                 return Err(not_cancellable(id));
             }
             return Ok(());

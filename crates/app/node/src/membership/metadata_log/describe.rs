@@ -297,6 +297,15 @@ fn describe_movement(change: &MovementChange) -> String {
             format!("{verb} range movement {movement}")
         }
         MovementChange::Abort { movement } => format!("aborted range movement {movement}"),
+        MovementChange::Postpone { movement } => {
+            format!(
+                "aborted range movement {movement} automatically, and queued any schema change that it had"
+            )
+        }
+        MovementChange::StartQueued { change } => {
+            format!("started a queued change of {}", change.option())
+        }
+        MovementChange::CancelQueued { .. } => "cancelled the queued schema changes".to_owned(),
     }
 }
 

@@ -3,8 +3,11 @@
 
 use super::{MovementService, RETRY_PAUSE, liveness};
 use crate::World;
+use crate::context::NodeContext;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
-use quorate_cluster::{Metadata, MovementChange, MovementStep, ReplicaSet, Transformation};
+use quorate_cluster::{
+    Level, Metadata, MovementChange, MovementStep, QueueBackoff, ReplicaSet, Transformation,
+};
 use quorate_coordinator::write::WritePlan;
 use quorate_types::{ConsistencyLevel, HostId};
 use std::sync::Arc;
@@ -14,9 +17,11 @@ use std::time::Duration;
 const HARM_MAX: Duration = Duration::from_secs(10);
 
 impl<W: World> MovementService<W> {
-    /// Aborts harmful movements and replaces metadata replicas, until the node stops.
+    /// Aborts harmful movements, starts queued ones and replaces metadata replicas, until the node stops.
     pub(crate) async fn guard_movements(self: Arc<Self>) {
         let mut harmed_since = None;
+        let mut backoff = QueueBackoff::default();
+        let mut ready_since = None;
         loop {
             self.context.world.sleep(RETRY_PAUSE).await;
             let metadata = self.context.current_metadata();
@@ -30,6 +35,11 @@ impl<W: World> MovementService<W> {
             {
                 tracing::warn!(%error, "failed to replace a metadata replica that is down; will retry");
             }
+            if backoff.poll(&metadata, self.context.now()) {
+                self.start_queued(&metadata, &mut ready_since).await;
+            } else {
+                ready_since = None;
+            }
             let Some(movement) = &metadata.movement else {
                 harmed_since = None;
                 continue;
@@ -39,7 +49,7 @@ impl<W: World> MovementService<W> {
             // be lost. It waits first, in case it keeps failing.
             let is_declared_dead = metadata.is_declared_dead(self.context.me());
             let is_urgent = is_declared_dead && movement.step == MovementStep::Settling;
-            if !is_declared_dead && !self.is_harmed_by_movement(&metadata) {
+            if !is_declared_dead && !is_harmed_by_movement(&self.context, &metadata) {
                 harmed_since = None;
                 continue;
             }
@@ -51,8 +61,12 @@ impl<W: World> MovementService<W> {
                 treated_as_dead = is_declared_dead,
                 "aborting the range movement: nodes that it needs are down, or it treats this running node as dead"
             );
-            let abort = MovementChange::Abort {
-                movement: movement.id,
+            let movement = movement.id;
+            // The statement of a schema change has already succeeded, so the change must not be lost (MQ1).
+            let abort = if metadata.level >= Level::MOVEMENT_QUEUE {
+                MovementChange::Postpone { movement }
+            } else {
+                MovementChange::Abort { movement }
             };
             if let Err(error) = self
                 .metadata_service
@@ -63,55 +77,58 @@ impl<W: World> MovementService<W> {
             }
         }
     }
+}
 
-    /// Returns whether the movement makes writes unavailable that would otherwise succeed, or cannot finish
-    /// because nodes have been down for long.
-    pub(super) fn is_harmed_by_movement(&self, metadata: &Metadata) -> bool {
-        let is_up = self.context.liveness_check();
-        if metadata.present_nodes().all(|node| is_up(node.host_id)) {
-            return false;
-        }
-        let is_gone = |host: HostId| {
-            let liveness = &self.context.liveness;
-            !is_up(host) && liveness.down_for(host, self.context.now()) > DOWN_NODE_TIMEOUT
-        };
-        if metadata.table_gaining_mode().is_some()
-            && metadata.present_nodes().any(|node| is_gone(node.host_id))
-        {
-            return true;
-        }
-        let here = &self.context.identity().datacenter;
-        let mut keyspaces = metadata.keyspaces.values();
-        keyspaces.any(|keyspace| {
-            metadata.moving_sets(keyspace).into_iter().any(|set| {
-                let is_available = |set: &ReplicaSet, level, here| {
-                    WritePlan::new(level, &keyspace.replication, set, here, &is_up).is_ok()
-                };
-                let everywhere = set.natural.iter().map(|one| &one.datacenter);
-                let mut levels = everywhere
-                    .map(|there| (ConsistencyLevel::LocalQuorum, there))
-                    .chain([(ConsistencyLevel::Quorum, here)]);
-                let current_only = ReplicaSet {
-                    next: None,
-                    ..set.clone()
-                };
-                let is_harmed = levels.any(|(level, here)| {
-                    // In a datacenter that is being abandoned, the level is unavailable whichever nodes
-                    // are up. The operator asked for that.
-                    let strategy = &keyspace.replication;
-                    WritePlan::new(level, strategy, &set, here, |_| true).is_ok()
-                        && is_available(&current_only, level, here)
-                        && !is_available(&set, level, here)
-                });
-                is_harmed
-                    || set.gaining().any(|one| is_gone(one.host_id))
-                    || metadata
-                        .datacenter_without_majority(&set, |host| !is_gone(host))
-                        .is_some()
-                    || metadata
-                        .policy_shortfall(&set, |host| !is_gone(host))
-                        .is_some()
-            })
-        })
+/// Returns whether the movement makes writes unavailable that would otherwise succeed, or cannot finish
+/// because nodes have been down for long.
+pub(super) fn is_harmed_by_movement<W: World>(
+    context: &NodeContext<W>,
+    metadata: &Metadata,
+) -> bool {
+    let is_up = context.liveness_check();
+    if metadata.present_nodes().all(|node| is_up(node.host_id)) {
+        return false;
     }
+    let is_gone = |host: HostId| {
+        let liveness = &context.liveness;
+        !is_up(host) && liveness.down_for(host, context.now()) > DOWN_NODE_TIMEOUT
+    };
+    if metadata.table_gaining_mode().is_some()
+        && metadata.present_nodes().any(|node| is_gone(node.host_id))
+    {
+        return true;
+    }
+    let here = &context.identity().datacenter;
+    let mut keyspaces = metadata.keyspaces.values();
+    keyspaces.any(|keyspace| {
+        metadata.moving_sets(keyspace).into_iter().any(|set| {
+            let is_available = |set: &ReplicaSet, level, here| {
+                WritePlan::new(level, &keyspace.replication, set, here, &is_up).is_ok()
+            };
+            let everywhere = set.natural.iter().map(|one| &one.datacenter);
+            let mut levels = everywhere
+                .map(|there| (ConsistencyLevel::LocalQuorum, there))
+                .chain([(ConsistencyLevel::Quorum, here)]);
+            let current_only = ReplicaSet {
+                next: None,
+                ..set.clone()
+            };
+            let is_harmed = levels.any(|(level, here)| {
+                // In a datacenter that is being abandoned, the level is unavailable whichever nodes
+                // are up. The operator asked for that.
+                let strategy = &keyspace.replication;
+                WritePlan::new(level, strategy, &set, here, |_| true).is_ok()
+                    && is_available(&current_only, level, here)
+                    && !is_available(&set, level, here)
+            });
+            is_harmed
+                || set.gaining().any(|one| is_gone(one.host_id))
+                || metadata
+                    .datacenter_without_majority(&set, |host| !is_gone(host))
+                    .is_some()
+                || metadata
+                    .policy_shortfall(&set, |host| !is_gone(host))
+                    .is_some()
+        })
+    })
 }

@@ -2,6 +2,7 @@
 
 use super::{MovementService, liveness};
 use crate::World;
+use crate::context::NodeContext;
 use quorate_cluster::{
     LayoutChange, Metadata, MovementPlan, PlanError, PlannedChange, Planner, Transformation,
 };
@@ -16,7 +17,7 @@ impl<W: World> MovementService<W> {
     pub fn plan_layout(&self, change: &LayoutChange) -> Result<MovementPlan, RequestError> {
         let metadata = self.context.current_metadata();
         let next = self.plan_movement(&metadata, change)?.next;
-        let mut plan = self.estimate(&next.map_err(PlanError::Refused)?)?;
+        let mut plan = estimate(&self.context, &next.map_err(PlanError::Refused)?)?;
         plan.epoch = metadata.epoch;
         Ok(plan)
     }
@@ -41,7 +42,7 @@ impl<W: World> MovementService<W> {
         // Even if this node's metadata rejects the entry, newer metadata may allow it.
         let PlannedChange { entry, next } = self.plan_movement(&metadata, change)?;
         if let Ok(next) = next {
-            self.estimate(&next)?;
+            estimate(&self.context, &next)?;
         }
         self.metadata_service.commit(entry).await?;
         Ok(())
@@ -72,23 +73,26 @@ impl<W: World> MovementService<W> {
             && id(&next) != id(&metadata)
         {
             next.check_participants_are_up(self.context.liveness_check())?;
-            self.estimate(&next)?;
+            estimate(&self.context, &next)?;
         }
         Ok(())
     }
+}
 
-    /// Estimates the movement that has just started in `next`. Fails if a node has too little disk space for
-    /// it.
-    fn estimate(&self, next: &Metadata) -> Result<MovementPlan, PlanError> {
-        MovementPlan::estimate(
-            next,
-            self.context.me(),
-            |keyspace| self.context.bytes_of(keyspace),
-            |host| {
-                self.context
-                    .cluster
-                    .gossiped_number(host, ApplicationState::Free)
-            },
-        )
-    }
+/// Estimates the movement that has just started in `next`. Fails if a node has too little disk space for
+/// it.
+pub(super) fn estimate<W: World>(
+    context: &NodeContext<W>,
+    next: &Metadata,
+) -> Result<MovementPlan, PlanError> {
+    MovementPlan::estimate(
+        next,
+        context.me(),
+        |keyspace| context.bytes_of(keyspace),
+        |host| {
+            context
+                .cluster
+                .gossiped_number(host, ApplicationState::Free)
+        },
+    )
 }

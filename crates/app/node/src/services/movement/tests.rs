@@ -1,5 +1,6 @@
 //! Tests of range movement and cleanup.
 
+use super::guard::is_harmed_by_movement;
 use super::*;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use crate::testing::{Faults, TestCluster, host, with_datacenters, with_nodes};
@@ -177,12 +178,10 @@ fn abandoning_a_datacenter_does_not_count_as_harm() {
             "'dc1': 3, 'dc2': 1",
         )));
         cluster.set_up(3, false);
-        assert!(
-            !cluster
-                .node(1)
-                .movements()
-                .is_harmed_by_movement(&with_factors(cluster, "'dc1': 3"))
-        );
+        assert!(!is_harmed_by_movement(
+            &cluster.node(1).movements().context,
+            &with_factors(cluster, "'dc1': 3")
+        ));
     });
 }
 
@@ -195,9 +194,9 @@ fn enabling_a_mode_is_given_up_if_a_node_without_replicas_stays_down() {
         let enabling = cluster.changed("ALTER TABLE ks.t WITH transactional_mode = 'full'");
         let node = cluster.node(1);
         cluster.set_up(4, false);
-        assert!(!node.movements().is_harmed_by_movement(&enabling));
+        assert!(!is_harmed_by_movement(&node.movements().context, &enabling));
         cluster.sleep(2 * DOWN_NODE_TIMEOUT).await;
-        assert!(node.movements().is_harmed_by_movement(&enabling));
+        assert!(is_harmed_by_movement(&node.movements().context, &enabling));
     });
 }
 

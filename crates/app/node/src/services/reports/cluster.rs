@@ -3,8 +3,9 @@
 use super::{LocalReporter, availability};
 use crate::World;
 use crate::context::conditions::Condition;
+use crate::services::movement::queue_obstacle;
 use quorate_cluster::{Level, Metadata};
-use quorate_diagnostics::{ClusterSummary, RepositorySummary, RingToken};
+use quorate_diagnostics::{BlockedChange, ClusterSummary, RepositorySummary, RingToken};
 use quorate_types::HostId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +44,16 @@ impl<W: World> LocalReporter<W> {
                 failed: state.failed.iter().cloned().collect(),
             }
         });
+        let blocked_changes = metadata.queue.changes().filter_map(|change| {
+            let obstacle = queue_obstacle(context, metadata, &change)?;
+            Some(BlockedChange {
+                subject: change.subject(metadata),
+                option: change.option().to_owned(),
+                obstacle: obstacle.to_string(),
+            })
+        });
         ClusterSummary {
+            blocked_changes: blocked_changes.collect(),
             name: metadata.cluster_name.clone(),
             epoch: metadata.epoch.0,
             level: metadata.level.0.into(),

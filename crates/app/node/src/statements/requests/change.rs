@@ -25,7 +25,8 @@ impl<W: World> Executor<W> {
     ) -> Result<Response, RequestError> {
         self.check_routine(request, plan).await?;
         let id = uuid::Builder::from_random_bytes(random_bytes(&self.context.world)).into_uuid();
-        let transformation = plan.transformation(id, self.context.clock.unix_micros());
+        let mut transformation = plan.transformation(id, self.context.clock.unix_micros());
+        request.metadata.spell_out_factors(&mut transformation);
         if let Some(login) = &request.options.login
             && plan.is_dry_run(&request.metadata, &login.role)
         {
@@ -49,26 +50,40 @@ impl<W: World> Executor<W> {
             }
             _ => None,
         };
-        let sets_replication = matches!(
-            &transformation,
+        let replication_of = match &transformation {
             Transformation::Schema(AlterKeyspace {
+                name,
                 replication: Some(_),
                 ..
-            })
-        );
-        if consistency_of.is_some() || sets_replication {
+            }) => Some(name.clone()),
+            _ => None,
+        };
+        if consistency_of.is_some() || replication_of.is_some() {
             self.movements.check_replication(&transformation)?;
         }
         let (mut change, mut metadata) = self
             .metadata_service
             .commit(authored(request.options, transformation))
             .await?;
+        // A repeated statement changes nothing, but gets the same answer as the first.
         if let Some((keyspace, name)) = consistency_of
-            && let Some((id, movement)) = pending_change(&metadata, &keyspace, &name)
+            && let Ok(id) = metadata.table(&keyspace, &name).map(|table| table.id)
         {
-            // A repeated statement changes nothing, but gets the same answer as the first.
-            change = Change::TableAltered { keyspace, name, id };
-            metadata = self.await_consistency(request, id, movement).await?;
+            let movement = metadata.movement.as_ref().map(|movement| movement.id);
+            if metadata.queue.has_table(id) {
+                change = Change::TableAltered { keyspace, name, id };
+            } else if let Some(movement) = movement
+                && metadata.has_policy_movement(id)
+            {
+                change = Change::TableAltered { keyspace, name, id };
+                metadata = self.await_consistency(request, id, movement).await?;
+            }
+        }
+        if let Some(name) = replication_of
+            && let Ok(keyspace) = metadata.keyspace(&name)
+            && metadata.latest_replication(&name) != Some(&keyspace.replication)
+        {
+            change = Change::KeyspaceAltered(name);
         }
         warnings.extend(metadata.warnings(&change));
         warnings.extend(
@@ -128,6 +143,9 @@ impl<W: World> Executor<W> {
         };
         select(pin!(ended), pin!(self.context.world.sleep(timeout))).await;
         let metadata = self.context.current_metadata();
+        if metadata.queue.has_table(table) {
+            return Ok(metadata);
+        }
         if metadata.pending_mode(table).is_some()
             && !metadata.has_policy_movement(table)
             && let Some(table) = metadata.table_by_id(table)
@@ -163,22 +181,11 @@ fn consistency_warnings(
             // The option that applies while a mode is being enabled is not the user's.
             .filter(|_| metadata.pending_mode(table.id).is_none())
             .and_then(|movement| movement.consistency.get(&table.id));
-        Some(*pending.unwrap_or(&table.options.consistency))
+        let queued = metadata.queue.consistency.get(&table.id);
+        Some(*queued.or(pending).unwrap_or(&table.options.consistency))
     };
     let strategy = &after.keyspace(keyspace).ok()?.replication;
     Some(option_in(after)?.warnings(&option_in(before).unwrap_or_default(), strategy))
-}
-
-/// Returns the IDs of a table and of the movement that changes its consistency option, if there is one.
-fn pending_change(metadata: &Metadata, keyspace: &str, name: &str) -> Option<(TableId, Epoch)> {
-    let (table, movement) = (
-        metadata.table(keyspace, name).ok()?,
-        metadata.movement.as_ref()?,
-    );
-    movement
-        .consistency
-        .contains_key(&table.id)
-        .then_some((table.id, movement.id))
 }
 
 /// Returns the schema change event that clients receive for a change.

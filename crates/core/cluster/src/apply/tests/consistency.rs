@@ -13,14 +13,14 @@ use uuid::Uuid;
 const NODE: HostId = HostId(Uuid::from_u128(1));
 
 /// Applies a transformation, and checks that the result survives a restart.
-fn applied(metadata: &Metadata, transformation: &Transformation) -> Metadata {
+pub(super) fn applied(metadata: &Metadata, transformation: &Transformation) -> Metadata {
     let next = testing::applied(metadata, transformation).unwrap();
     assert_eq!(Metadata::decode(&next.encode()).as_ref(), Ok(&next));
     next
 }
 
 /// Three nodes, each with a replica of the tables `t` and `u`.
-fn cluster() -> Metadata {
+pub(super) fn cluster() -> Metadata {
     let mut metadata = testing::cluster("c", &[("dc1", "r1"); 3]);
     metadata.level = Level::NEWEST;
     metadata = applied(
@@ -98,8 +98,9 @@ fn read_options_take_effect_at_once() {
 }
 
 #[test]
-fn pending_change_can_be_repeated_but_not_replaced() {
-    let during = applied(&cluster(), &set("read_quorum", "1"));
+fn pending_change_can_be_repeated_but_not_replaced_before_level_6() {
+    let mut during = applied(&cluster(), &set("read_quorum", "1"));
+    during.level = Level(5);
     assert_eq!(
         testing::change(&during, &set("read_quorum", "1")),
         Ok(Change::None)

@@ -102,15 +102,7 @@ impl<W: World> Checks<'_, W> {
                 })
             }
             Change::KeyspaceCreated(name) | Change::KeyspaceAltered(name) => {
-                let pending = after
-                    .movement
-                    .as_ref()
-                    .and_then(|movement| movement.replication.get(&name));
-                let current = after
-                    .keyspaces
-                    .get(&name)
-                    .map(|keyspace| &keyspace.replication);
-                let factor = pending.or(current).map_or(0, lowest_factor);
+                let factor = after.latest_replication(&name).map_or(0, lowest_factor);
                 self.check(Guardrail::Replication, factor.into(), || {
                     format!("the statement gives keyspace {name} a replication factor of {factor}")
                 })
