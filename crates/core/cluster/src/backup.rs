@@ -11,7 +11,7 @@
 //! * **BK3** A backup reads the tables that are transactional at its start from one snapshot, which is kept until the
 //!   job ends.
 
-use crate::{BackupSource, ReplicationStrategy, TableOptions};
+use crate::{BackupSource, Level, ReplicationStrategy, TableOptions};
 use bytes::Bytes;
 use quorate_types::{Epoch, HostId, TableId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -626,13 +626,30 @@ impl RepositoryState {
     /// The alert that the newest backup of a table is damaged or omits it.
     pub const COVERAGE: &str = "coverage";
 
-    /// Returns whether the current time slot has had no scheduled backup yet.
-    pub fn is_due(&self, now_secs: u32) -> bool {
-        self.schedule.as_ref().is_some_and(|schedule| {
-            let slot = |secs: u32| secs / schedule.every_secs.max(1);
+    /// Returns whether the current time slot has had no scheduled backup yet, or only failed ones.
+    pub fn is_due(&self, now_secs: u32, level: Level) -> bool {
+        const RETRY_SECS_MIN: u32 = 300;
+        const RETRY_SECS_MAX: u32 = 3_600;
+        let Some(schedule) = &self.schedule else {
+            return false;
+        };
+        let Some(last) = self.last_scheduled_secs else {
+            return true;
+        };
+        let interval = schedule.every_secs.max(1);
+        let slot = |secs: u32| secs / interval;
+        if slot(now_secs) != slot(last) {
             // A start far in the future came from a wrong clock, and must not suspend the schedule.
-            self.last_scheduled_secs
-                .is_none_or(|last| slot(now_secs) > slot(last) || slot(last) - slot(now_secs) > 1)
-        })
+            return slot(now_secs) > slot(last) || slot(last) - slot(now_secs) > 1;
+        }
+        let has_backup = self
+            .last_backup_secs
+            .is_some_and(|secs| slot(secs) >= slot(last));
+        // Each pause is as long as the slot was old at the last attempt, so the pauses double.
+        let pause = (last % interval).clamp(RETRY_SECS_MIN, RETRY_SECS_MAX);
+        level >= Level::BACKUP_RETRIES
+            && self.failed.contains("backup")
+            && !has_backup
+            && now_secs.saturating_sub(last) >= pause
     }
 }

@@ -97,7 +97,9 @@ impl Metadata {
                 let checked = self.check_selection(selection, "the cluster");
                 if job.is_scheduled {
                     let state = self.backups.repositories.get_mut(repository);
-                    let Some(state) = state.filter(|state| state.is_due(job.started_secs)) else {
+                    let Some(state) =
+                        state.filter(|state| state.is_due(job.started_secs, self.level))
+                    else {
                         return Ok(Change::None);
                     };
                     state.last_scheduled_secs = Some(job.started_secs);

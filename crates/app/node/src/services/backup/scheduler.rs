@@ -114,9 +114,10 @@ impl<W: World> BackupService<W> {
 
     async fn start_due_backups(&self) {
         let metadata = self.context.current_metadata();
+        let level = metadata.level;
         let started = metadata.backups.repositories.iter().map(|(repository, state)| async move {
             for attempt in 1..=DRAIN_ATTEMPTS {
-                let is_due = state.is_due(self.now_secs()) && self.is_leader();
+                let is_due = state.is_due(self.now_secs(), level) && self.is_leader();
                 let Some(schedule) = state.schedule.as_ref().filter(|_| is_due) else {
                     return;
                 };

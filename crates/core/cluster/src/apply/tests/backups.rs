@@ -449,7 +449,35 @@ fn a_schedule_runs_once_per_slot_and_prunes_only_after_verification() {
     cluster.finish_job(JobOutcome::Failed);
     assert!(cluster.0.backups.jobs.is_empty());
     let state = cluster.0.backups.repositories.get("r").unwrap();
-    assert!(state.failed.contains("verify") && !state.is_due(999));
+    assert!(state.failed.contains("verify") && !state.is_due(999, Level::NEWEST));
+}
+
+#[test]
+fn failed_scheduled_backup_is_repeated_with_growing_pauses() {
+    const DAY: u32 = 86_400;
+    let mut state = RepositoryState {
+        schedule: Some(Schedule {
+            every_secs: DAY,
+            selection: Selection::default(),
+            verifies_deeply: false,
+            keep: None,
+            since_secs: 0,
+        }),
+        last_scheduled_secs: Some(DAY),
+        last_backup_secs: Some(0),
+        failed: ["backup".to_owned()].into(),
+    };
+    assert!(!state.is_due(2 * DAY - 1, Level(5)));
+    let mut minutes = Vec::new();
+    for minute in 0..=200 {
+        if state.is_due(DAY + 60 * minute, Level::NEWEST) {
+            state.last_scheduled_secs = Some(DAY + 60 * minute);
+            minutes.push(minute);
+        }
+    }
+    assert_eq!(minutes, [5, 10, 20, 40, 80, 140, 200]);
+    state.last_backup_secs = Some(DAY + 60);
+    assert!(!state.is_due(2 * DAY - 1, Level::NEWEST));
 }
 
 #[test]
