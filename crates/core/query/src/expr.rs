@@ -94,6 +94,8 @@ pub(crate) enum Expr {
         function: Function,
         name: String,
         arguments: Vec<Self>,
+        /// Whether a result that does not fit its type is an error.
+        is_checked: bool,
     },
     Cast {
         of: Box<Typed>,
@@ -233,7 +235,16 @@ impl Expr {
                 function,
                 name,
                 arguments,
-            } => Self::call(function, name, arguments, scope, row, aggregates)?,
+                is_checked,
+            } => Self::call(
+                function,
+                name,
+                arguments,
+                *is_checked,
+                scope,
+                row,
+                aggregates,
+            )?,
             Self::Cast {
                 of,
                 target,
@@ -329,6 +340,7 @@ impl Expr {
         function: &Function,
         name: &str,
         arguments: &[Self],
+        is_checked: bool,
         scope: &mut Scope<'_>,
         row: &RowValues,
         aggregates: &[Option<Bytes>],
@@ -351,12 +363,16 @@ impl Expr {
         } else {
             scope.budget.work(argument_bytes)?;
         }
-        match function {
+        let result = match function {
             Function::User(routine) => {
                 Runner::required(scope.runner.as_deref_mut())?.call(routine, &arguments)
             }
             native => native.call(name, &arguments, scope.now_millis, scope.ids, scope.budget),
+        }?;
+        if is_checked && let Some(result) = &result {
+            overflow::check_call(function, name, &arguments, result)?;
         }
+        Ok(result)
     }
 
     /// Evaluates the element of the list `of` at `index`.

@@ -190,10 +190,10 @@ impl<'a> Compiler<'a> {
                     ..receiver
                 };
                 let of = self.receive(of, negated)?;
-                Ok(Expr::Negate(Box::new(Typed {
+                Ok(self.negated(Typed {
                     expr: of,
                     cql_type: receiver.cql_type.clone(),
-                })))
+                }))
             }
             // All other expressions have their own type.
             _ => {

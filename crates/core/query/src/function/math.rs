@@ -38,7 +38,7 @@ impl MathFunction {
         }
     }
 
-    fn of_double(self, number: f64) -> f64 {
+    pub(crate) fn of_double(self, number: f64) -> f64 {
         match self {
             Self::Abs => number.abs(),
             Self::Exp => number.exp(),

@@ -212,6 +212,7 @@ fn masked_value(column: &Column, slot: usize) -> Option<Expr> {
         returns: column.cql_type.clone(),
     };
     Some(Expr::Call {
+        is_checked: false,
         function: Function::Generic(Box::new(call)),
         name: mask.function.clone(),
         arguments,
@@ -380,6 +381,7 @@ fn group_function(
         function,
         name,
         arguments,
+        ..
     } = expr
     {
         if !function.is_monotonic() {

@@ -85,6 +85,7 @@ impl Compiler<'_> {
                 function: signature.function.clone(),
                 name: name.to_owned(),
                 arguments: self.arguments(name, signature, arguments)?,
+                is_checked: self.is_checked(),
             },
             cql_type: signature.returns.clone(),
         })

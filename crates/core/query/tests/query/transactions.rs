@@ -223,6 +223,27 @@ fn operands_and_casts_do_not_overflow() {
 }
 
 #[test]
+fn functions_and_floats_do_not_overflow() {
+    check(
+        &mut db(),
+        "UPDATE a SET v = -2147483648, l = [2000000000, 2000000000, 2000000000] WHERE id = 1
+         { @1 UPDATE a SET v = abs(r1.v) WHERE id = 2; } !! abs overflows type int
+         { @1 UPDATE a SET v = collection_sum(r1.l) WHERE id = 2; } !! collection_sum overflows type int
+         { @1 UPDATE a SET v = log(r1.v) WHERE id = 2; } !! or is undefined
+         { UPDATE a SET v = CAST(exp((tinyint) 5) AS int) WHERE id = 2; } !! exp overflows type tinyint
+         { UPDATE a SET b = exp((bigint) 44) WHERE id = 2; } !! exp overflows type bigint
+         { UPDATE a SET t = CAST(exp((double) 1000) AS text) WHERE id = 2; } !! exp overflows type double
+         { UPDATE a SET t = CAST(round((double) 1e30) AS text) WHERE id = 2; } !! round overflows type double
+         { UPDATE a SET t = CAST((double) 1e308 * (double) 10 AS text) WHERE id = 2; } !! overflows type double
+         { UPDATE a SET t = CAST(CAST((double) 1e308 AS float) AS text) WHERE id = 2; } !! cast overflows type float
+         SELECT v FROM a WHERE id = 2 => 20
+         { @1 UPDATE a SET v = collection_avg(r1.l), b = exp((bigint) 2) WHERE id = 2; }
+         SELECT v, b FROM a WHERE id = 2 => 2000000000 7
+         SELECT abs(v) FROM a WHERE id = 1 => -2147483648",
+    );
+}
+
+#[test]
 fn system_table_is_refused_without_advice_to_alter_it() {
     check(
         &mut db(),
