@@ -1,8 +1,6 @@
 //! The cells that break a rule, each with its reason. A listed cell that passes fails the test.
 
-use crate::rules::Breach::{
-    AppliedTooOften, EffectLost, LevelNotMet, ReceiptOverstates, WrongResult,
-};
+use crate::rules::Breach::{AppliedTooOften, EffectLost, LevelNotMet, ReceiptOverstates};
 use crate::verdict::Exception;
 use crate::verdict::Kind::{KnownFault, Limit};
 
@@ -20,19 +18,6 @@ macro_rules! transactional {
         &[$(concat!($statement, ".mixed_reads"), concat!($statement, ".full")),+]
     };
 }
-
-const TRANSACTIONAL_WRITES: &[&str] = transactional!(
-    "insert",
-    "update",
-    "append",
-    "delete_*",
-    "*logged_batch",
-    "lwt_*",
-    "explain_consistency",
-    "transaction_increment",
-    "transaction_transfer",
-    "transaction_delete"
-);
 
 const IDEMPOTENT_WRITES_WITH_FEED: &[&str] = &["insert.feed", "update.feed", "delete_*.feed"];
 const REPEATED_CHANGE: &str = "Without a key, a second coordinator cannot tell a retry from a new write, so each \
@@ -94,31 +79,6 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         kind: KnownFault,
-        breaches: &[LevelNotMet],
-        conditions: &["local_replica_down"],
-        operations: TRANSACTIONAL_WRITES,
-        levels: &["LOCAL_QUORUM"],
-        reason: "A transactional table replaces the level with QUORUM, which need not include a local majority.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[LevelNotMet],
-        conditions: &["keyed_retry_beside_hung_node"],
-        operations: &["lwt_*"],
-        levels: &["ALL"],
-        reason: "The keyed retry of an applied LWT confirms a majority, whatever its level.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[LevelNotMet],
-        conditions: &["keyed_retry_beside_hung_node"],
-        operations: TRANSACTIONAL_WRITES,
-        levels: &["ALL"],
-        reason: "The keyed retry of an applied write to one transactional partition confirms a majority, whatever \
-                 its level.",
-    },
-    Exception {
-        kind: KnownFault,
         breaches: &[AppliedTooOften],
         conditions: &["keyed_retry_in_other_datacenter"],
         operations: &["increment*"],
@@ -159,15 +119,6 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         kind: KnownFault,
-        breaches: &[EffectLost],
-        conditions: &["lost_during_movement"],
-        operations: &["raise_replication.*"],
-        levels: &["*"],
-        reason: "An accepted change of replication is aborted when a node is away for ten seconds. It is not resumed, \
-                 and only the log reports that.",
-    },
-    Exception {
-        kind: KnownFault,
         breaches: &[AppliedTooOften],
         conditions: &["returns_after_days"],
         operations: &[
@@ -180,21 +131,5 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
         ],
         levels: &["*"],
         reason: "A feed forgets the IDs of its changes after its ttl, so the hints of a returning node repeat them.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[WrongResult],
-        conditions: &["*"],
-        operations: &["transaction_to_missing_row.*"],
-        levels: &["*"],
-        reason: "A transaction that adds to a missing row commits its other writes, and drops the amount silently.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[EffectLost],
-        conditions: &["*"],
-        operations: &["alter_keyspace_without_factor.*"],
-        levels: &["*"],
-        reason: "ALTER KEYSPACE with a class but no factor lowers the factor to 1, instead of keeping it.",
     },
 ];

@@ -80,6 +80,29 @@ impl WritePlan {
             down,
         })
     }
+
+    /// Like [`Self::new`], but the write must also satisfy `QUORUM`.
+    ///
+    /// # Errors
+    /// [`RequestError::Unavailable`] if too few replicas are alive for either level.
+    pub fn with_quorum(
+        level: ConsistencyLevel,
+        strategy: &ReplicationStrategy,
+        replicas: &ReplicaSet,
+        local_datacenter: &Arc<str>,
+        is_up: impl Fn(HostId) -> bool,
+    ) -> Result<Self, RequestError> {
+        let mut plan = Self::new(level, strategy, replicas, local_datacenter, &is_up)?;
+        let quorum = Self::new(
+            ConsistencyLevel::Quorum,
+            strategy,
+            replicas,
+            local_datacenter,
+            &is_up,
+        )?;
+        plan.block_for = plan.block_for.and(quorum.block_for, replicas);
+        Ok(plan)
+    }
 }
 
 /// An event for the write state machine.

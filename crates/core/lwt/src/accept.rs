@@ -10,7 +10,7 @@
 //!   Lock is acknowledged only when it is chosen, and a repeated one proposes again.
 
 use crate::{RoundError, Voters};
-use quorate_cluster::Metadata;
+use quorate_cluster::{Level, Metadata, ReplicationStrategy};
 use quorate_data::Mutation;
 use quorate_data::paxos_state::{
     Accepted, LeaderRequest, PaxosInstance, Proposal, Reply, RequestId, RequestKind, Step,
@@ -121,12 +121,82 @@ pub fn commit_level(write: Option<&LeaderRequest>) -> ConsistencyLevel {
     write.map_or(ConsistencyLevel::One, |write| write.level)
 }
 
-/// Returns the level at which a transactional table commits a write that asks for `level`. A later step may depend on
-/// the write, so it must survive the loss of a minority.
-pub const fn transactional_level(level: ConsistencyLevel) -> ConsistencyLevel {
-    match level {
-        ConsistencyLevel::All | ConsistencyLevel::EachQuorum => level,
-        _ => ConsistencyLevel::Quorum,
+/// Returns the level at which a coordinator in `datacenter` commits a write to transactional tables that asks for
+/// `level`. A later step may depend on the write, so it must also survive the loss of a minority: the level is `QUORUM`
+/// if that implies the requested one, and otherwise the leader [adds it](needs_quorum_too).
+pub fn transactional_level(
+    level: ConsistencyLevel,
+    metadata: &Metadata,
+    tables: impl IntoIterator<Item = TableId>,
+    datacenter: &str,
+) -> ConsistencyLevel {
+    if matches!(level, ConsistencyLevel::All | ConsistencyLevel::EachQuorum) {
+        return level;
+    }
+    // The leaders of earlier releases would satisfy the requested level alone.
+    if !needs_quorum_too(level) || metadata.level < Level::JOINT_COMMITS {
+        return ConsistencyLevel::Quorum;
+    }
+    let is_implied = |table| {
+        let Some(keyspace) = metadata
+            .table_by_id(table)
+            .and_then(|table| metadata.keyspaces.get(&table.keyspace))
+        else {
+            return true;
+        };
+        let movement = metadata.movement.as_ref();
+        let pending = movement.and_then(|movement| movement.replication.get(&keyspace.name));
+        let mut strategies = std::iter::once(&keyspace.replication).chain(pending);
+        has_no_local_replica(level, &keyspace.replication, datacenter)
+            || strategies
+                .all(|strategy| is_implied_by_majority(level, strategy, metadata, datacenter))
+    };
+    if tables.into_iter().all(is_implied) {
+        ConsistencyLevel::Quorum
+    } else {
+        level
+    }
+}
+
+/// Returns whether `level` is local to a datacenter without replicas. No read at such a level can miss a write, so a
+/// transactional table commits at `QUORUM` instead.
+pub fn has_no_local_replica(
+    level: ConsistencyLevel,
+    strategy: &ReplicationStrategy,
+    datacenter: &str,
+) -> bool {
+    matches!(
+        level,
+        ConsistencyLevel::LocalOne | ConsistencyLevel::LocalQuorum
+    ) && strategy.factor_in(datacenter) == 0
+}
+
+/// Returns whether a commit to a transactional table at this level must satisfy `QUORUM` in addition.
+pub const fn needs_quorum_too(level: ConsistencyLevel) -> bool {
+    use ConsistencyLevel::{LocalOne, LocalQuorum, Three, Two};
+    matches!(level, Two | Three | LocalOne | LocalQuorum)
+}
+
+/// Returns whether every majority of all replicas satisfies a level that [`needs_quorum_too`].
+fn is_implied_by_majority(
+    level: ConsistencyLevel,
+    strategy: &ReplicationStrategy,
+    metadata: &Metadata,
+    datacenter: &str,
+) -> bool {
+    let majority = strategy.total_factor() / 2 + 1;
+    let local = strategy.factor_in(datacenter);
+    let remote = strategy.total_factor() - local;
+    match (level, strategy) {
+        (ConsistencyLevel::Two, _) => majority >= 2,
+        (ConsistencyLevel::Three, _) => majority >= 3,
+        (_, ReplicationStrategy::Simple { .. }) => metadata
+            .present_nodes()
+            .all(|node| node.datacenter == datacenter),
+        // The datacenter is being abandoned.
+        _ if local == 0 => true,
+        (ConsistencyLevel::LocalOne, _) => majority > remote,
+        _ => remote == 0,
     }
 }
 

@@ -255,7 +255,7 @@ impl RequestState {
     /// its consistency level, `shortfall` is the number of replicas that count and the number required.
     ///
     /// The level binds only if this leader has proposed the write. Otherwise the request may be a client's retry,
-    /// which would never succeed. The table's policy always binds.
+    /// whose coordinator brings the write to its level. The table's policy always binds.
     pub fn on_applied_earlier(
         &mut self,
         holders: Vec<HostId>,

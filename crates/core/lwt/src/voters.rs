@@ -18,6 +18,30 @@ pub struct Voters {
 }
 
 impl Voters {
+    /// Returns, for each datacenter, a majority with as few of its voters as possible. A consistency level counts by
+    /// datacenter, so one that all of these satisfy is satisfied by every majority.
+    pub fn weakest_majorities(&self) -> impl Iterator<Item = Vec<HostId>> {
+        let datacenters: std::collections::BTreeSet<&str> = self
+            .replicas
+            .iter()
+            .map(|replica| &*replica.datacenter)
+            .collect();
+        datacenters.into_iter().map(|datacenter| {
+            let (local, remote): (Vec<_>, Vec<_>) = self
+                .replicas
+                .iter()
+                .partition(|replica| *replica.datacenter == *datacenter);
+            let mut hosts = Vec::new();
+            for replica in remote.into_iter().chain(local) {
+                if self.electorate.is_enough(|host| hosts.contains(&host)) {
+                    break;
+                }
+                hosts.push(replica.host_id);
+            }
+            hosts
+        })
+    }
+
     /// Returns the replicas that vote in a Paxos instance.
     ///
     /// # Errors

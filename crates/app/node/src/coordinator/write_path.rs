@@ -31,6 +31,7 @@ use quorate_cluster::{Metadata, TableSchema};
 use quorate_coordinator::write::WritePlan;
 use quorate_coordinator::{Receipt, is_past_gc_grace};
 use quorate_data::{EncodedMutation, Mutation};
+use quorate_lwt::accept::{has_no_local_replica, needs_quorum_too};
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token, WriteTimestamp, WriteType,
 };
@@ -469,6 +470,18 @@ impl<W: World> Writer<W> {
             Requirement::Delivery => (ConsistencyLevel::Any, replicas.without_minimum()),
         };
         let (strategy, is_up) = (&keyspace.replication, self.context.liveness_for(table.id));
+        if table.is_transactional() && needs_quorum_too(level) {
+            if has_no_local_replica(level, strategy, datacenter) {
+                return WritePlan::new(
+                    ConsistencyLevel::Quorum,
+                    strategy,
+                    &replicas,
+                    datacenter,
+                    is_up,
+                );
+            }
+            return WritePlan::with_quorum(level, strategy, &replicas, datacenter, is_up);
+        }
         let mut plan = WritePlan::new(level, strategy, &replicas, datacenter, is_up);
         if plan.is_err()
             && matches!(level, ConsistencyLevel::One | ConsistencyLevel::LocalOne)

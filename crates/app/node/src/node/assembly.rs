@@ -286,12 +286,15 @@ impl<W: World> DataServices<W> {
         let hint_dispatcher =
             HintDispatcher::new(context, &base.replica, &base.hint_store, &writer);
         let batch_replayer = BatchReplayer::new(context, &writer);
+        let progress_tracker = ProgressTracker::new(context);
+        let comparer = RangeComparer::new(context, &base.replica, &progress_tracker);
         let lwt = LwtService::new(
             context,
             &base.metadata_service,
             &base.replica,
             &writer,
             &batch_replayer,
+            &comparer,
             prepared.clone(),
         );
         let reader = Reader::new(
@@ -323,8 +326,6 @@ impl<W: World> DataServices<W> {
             &lwt,
             &batch_replayer,
         );
-        let progress_tracker = ProgressTracker::new(context);
-        let comparer = RangeComparer::new(context, &base.replica, &progress_tracker);
         let barriers = BarrierService::new(context, &base.metadata_service, &base.hint_store);
         let repairer = RepairService::new(context, &base.replica, &views, &comparer, &barriers);
         let tombstone_gc = TombstoneGc::new(context, &base.replica);

@@ -22,6 +22,7 @@
 //!   can detect that the outcome may be missing.
 
 mod attempts;
+mod confirm;
 mod forward;
 mod leader;
 mod peer_requests;
@@ -40,6 +41,7 @@ use crate::coordinator::write_path::Writer;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use crate::services::prepared::{CachedStatement, PreparedStatements};
+use crate::services::repair::session::RangeComparer;
 use attempts::Attempts;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -49,6 +51,7 @@ use quorate_coordinator::{BlockFor, Receipt, Tally, one_partition_only};
 use quorate_data::paxos_state::{MarkerValue, PaxosInstance, RequestId, RequestKind, Statement};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_lwt::Voters;
+use quorate_lwt::accept::has_no_local_replica;
 use quorate_query::BoundValue;
 use quorate_types::{ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token};
 use std::sync::Arc;
@@ -122,6 +125,7 @@ pub(crate) struct LwtService<W: World> {
     replica: Arc<LocalReplica<W>>,
     writer: Arc<Writer<W>>,
     batch_replayer: Arc<BatchReplayer<W>>,
+    comparer: Arc<RangeComparer<W>>,
     leader_queues: LeaderQueues,
     prepared: Arc<PreparedStatements>,
     pub(crate) attempts: Attempts,
@@ -134,6 +138,7 @@ impl<W: World> LwtService<W> {
         replica: &Arc<LocalReplica<W>>,
         writer: &Arc<Writer<W>>,
         batch_replayer: &Arc<BatchReplayer<W>>,
+        comparer: &Arc<RangeComparer<W>>,
         prepared: Arc<PreparedStatements>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -142,6 +147,7 @@ impl<W: World> LwtService<W> {
             replica: replica.clone(),
             writer: writer.clone(),
             batch_replayer: batch_replayer.clone(),
+            comparer: comparer.clone(),
             leader_queues: LeaderQueues::default(),
             prepared,
             attempts: Attempts::default(),
@@ -245,6 +251,13 @@ fn shortfall(
     datacenter: &Arc<str>,
     holders: &[HostId],
 ) -> Option<(u32, u32)> {
+    let table = metadata.table_by_id(instance.table)?;
+    let strategy = &metadata.keyspaces.get(&table.keyspace)?.replication;
+    let level = if table.is_transactional() && has_no_local_replica(level, strategy, datacenter) {
+        ConsistencyLevel::Quorum
+    } else {
+        level
+    };
     let partition = (instance.table, Token::of_key(&instance.key));
     let (block_for, replicas) = BlockFor::write_to(metadata, partition, level, datacenter)?;
     let mut tally = Tally::new(&block_for);

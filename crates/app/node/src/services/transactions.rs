@@ -138,12 +138,21 @@ impl<W: World> TransactionService<W> {
                     coordinator.on_replies(run.send_all(calls).await);
                     coordinator.check_expiry(context.clock.now_in_seconds());
                 }
-                Action::Answer { outcome, cleanup } => {
+                Action::Answer {
+                    mut outcome,
+                    cleanup,
+                } => {
                     if !cleanup.is_empty() {
                         let service = self.clone();
                         context.world.spawn(Box::pin(async move {
                             service.send_internal(cleanup).await;
                         }));
+                    }
+                    if let Outcome::Applied {
+                        is_confirmed: is_confirmed @ false,
+                    } = &mut outcome
+                    {
+                        *is_confirmed = Box::pin(run.confirm_level(coordinator.members())).await;
                     }
                     return run.conclude(&coordinator, outcome);
                 }
@@ -420,11 +429,7 @@ impl<W: World> Run<'_, W> {
         }
         let (rows, has_written) = match outcome {
             Outcome::Evaluated { rows, has_written } => (Some(rows), has_written),
-            Outcome::Applied { is_confirmed }
-                if is_confirmed || self.needs_only_majorities(coordinator.members()) =>
-            {
-                (None, true)
-            }
+            Outcome::Applied { is_confirmed: true } => (None, true),
             failed => {
                 if let Some(receipt) = receipt {
                     serial.recorder.failed(|| *receipt);
@@ -443,11 +448,22 @@ impl<W: World> Run<'_, W> {
         })
     }
 
-    /// Returns whether a majority satisfies the request's level and the table's policy in every written partition.
-    fn needs_only_majorities(&self, members: &[Member]) -> bool {
+    /// Brings writes that are only known to be on majorities to the request's level and their table's policy. Returns
+    /// whether that has succeeded in every written partition.
+    async fn confirm_level(&self, members: &[Member]) -> bool {
         let metadata = self.service.context.current_metadata();
-        let mut written = members.iter().filter(|member| member.is_written);
-        written.all(|member| needs_only_majority(&metadata, &member.instance, self.serial.level))
+        let confirmations = members
+            .iter()
+            .filter(|member| {
+                member.is_written
+                    && !needs_only_majority(&metadata, &member.instance, self.serial.level)
+            })
+            .map(|member| {
+                self.service
+                    .lwt
+                    .confirm_level(&self.serial, &member.instance, &[])
+            });
+        join_all(confirmations).await.iter().all(Option::is_some)
     }
 
     /// Returns the client's error. The error of a step describes only that step, so its kind depends on the outcome.

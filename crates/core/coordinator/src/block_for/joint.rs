@@ -92,6 +92,31 @@ impl BlockFor {
         }
         block_for
     }
+
+    /// Returns the requirement that both this one and `other` are satisfied by `replicas`.
+    #[must_use]
+    pub(crate) fn and(mut self, other: Self, replicas: &ReplicaSet) -> Self {
+        let mut parts = self
+            .joint
+            .as_ref()
+            .map_or_else(Vec::new, |joint| joint.parts.clone());
+        parts.extend(
+            other
+                .joint
+                .iter()
+                .flat_map(|joint| joint.parts.iter().cloned()),
+        );
+        parts.push((
+            Arc::clone(&replicas.natural),
+            Self {
+                joint: None,
+                ..other
+            },
+        ));
+        let natural = Arc::clone(&replicas.natural);
+        self.joint = Some(Arc::new(JointRequirement { natural, parts }));
+        self
+    }
 }
 
 impl JointRequirement {

@@ -291,7 +291,7 @@ impl Change {
 }
 
 /// Returns the value of a column that has one cell.
-fn stored_value(column: ColumnId, row: &Row) -> Option<&Bytes> {
+pub(super) fn stored_value(column: ColumnId, row: &Row) -> Option<&Bytes> {
     let first = row.cells.partition_point(|cell| cell.column < column);
     let cell = row.cells.get(first).filter(|cell| cell.column == column)?;
     match &cell.state {

@@ -16,6 +16,7 @@ mod explain;
 mod partitions;
 mod plan;
 mod seed;
+mod warnings;
 
 pub use partitions::TransactionPartition;
 pub use plan::TransactionPlan;
@@ -30,7 +31,7 @@ use crate::term::{Bound, BoundValue, Context, bind_markers};
 use crate::{EncodedRows, ResultSet};
 use bytes::Bytes;
 use condition::Condition;
-use partitions::Collector;
+use partitions::{AdjustedCell, Collector};
 use plan::Returning;
 use quorate_cluster::Metadata;
 use quorate_cql::ast::BatchKind;
@@ -54,6 +55,9 @@ pub struct Transaction<'p> {
     /// For each query and each of its keys, the index of the read among those of the partition.
     query_reads: Vec<Vec<(Bytes, usize)>>,
     partitions: Vec<TransactionPartition>,
+    adjusted: Vec<AdjustedCell>,
+    /// The names of the LET assignments that name several rows.
+    ambiguous_lets: Vec<&'p str>,
     seed: Seed,
     /// The time at which the reads judge expiry.
     now: NowInSeconds,
@@ -92,6 +96,8 @@ impl<'p> Transaction<'p> {
             statements: Vec::with_capacity(statements.len()),
             query_reads: Vec::new(),
             partitions: Vec::new(),
+            adjusted: Vec::new(),
+            ambiguous_lets: Vec::new(),
             seed: Seed(seed),
             now: context.now,
         };
@@ -125,6 +131,7 @@ impl<'p> Transaction<'p> {
         let mut collector = Collector::new(context.now, allows_conflicts);
         transaction.bind_queries(&mut collector, metadata, context)?;
         transaction.bind_writes(&mut collector, context)?;
+        transaction.adjusted = std::mem::take(&mut collector.adjusted);
         transaction.partitions = collector.finish();
         Ok(transaction)
     }
@@ -145,6 +152,9 @@ impl<'p> Transaction<'p> {
             let partitions = read.keys.len();
             if let Some(named) = plan.lets.get(index) {
                 named.check_one_row(read.limit == Some(1))?;
+                if read.slices.len() > 1 && read.limit != Some(1) {
+                    self.ambiguous_lets.push(&named.name);
+                }
                 if partitions > 1 {
                     return Err(invalid(format!(
                         "A LET must select a single partition; found {partitions} partitions; LET assignment {}",

@@ -1,7 +1,7 @@
 //! Forwards an LWT or serial read from its coordinator to the partition's leader (step C3), trying one leader after
 //! another, and converts the leader's answer to a result and a receipt (step C8).
 
-use super::receipt::{has_committed, record_times, report_in};
+use super::receipt::{has_committed, has_proposed, record_times, report_in};
 use super::{
     ClientRequestId, LwtService, Outcome, RequestIdentity, SerialRequest, Statements,
     datacenter_bytes, shortfall,
@@ -62,7 +62,7 @@ impl<W: World> LwtService<W> {
         let answer = if is_settle {
             answer
         } else {
-            call.check_level(answer)
+            call.check_level(answer).await
         };
         let receipt = request
             .wants_receipt
@@ -113,7 +113,7 @@ impl<W: World> LwtService<W> {
             _ => Duration::ZERO,
         };
         // Receipts and errors describe a step as the LWT or serial read that it resembles.
-        let (result, answer) = match call.check_level(answer) {
+        let (result, answer) = match call.check_level(answer).await {
             Answer::Step(result, mut report, _) if result.is_proposed() => {
                 if matches!(*result, StepResult::Committed { rows: None, .. }) {
                     // An earlier round has written the rows, so the acceptors of this one may lack them.
@@ -422,28 +422,61 @@ impl<'a, W: World> LwtCall<'a, W> {
         Ok(leader.map(|leader| leader.host_id))
     }
 
-    /// Checks the level of a write that a leader which failed may have applied. The last leader cannot tell this from
-    /// a client's retry, and so has not checked it.
-    fn check_level(&self, answer: Answer) -> Answer {
+    /// Brings a write that an earlier attempt or a failed leader has applied to its level. The last leader knows only
+    /// that a majority has it.
+    async fn check_level(&self, answer: Answer) -> Answer {
         let mut report = match answer {
-            Answer::Applied(report) if !self.tried.is_empty() && !has_committed(&report) => report,
+            Answer::Applied(report)
+                if !has_proposed(&report) || !self.tried.is_empty() && !has_committed(&report) =>
+            {
+                report
+            }
             answer => return answer,
         };
-        let (request, here) = (self.request, &self.lwt.context.identity().datacenter);
-        let holders = &report.hosts;
-        match shortfall(
+        let shortfall = if has_proposed(&report) {
+            self.shortfall(&report.hosts)
+        } else {
+            // The replicas that have promised have the write only between them.
+            self.majority_shortfall()
+        };
+        let Some(numbers) = shortfall else {
+            return Answer::Applied(report);
+        };
+        let request = self.request;
+        if let Some(hosts) = Box::pin(self.lwt.confirm_level(
+            request,
+            &request.instance,
+            &report.hosts,
+        ))
+        .await
+        {
+            report.received = hosts.len() as u32;
+            report.hosts = hosts;
+            return Answer::Applied(report);
+        }
+        (report.received, report.block_for) = numbers;
+        Answer::AppliedLate(report)
+    }
+
+    /// Returns [`Self::shortfall`] for a majority of the voters that does not satisfy the level, if there is one.
+    fn majority_shortfall(&self) -> Option<(u32, u32)> {
+        let voters = Voters::of(&self.request.metadata, &self.request.instance).ok()?;
+        voters
+            .weakest_majorities()
+            .find_map(|hosts| self.shortfall(&hosts))
+    }
+
+    /// Returns the number of `holders` that count for the request's level and the number required, if they are too few.
+    fn shortfall(&self, holders: &[HostId]) -> Option<(u32, u32)> {
+        let request = self.request;
+        let here = &self.lwt.context.identity().datacenter;
+        shortfall(
             &request.metadata,
             &request.instance,
             request.level,
             here,
             holders,
-        ) {
-            Some(numbers) => {
-                (report.received, report.block_for) = numbers;
-                Answer::AppliedLate(report)
-            }
-            None => Answer::Applied(report),
-        }
+        )
     }
 
     // C8 Return the result.
@@ -475,13 +508,22 @@ impl<'a, W: World> LwtCall<'a, W> {
                 self.request.recorder.add_scanned(rows.scanned_or_estimate());
                 Ok(Outcome::Rows(rows))
             }
-            Answer::AppliedLate(report) => Err(RequestError::ConditionalTimeout {
-                level: self.request.level,
-                received: report.received,
-                block_for: report.block_for,
-                contentions: report.contentions,
-                is_applied: true,
-            }),
+            Answer::AppliedLate(report) => {
+                // A leader that times out during the commit reports the numbers of its Paxos round.
+                let numbers = (report.received, report.block_for);
+                let (received, block_for) = if report.received >= report.block_for {
+                    self.shortfall(&report.hosts).unwrap_or(numbers)
+                } else {
+                    numbers
+                };
+                Err(RequestError::ConditionalTimeout {
+                    level: self.request.level,
+                    received,
+                    block_for,
+                    contentions: report.contentions,
+                    is_applied: true,
+                })
+            }
             Answer::NotApplied(report) | Answer::Unknown(report) if self.is_repeatable => {
                 Err(RequestError::ReadTimeout {
                     level: serial_level,

@@ -199,7 +199,7 @@ fn requirement(
 }
 
 /// Returns whether the request's last round made a proposal.
-fn has_proposed(report: &RoundReport) -> bool {
+pub(super) fn has_proposed(report: &RoundReport) -> bool {
     report.steps.len() > STEPS_BEFORE_PROPOSAL
 }
 

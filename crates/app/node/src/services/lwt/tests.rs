@@ -8,6 +8,7 @@ mod policies;
 mod purging;
 mod refusals;
 mod restarts;
+mod snapshots;
 
 use crate::NodeConfig;
 use crate::testing::{Faults, TestCluster, host, with_config, with_datacenters, with_nodes};

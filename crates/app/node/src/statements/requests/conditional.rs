@@ -70,7 +70,12 @@ impl<W: World> Executor<W> {
                 .instance_of(table, conditional.key().clone(), serial_level),
             serial_level,
             level: if table.is_transactional() {
-                transactional_level(request.level)
+                transactional_level(
+                    request.level,
+                    &request.metadata,
+                    [table.id],
+                    &self.context.identity().datacenter,
+                )
             } else {
                 request
                     .session

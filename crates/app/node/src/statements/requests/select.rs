@@ -62,6 +62,7 @@ impl<W: World> Executor<W> {
         }
         let deadline = read.deadline;
         let mut pauses_on_timeout = false;
+        let mut serial_reads = 0_u32;
         loop {
             let mut commands = execution.next_reads();
             if commands.is_empty() {
@@ -70,6 +71,12 @@ impl<W: World> Executor<W> {
             let needs_snapshot = read.level.is_serial() && commands.len() > 1;
             if needs_snapshot && !read.table.is_transactional() {
                 return Err(one_partition_only());
+            }
+            if read.level.is_serial() && system_table.is_none() {
+                serial_reads += 1;
+                if serial_reads == 2 {
+                    report_second_snapshot(request, &read, &mut execution)?;
+                }
             }
             // Many applications mistake a short page for the last one, so a page grows while memory allows.
             if let Some(share) = &request.options.share
@@ -317,6 +324,31 @@ async fn snapshot_reads<W: World>(
         Ok((reply, receipt.take(), held))
     };
     replies.into_iter().map(reserve).collect()
+}
+
+/// Refuses a page that cannot be read as one snapshot if the client has asked for one of several partitions, and warns
+/// of it otherwise.
+#[cold]
+fn report_second_snapshot(
+    request: &Request<'_>,
+    read: &ReadRequest,
+    execution: &mut SelectExecution,
+) -> Result<(), RequestError> {
+    const LIMITS: &str =
+        "A snapshot has up to 100 partitions of 1 MiB each, or up to 25 of 4 MiB each";
+    if request.level.is_serial()
+        && read.table.is_transactional()
+        && execution.partition_keys().nth(1).is_some()
+    {
+        return Err(RequestError::Invalid(format!(
+            "The SELECT is too large to be read as one snapshot, which {} requires; select fewer partitions or rows. {LIMITS}",
+            request.level
+        )));
+    }
+    execution.warnings_mut().push(format!(
+        "This page was read as several snapshots, and may show only a part of a concurrent LWT or transaction. {LIMITS}"
+    ));
+    Ok(())
 }
 
 fn entry_count(replies: &[DataReply]) -> usize {

@@ -64,6 +64,7 @@ pub(super) async fn run_transaction<W: World>(
     })?;
     let is_batch = explicit.is_none() && !matches!(plans.as_slice(), [(RowPlan::Modify(_), ..)]);
     let mut warnings = guard_transaction(executor, request, &transaction, is_batch)?;
+    warnings.extend(transaction.warnings());
     if request.sample_weight > 0 {
         let partitions = transaction.partitions().iter();
         executor.sample_partitions(
@@ -79,6 +80,7 @@ pub(super) async fn run_transaction<W: World>(
         .iter()
         .map(|partition| member(partition, tombstones_max))
         .collect();
+    let level = commit_level(executor, request, &members);
     let own: Vec<_> = statements
         .iter()
         .map(|(cached, ..)| Arc::clone(cached))
@@ -131,25 +133,29 @@ pub(super) async fn run_transaction<W: World>(
             ..Outcome::Void.into()
         });
     };
-    let (result, false_condition) = match completed.rows {
-        Some(rows) => executor.with_context(request, &[], None, |context| {
-            let rows = decode_rows(&rows)?;
-            let false_condition = if completed.has_written {
-                None
-            } else {
-                transaction.false_condition(&rows, metadata, context)?
-            };
-            Ok((
-                transaction.result(&rows, metadata, context)?,
-                false_condition,
-            ))
-        }),
-        None if plan.returns_rows() => {
-            Err(applied_without_result(transactional_level(request.level)))
+    let built = executor.with_context(request, &[], None, |context| {
+        let rows = completed.rows.as_deref().map(decode_rows).transpose()?;
+        if completed.has_written {
+            warnings.extend(transaction.lost_amounts(rows.as_deref(), context)?);
         }
-        None => Ok((None, None)),
-    }
-    .map_err(|error| after_commit(error, completed.has_written, request.level))?;
+        match rows {
+            Some(rows) => {
+                let false_condition = if completed.has_written {
+                    None
+                } else {
+                    transaction.false_condition(&rows, metadata, context)?
+                };
+                Ok((
+                    transaction.result(&rows, metadata, context)?,
+                    false_condition,
+                ))
+            }
+            None if plan.returns_rows() => Err(applied_without_result(level)),
+            None => Ok((None, None)),
+        }
+    });
+    let (result, false_condition) =
+        built.map_err(|error| after_commit(error, completed.has_written, level))?;
     let applied = Some(false_condition.is_none());
     if let Some(details) = receipt
         .as_mut()
@@ -162,7 +168,7 @@ pub(super) async fn run_transaction<W: World>(
         Some(mut rows) => {
             warnings.append(&mut rows.warnings);
             held = reserve(request, &rows)
-                .map_err(|error| after_commit(error, completed.has_written, request.level))?;
+                .map_err(|error| after_commit(error, completed.has_written, level))?;
             Outcome::Rows(rows)
         }
         None => Outcome::Void,
@@ -174,6 +180,22 @@ pub(super) async fn run_transaction<W: World>(
         held,
         ..outcome.into()
     })
+}
+
+/// Returns the level of the transaction's writes.
+fn commit_level<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    members: &[Member],
+) -> ConsistencyLevel {
+    let written = members.iter().filter(|member| member.is_written);
+    let tables = written.map(|member| member.instance.table);
+    transactional_level(
+        request.level,
+        &request.metadata,
+        tables,
+        &executor.context.identity().datacenter,
+    )
 }
 
 /// Reserves the memory of a result.
@@ -193,7 +215,7 @@ fn reserve(request: &Request<'_>, result: &ResultSet) -> Result<Reservation, Req
 /// invite a retry.
 fn after_commit(error: RequestError, has_written: bool, level: ConsistencyLevel) -> RequestError {
     if has_written {
-        applied_without_result(transactional_level(level))
+        applied_without_result(level)
     } else {
         error
     }
@@ -244,7 +266,7 @@ async fn run<W: World>(
         metadata: request.metadata.clone(),
         instance: primary.instance.clone(),
         serial_level: ConsistencyLevel::Serial,
-        level: transactional_level(request.level),
+        level: commit_level(executor, request, &members),
         started: request.started,
         compiled_after: executor.context.now().since(request.started),
         deadline,

@@ -43,6 +43,8 @@ pub(super) struct Reader {
     next: usize,
     /// The targets that are started but not complete, in order.
     pending: VecDeque<Pending>,
+    /// Whether this page has asked for any read.
+    has_read: bool,
     /// How many replies are awaited.
     awaited_replies: usize,
     /// The size of the buffered replies.
@@ -103,6 +105,7 @@ impl Reader {
             targets,
             next: 0,
             pending: VecDeque::new(),
+            has_read: false,
             awaited_replies: 0,
             reply_bytes: 0,
             choice,
@@ -174,7 +177,9 @@ impl Reader {
         rows: u64,
         rows_per_partition: u64,
     ) -> Vec<ReadCommand> {
-        if self.pending.is_empty() {
+        // The partition in which the previous page ended shares its snapshot with those that follow.
+        let is_first_read = !std::mem::replace(&mut self.has_read, true);
+        if self.pending.is_empty() || is_first_read && shape.table.is_transactional() {
             let with_slices = CONCURRENT_SLICES_MAX / self.slices.len().max(1) as u64;
             let most = match shape.search {
                 Some(_) => CONCURRENT_SEARCHES_MAX,
@@ -183,7 +188,10 @@ impl Reader {
                 None => CONCURRENT_PARTITIONS_MAX.min(rows),
             };
             let concurrency = most.min(with_slices).max(1) as usize;
-            let end = self.targets.len().min(self.next + concurrency);
+            let end = self
+                .targets
+                .len()
+                .min(self.next + concurrency - self.pending.len());
             self.pending.extend((self.next..end).map(|index| Pending {
                 index,
                 after: None,

@@ -43,6 +43,17 @@ pub(super) struct Collector {
     /// Whether two statements may write the same column, as those of a batch may.
     allows_conflicts: bool,
     partitions: BTreeMap<(Token, TableId, Bytes), Collected>,
+    pub(super) adjusted: Vec<AdjustedCell>,
+}
+
+/// A cell to which a statement adds, or from which it subtracts.
+#[derive(Debug)]
+pub(super) struct AdjustedCell {
+    pub(super) table: Arc<TableSchema>,
+    pub(super) key: Bytes,
+    /// The framed clustering, or `None` for the static row.
+    pub(super) row: Option<Bytes>,
+    pub(super) column: ColumnId,
 }
 
 #[derive(Debug)]
@@ -62,6 +73,7 @@ impl Collector {
             now,
             allows_conflicts,
             partitions: BTreeMap::new(),
+            adjusted: Vec::new(),
         }
     }
 
@@ -128,6 +140,38 @@ impl Collector {
                 scope.budget.charge(bytes)?;
                 *collected.rows.entry(row.clone()).or_default() |= needs_rows;
                 collected.claim(Some(row), &regulars)?;
+            }
+            if needs_rows {
+                self.add_adjusted(plan, key, None, scope)?;
+                for row in &rows {
+                    self.add_adjusted(plan, key, Some(row), scope)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_adjusted(
+        &mut self,
+        plan: &ModifyPlan,
+        key: &Bytes,
+        row: Option<&Bytes>,
+        scope: &mut Scope<'_>,
+    ) -> Result<(), RequestError> {
+        let assignments = if row.is_some() {
+            &plan.regulars
+        } else {
+            &plan.statics
+        };
+        for Assigned { column, change } in assignments {
+            if matches!(change, Change::Adjusted { .. }) && !writes_nothing(change, scope)? {
+                scope.budget.charge(2 * size_of::<AdjustedCell>())?;
+                self.adjusted.push(AdjustedCell {
+                    table: Arc::clone(&plan.table),
+                    key: key.clone(),
+                    row: row.cloned(),
+                    column: *column,
+                });
             }
         }
         Ok(())

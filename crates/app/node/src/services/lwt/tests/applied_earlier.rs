@@ -76,15 +76,15 @@ fn preempted_write_is_acknowledged_only_at_its_level() {
 
 /// A retry cannot tell whether a resolver has completed the transaction on majorities alone.
 #[test]
-fn retried_transaction_is_acknowledged_only_if_majorities_suffice() {
+fn retried_transaction_is_acknowledged_only_at_its_level() {
     // Key 1 has the lower token, so `ks.a` has the secondary.
     let text = "BEGIN TRANSACTION UPDATE ks.a SET v = 1 WHERE k = 1; UPDATE ks.b SET v = 1 WHERE k = 2; COMMIT TRANSACTION";
-    for (policy, level, is_acknowledged) in [
-        ("", Quorum, true),
-        ("", One, true),
-        ("", All, false),
-        ("'read_quorum': 1", Quorum, false),
-        ("'min_write_level': 'ALL'", Quorum, false),
+    for (policy, level, needs_every_replica) in [
+        ("", Quorum, false),
+        ("", One, false),
+        ("", All, true),
+        ("'read_quorum': 1", Quorum, true),
+        ("'min_write_level': 'ALL'", Quorum, true),
     ] {
         with_nodes(3, async |cluster| {
             cluster.finalize();
@@ -105,21 +105,120 @@ fn retried_transaction_is_acknowledged_only_if_majorities_suffice() {
                 is_repeated: true,
                 ..key
             };
-            match (
-                cluster.execute_named(2, text, level, Some(key)).await,
-                is_acknowledged,
-            ) {
-                (Ok(_), true)
-                | (
-                    Err(RequestError::ConditionalTimeout {
-                        is_applied: true, ..
-                    }),
-                    false,
-                ) => {}
-                (result, _) => panic!("{policy}, {level}: {result:?}"),
-            }
+            cluster
+                .execute_named(2, text, level, Some(key))
+                .await
+                .unwrap();
+            cluster.silence(3, true);
+            let result = cluster.execute_named(2, text, level, Some(key)).await;
+            assert_eq!(
+                result.is_err(),
+                needs_every_replica,
+                "{policy}, {level}: {result:?}"
+            );
         });
     }
+}
+
+#[test]
+fn keyed_retry_delivers_the_write_to_the_replicas_that_its_level_needs() {
+    with_nodes(3, async |cluster| {
+        cluster.finalize();
+        let table = cluster.create_table(3, DAY);
+        let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
+        let key = restarts::new_key(cluster);
+        cluster.set_up(3, false);
+        cluster
+            .execute_named(1, insert, Quorum, Some(key))
+            .await
+            .unwrap();
+        let rows = || cluster.node(3).context().engine().count(table.id);
+        cluster.set_up(3, true);
+        assert_eq!(rows(), 0);
+        cluster
+            .execute_named(1, insert, All, Some(key))
+            .await
+            .unwrap();
+        assert!(rows() > 0);
+    });
+}
+
+/// Gives `ks` these factors, without moving data.
+fn set_factors(cluster: &TestCluster, factors: &str) {
+    let alter = format!(
+        "ALTER KEYSPACE ks WITH replication = {{'class': 'NetworkTopologyStrategy', {factors}}}"
+    );
+    cluster.publish(&TestCluster::moved(cluster.changed(&alter)));
+}
+
+/// The replica in the second datacenter promises, but the round reads only the row of the condition.
+#[test]
+fn keyed_retry_does_not_count_a_promise_as_a_copy() {
+    with_datacenters(2, 1, async |cluster| {
+        cluster.finalize();
+        cluster.create_table(3, DAY);
+        set_factors(cluster, "'dc1': 2, 'dc2': 1");
+        cluster.publish(
+            &cluster.changed("CREATE TABLE ks.w (k int, c int, v int, PRIMARY KEY (k, c))"),
+        );
+        ask(
+            cluster,
+            1,
+            "INSERT INTO ks.w (k, c, v) VALUES (1, 1, 1)",
+            All,
+        )
+        .await
+        .unwrap();
+        let batch = "BEGIN BATCH UPDATE ks.w SET v = 1 WHERE k = 1 AND c = 5 IF v = null; \
+            DELETE FROM ks.w WHERE k = 1 AND c < 2; APPLY BATCH";
+        let key = restarts::new_key(cluster);
+        cluster.set_up(3, false);
+        cluster
+            .execute_named(1, batch, LocalQuorum, Some(key))
+            .await
+            .unwrap();
+        for _ in 0..2 {
+            ask(
+                cluster,
+                1,
+                "UPDATE ks.w SET v = 2 WHERE k = 1 AND c = 5 IF EXISTS",
+                Quorum,
+            )
+            .await
+            .unwrap();
+        }
+        cluster.set_up(3, true);
+        cluster
+            .execute_named(3, batch, LocalQuorum, Some(key))
+            .await
+            .unwrap();
+        let read = ask(
+            cluster,
+            3,
+            "SELECT v FROM ks.w WHERE k = 1 AND c = 1",
+            LocalQuorum,
+        )
+        .await;
+        assert_eq!(shown(&read.unwrap()), "");
+    });
+}
+
+#[test]
+fn local_level_is_quorum_for_a_transactional_table_without_local_replicas() {
+    with_datacenters(2, 1, async |cluster| {
+        cluster.finalize();
+        cluster.create_table(3, DAY);
+        set_factors(cluster, "'dc1': 2");
+        for text in [
+            "CREATE KEYSPACE both WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 2, 'dc2': 1}",
+            "CREATE TABLE both.a (k int PRIMARY KEY) WITH transactional_mode = 'full'",
+            "CREATE TABLE ks.a (k int PRIMARY KEY) WITH transactional_mode = 'full'",
+        ] {
+            cluster.publish(&cluster.changed(text));
+        }
+        let text = "BEGIN TRANSACTION INSERT INTO ks.a (k) VALUES (1); INSERT INTO both.a (k) VALUES (1); COMMIT TRANSACTION";
+        ask(cluster, 3, text, LocalQuorum).await.unwrap();
+    });
 }
 
 #[test]

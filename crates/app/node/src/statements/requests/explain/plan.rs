@@ -59,7 +59,12 @@ impl<W: World> Executor<W> {
         let metadata = &request.metadata;
         let is_full = table.options.transactional_mode == TransactionalMode::Full;
         let level = match target {
-            _ if is_transaction && !is_read => transactional_level(request.level),
+            _ if is_transaction && !is_read => transactional_level(
+                request.level,
+                metadata,
+                [table.id],
+                &self.context.identity().datacenter,
+            ),
             Target::Range(_) => request.level,
             _ if is_transaction || is_full && is_read => ConsistencyLevel::Serial,
             _ => request.level,

@@ -1,0 +1,68 @@
+//! Brings a write that an earlier attempt has applied to the consistency level of its retry.
+//!
+//! The replicas remember only the outcome of a request, and not its rows. The partition is therefore repaired, which
+//! gives every participant whatever one of them has.
+
+use super::{LwtService, SerialRequest, shortfall};
+use crate::World;
+use crate::services::repair::session::{RepairSession, RepairTrigger};
+use futures_util::future::{Either, select};
+use quorate_data::paxos_state::PaxosInstance;
+use quorate_types::{HostId, Token, TokenRange};
+use std::pin::pin;
+
+impl<W: World> LwtService<W> {
+    /// Returns replicas that have the write to `instance` and satisfy the request's level, or `None` if that cannot be
+    /// reached in time. `holders` are known to have the write between them; without any, each majority has.
+    #[cold]
+    pub(crate) async fn confirm_level(
+        &self,
+        request: &SerialRequest,
+        instance: &PaxosInstance,
+        holders: &[HostId],
+    ) -> Option<Vec<HostId>> {
+        let context = &self.context;
+        let metadata = context.current_metadata();
+        // A repair of the base table would not bring the entries of its views to the level.
+        if !metadata.views_of(instance.table).is_empty() {
+            return None;
+        }
+        let token = Token::of_key(&instance.key);
+        let set = metadata.replicas_in(instance.table, token)?;
+        let is_up = context.liveness_for(instance.table);
+        let hosts: Vec<HostId> = set
+            .all()
+            .map(|replica| replica.host_id)
+            .filter(|host| {
+                holders.contains(host) || is_up(*host) && !context.silence.contains(*host)
+            })
+            .collect();
+        let has_write = if holders.is_empty() {
+            set.intersects_majorities(|host| hosts.contains(&host))
+        } else {
+            holders.iter().all(|holder| hosts.contains(holder))
+        };
+        let datacenter = &context.identity().datacenter;
+        if !has_write || shortfall(&metadata, instance, request.level, datacenter, &hosts).is_some()
+        {
+            return None;
+        }
+        let session = RepairSession {
+            comparer: &self.comparer,
+            table: instance.table,
+            epoch: metadata.epoch,
+            hosts,
+            read_only: Vec::new(),
+            trigger: RepairTrigger::Requested,
+        };
+        let mut left = Some(TokenRange::only(token));
+        let repair = Box::pin(session.repair(&mut left, None));
+        let timeout = pin!(
+            context
+                .world
+                .sleep(request.deadline.remaining(context.now()))
+        );
+        let is_repaired = matches!(select(repair, timeout).await, Either::Left((Ok(_), _)));
+        is_repaired.then_some(session.hosts)
+    }
+}
