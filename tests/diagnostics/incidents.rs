@@ -352,6 +352,8 @@ mod real_time {
                 client
                     .execute("SELECT c FROM shop.events WHERE k = 0 LIMIT 1", ())
                     .await?;
+                // At 250 polls a second, the queue would be a hot partition too.
+                tokio::time::sleep(Duration::from_millis(10)).await;
                 anyhow::Ok(())
             };
             let diagnosis = async {
