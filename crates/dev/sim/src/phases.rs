@@ -37,7 +37,7 @@ use quorate_engine::Engine;
 use quorate_query::BoundValue;
 use quorate_request::{Frontend, Options};
 use quorate_types::sync::lock;
-use quorate_types::{ConsistencyLevel, HostId, Token};
+use quorate_types::{ConsistencyLevel, Epoch, HostId, Token};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -526,9 +526,17 @@ async fn new_table_works(cluster: &Cluster) -> Result<(), String> {
     let text = "CREATE TABLE ks.afterwards (pk int PRIMARY KEY, v int)".to_owned();
     let members = cluster.members();
     let first = members.first().copied().unwrap_or_default();
+    let epoch = || cluster.newest_metadata().map(|metadata| metadata.epoch);
+    let before = epoch();
     let outcome = statement(cluster, first, CLIENT_TIMEOUT, text).await;
     if !matches!(outcome, WriteOutcome::Acknowledged(_)) {
         return Err("without faults, a table cannot be made".to_owned());
+    }
+    // The statement has also committed an entry that a crashed node left unfinished. If that of a clone registers
+    // other addresses, the original is fenced until it has repaired itself.
+    if cluster.plan().disaster.is_some() && epoch() > before.map(Epoch::next) {
+        let what = "the cluster does not converge after a late metadata change";
+        until(cluster, MOVEMENT_TIMEOUT, what, check_converged).await?;
     }
     for index in members {
         let text = "INSERT INTO ks.afterwards (pk, v) VALUES (?, ?)".to_owned();
