@@ -51,8 +51,10 @@ impl LaterCatalogs {
         let mut unseen: Vec<_> = unknown.iter().map(|table| table.id).collect();
         // The newest backup of each cluster that has adopted the repository and has some of the tables.
         let mut successors = BTreeMap::new();
-        let (_, newer) = ids.split_at(ids.partition_point(|id| id.as_str() <= backup));
-        for id in newer.iter().rev() {
+        // Within one second, IDs are ordered by epoch, which says nothing about the backups of two clusters.
+        let second = backup.split('-').next().unwrap_or(backup);
+        let (_, newer) = ids.split_at(ids.partition_point(|id| id.as_str() < second));
+        for id in newer.iter().rev().filter(|id| *id != backup) {
             let later = match self.of_backups.entry(id.clone()) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
@@ -69,6 +71,9 @@ impl LaterCatalogs {
                         .entry(later.cluster_id)
                         .or_insert_with(|| id.clone());
                 }
+                continue;
+            }
+            if id.as_str() < backup {
                 continue;
             }
             let count = unknown.len() + unseen.len();
