@@ -8,6 +8,7 @@ mod freshness;
 mod hints;
 mod lag;
 mod levels;
+mod outcome_codes;
 mod quorums;
 mod read_repair;
 mod receipts;

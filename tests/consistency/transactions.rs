@@ -6,11 +6,13 @@
 mod bank;
 mod crashes;
 mod derived;
+mod future_timestamps;
 mod history;
 mod load;
 mod outcomes;
 mod queue;
 mod refusals;
+mod results;
 mod schema_changes;
 
 use anyhow::{Context, bail, ensure};

@@ -1,6 +1,6 @@
 //! The cells that break a rule, each with its reason. A listed cell that passes fails the test.
 
-use crate::rules::Breach::{AppliedTooOften, EffectLost, LevelNotMet, ReceiptOverstates};
+use crate::rules::Breach::{AppliedTooOften, LevelNotMet};
 use crate::verdict::Exception;
 use crate::verdict::Kind::{KnownFault, Limit};
 
@@ -11,13 +11,6 @@ const TRANSACTIONAL_READS: &[&str] = &[
 ];
 const TRANSACTIONAL_READ: &str = "A read that runs as a transaction needs a majority of all replicas at any level. \
     Each write to its table is on such a majority, so further replicas could not change the result.";
-
-/// Returns the patterns of statements on the two kinds of transactional tables.
-macro_rules! transactional {
-    ($($statement:literal),+) => {
-        &[$(concat!($statement, ".mixed_reads"), concat!($statement, ".full")),+]
-    };
-}
 
 const IDEMPOTENT_WRITES_WITH_FEED: &[&str] = &["insert.feed", "update.feed", "delete_*.feed"];
 const REPEATED_CHANGE: &str = "Without a key, a second coordinator cannot tell a retry from a new write, so each \
@@ -76,46 +69,6 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
         operations: IDEMPOTENT_WRITES_WITH_FEED,
         levels: &["LOCAL_*"],
         reason: REPEATED_CHANGE,
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[AppliedTooOften],
-        conditions: &["keyed_retry_in_other_datacenter"],
-        operations: &["increment*"],
-        levels: &["LOCAL_*"],
-        reason: "An increment is counted twice if its attempts reach no replica in common, unless the retry is flagged.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[AppliedTooOften],
-        conditions: &["keyed_retry_in_other_datacenter"],
-        operations: &[
-            "lwt_append.plain",
-            "lwt_append.indexed",
-            "lwt_append.view",
-            "lwt_append.constrained",
-            "lwt_and_settle.plain",
-            "lwt_*.feed",
-        ],
-        levels: &["LOCAL_*"],
-        reason: "At LOCAL_SERIAL, each datacenter remembers the keys of its own LWTs only, and applies the request.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[AppliedTooOften],
-        conditions: &["retry_after_overwrite"],
-        operations: transactional!("insert", "update", "delete_*"),
-        levels: &["*"],
-        reason: "A transactional table gives a repeated write a new timestamp, with which it overwrites a later write.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[EffectLost, LevelNotMet, ReceiptOverstates],
-        conditions: &["timestamps_minute_ahead", "timestamps_in_nanoseconds"],
-        operations: transactional!("delete_range", "delete_partition", "transaction_delete"),
-        levels: &["*"],
-        reason: "A committed deletion of a range or partition leaves the rows that got a future timestamp before the \
-                 table became transactional.",
     },
     Exception {
         kind: KnownFault,

@@ -36,13 +36,16 @@ const SYNTAX: u32 = 0x2000;
 /// If the code, the message and the receipt differ, the strongest promise counts, since a client may rely on any.
 pub(crate) fn classify(failure: &Failure, receipt_outcome: Option<&str>) -> Outcome {
     let says = |phrase| failure.message.contains(phrase);
+    let is = |outcome: &str| {
+        receipt_outcome == Some(outcome) || failure.message.contains(&format!("[outcome={outcome}"))
+    };
     match failure.code {
         None => Outcome::Unknown,
         Some(UNAVAILABLE | OVERLOADED | BOOTSTRAPPING) => Outcome::Failed,
-        _ if receipt_outcome == Some("failed") || says("Nothing was written") => Outcome::Failed,
-        _ if says("is applied") => Outcome::Applied,
+        _ if is("failed") || says("Nothing was written") => Outcome::Failed,
+        _ if is("applied") || says("is applied") => Outcome::Applied,
         // The manual allows the remaining errors to follow a partial write, if the receipt reports that.
-        _ if receipt_outcome == Some("indeterminate") => Outcome::Unknown,
+        _ if is("indeterminate") => Outcome::Unknown,
         Some(READ_TIMEOUT | READ_FAILURE | FUNCTION_FAILURE | SYNTAX..) => Outcome::Failed,
         Some(_) => Outcome::Unknown,
     }

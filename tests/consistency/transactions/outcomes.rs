@@ -1,14 +1,15 @@
 //! The outcomes of a transaction whose nodes fail: retries with an idempotency key, `SETTLE`, and missing majorities.
 
 use super::{
-    Outcome, UNAVAILABLE, change_schema, open_locks, run, select, settle, ticket,
+    Outcome, TIMEOUT, UNAVAILABLE, change_schema, open_locks, run, select, settle, ticket,
     wait_until_unlocked,
 };
 use crate::KEYSPACE;
 use anyhow::{Context, bail, ensure};
 use futures_util::future::join_all;
+use quorate_client::proto::value::Kind;
 use quorate_client::proto::{Consistency, Options};
-use quorate_tests::{Cluster, Direct, Refusal, Setup, rows_of, with_cluster};
+use quorate_tests::{Cluster, Direct, Refusal, Setup, rows_of, until, with_cluster};
 use uuid::Uuid;
 
 const BALANCE: i64 = 100;
@@ -122,7 +123,7 @@ async fn replica_of(node: &Direct, id: i64) -> anyhow::Result<String> {
     Ok(receipt.replicas.pop().context("no replica")?.address)
 }
 
-fn with_new_key() -> Options {
+pub(super) fn with_new_key() -> Options {
     Options {
         consistency: Consistency::Quorum.into(),
         operation: Uuid::now_v1(&[1; 6]).as_bytes().to_vec().into(),
@@ -200,6 +201,56 @@ fn settle_reports_a_transfer_whose_primary_did_not_answer() -> anyhow::Result<()
         wait_until_unlocked(cluster, &[1, 2, 3]).await?;
         ensure!(settle(&cluster.direct(2)?, ticket).await? == is_applied);
         pair.expect_transfers(&node, is_applied.into()).await
+    })
+}
+
+#[test]
+fn requests_behind_a_lock_do_not_see_a_value_that_expires_meanwhile() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        let pair = Pair::with_primary_on_node_3(cluster).await?;
+        change_schema(cluster, &["ALTER TABLE single.balances ADD lease int"]).await?;
+        let (node, payer) = (cluster.direct(1)?, pair.payer);
+        run(
+            &node,
+            &format!("UPDATE single.balances USING TTL 2 SET lease = 1 WHERE id = {payer}"),
+        )
+        .await?;
+        cluster.pause(3)?;
+        let is_null = |rows: &super::Rows| rows[0][0].kind.is_none();
+
+        let transfer = pair.transfer();
+        let waiters = async {
+            until("the payer is locked", TIMEOUT, async || {
+                ensure!(!open_locks(cluster, 2).await?.is_empty());
+                Ok(())
+            })
+            .await?;
+            let renew =
+                format!("UPDATE single.balances SET lease = 2 WHERE id = {payer} IF lease = 1");
+            let read = format!("SELECT lease FROM single.balances WHERE id = {payer}");
+            let scan =
+                format!("SELECT lease FROM single.balances WHERE token(id) = token({payer})");
+            let unlock = async {
+                until("the lease has expired", TIMEOUT, async || {
+                    ensure!(is_null(&run(&node, &scan).await?));
+                    Ok(())
+                })
+                .await?;
+                cluster.resume(3)
+            };
+            let (renewed, read, unlocked) =
+                tokio::join!(run(&node, &renew), run(&node, &read), unlock);
+            unlocked?;
+            anyhow::Ok((renewed?, read?))
+        };
+        let (_, answers) = tokio::join!(run(&node, &transfer), waiters);
+        let (renewed, read) = answers?;
+        ensure!(
+            renewed[0][0].kind == Some(Kind::Boolean(false)),
+            "the LWT returned {renewed:?}"
+        );
+        ensure!(is_null(&read), "the SELECT returned {read:?}");
+        Ok(())
     })
 }
 

@@ -8,11 +8,35 @@
 use crate::{ClientError, DetailedReceipt, Failure, Outcome, proto};
 use quorate_types::RequestError;
 
+/// What a node says about an attempt that has failed.
+#[derive(Debug)]
+pub(crate) struct AttemptReport {
+    /// The name of the outcome.
+    outcome: String,
+    receipt: Option<Box<proto::Receipt>>,
+}
+
+impl AttemptReport {
+    /// Takes the report from an error. Before release 0.6.0, only a receipt has the outcome.
+    pub(crate) fn take_from(error: &mut proto::Error) -> Option<Box<Self>> {
+        let receipt = error.receipt.take();
+        let outcome = match &receipt {
+            Some(receipt) => receipt.outcome.clone(),
+            None => std::mem::take(&mut error.outcome),
+        };
+        (receipt.is_some() || !outcome.is_empty()).then(|| Box::new(Self { outcome, receipt }))
+    }
+}
+
 /// The unsuccessful attempts of one request.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
     reads: bool,
     may_take_effect: bool,
+    /// Whether the attempts now carry the retry flag, so that the outcome `failed` covers all of them.
+    is_flagged: bool,
+    /// The outcome of the whole request, once a node has stated it.
+    final_outcome: Option<Outcome>,
     /// The first receipt with an indeterminate outcome, or else the latest receipt.
     receipt: Option<Box<proto::Receipt>>,
 }
@@ -20,26 +44,62 @@ pub(crate) struct Attempts {
 impl Attempts {
     /// `keyed` holds the request's options if it has an idempotency key.
     pub(crate) fn new(reads: bool, keyed: Option<&proto::Options>) -> Self {
+        // The application has sent this operation before.
+        let is_flagged = keyed.is_some_and(|options| options.operation_repeated);
         Self {
             reads,
-            // The application has sent this operation before.
-            may_take_effect: keyed.is_some_and(|options| options.operation_repeated),
+            may_take_effect: is_flagged,
+            is_flagged,
+            final_outcome: None,
             receipt: None,
         }
+    }
+
+    /// Records that all further attempts carry the retry flag.
+    pub(crate) const fn flag_retries(&mut self) {
+        self.is_flagged = true;
+    }
+
+    /// Returns whether a node has stated that no attempt takes effect.
+    pub(crate) fn is_rejected(&self) -> bool {
+        self.final_outcome == Some(Outcome::Failed)
     }
 
     /// Records an error that a node returned.
     pub(crate) fn record_error(
         &mut self,
         error: &RequestError,
-        receipt: Option<Box<proto::Receipt>>,
+        report: Option<Box<AttemptReport>>,
     ) {
-        let Some(receipt) = receipt else {
-            self.may_take_effect |= !proves_no_effect(error);
-            return;
+        let states = |outcome: Outcome| {
+            report
+                .as_ref()
+                .is_some_and(|report| report.outcome == outcome.name())
         };
-        self.may_take_effect |= is_indeterminate(&receipt);
-        if !self.receipt.as_deref().is_some_and(is_indeterminate) {
+        if states(Outcome::Applied)
+            || matches!(
+                error,
+                RequestError::ConditionalTimeout {
+                    is_applied: true,
+                    ..
+                }
+            )
+        {
+            self.final_outcome = Some(Outcome::Applied);
+        } else if states(Outcome::Failed) && self.is_flagged {
+            self.final_outcome.get_or_insert(Outcome::Failed);
+        }
+        self.may_take_effect |= if report.is_some() {
+            !states(Outcome::Failed)
+        } else {
+            !proves_no_effect(error)
+        };
+        if let Some(receipt) = report.and_then(|report| report.receipt)
+            && (!self.receipt.as_deref().is_some_and(is_indeterminate)
+                || self
+                    .final_outcome
+                    .is_some_and(|outcome| outcome.name() == receipt.outcome))
+        {
             self.receipt = Some(receipt);
         }
     }
@@ -52,11 +112,13 @@ impl Attempts {
     /// Returns the failure of a request that ended with `error`.
     pub(crate) fn into_failure(self, error: ClientError) -> Failure {
         let may_take_effect = self.may_take_effect || error == ClientError::Timeout;
-        let outcome = if may_take_effect && !self.reads {
-            Outcome::Indeterminate
-        } else {
-            Outcome::Failed
-        };
+        let outcome = self
+            .final_outcome
+            .unwrap_or(if may_take_effect && !self.reads {
+                Outcome::Indeterminate
+            } else {
+                Outcome::Failed
+            });
         let receipt = self.receipt.map(|mut receipt| {
             if outcome == Outcome::Indeterminate && !is_indeterminate(&receipt) {
                 "this attempt had no effect, but another attempt may take effect, even later"

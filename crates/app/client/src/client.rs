@@ -506,6 +506,8 @@ impl Client {
                 .unwrap_or_default(),
             operation_repeated: operation
                 .is_some_and(|(_, was_sent)| was_sent && !overrides.is_rebound),
+            operation_first: operation
+                .is_some_and(|(_, was_sent)| !was_sent || overrides.is_rebound),
             typed_values: false,
             packed_rows: false,
             marker_digest: overrides.marker_digest,

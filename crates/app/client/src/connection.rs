@@ -9,6 +9,7 @@
 //! * **SN2** No call is left waiting after the connection breaks.
 //! * **SN3** At most `in_flight_max` requests are queued or in flight.
 
+use crate::attempts::AttemptReport;
 use crate::connector::{Connector, Link};
 use crate::error::of_status;
 use crate::task_group::TaskGroup;
@@ -47,8 +48,8 @@ pub(crate) enum CallError {
     NotSent(String),
     /// The request may have reached the node.
     Lost(String),
-    /// The node returned an error, with a receipt if one was requested.
-    Refused(RequestError, Option<Box<proto::Receipt>>),
+    /// The node returned an error, with its report on the attempt if it has made one.
+    Refused(RequestError, Option<Box<AttemptReport>>),
 }
 
 /// An open connection.
@@ -259,8 +260,8 @@ impl Connection {
             .map_err(|error| CallError::Lost(error.to_string()))?;
         match decoded.response {
             Some(Response::Error(mut detail)) => {
-                let receipt = detail.receipt.take();
-                Err(CallError::Refused(detail.into(), receipt))
+                let report = AttemptReport::take_from(&mut detail);
+                Err(CallError::Refused(detail.into(), report))
             }
             // The message is large, and would be copied by each future that returns it.
             Some(response) => Ok(Box::new(response)),

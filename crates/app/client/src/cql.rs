@@ -205,9 +205,10 @@ impl<P: Params + Sync> Cql<'_, P> {
             let mut rows = Vec::new();
             loop {
                 page.read(&mut rows)
-                    .map_err(|error| Failure::of_result(error, reads))?;
+                    .map_err(|error| Failure::of_result(error, reads, page.is_applied))?;
                 if page.paging_state.is_none() || rows.len() > rows_max {
-                    return finish(rows).map_err(|error| Failure::of_result(error, reads));
+                    return finish(rows)
+                        .map_err(|error| Failure::of_result(error, reads, page.is_applied));
                 }
                 page = pager.next_page().await?;
             }

@@ -329,8 +329,8 @@ impl<'a> Dispatch<'a> {
                 Err(failure) => failure,
             };
             let mut error = match failure {
-                CallError::Refused(error, receipt) => {
-                    lock(&self.state).attempts.record_error(&error, receipt);
+                CallError::Refused(error, report) => {
+                    lock(&self.state).attempts.record_error(&error, report);
                     error
                 }
                 CallError::NotSent(_) => return Err((failure, RetryDecision::SameNode)),

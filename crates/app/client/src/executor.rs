@@ -248,6 +248,9 @@ impl Inner {
                 }
                 applied = Some(error.clone());
             }
+            if attempts.is_rejected() {
+                return outcome;
+            }
             if !is_outcome_unknown(error, options.operation_repeated) {
                 if let Some(applied) = applied {
                     return Err(applied);
@@ -260,6 +263,7 @@ impl Inner {
                 };
             }
             options.operation_repeated = true;
+            attempts.flag_retries();
             // After the loss of the first node, the next one can answer at once.
             if unresolved.is_some() || !matches!(error, ClientError::Transport { .. }) {
                 sleep(RETRY_DELAY.min(job.time_left(started))).await;

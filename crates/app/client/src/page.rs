@@ -42,6 +42,8 @@ fn malformed() -> RequestError {
 pub(crate) struct Page {
     content: Content,
     pub(crate) paging_state: Option<Bytes>,
+    /// For a transaction, whether its condition held.
+    pub(crate) is_applied: Option<bool>,
 }
 
 #[derive(Debug)]
@@ -63,11 +65,13 @@ impl Page {
         for warning in &response.warnings {
             tracing::warn!(warning, "the node sent a warning");
         }
+        let is_applied = response.applied;
         let Some(ResultKind::PackedRows(rows)) = response.result else {
             let result = convert::query_result(response)?;
             return Ok(Self {
                 content: Content::Decoded(result.rows),
                 paging_state: result.paging_state,
+                is_applied,
             });
         };
         let row_count = rows.row_count as usize;
@@ -85,6 +89,7 @@ impl Page {
                 values: rows.values,
             },
             paging_state: (!rows.paging_state.is_empty()).then_some(rows.paging_state),
+            is_applied,
         })
     }
 

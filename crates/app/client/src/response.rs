@@ -148,17 +148,16 @@ impl Failure {
         )
     }
 
-    /// Returns the failure to convert a result. Unless the request `reads`, it may have had an effect.
-    pub(crate) fn of_result(error: ClientError, reads: bool) -> Self {
-        Self::new(
-            error,
-            if reads {
-                Outcome::Failed
-            } else {
-                Outcome::Indeterminate
-            },
-            None,
-        )
+    /// Returns the failure to convert a result. Unless the request `reads`, it may have had an effect, which
+    /// `is_applied` states for a transaction.
+    pub(crate) fn of_result(error: ClientError, reads: bool, is_applied: Option<bool>) -> Self {
+        let outcome = match is_applied {
+            _ if reads => Outcome::Failed,
+            Some(true) => Outcome::Applied,
+            Some(false) => Outcome::Failed,
+            None => Outcome::Indeterminate,
+        };
+        Self::new(error, outcome, None)
     }
 
     /// Returns the error.
@@ -166,11 +165,11 @@ impl Failure {
         &self.error
     }
 
-    /// Returns [`Outcome::Failed`] if it is certain that no attempt of the request takes effect, and
-    /// [`Outcome::Indeterminate`] otherwise.
+    /// Returns [`Outcome::Failed`] if it is certain that no attempt of the request takes effect, [`Outcome::Applied`] if
+    /// one has taken effect, and [`Outcome::Indeterminate`] otherwise.
     ///
-    /// Request a receipt to get an exact answer for a write. Without one, the driver also reports
-    /// errors such as `Invalid` and `Unavailable` as indeterminate.
+    /// Nodes before release 0.6.0 state the outcome only in a receipt. Without one, the driver then also reports errors
+    /// such as `Invalid` and `Unavailable` as indeterminate.
     pub const fn outcome(&self) -> Outcome {
         self.outcome
     }

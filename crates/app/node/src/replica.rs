@@ -354,8 +354,13 @@ impl<W: World> LocalReplica<W> {
         }
         if has_paxos_state {
             let (replica, outcomes) = (self.clone(), outcomes_in(&mutation));
+            let results = marker
+                .as_ref()
+                .map(|marker| marker.results())
+                .unwrap_or_default();
             let on_applied = move |applied: Result<(), EngineError>| {
                 if applied.is_ok() {
+                    replica.acceptor.note_results(&replica, &results);
                     replica.acceptor.note(&replica, outcomes);
                 }
                 on_complete(applied, None);

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The cut is this long before the requested time, so that a node whose clock is ahead has logged all earlier rounds.
 const CUT_MARGIN_SECS: u32 = 5;
-/// No transaction across partitions runs on a partition whose ballots are further ahead of the clocks than this.
+/// A ballot that is further ahead of the clocks than this is not passed on to other partitions.
 const BALLOT_LEAD_MAX_SECS: u32 = 60 + CUT_MARGIN_SECS;
 
 /// Returns the first second whose transactions a restore to `until_secs` leaves out.

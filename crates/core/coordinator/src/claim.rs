@@ -1,11 +1,26 @@
 //! Decides whether an attempt of a counter update has claimed its idempotency key.
 //!
-//! A replica grants each key once. At a level that needs a majority of all replicas, so does the claim, which is then
-//! *exclusive*: no second attempt can win it. Other levels must work without a majority. Their claim asks every replica
-//! within reach, and so notices any attempt that has reached one of them.
+//! A replica grants each key once, so a claim that a majority of all replicas grants is *exclusive*: no second attempt
+//! can win it. Any claim must be exclusive, unless its level needs no majority and the client has marked the attempt as
+//! the first. Such a claim asks every replica within reach, and the client's flagged retries must ask all.
 
 use quorate_cluster::ReplicaSet;
-use quorate_types::{ConsistencyLevel, HostId};
+use quorate_types::{ConsistencyLevel, HostId, RequestError};
+
+/// The advice for a request that was refused because its idempotency key needs more replicas than its level does.
+pub const KEY_NEEDS_REPLICAS: &str = "The idempotency key needs these replicas to rule out an earlier attempt. A client \
+    that flags its retries can avoid this by marking its first attempt (quorate-operation-first or operation_first).";
+
+/// What the client says about earlier attempts with the same key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AttemptMark {
+    /// There are none.
+    First,
+    /// There are some.
+    Retry,
+    /// Nothing: a driver may have repeated the request.
+    Unmarked,
+}
 
 /// A replica's answer to a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +40,8 @@ pub enum ClaimAnswer {
 pub struct Claim {
     replicas: usize,
     is_exclusive: bool,
-    is_retry: bool,
+    /// Whether the claim waits for every replica within reach.
+    asks_all: bool,
     pending: Vec<HostId>,
     granted: Vec<HostId>,
     lost_records: usize,
@@ -33,17 +49,17 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Starts a claim that is sent to the `live` replicas. `is_retry` is the client's retry flag.
+    /// Starts a claim that is sent to the `live` replicas.
     pub fn new(
         set: &ReplicaSet,
         live: Vec<HostId>,
         level: ConsistencyLevel,
         datacenter: &str,
-        is_retry: bool,
+        mark: AttemptMark,
     ) -> Self {
         let replicas = set.natural.len();
         let is_majority = |is_local| set.policy.write_size(replicas, is_local) > replicas / 2;
-        let is_exclusive = match level {
+        let needs_majority = match level {
             ConsistencyLevel::All => true,
             ConsistencyLevel::Quorum => is_majority(false),
             ConsistencyLevel::LocalQuorum | ConsistencyLevel::EachQuorum => {
@@ -57,8 +73,9 @@ impl Claim {
         };
         Self {
             replicas,
-            is_exclusive,
-            is_retry,
+            is_exclusive: needs_majority || mark == AttemptMark::Unmarked,
+            // An earlier attempt may be known to a single replica, and a local level needs a local leader.
+            asks_all: !needs_majority || mark == AttemptMark::Retry,
             pending: live,
             granted: Vec::new(),
             lost_records: 0,
@@ -69,6 +86,17 @@ impl Claim {
     /// Returns whether winning proves that no earlier attempt at this level has won.
     pub const fn is_exclusive(&self) -> bool {
         self.is_exclusive
+    }
+
+    /// Returns the error for a claim that has too few live replicas to be won.
+    pub fn unavailable(&self) -> Option<RequestError> {
+        let (alive, required) = (self.pending.len(), self.replicas / 2 + 1);
+        (self.is_exclusive && alive < required).then_some(RequestError::Unavailable {
+            level: ConsistencyLevel::Quorum,
+            required: required as u32,
+            alive: alive as u32,
+            datacenter: None,
+        })
     }
 
     /// Returns the replicas that have yet to answer.
@@ -97,8 +125,7 @@ impl Claim {
         // Half of the replicas meet every majority, and the other half cannot grant the key.
         let has_quorum = 2 * grants > self.replicas
             || 2 * grants == self.replicas && self.lost_records == grants;
-        // The earlier attempt may have had a lower level, and be known to a single replica.
-        has_quorum && (is_unopposed || !self.is_retry)
+        has_quorum && (is_unopposed || !self.asks_all)
     }
 
     /// Returns the replicas that have granted the claim. Only they can count the attempt.

@@ -30,7 +30,7 @@ pub mod write;
 
 pub use batch::batch_log_replicas;
 pub use block_for::{BlockFor, Tally, one_partition_only};
-pub use claim::{Claim, ClaimAnswer};
+pub use claim::{AttemptMark, Claim, ClaimAnswer, KEY_NEEDS_REPLICAS};
 pub use clock::HybridClock;
 pub use cluster_time::{ClockFault, ClockTrust, ClockVote, ClusterTime};
 pub use error_budget::ErrorBudget;

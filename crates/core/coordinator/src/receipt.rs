@@ -73,6 +73,8 @@ pub enum RequestOutcome {
     Failed,
     /// The request returned an error, but may have taken effect or may do so later.
     Indeterminate,
+    /// The request has taken effect, but has not reached its consistency level, or its result is lost.
+    Applied,
 }
 
 impl RequestOutcome {
@@ -82,6 +84,7 @@ impl RequestOutcome {
             Self::Ok => "ok",
             Self::Failed => "failed",
             Self::Indeterminate => "indeterminate",
+            Self::Applied => "applied",
         }
     }
 }

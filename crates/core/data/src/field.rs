@@ -172,6 +172,25 @@ impl<T: Field> Field for Vec<T> {
     }
 }
 
+/// The last field of an encoding, which earlier format levels lack. Its default takes no bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Trailing<T>(pub T);
+
+impl<T: Field + Default + PartialEq> Field for Trailing<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        if self.0 != T::default() {
+            self.0.put(out);
+        }
+    }
+
+    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
+        if input.is_at_end() {
+            return Ok(Self::default());
+        }
+        T::take(input, whole).map(Self)
+    }
+}
+
 impl<A: Field, B: Field> Field for (A, B) {
     fn put(&self, out: &mut Vec<u8>) {
         self.0.put(out);

@@ -19,9 +19,9 @@ pub use message::{
     Answer, CorruptMessage, LeaderRequest, MarkerValue, Message, PaxosInstance, Prepare, Promise,
     Propose, Reply, RequestKind, RoundReport, Statement,
 };
-pub use step::{Commit, CommittedWrite, Reads, Step, StepRequest, StepResult};
+pub use step::{Commit, CommittedWrite, Reads, Stamping, Step, StepRequest, StepResult};
 pub use swap::Swap;
-pub use transactions::{ATTEMPT_AGE_MAX_MICROS, Lock, Record, TransactionState};
+pub use transactions::{ATTEMPT_AGE_MAX_MICROS, KeptResult, Lock, Record, TransactionState};
 
 use crate::field::Field;
 use crate::fragment::reader::{ByteReader, DecodeError};

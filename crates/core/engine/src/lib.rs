@@ -284,6 +284,11 @@ pub trait Engine: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns a time that no timestamp of a table's rows exceeds, apart from those of static rows.
+    fn timestamp_bound(&self, _table: TableId) -> i64 {
+        i64::MAX
+    }
+
     /// Returns the size of a table's largest measured partition.
     fn max_partition_bytes(&self, _table: TableId) -> Option<u64> {
         None

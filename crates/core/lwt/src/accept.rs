@@ -246,7 +246,11 @@ pub const fn vote_in(reply: &Reply) -> Option<ProposeReply> {
             promised: *promised,
             accepted: Ballot::NONE,
         }),
-        Reply::Answer(_) | Reply::Promise(_) | Reply::Verdict(_) => None,
+        Reply::Answer(_)
+        | Reply::Promise(_)
+        | Reply::Verdict(_)
+        | Reply::Newest(_)
+        | Reply::KeptResult(_) => None,
     }
 }
 

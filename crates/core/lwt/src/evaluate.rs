@@ -6,7 +6,7 @@
 
 mod transactions;
 
-pub use transactions::{READ_LIMIT, TransactionGate};
+pub use transactions::{READ_LIMIT, TransactionGate, TransactionWrites};
 
 use crate::{Promises, RequestStatus, RoundError};
 use bytes::Bytes;
@@ -239,7 +239,10 @@ impl<'r> Evaluation<'r> {
             }
             (.., None) => {
                 let check = self.condition_check(index, &candidate, status)?;
-                return Ok(EvaluationStep::Check(check));
+                match self.check_expiry(&candidate, &check) {
+                    Some(refusal) => refusal,
+                    None => return Ok(EvaluationStep::Check(check)),
+                }
             }
         };
         Ok(EvaluationStep::Done(evaluated))

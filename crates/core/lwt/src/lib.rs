@@ -28,8 +28,10 @@ mod outcomes;
 pub mod prepare;
 mod promises;
 pub mod queue;
+mod redate;
 pub mod reproposal;
 mod request;
+mod results;
 pub mod steps;
 #[cfg(test)]
 mod test_support;
@@ -39,6 +41,7 @@ pub use error::RoundError;
 pub use outcomes::OutcomeCache;
 pub use promises::{Promises, ReplicaPromise, RequestStatus};
 pub use request::{RequestState, STEPS_BEFORE_PROPOSAL};
+pub use results::ResultCache;
 pub use voters::Voters;
 
 /// The largest time that a ballot may have, in microseconds.

@@ -75,6 +75,21 @@ pub fn grant(state: &mut TransactionState, lock: &Lock, now: u64) {
     }
 }
 
+/// Returns the timestamp that a commit passes on to other partitions: its `own`, unless that is after the `horizon`.
+pub const fn shared_timestamp(own: u64, now: u64, horizon: u64) -> u64 {
+    if own > horizon { now } else { own }
+}
+
+/// Returns the timestamp of the write to a secondary partition. Its deletions may be one microsecond older, and must
+/// still be later than the lock (**TX3**).
+pub const fn own_timestamp(shared: u64, lock_ballot: u64) -> u64 {
+    if lock_ballot < shared {
+        shared
+    } else {
+        lock_ballot.saturating_add(2)
+    }
+}
+
 /// Releases the lock if the attempt holds it. Returns the write to apply.
 pub fn finish<'w>(
     state: &mut TransactionState,

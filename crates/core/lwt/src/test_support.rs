@@ -103,6 +103,7 @@ pub(crate) fn write(micros: u64) -> LeaderRequest {
             now_millis: 0,
             is_batch: false,
             statements: Vec::new(),
+            checks_expiry: quorate_data::field::Trailing(false),
         },
     }
 }
@@ -116,7 +117,7 @@ pub(crate) fn serial_read(micros: u64) -> LeaderRequest {
 
 pub(crate) fn step(micros: u64, step: Step) -> LeaderRequest {
     LeaderRequest {
-        kind: RequestKind::Step(Box::new(StepRequest { after: 0, step })),
+        kind: RequestKind::Step(Box::new(StepRequest::new(0, step))),
         ..write(micros)
     }
 }

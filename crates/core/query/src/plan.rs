@@ -46,7 +46,7 @@ pub struct Prepared {
     /// names, the same keyspace.
     pub id: [u8; 16],
     /// Whether executing the statement twice with the same values and timestamp has the same effect as once.
-    /// That never holds for a write to a transactional table, because each execution gets a new timestamp.
+    /// That is not promised for a write to a transactional table, which recognizes only a recent repetition.
     pub is_idempotent: bool,
     /// The user functions that it calls, if any.
     pub(crate) calls: Option<Arc<Calls>>,
@@ -67,6 +67,16 @@ impl Prepared {
                 .unwrap_or(self.kind)
                 .into()
         })
+    }
+
+    /// Returns whether the statement is a write or a batch that would be idempotent on a table that is not transactional.
+    pub fn is_pure_write(&self) -> bool {
+        let is_pure = match self.plan.rows() {
+            Some(RowPlan::Modify(modify)) => modify.is_pure(),
+            Some(RowPlan::Batch(batch)) => batch.is_pure(),
+            Some(RowPlan::Select(_) | RowPlan::Transaction(_)) | None => false,
+        };
+        is_pure && self.calls.as_ref().is_none_or(|calls| calls.is_pure())
     }
 
     /// Returns the plan if it is a modification, which may be part of a [`batch`](crate::batch).

@@ -474,6 +474,16 @@ impl<'a> Compiler<'a> {
                     }
                 }
                 return Err(invalid(match refused {
+                    OperandError::Unsupported
+                        if self.is_checked()
+                            && let Some(wanted) = wanted
+                            && let Ok((a, b)) = operand_types(left, op, right, None)
+                            && let Some(found) = arithmetic_type(op, a, b) =>
+                    {
+                        format!(
+                            "{left} {sign} {right} has type {found}, but {wanted} is required; use CAST on an operand"
+                        )
+                    }
                     OperandError::Unsupported => format!(
                         "the '{sign}' operation is not supported between {left} and {right}"
                     ),

@@ -6,12 +6,14 @@
 //! (`Memory`) and limits the requests in flight on a connection (`ResponseThrottle`). Start with [`Frontend`].
 
 mod changes;
+mod failure;
 mod markers;
 mod memory;
 mod shedding;
 mod throttle;
 
 pub use changes::{ChangeEvent, ChangePage, LoggedChange, Subscription};
+pub use failure::Failure;
 pub use markers::{check_marker_digest, marker_digest};
 pub use memory::{
     FREE_BYTES, Memory, MemoryExhausted, PAGE_BYTES, RESULT_BYTES_MAX, Reservation, SLOW_AFTER,
@@ -25,7 +27,7 @@ pub use throttle::ResponseThrottle;
 
 use bytes::Bytes;
 use quorate_cluster::{Metadata, RoutineKind, RoutineName};
-use quorate_coordinator::Receipt;
+use quorate_coordinator::{AttemptMark, Receipt};
 use quorate_query::{
     BatchKind, BoundValue, ColumnSpec, LoadRow, MessageLimit, RejectedRow, ResultSet,
 };
@@ -107,6 +109,24 @@ pub struct Operation {
     pub is_repeated: bool,
     /// Whether the driver may have retried the request without marking it as a retry.
     pub may_repeat_silently: bool,
+    /// Whether the client states that this is the first attempt, and that it flags every retry. `is_repeated` overrides it.
+    pub is_first: bool,
+}
+
+impl Operation {
+    /// Returns what the client says about earlier attempts.
+    pub const fn mark(self) -> AttemptMark {
+        match (self.is_repeated, self.is_first) {
+            (true, _) => AttemptMark::Retry,
+            (false, true) => AttemptMark::First,
+            (false, false) => AttemptMark::Unmarked,
+        }
+    }
+
+    /// Returns whether an earlier attempt may have had the same key.
+    pub const fn may_be_retry(self) -> bool {
+        self.is_repeated || !self.is_first
+    }
 }
 
 /// A request to execute one statement with its bound values.
@@ -192,27 +212,6 @@ impl From<Outcome> for Response {
             columns: None,
             tracing_id: None,
             held: Reservation::default(),
-        }
-    }
-}
-
-/// The error of a request, with the reports that its client asked for.
-#[derive(Debug)]
-pub struct Failure {
-    /// The error.
-    pub error: RequestError,
-    /// The consistency receipt, if the client requested one.
-    pub receipt: Option<Box<Receipt>>,
-    /// The trace session id, if the client requested tracing.
-    pub tracing_id: Option<Uuid>,
-}
-
-impl From<RequestError> for Failure {
-    fn from(error: RequestError) -> Self {
-        Self {
-            error,
-            receipt: None,
-            tracing_id: None,
         }
     }
 }

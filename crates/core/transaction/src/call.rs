@@ -1,9 +1,11 @@
 //! The steps that the state machines send, and the replies that they take.
 
+use bytes::Bytes;
 use quorate_data::Mutation;
 use quorate_data::paxos_state::{
     CommittedWrite, PaxosInstance, Record, RequestId, Step, StepRequest, StepResult,
 };
+use quorate_data::reconcile::newest_timestamp;
 use quorate_types::Epoch;
 
 /// A step to send to the leader of a partition.
@@ -57,6 +59,8 @@ pub(crate) struct Attempt {
     pub(crate) epoch: Epoch,
     /// The latest ballot on which the next steps depend (**TC4**).
     pub(crate) after: u64,
+    /// A ballot after this time is far in the future, and must not spread to other partitions (**TC7**).
+    pub(crate) horizon: u64,
 }
 
 impl Attempt {
@@ -64,15 +68,18 @@ impl Attempt {
         Call {
             partition: partition.clone(),
             epoch: self.epoch,
-            request: StepRequest {
-                after: self.after,
-                step,
-            },
+            request: StepRequest::new(self.after, step),
         }
     }
 
-    /// Records the ballots on which later steps depend. Leaders refuse to lock or commit far in the future, but any
-    /// other ballot may be there, and must not spread to further partitions.
+    /// Makes the next steps follow a ballot.
+    pub(crate) fn follow(&mut self, ballot: u64) {
+        if ballot <= self.horizon {
+            self.after = self.after.max(ballot);
+        }
+    }
+
+    /// Records the ballots on which later steps depend.
     pub(crate) fn note_ballots<E>(&mut self, replies: &Replies<E>) {
         for reply in replies.iter().flatten() {
             let is_dependency = match &reply.result {
@@ -84,7 +91,7 @@ impl Attempt {
                 _ => false,
             };
             if is_dependency {
-                self.after = self.after.max(reply.ballot);
+                self.follow(reply.ballot);
             }
         }
     }
@@ -121,11 +128,14 @@ impl Attempt {
                 key: mutation.slice_ref(key),
                 datacenter: None,
             };
+            let timestamp = record.timestamp.max(newest_in(mutation)); // TC7
             let write = CommittedWrite {
-                timestamp: record.timestamp,
+                timestamp,
                 mutation: mutation.clone(),
             };
-            calls.push(self.call(&partition, step(Some(write))));
+            let mut call = self.call(&partition, step(Some(write)));
+            call.request.after = self.after.max(timestamp);
+            calls.push(call);
         }
         for partition in locked {
             if calls.iter().all(|call| call.partition != *partition) {
@@ -134,6 +144,15 @@ impl Attempt {
         }
         calls
     }
+}
+
+/// Returns the newest timestamp in an encoded mutation of a commit record.
+fn newest_in(mutation: &Bytes) -> u64 {
+    let entries = Mutation::decode(mutation.clone()).map(|mutation| mutation.entries);
+    let rows = entries.iter().flatten().filter(|entry| !entry.is_change());
+    rows.filter_map(|entry| u64::try_from(newest_timestamp(&entry.fragment).ok()?).ok())
+        .max()
+        .unwrap_or(0)
 }
 
 /// Returns whether every write of `record` is acknowledged by the replies to [`Attempt::finish`].

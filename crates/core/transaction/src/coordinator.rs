@@ -9,8 +9,9 @@
 use crate::call::{Attempt, Call, Failure, Replies, Reply, has_finished, resolved_record};
 use bytes::Bytes;
 use quorate_data::DataReply;
+use quorate_data::field::Trailing;
 use quorate_data::paxos_state::{
-    ATTEMPT_AGE_MAX_MICROS, Commit, Lock, PaxosInstance, Reads, Record, RequestId, Step,
+    ATTEMPT_AGE_MAX_MICROS, Commit, Lock, PaxosInstance, Reads, Record, RequestId, Stamping, Step,
     StepResult, TransactionState,
 };
 use quorate_types::{Epoch, HostId, NowInSeconds, ProtocolBug};
@@ -27,6 +28,8 @@ pub struct Member {
     pub instance: PaxosInstance,
     /// Its reads.
     pub reads: Reads,
+    /// Encoded read commands for the ranges that the transaction may delete.
+    pub deletions: Vec<Bytes>,
     /// Whether the transaction may write it.
     pub is_written: bool,
 }
@@ -94,6 +97,8 @@ pub struct Coordinator<E> {
     attempt: Attempt,
     /// The rows of the secondaries that this attempt has locked.
     locked_rows: Vec<Vec<Bytes>>,
+    /// The ballots of those locks, or `None` if all partitions must get the timestamp of the Commit.
+    lock_ballots: Option<Vec<u64>>,
     /// The secondaries whose lock this attempt may hold.
     locked: Vec<PaxosInstance>,
     phase: Phase<E>,
@@ -133,6 +138,7 @@ impl<E: Clone> Coordinator<E> {
                 primary: members.last()?.instance.clone(),
                 epoch: Epoch::NONE,
                 after: 0,
+                horizon: u64::MAX,
             },
             contended: vec![false; members.len()],
             members,
@@ -143,6 +149,7 @@ impl<E: Clone> Coordinator<E> {
             attempts: 0,
             last_lock_free: 1,
             locked_rows: Vec::new(),
+            lock_ballots: None,
             locked: Vec::new(),
             phase: Phase::Idle,
         })
@@ -181,13 +188,7 @@ impl<E: Clone> Coordinator<E> {
 
     /// Advances that time between two attempts (**TC6**).
     pub fn advance_time(&mut self, now: NowInSeconds) {
-        // A leader that is slightly ahead could refuse every attempt that uses this node's time. Following one that is
-        // far ahead would treat live values as expired.
-        let trusted = now.0..=now.0.saturating_add(LEADER_LEAD_MAX_SECS);
-        let now = match self.leader_time.take() {
-            Some(leader_time) if trusted.contains(&leader_time.0) => leader_time,
-            _ => now,
-        };
+        let now = time_of_retry(now, self.leader_time.take());
         if self.time.is_some_and(|time| time.0 < now.0) {
             self.time = Some(now);
             if let Some(commit) = &mut self.commit {
@@ -217,15 +218,18 @@ impl<E: Clone> Coordinator<E> {
         }
     }
 
-    /// Begins an attempt. Its ID must be new, and should be later than those of all earlier attempts.
-    pub fn begin(&mut self, id: RequestId, epoch: Epoch) {
+    /// Begins an attempt. Its ID must be new, and should be later than those of all earlier attempts. `horizon` is the
+    /// time after which a ballot is far in the future, if the format level lets such partitions take part (**TC7**).
+    pub fn begin(&mut self, id: RequestId, epoch: Epoch, horizon: Option<u64>) {
         self.attempts += 1;
         self.attempt = Attempt {
             id,
             epoch,
             after: 0,
+            horizon: horizon.unwrap_or(u64::MAX),
             primary: self.attempt.primary.clone(),
         };
+        self.lock_ballots = horizon.map(|_| Vec::new());
         self.locked_rows.clear();
         self.locked.clear();
         self.phase = match self.members.len() {
@@ -335,7 +339,12 @@ impl<E: Clone> Coordinator<E> {
             waits: self.next_to_lock().len() == 1, // TC5
             reads: member.reads.clone(),
         };
-        self.attempt.call(&member.instance, step)
+        let mut call = self.attempt.call(&member.instance, step);
+        call.request.stamping = Trailing(self.lock_ballots.as_ref().map(|_| Stamping {
+            deletions: member.deletions.clone(),
+            lock_ballots: Vec::new(),
+        }));
+        call
     }
 
     fn decide(&self) -> Call {
@@ -355,9 +364,19 @@ impl<E: Clone> Coordinator<E> {
             None => Step::Read { attempt, reads },
         };
         let mut call = self.attempt.call(&self.attempt.primary, step);
+        let mut lock_ballots = self.lock_ballots.clone();
         if ProtocolBug::StampIgnoresLocks.is_injected() {
             call.request.after = 0;
+            lock_ballots
+                .iter_mut()
+                .flatten()
+                .for_each(|ballot| *ballot = 0);
         }
+        let stamping = lock_ballots.zip(self.members.last());
+        call.request.stamping = Trailing(stamping.map(|(lock_ballots, primary)| Stamping {
+            deletions: primary.deletions.clone(),
+            lock_ballots,
+        }));
         call
     }
 
@@ -424,8 +443,13 @@ impl<E: Clone> Coordinator<E> {
         for (member, (instance, reply)) in
             (self.locked_rows.len()..).zip(called.into_iter().zip(replies))
         {
-            match reply.map(|reply| reply.result) {
-                Ok(StepResult::Locked(rows)) => self.locked_rows.push(rows),
+            match reply.map(|reply| (reply.result, reply.ballot)) {
+                Ok((StepResult::Locked(rows), ballot)) => {
+                    self.locked_rows.push(rows);
+                    if let Some(ballots) = &mut self.lock_ballots {
+                        ballots.push(ballot);
+                    }
+                }
                 Ok(_) => {
                     self.note_contention(member);
                     is_aborted = true;
@@ -531,6 +555,16 @@ impl<E: Clone> Coordinator<E> {
             None => Phase::Answer(outcome, cleanup),
         }
     }
+}
+
+/// Returns the time at which a retry evaluates TTLs. `leader_time` is that of a leader that has found a value expired.
+pub fn time_of_retry(now: NowInSeconds, leader_time: Option<NowInSeconds>) -> NowInSeconds {
+    // A leader that is slightly ahead could refuse every attempt that uses this node's time. Following one that is
+    // far ahead would treat live values as expired.
+    let trusted = now.0..=now.0.saturating_add(LEADER_LEAD_MAX_SECS);
+    leader_time
+        .filter(|time| trusted.contains(&time.0))
+        .unwrap_or(now)
 }
 
 const fn version_in(reply: &Reply) -> Option<u64> {

@@ -25,6 +25,8 @@
 //! * **TC5** Locks are awaited in the order of the partitions, so there is no deadlock.
 //! * **TC6** An attempt is repeated if a value that it has read expires before it is evaluated. Another transaction may
 //!   have acted on that expiry meanwhile.
+//! * **TC7** A partition whose ballots are far in the future is exempt from TC4. Its write has a timestamp of its own,
+//!   later than its lock, and no other partition inherits that time.
 
 mod call;
 mod coordinator;
@@ -35,6 +37,6 @@ mod resolver;
 mod tests;
 
 pub use call::{Call, Failure, Replies, Reply};
-pub use coordinator::{Action, Coordinator, Member, Outcome};
+pub use coordinator::{Action, Coordinator, Member, Outcome, time_of_retry};
 pub use markers::{Cleanup, Marker, MarkerCopy, MarkerSet};
 pub use resolver::Resolver;

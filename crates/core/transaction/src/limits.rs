@@ -1,4 +1,4 @@
-//! The size limits of a transaction. A Commit checks them, so that every Finish fits into a mutation.
+//! The limits of a transaction. A Commit checks its sizes, so that every Finish fits into a mutation.
 
 use quorate_types::RequestError;
 
@@ -28,4 +28,9 @@ pub fn check_written(bytes: usize, mutation_bytes_max: usize) -> Result<(), Requ
     Err(RequestError::Invalid(format!(
         "A transaction may write at most {limit}, but this one writes {bytes} bytes; nothing was written"
     )))
+}
+
+/// Returns the time after which a ballot counts as far in the future, at the time `now_micros`.
+pub const fn horizon(now_micros: u64) -> u64 {
+    now_micros.saturating_add(60_000_000)
 }

@@ -22,29 +22,35 @@ enum Phase {
 }
 
 impl Resolver {
-    /// Starts with the lock of a secondary partition.
-    pub fn of_lock(partition: PaxosInstance, lock: &Lock) -> Self {
+    /// Starts with the lock of a secondary partition. A ballot after `horizon` is far in the future.
+    pub fn of_lock(partition: PaxosInstance, lock: &Lock, horizon: u64) -> Self {
+        let mut attempt = Attempt {
+            id: lock.attempt,
+            primary: lock.primary.clone(),
+            epoch: lock.epoch,
+            after: lock.attempt.micros,
+            horizon,
+        };
+        attempt.follow(lock.granted);
         Self {
-            attempt: Attempt {
-                id: lock.attempt,
-                primary: lock.primary.clone(),
-                epoch: lock.epoch,
-                after: lock.granted.max(lock.attempt.micros),
-            },
+            attempt,
             locked: Some(partition),
             phase: Phase::Resolve,
         }
     }
 
     /// Starts with a commit record, which a round with this `ballot` has found at its primary partition.
-    pub fn of_record(primary: PaxosInstance, record: Record, ballot: u64) -> Self {
+    pub fn of_record(primary: PaxosInstance, record: Record, ballot: u64, horizon: u64) -> Self {
+        let mut attempt = Attempt {
+            id: record.attempt,
+            primary,
+            epoch: record.epoch,
+            after: 0,
+            horizon,
+        };
+        attempt.follow(ballot);
         Self {
-            attempt: Attempt {
-                id: record.attempt,
-                primary,
-                epoch: record.epoch,
-                after: ballot,
-            },
+            attempt,
             locked: None,
             phase: Phase::Finish(Some(record)),
         }

@@ -8,7 +8,7 @@ use crate::{Action, Call, Coordinator, Failure, Member, Outcome, Replies, Reply,
 use bytes::Bytes;
 use quorate_data::key::row_suffix;
 use quorate_data::paxos_state::{
-    Commit, PaxosInstance, Reads, Record, RequestId, RequestKind, Step, StepResult,
+    Commit, PaxosInstance, Reads, Record, RequestId, RequestKind, Step, StepRequest, StepResult,
     TransactionState,
 };
 use quorate_data::{Cell, CellState, ColumnId, Mutation, Row};
@@ -22,6 +22,8 @@ use uuid::Uuid;
 /// A reader may need one attempt without locks, one that finds a lock busy, and one that waits.
 const ATTEMPTS_MAX: u32 = 3;
 const PARTITIONS: usize = 3;
+/// The time after which a ballot is far in the future.
+const HORIZON: u64 = 1_000;
 
 pub(crate) const fn id(micros: u64) -> RequestId {
     RequestId {
@@ -48,6 +50,8 @@ struct Scenario {
     transactions: &'static [&'static str],
     faults: u8,
     resolvers: u8,
+    /// The partitions whose rows have timestamps far in the future.
+    ahead: &'static [usize],
 }
 
 impl Scenario {
@@ -95,11 +99,11 @@ struct World {
 
 type Checked<T> = Result<T, &'static str>;
 
-fn mutation(number: usize, value: Bytes) -> Bytes {
+fn mutation(number: usize, value: Bytes, timestamp: u64) -> Bytes {
     let cell = Cell {
         column: ColumnId(0),
         path: None,
-        timestamp: 0,
+        timestamp: timestamp as i64,
         state: CellState::Live(value),
     };
     let row = Row {
@@ -152,6 +156,7 @@ impl World {
                 .map(|(number, is_written)| Member {
                     instance: partition(number),
                     reads: Reads::default(),
+                    deletions: Vec::new(),
                     is_written,
                 });
             let members: Vec<_> = members.collect();
@@ -167,8 +172,12 @@ impl World {
                 replies: Vec::new(),
             })
         };
+        let mut cells = vec![(TransactionState::NEW, Bytes::new()); PARTITIONS];
+        for number in scenario.ahead {
+            cells[*number].0.version = (2 + *number as u64) * HORIZON;
+        }
         Self {
-            cells: vec![(TransactionState::NEW, Bytes::new()); PARTITIONS],
+            cells,
             actors: (0..count).map(actor).collect(),
             delayed: Vec::new(),
             committed: vec![None; count],
@@ -182,6 +191,9 @@ impl World {
     /// Runs one Paxos round. Returns `None` if the call waits. The ballot is the partition's version.
     fn execute(&mut self, scenario: Scenario, call: &Call) -> Checked<Option<Reply>> {
         let number = number_of(&call.partition);
+        if call.request.after > HORIZON && !scenario.ahead.contains(&number) {
+            return Err("a timestamp in the future has spread to another partition");
+        }
         let (state, value) = &mut self.cells[number];
         let done = |records| StepResult::Done {
             lock: None,
@@ -199,7 +211,7 @@ impl World {
                 steps::grant(state, lock, state.version);
                 StepResult::Locked(vec![value.clone()])
             }
-            Step::Commit(commit) => self.commit(scenario, number, commit, call.request.after),
+            Step::Commit(commit) => self.commit(scenario, number, commit, &call.request),
             Step::Finish {
                 attempt,
                 primary,
@@ -230,7 +242,7 @@ impl World {
         scenario: Scenario,
         primary: usize,
         commit: &Commit,
-        after: u64,
+        request: &StepRequest,
     ) -> StepResult {
         let transaction = commit.now_millis as usize;
         if self.committed[transaction].is_some() {
@@ -248,13 +260,18 @@ impl World {
             .chain([&own])
             .cloned()
             .collect();
-        state.version = state.version.max(after) + 1;
+        state.version = state.version.max(request.after) + 1;
+        let shared = steps::shared_timestamp(state.version, 1, HORIZON);
+        let lock_ballots = &request.stamping.0.as_ref().unwrap().lock_ballots;
         let mut mutations = Vec::new();
-        for ((number, is_written), seen) in scenario.partitions(transaction).zip(&seen) {
+        for (at, ((number, is_written), seen)) in
+            scenario.partitions(transaction).zip(&seen).enumerate()
+        {
             if is_written && number == primary {
                 *value = appended(seen, transaction);
             } else if is_written {
-                mutations.push(mutation(number, appended(seen, transaction)));
+                let timestamp = steps::own_timestamp(shared, lock_ballots[at]);
+                mutations.push(mutation(number, appended(seen, transaction), timestamp));
             }
         }
         let record = commit
@@ -263,7 +280,7 @@ impl World {
             .map(|attempt| Record {
                 attempt,
                 request: id(transaction as u64),
-                timestamp: state.version,
+                timestamp: shared,
                 epoch: Epoch::NONE,
                 mutations,
             });
@@ -304,7 +321,7 @@ impl World {
                         }
                         Action::Begin => {
                             let attempt = 8 * u64::from(coordinator.attempts()) + 1 + index as u64;
-                            coordinator.begin(id(attempt), Epoch::NONE);
+                            coordinator.begin(id(attempt), Epoch::NONE, Some(HORIZON));
                         }
                         Action::Call(calls) => break calls,
                         Action::Answer { outcome, cleanup } => {
@@ -344,10 +361,10 @@ impl World {
                 state
                     .lock
                     .iter()
-                    .map(|lock| Resolver::of_lock(partition(number), lock)),
+                    .map(|lock| Resolver::of_lock(partition(number), lock, HORIZON)),
             );
             let of_record = |record: &Record| {
-                Resolver::of_record(partition(number), record.clone(), state.version)
+                Resolver::of_record(partition(number), record.clone(), state.version, HORIZON)
             };
             all.extend(state.records.iter().map(of_record));
         }
@@ -537,6 +554,7 @@ const fn scenario(transactions: &'static [&'static str], faults: u8, resolvers: 
         transactions,
         faults,
         resolvers,
+        ahead: &[],
     }
 }
 
@@ -565,6 +583,16 @@ fn small_scenarios_are_strictly_serializable() {
     }
 }
 
+#[test]
+fn partitions_with_future_timestamps_take_part_and_keep_them() {
+    for ahead in [&[0][..], &[1], &[0, 1]] {
+        for scenario in [RECOVERY, LATE_LOCK, AUDIT, scenario(&["ABC", "BC"], 0, 0)] {
+            let scenario = Scenario { ahead, ..scenario };
+            assert_eq!(search(scenario), Ok(()), "{scenario:?}");
+        }
+    }
+}
+
 /// Runs a transaction on ten partitions against `reply`, and returns the steps of each wave.
 fn waves(is_written: bool, mut reply: impl FnMut(u32, &Call) -> Reply) -> Vec<Vec<Call>> {
     let member = |number: u8| Member {
@@ -573,6 +601,7 @@ fn waves(is_written: bool, mut reply: impl FnMut(u32, &Call) -> Reply) -> Vec<Ve
             ..partition(0)
         },
         reads: Reads::default(),
+        deletions: Vec::new(),
         is_written,
     };
     let commit = is_written.then(|| commit_of(0));
@@ -586,7 +615,9 @@ fn waves(is_written: bool, mut reply: impl FnMut(u32, &Call) -> Reply) -> Vec<Ve
     let mut all = Vec::new();
     loop {
         match coordinator.action() {
-            Action::Begin => coordinator.begin(id(coordinator.attempts().into()), Epoch::NONE),
+            Action::Begin => {
+                coordinator.begin(id(coordinator.attempts().into()), Epoch::NONE, None);
+            }
             Action::Call(calls) => {
                 let attempt = coordinator.attempts();
                 coordinator.on_replies(calls.iter().map(|call| Ok(reply(attempt, call))).collect());
@@ -690,18 +721,19 @@ fn time_after_expiry_at(leader_secs: u32) -> u32 {
     let member = Member {
         instance: partition(0),
         reads: Reads::default(),
+        deletions: Vec::new(),
         is_written: true,
     };
     let mut coordinator =
         Coordinator::<()>::new(HostId(Uuid::nil()), vec![member], Some(commit_of(0)), false)
             .unwrap()
             .with_time(Some(NowInSeconds(0)));
-    coordinator.begin(id(1), Epoch::NONE);
+    coordinator.begin(id(1), Epoch::NONE, None);
     let result = StepResult::Expired(NowInSeconds(leader_secs));
     coordinator.on_replies(vec![Ok(Reply { result, ballot: 0 })]);
     assert_eq!(coordinator.action(), Action::Begin);
     coordinator.advance_time(NowInSeconds(1));
-    coordinator.begin(id(2), Epoch::NONE);
+    coordinator.begin(id(2), Epoch::NONE, None);
     let Action::Call(calls) = coordinator.action() else {
         panic!("the attempt sends no step");
     };

@@ -99,6 +99,7 @@ pub(crate) fn options(
             id,
             is_repeated: options.operation_repeated,
             may_repeat_silently: false,
+            is_first: options.operation_first,
         })
     });
     let traceparent = match options.traceparent.as_bytes() {

@@ -55,10 +55,15 @@ pub(crate) fn status_with_receipt(failure: &Failure) -> Status {
 /// Converts a failure with its whole receipt.
 pub(crate) fn detail_with_receipt(failure: &Failure) -> proto::Error {
     let receipt = failure.receipt.as_deref().map(receipt::to_proto);
-    proto::Error {
+    truncated(proto::Error {
+        message: failure.message(),
+        outcome: failure
+            .outcome
+            .map(|outcome| outcome.name().to_owned())
+            .unwrap_or_default(),
         receipt: receipt.map(Box::new),
-        ..detail(&failure.error)
-    }
+        ..proto::Error::from(&failure.error)
+    })
 }
 
 /// Clears fields of the receipt, the least useful first, until the status fits. The outcome and the
@@ -132,7 +137,10 @@ const fn code(error: &RequestError) -> Code {
 
 /// Converts an error with all of its fields, truncating long texts.
 fn detail(error: &RequestError) -> proto::Error {
-    let mut detail = proto::Error::from(error);
+    truncated(proto::Error::from(error))
+}
+
+fn truncated(mut detail: proto::Error) -> proto::Error {
     for text in [&mut detail.message, &mut detail.cause] {
         if text.len() > TEXT_BYTES_MAX {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));

@@ -21,6 +21,7 @@ use crate::decompression::{Decompressor, PlainFrame};
 use crate::executor::Executor;
 use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
+use crate::outcome::ErrorForm;
 use crate::outgoing::Outgoing;
 use crate::requests::{Answer, Caller, RequestContext};
 use crate::session::Session;
@@ -559,20 +560,16 @@ impl<F: Frontend> Connection<F> {
         let is_alone = self.pace.share().used() <= held.bytes();
         if self.throws_on_overload && !is_alone && !self.pace.has_capacity_beside(0) {
             let message = "Request breached limit on bytes in flight. Server is currently in an overloaded state and cannot accept more requests.";
-            self.refuse(stream, &RequestError::Overloaded(message.to_owned()));
+            let error = RequestError::Overloaded(message.to_owned());
+            self.answer(stream, ErrorForm::of(&frame).response(&error.into()));
             return None;
         }
-        let operation = match operation::of_payload(&frame.custom_payload) {
-            Ok(operation) => operation,
+        let options = operation::of_payload(&frame.custom_payload)
+            .and_then(|operation| Ok((operation, payload::options_of(&frame.custom_payload)?)));
+        let (operation, payload) = match options {
+            Ok(options) => options,
             Err(error) => {
-                self.refuse(stream, &error);
-                return None;
-            }
-        };
-        let payload = match payload::options_of(&frame.custom_payload) {
-            Ok(payload) => payload,
-            Err(error) => {
-                self.refuse(stream, &error);
+                self.answer(stream, ErrorForm::of(&frame).response(&error.into()));
                 return None;
             }
         };

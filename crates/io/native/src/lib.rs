@@ -13,6 +13,7 @@ mod executor;
 mod incoming;
 mod login;
 mod operation;
+mod outcome;
 mod outgoing;
 mod payload;
 mod receipt;

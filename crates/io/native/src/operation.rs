@@ -12,6 +12,8 @@ pub(crate) const KEY: &str = "quorate-operation";
 /// Payload key that accompanies [`KEY`] on a retry whose earlier outcome is unknown. The value is
 /// ignored.
 pub(crate) const REPEATED_KEY: &str = "quorate-operation-repeated";
+/// Payload key that accompanies [`KEY`] on the first attempt of a client that flags every retry. The value is ignored.
+pub(crate) const FIRST_KEY: &str = "quorate-operation-first";
 
 /// Parses the operation id from a request's custom payload, if present.
 pub(crate) fn of_payload(
@@ -31,5 +33,6 @@ pub(crate) fn of_payload(
         is_repeated: payload.contains_key(REPEATED_KEY),
         // A driver that loses its connection may send the same message to the next node.
         may_repeat_silently: true,
+        is_first: payload.contains_key(FIRST_KEY),
     }))
 }

@@ -1,6 +1,6 @@
 //! The staleness bound, the session token, the trace context and the result of a condition in the custom payload.
 
-use crate::{operation, receipt};
+use crate::{operation, outcome, receipt};
 use bytes::Bytes;
 use quorate_request::TraceParent;
 use quorate_types::RequestError;
@@ -15,12 +15,14 @@ pub(crate) const SESSION_KEY: &str = "quorate-session";
 pub(crate) const APPLIED_KEY: &str = "quorate-applied";
 
 /// Every payload key that a request may use.
-const KEYS: [&str; 5] = [
+const KEYS: [&str; 7] = [
     receipt::KEY,
     MAX_STALENESS_KEY,
     SESSION_KEY,
     operation::KEY,
+    operation::FIRST_KEY,
     operation::REPEATED_KEY,
+    outcome::KEY,
 ];
 
 /// A longer bound is not parsed, and is quoted only in part.

@@ -1,7 +1,8 @@
 //! Executes native protocol requests through the frontend, and converts the results to responses.
 
-use crate::convert::{bound_value, error, prepared_of, schema_change, statement_id};
+use crate::convert::{bound_value, prepared_of, schema_change, statement_id};
 use crate::login::log_in;
+use crate::outcome::ErrorForm;
 use crate::payload::{APPLIED_KEY, PayloadOptions, SESSION_KEY};
 use crate::receipt;
 use crate::session::Session;
@@ -44,9 +45,9 @@ pub(crate) struct RowsAnswer {
 impl Answer {
     /// Returns an ERROR frame, with the receipt and the trace if the client asked for them.
     #[cold]
-    fn of_failure(stream: i16, failure: &Failure) -> Self {
+    fn of_failure(stream: i16, form: ErrorForm, failure: &Failure) -> Self {
         let receipt = failure.receipt.as_deref();
-        let mut frame = ResponseFrame::new(stream, error(&failure.error));
+        let mut frame = ResponseFrame::new(stream, form.response(failure));
         frame.tracing_id = failure.tracing_id;
         frame.custom_payload = receipt.map(receipt::payload).unwrap_or_default();
         Self::Frame(frame)
@@ -89,6 +90,7 @@ impl<F: Frontend> RequestContext<F> {
         stream: i16,
         frame: RequestFrame,
     ) -> impl Future<Output = Answer> + use<F> {
+        let form = ErrorForm::of(&frame);
         let work: BoxFuture<'static, _> = match frame.request {
             Request::Query { text, parameters } => {
                 let statement = Ok(Statement::Text(text));
@@ -105,7 +107,7 @@ impl<F: Frontend> RequestContext<F> {
             other => Box::pin(self.execute_other(stream, other)),
         };
         work.map(move |outcome| {
-            outcome.unwrap_or_else(|failure| Answer::of_failure(stream, &failure))
+            outcome.unwrap_or_else(|failure| Answer::of_failure(stream, form, &failure))
         })
     }
 

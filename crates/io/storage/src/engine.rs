@@ -669,6 +669,11 @@ impl Engine for DiskEngine {
         listed.unwrap_or_default()
     }
 
+    fn timestamp_bound(&self, table: TableId) -> i64 {
+        let table = self.inner.state.table(table);
+        table.map_or(i64::MAX, |table| table.versions().rows.newest())
+    }
+
     fn max_partition_bytes(&self, table: TableId) -> Option<u64> {
         self.inner
             .state

@@ -61,12 +61,15 @@ impl<T: FromRow> RowStream<T> {
         let page = ready!(pages.poll_recv(context));
         let pages = self.pages.take();
         // The task ends early if its runtime stops, which must not look like the end of the result.
-        let page = page.ok_or_else(|| Failure::of_result(ClientError::Closed, self.reads))??;
+        let page =
+            page.ok_or_else(|| Failure::of_result(ClientError::Closed, self.reads, None))??;
         let mut rows = Vec::new();
         match page.read(&mut rows) {
             Ok(()) if page.paging_state.is_some() => self.pages = pages,
             Ok(()) => {}
-            Err(error) => self.failure = Some(Failure::of_result(error, self.reads)),
+            Err(error) => {
+                self.failure = Some(Failure::of_result(error, self.reads, page.is_applied));
+            }
         }
         self.rows = rows.into_iter();
         Poll::Ready(Ok(()))

@@ -14,6 +14,8 @@ pub enum Outcome {
     Failed,
     /// The request may have taken effect, or may do so later.
     Indeterminate,
+    /// The request has taken effect, but has not reached its consistency level, or its result is lost. Do not repeat it.
+    Applied,
 }
 
 impl Outcome {
@@ -23,6 +25,7 @@ impl Outcome {
             Self::Ok => "ok",
             Self::Failed => "failed",
             Self::Indeterminate => "indeterminate",
+            Self::Applied => "applied",
         }
     }
 }

@@ -20,7 +20,7 @@ use quorate_diagnostics::requests::Timeline;
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Epoch, HostId, Monotonic};
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, fence};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, fence};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -35,15 +35,28 @@ struct State {
     rows: AtomicU32,
     tombstones: AtomicU32,
     has_read: AtomicBool,
+    /// The strongest [`Effect`] that a part has reported.
+    effect: AtomicU8,
     /// Whether `recording` must be cleared before the next request.
     is_dirty: AtomicBool,
     recording: Mutex<Recording>,
 }
 
+/// What is known about the effect of a request. A later variant overrides an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// No part has been sent.
+    None,
+    Possible,
+    /// No attempt of the request has been applied, and none will be.
+    Rejected,
+    Applied,
+}
+
 /// The facts that the parts of a request have reported.
 #[derive(Debug, Default)]
 pub(crate) struct Recording {
-    pub(crate) may_take_effect: bool,
+    pub(crate) explanation: Option<Box<str>>,
     /// The part that failed last.
     pub(crate) failed_part: Option<Box<Receipt>>,
     timeline: Timeline,
@@ -95,6 +108,7 @@ impl Recorder {
         state.rows.store(0, Relaxed);
         state.tombstones.store(0, Relaxed);
         state.has_read.store(false, Relaxed);
+        state.effect.store(Effect::None as u8, Relaxed);
         if state.is_dirty.load(Relaxed) {
             self.take();
             state.is_dirty.store(false, Relaxed);
@@ -257,9 +271,38 @@ impl Recorder {
     /// Notes that the request may take effect even if it returns an error (**OC1**).
     #[inline]
     pub(crate) fn may_take_effect(&self) {
-        if self.wants_receipt() {
-            self.update(|recording| recording.may_take_effect = true);
+        self.raise(Effect::Possible);
+    }
+
+    /// Notes that the replicas have rejected every attempt of the request.
+    pub(crate) fn note_rejected(&self) {
+        self.raise(Effect::Rejected);
+    }
+
+    /// Notes that the whole request has taken effect, whatever error follows.
+    pub(crate) fn note_applied(&self) {
+        self.raise(Effect::Applied);
+    }
+
+    #[inline]
+    fn raise(&self, effect: Effect) {
+        if let Some(state) = &self.0 {
+            state.effect.fetch_max(effect as u8, Relaxed);
         }
+    }
+
+    /// Returns the strongest effect that has been noted.
+    pub(crate) fn effect(&self) -> Effect {
+        let noted = self.0.as_ref().map(|state| state.effect.load(Relaxed));
+        let mut effects = [Effect::Possible, Effect::Rejected, Effect::Applied].into_iter();
+        effects
+            .find(|effect| Some(*effect as u8) == noted)
+            .unwrap_or(Effect::None)
+    }
+
+    /// Adds sentences to the message of the request's error.
+    pub(crate) fn explain(&self, explanation: &str) {
+        self.update(|recording| recording.explanation = Some(explanation.into()));
     }
 
     /// Records a part that failed. The executor replaces its outcome and guarantees.
@@ -340,7 +383,7 @@ mod tests {
         let second = pooled.reuse().unwrap();
         second.begin(true, 0);
         assert_eq!(second.scanned(), ScanCounts::NONE);
-        assert!(!second.take().may_take_effect && !second.is_slow(500_000));
+        assert!(second.effect() == Effect::None && !second.is_slow(500_000));
     }
 
     #[test]

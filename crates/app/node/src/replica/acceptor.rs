@@ -12,6 +12,7 @@
 //!   even if the caller is dropped.
 //! * **RA4** No ballot before a repair watermark is promised, because its state could be purged without a repair.
 
+mod newest;
 mod promise_bound;
 mod stored;
 
@@ -20,14 +21,17 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::replica::admission::AdmittedPlan;
 use bytes::Bytes;
+pub(crate) use newest::newest_in;
 use promise_bound::PromiseBound;
 pub(crate) use promise_bound::PromiseBoundError;
 use quorate_cluster::{Access, Metadata};
-use quorate_data::paxos_state::{LwtOutcome, LwtOutcomes, PaxosInstance, RequestId, write_promise};
+use quorate_data::paxos_state::{
+    KeptResult, LwtOutcome, LwtOutcomes, PaxosInstance, RequestId, write_promise,
+};
 use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand};
 use quorate_engine::{DiskAdmission, Engine, EngineError};
-use quorate_lwt::OutcomeCache;
 use quorate_lwt::continuation::successor;
+use quorate_lwt::{OutcomeCache, ResultCache};
 use quorate_paxos::partition::{Preempted, Promised};
 use quorate_types::sync::lock;
 use quorate_types::{Ballot, Epoch, HostId, Monotonic, Token, TokenRange, WriteTimestamp};
@@ -58,6 +62,7 @@ pub(crate) struct Acceptor {
     promise_table: Mutex<PromiseTable>,
     promise_bound: PromiseBound,
     outcomes: Mutex<OutcomeCache>,
+    results: Mutex<ResultCache>,
     /// The time of the last range movement in microseconds. This node may not know outcomes from before it.
     moved: AtomicU64,
     /// The monotonic time of that movement. Unlike `moved`, it does not include [`ID_AHEAD_MAX_MICROS`].
@@ -175,6 +180,7 @@ impl Acceptor {
         Ok(Self {
             promise_table: Mutex::new(promise_table),
             outcomes: Mutex::default(),
+            results: Mutex::default(),
             moved: AtomicU64::new(0),
             moved_at: AtomicU64::new(0),
             begun: world.monotonic(),
@@ -250,6 +256,32 @@ impl Acceptor {
     pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, outcomes: LwtOutcomes) {
         let mut known = lock(&self.outcomes);
         known.note(outcomes, unix_micros(&replica.context));
+    }
+
+    /// Records the results of committed transactions.
+    pub(crate) fn note_results<W: World>(&self, replica: &LocalReplica<W>, results: &[KeptResult]) {
+        if !results.is_empty() {
+            lock(&self.results).note(results, unix_micros(&replica.context));
+        }
+    }
+
+    /// Returns the result of a committed transaction, if it is cached or in the partition's last decided proposal.
+    pub(crate) async fn kept_result<W: World>(
+        &self,
+        replica: &LocalReplica<W>,
+        primary: &PaxosInstance,
+        request: RequestId,
+    ) -> Option<KeptResult> {
+        if let Some(cached) = lock(&self.results).of(request) {
+            return Some(cached);
+        }
+        let accepted = read_state(replica, primary).await.ok()?.state.accepted?;
+        let state = accepted.transactions.filter(|_| accepted.is_decided)?;
+        state
+            .results
+            .0
+            .into_iter()
+            .find(|result| result.request == request)
     }
 
     /// Makes a restart count as the end of the running movement, if there is one. The node may stop after it has stored

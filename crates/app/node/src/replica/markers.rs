@@ -17,7 +17,9 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quorate_cluster::{MARKERS_VALUE, markers_table_id};
 use quorate_data::key::{header_suffix, row_suffix};
-use quorate_data::paxos_state::{Accepted, PaxosInstance, TransactionState, proposals_in};
+use quorate_data::paxos_state::{
+    Accepted, KeptResult, PaxosInstance, TransactionState, proposals_in,
+};
 use quorate_data::{
     Cell, CellState, EncodedMutation, Entry, Mutation, PartitionData, ReadCommand, ReadTarget, Row,
     Tombstone,
@@ -65,6 +67,14 @@ impl MarkerUpdate {
                 datacenter: None,
             },
         }))
+    }
+
+    /// Returns the results that become final when the mutation is applied.
+    pub(super) fn results(&self) -> Vec<KeptResult> {
+        match &self.proposal.transactions {
+            Some(state) if self.proposal.is_decided => state.results.0.clone(),
+            _ => Vec::new(),
+        }
     }
 
     fn is_open(&self) -> bool {

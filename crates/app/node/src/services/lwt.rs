@@ -23,11 +23,13 @@
 
 mod attempts;
 mod confirm;
+mod datacenters;
 mod forward;
 mod leader;
 mod peer_requests;
 mod receipt;
 mod request;
+mod results;
 mod round;
 
 pub(crate) use forward::StepReply;
@@ -53,7 +55,9 @@ use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_lwt::Voters;
 use quorate_lwt::accept::has_no_local_replica;
 use quorate_query::BoundValue;
-use quorate_types::{ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token};
+use quorate_types::{
+    ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, Token,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,6 +88,8 @@ pub(crate) struct ClientRequestId {
     pub(crate) id: RequestId,
     /// Whether the request may have been sent before.
     pub(crate) was_sent: bool,
+    /// Whether it comes from an idempotency key. Otherwise a new ID replaces it if the replicas cannot tell its outcome.
+    pub(crate) is_key: bool,
 }
 
 /// The ID under which a request is sent to its leaders.
@@ -104,8 +110,9 @@ pub(crate) enum Outcome {
     /// The write was applied. The value is the time of its ballot in microseconds, and none of the write's timestamps
     /// is later.
     Applied(u64),
-    /// The rows on which the conditions were evaluated, or the result of a read.
-    Rows(DataReply),
+    /// The rows on which the conditions were evaluated, or the result of a read, and the time of that evaluation if
+    /// it is later than the request's.
+    Rows(DataReply, Option<NowInSeconds>),
 }
 
 impl<W: World> SerialReader for Arc<LwtService<W>> {
@@ -180,7 +187,7 @@ impl<W: World> LwtService<W> {
             .decide_serially(&serial, None, RequestKind::Read(command.encode()), &[])
             .await?;
         match outcome {
-            Outcome::Rows(rows) => Ok((rows, receipt)),
+            Outcome::Rows(rows, _) => Ok((rows, receipt)),
             Outcome::Applied(_) => Err(RequestError::Server(
                 "internal error: a serial read returned the result of a write".to_owned(),
             )),

@@ -11,18 +11,19 @@ use crate::context::NodeContext;
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::session::Session;
 use crate::coordinator::write_path::{Writer, mode_has_changed};
+use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use futures_util::future::{join_all, select};
 use futures_util::{StreamExt, stream};
-use quorate_cluster::{Metadata, Setting};
+use quorate_cluster::{Level, Metadata, Setting};
 use quorate_coordinator::{
     Guarantee, PartitionReceipt, PartitionRole, Receipt, TransactionReceipt,
 };
-use quorate_data::paxos_state::{Commit, PaxosInstance, RequestId, Step, StepResult};
+use quorate_data::paxos_state::{Commit, KeptResult, PaxosInstance, RequestId, Step, StepResult};
 use quorate_lwt::accept::{cleanup_level, needs_only_majority};
 use quorate_lwt::evaluate::READ_LIMIT;
 use quorate_lwt::leader::Backoff;
-use quorate_transaction::limits::READ_BYTES_MAX;
+use quorate_transaction::limits::{READ_BYTES_MAX, horizon};
 use quorate_transaction::{Action, Call, Coordinator, Failure, Member, Outcome, Replies, Reply};
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,12 +47,14 @@ pub(crate) struct TransactionRequest<'a> {
     /// The time at which the reads evaluate TTLs, if later attempts may advance it.
     pub(crate) time: Option<NowInSeconds>,
     pub(crate) client_id: Option<ClientRequestId>,
+    /// Whether the client needs the rows, even if an earlier attempt has committed the transaction.
+    pub(crate) needs_rows: bool,
     pub(crate) session: &'a Session,
 }
 
 /// The result of a successful transaction.
 pub(crate) struct Completed {
-    /// The encoded rows of each partition, unless they were lost with the reply of the Commit.
+    /// The encoded rows of each partition, unless they were lost with the reply of the Commit and not kept.
     pub(crate) rows: Option<Vec<Vec<Bytes>>>,
     pub(crate) has_written: bool,
     /// The time at which TTLs were evaluated, if it can differ from the request's.
@@ -128,7 +131,11 @@ impl<W: World> TransactionService<W> {
                             let attempt = self.lwt.new_request_id();
                             running = Some(self.lwt.attempts.begin(attempt));
                             coordinator.advance_time(context.clock.now_in_seconds());
-                            coordinator.begin(attempt, run.serial.metadata.epoch);
+                            coordinator.begin(
+                                attempt,
+                                run.serial.metadata.epoch,
+                                self.horizon(&run.serial.metadata),
+                            );
                         }
                         Err(error) => coordinator.give_up(error),
                     }
@@ -154,10 +161,22 @@ impl<W: World> TransactionService<W> {
                     {
                         *is_confirmed = Box::pin(run.confirm_level(coordinator.members())).await;
                     }
-                    return run.conclude(&coordinator, outcome);
+                    let kept = if request.needs_rows
+                        && outcome == (Outcome::Applied { is_confirmed: true })
+                    {
+                        Box::pin(self.lwt.kept_result(&run.serial, run.identity.id)).await
+                    } else {
+                        None
+                    };
+                    return run.conclude(&coordinator, outcome, kept);
                 }
             }
         }
+    }
+
+    /// Returns the time after which a ballot is far in the future, if such partitions can take part in transactions.
+    fn horizon(&self, metadata: &Metadata) -> Option<u64> {
+        (metadata.level >= Level::OWN_TIMESTAMPS).then(|| horizon(unix_micros(&self.context)))
     }
 
     /// Sends steps that no client waits for.
@@ -411,25 +430,27 @@ impl<W: World> Run<'_, W> {
         mut self,
         coordinator: &Coordinator<RequestError>,
         outcome: Outcome<RequestError>,
+        kept: Option<KeptResult>,
     ) -> Result<Completed, RequestError> {
         let mut receipt = self.receipt.take();
         if let Some(receipt) = &mut receipt {
             receipt.transaction = Some(Box::new(self.describe(coordinator)));
         }
         let serial = &self.serial;
-        if !matches!(
-            outcome,
+        match outcome {
             Outcome::Failed(_)
-                | Outcome::Evaluated {
-                    has_written: false,
-                    ..
-                }
-        ) {
-            serial.recorder.may_take_effect(); // OC1
+            | Outcome::Evaluated {
+                has_written: false, ..
+            } => {}
+            Outcome::Unknown(_) => serial.recorder.may_take_effect(), // OC1
+            Outcome::Evaluated { .. } | Outcome::Applied { .. } | Outcome::AppliedLate(_) => {
+                serial.recorder.note_applied();
+            }
         }
+        let time = kept.as_ref().map(|kept| kept.now).or(coordinator.time());
         let (rows, has_written) = match outcome {
             Outcome::Evaluated { rows, has_written } => (Some(rows), has_written),
-            Outcome::Applied { is_confirmed: true } => (None, true),
+            Outcome::Applied { is_confirmed: true } => (kept.map(|kept| kept.rows), true),
             failed => {
                 if let Some(receipt) = receipt {
                     serial.recorder.failed(|| *receipt);
@@ -443,7 +464,7 @@ impl<W: World> Run<'_, W> {
         Ok(Completed {
             rows,
             has_written,
-            time: coordinator.time(),
+            time,
             receipt,
         })
     }

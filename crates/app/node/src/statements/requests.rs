@@ -70,7 +70,7 @@ use quorate_request::{
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
 };
-use report::{RequestSummary, Subject};
+use report::{RequestSummary, Subject, is_other_text};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -316,6 +316,7 @@ impl<W: World> Executor<W> {
         mut execute: Execute,
     ) -> Result<Response, Failure> {
         let mut summary = self.summarize(&execute.options, false);
+        summary.is_other_text = is_other_text(&execute.statement);
         let mut answer = self.execute_planned(&mut execute, &mut summary).await;
         let (options, subject) = (&execute.options, Subject::Statement(&execute.statement));
         if let Ok(response) = &mut answer {

@@ -13,6 +13,9 @@ impl Receipt {
             RequestOutcome::Ok if self.parts == 0 => vec!["there was nothing to write".to_owned()],
             RequestOutcome::Ok => self.success_clauses(),
             RequestOutcome::Failed => vec!["the request failed and had no effect".to_owned()],
+            RequestOutcome::Applied => {
+                vec!["the request has taken effect, and must not be repeated".to_owned()]
+            }
             RequestOutcome::Indeterminate => {
                 vec!["the request may have taken effect, or may take effect later".to_owned()]
             }

@@ -5,6 +5,8 @@ use super::{Expression, Modification, Operator, Select};
 /// `BEGIN TRANSACTION … COMMIT TRANSACTION`. Every part may be empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
+    /// Whether it has `RETURNING APPLIED`, which adds the column `[applied]` to the result.
+    pub returns_applied: bool,
     /// The rows that references can name.
     pub lets: Vec<Let>,
     /// The SELECT that produces the result.

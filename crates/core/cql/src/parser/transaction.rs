@@ -7,6 +7,10 @@ impl Parser<'_> {
     pub(super) fn transaction(&mut self) -> Parsed<Box<Transaction>> {
         self.expect_all(&["BEGIN", "TRANSACTION"])?;
         self.in_transaction = true;
+        let returns_applied = self.accept("RETURNING");
+        if returns_applied {
+            self.expect("APPLIED")?;
+        }
         let mut lets = Vec::new();
         while self.accept("LET") {
             lets.push(self.named_row()?);
@@ -42,6 +46,7 @@ impl Parser<'_> {
         }
         self.expect("TRANSACTION")?;
         Ok(Box::new(Transaction {
+            returns_applied,
             lets,
             returning,
             conditions,

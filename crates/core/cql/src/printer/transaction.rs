@@ -13,6 +13,9 @@ impl Display for Transaction {
             [" "; 3]
         };
         f.write_str("BEGIN TRANSACTION")?;
+        if self.returns_applied {
+            f.write_str(" RETURNING APPLIED")?;
+        }
         for named in &self.lets {
             write!(f, "{inner}{named};")?;
         }

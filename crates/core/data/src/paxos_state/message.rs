@@ -3,9 +3,9 @@
 //! A coordinator sends a request to the partition's LWT leader, which runs Paxos rounds by sending `Prepare` and
 //! `Propose` to the replicas. Each message is encoded as a version byte followed by its fields in order.
 
-use super::{LwtOutcome, RequestId, Step, StepRequest, StepResult, Swap};
+use super::{KeptResult, LwtOutcome, RequestId, Stamping, Step, StepRequest, StepResult, Swap};
 use crate::Entry;
-use crate::field::{Field, fields, variants};
+use crate::field::{Field, Trailing, fields, variants};
 use crate::fragment::reader::{ByteReader, DecodeError};
 use bytes::Bytes;
 use quorate_types::{Ballot, ConsistencyLevel, Epoch, HostId, NowInSeconds, TableId};
@@ -60,6 +60,17 @@ pub enum Message {
         /// The epoch that the node must have first.
         epoch: Epoch,
     },
+    /// Asks a replica for a time that no timestamp in some ranges of a partition exceeds.
+    Newest {
+        /// The partition.
+        instance: PaxosInstance,
+        /// The epoch that the round is planned under.
+        epoch: Epoch,
+        /// Encoded read commands for the ranges.
+        ranges: Vec<Bytes>,
+    },
+    /// Asks a replica of a transaction's primary partition for the result of that transaction.
+    KeptResult(PaxosInstance, RequestId),
 }
 
 /// The reply to an LWT message.
@@ -75,6 +86,10 @@ pub enum Reply {
     Accepted,
     /// The reply to [`Message::IsRunning`], [`Message::IsDrained`], [`Message::Flush`] or [`Message::HasReplayed`].
     Verdict(bool),
+    /// The reply to [`Message::Newest`], in microseconds.
+    Newest(u64),
+    /// The reply to [`Message::KeptResult`].
+    KeptResult(Option<KeptResult>),
 }
 
 /// Asks a replica to reject lower ballots from now on, and to return its state.
@@ -150,7 +165,7 @@ pub enum RequestKind {
     Read(Bytes),
     /// A conditional write: execute the statements if all their conditions hold.
     Write {
-        /// The time for conditions, expiry and TTLs. It is the same in every attempt.
+        /// The time for conditions, expiry and TTLs.
         now: NowInSeconds,
         /// The coordinator's clock, in milliseconds since 1970.
         now_millis: i64,
@@ -158,6 +173,8 @@ pub enum RequestKind {
         is_batch: bool,
         /// The statements to execute.
         statements: Vec<Statement>,
+        /// Whether the leader answers [`StepResult::Expired`] if a value that it reads has expired since `now`.
+        checks_expiry: Trailing<bool>,
     },
     /// Resolves the outcome of the request. If it has not been applied, this ensures that it never will be.
     Settle,
@@ -172,6 +189,14 @@ impl RequestKind {
     pub fn step(&self) -> Option<&Step> {
         match self {
             Self::Step(request) => Some(&request.step),
+            _ => None,
+        }
+    }
+
+    /// Returns the [`Stamping`] of a step that has one.
+    pub fn stamping(&self) -> Option<&Stamping> {
+        match self {
+            Self::Step(request) => request.stamping.0.as_ref(),
             _ => None,
         }
     }
@@ -304,6 +329,8 @@ variants! {
         5 IsDrained { tables, epoch, layout },
         6 Flush(tables),
         7 HasReplayed { table, epoch },
+        8 Newest { instance, epoch, ranges },
+        9 KeptResult(instance, request),
     }
     Reply "Reply" {
         1 Answer(answer),
@@ -311,10 +338,12 @@ variants! {
         3 Preempted(ballot),
         4 Accepted,
         5 Verdict(verdict),
+        6 Newest(micros),
+        7 KeptResult(result),
     }
     RequestKind "RequestKind" {
         1 Read(command),
-        2 Write { now, now_millis, is_batch, statements },
+        2 Write { now, now_millis, is_batch, statements, checks_expiry },
         3 Settle,
         4 Step(request),
         5 Swap(swap),
@@ -470,11 +499,13 @@ mod tests {
                 now_millis: -5,
                 is_batch: true,
                 statements: vec![statement],
+                checks_expiry: Trailing(false),
             }),
             ask(RequestKind::Settle),
             ask(RequestKind::Step(Box::new(StepRequest {
                 after: 5,
                 step: Step::Resolve { attempt: id() },
+                stamping: Trailing(None),
             }))),
             Message::IsRunning(id()),
             Message::HasReplayed {

@@ -2,7 +2,7 @@
 
 use super::{Lock, PaxosInstance, Record, RequestId, Statement};
 use crate::ReadCommand;
-use crate::field::{Field, fields, variants};
+use crate::field::{Field, Trailing, fields, variants};
 use crate::fragment::reader::{ByteReader, DecodeError};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
@@ -16,6 +16,28 @@ pub struct StepRequest {
     pub after: u64,
     /// The step.
     pub step: Step,
+    /// Set for a Lock or Commit from format level 6. Without it, all writes get the timestamp of the Commit.
+    pub stamping: Trailing<Option<Stamping>>,
+}
+
+impl StepRequest {
+    /// Returns a step without [`Stamping`].
+    pub const fn new(after: u64, step: Step) -> Self {
+        Self {
+            after,
+            step,
+            stamping: Trailing(None),
+        }
+    }
+}
+
+/// The facts with which a transaction's write supersedes the rows of each partition, whatever their timestamps.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Stamping {
+    /// Encoded read commands for the ranges of this partition that the transaction deletes.
+    pub deletions: Vec<Bytes>,
+    /// For a Commit, the time of the ballot that has locked each secondary partition, in microseconds.
+    pub lock_ballots: Vec<u64>,
 }
 
 /// An operation on the rows and the transaction state of one partition.
@@ -139,7 +161,7 @@ pub enum StepResult {
     },
     /// Nothing was done, and this attempt cannot continue. Another attempt may succeed.
     Aborted,
-    /// Like `Aborted`, because a value that the commit reads has expired by this time of the leader's clock.
+    /// Like `Aborted`, because a value that the request reads has expired by this time of the leader's clock.
     Expired(NowInSeconds),
     /// The result of Finish, Forget, Resolve and Inspect.
     Done {
@@ -158,7 +180,8 @@ impl StepResult {
 }
 
 fields! {
-    StepRequest { after, step }
+    StepRequest { after, step, stamping }
+    Stamping { deletions, lock_ballots }
     Reads { commands, probes, is_paged }
     Commit { attempt, now, is_time_fixed, now_millis, seed, is_guarded, statements, reads, locked_rows }
     CommittedWrite { timestamp, mutation }

@@ -2,10 +2,10 @@
 //! `quorate_lwt::steps` has the rules that change it.
 
 use super::{PaxosInstance, RequestId};
-use crate::field::{Field, fields};
+use crate::field::{Field, Trailing, fields};
 use crate::fragment::reader::{ByteReader, DecodeError};
 use bytes::Bytes;
-use quorate_types::{Epoch, HostId};
+use quorate_types::{Epoch, HostId, NowInSeconds};
 use uuid::Uuid;
 
 /// The age, in microseconds before a round's ballot, from which an attempt counts as aborted. State is kept for this
@@ -24,6 +24,8 @@ pub struct TransactionState {
     pub lock: Option<Lock>,
     /// The transactions that have committed here, and whose other partitions may not be written yet.
     pub records: Vec<Record>,
+    /// The results of the transactions that this proposal commits.
+    pub results: Trailing<Vec<KeptResult>>,
 }
 
 impl TransactionState {
@@ -36,6 +38,7 @@ impl TransactionState {
         },
         lock: None,
         records: Vec::new(),
+        results: Trailing(Vec::new()),
     };
 
     /// Returns whether the partition has a lock or a commit record.
@@ -88,8 +91,28 @@ impl Record {
     }
 }
 
+/// The inputs of a committed transaction's SELECT, from which a retry builds the same result.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct KeptResult {
+    /// The transaction.
+    pub request: RequestId,
+    /// The time at which it evaluated TTLs.
+    pub now: NowInSeconds,
+    /// The encoded replies to the reads of each partition, without the values that no query uses.
+    pub rows: Vec<Vec<Bytes>>,
+}
+
+impl KeptResult {
+    /// Returns the approximate size of the encoding.
+    pub fn bytes(&self) -> usize {
+        let replies = self.rows.iter().flatten().map(|reply| reply.len() + 2);
+        size_of::<Self>() + self.rows.len() + replies.sum::<usize>()
+    }
+}
+
 fields! {
-    TransactionState { version, abort_bound, lock, records }
+    TransactionState { version, abort_bound, lock, records, results }
+    KeptResult { request, now, rows }
     Lock { attempt, is_write, granted, epoch, coordinator, primary }
     Record { attempt, request, timestamp, epoch, mutations }
 }

@@ -34,7 +34,7 @@ fn continue_with(request: &LeaderRequest) -> Option<Proposal> {
 
 fn step_after(after: u64, step: Step) -> LeaderRequest {
     LeaderRequest {
-        kind: RequestKind::Step(Box::new(StepRequest { after, step })),
+        kind: RequestKind::Step(Box::new(StepRequest::new(after, step))),
         ..write(70)
     }
 }

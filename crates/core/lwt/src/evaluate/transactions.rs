@@ -3,18 +3,23 @@
 
 use super::{Candidate, ConditionCheck, Evaluated, Evaluation, RoundReply, Snapshot, is_cut_short};
 use crate::RoundError;
+use crate::redate::{postpone_purging, shift};
 use crate::steps::{self, Admission};
 use bytes::Bytes;
 use quorate_data::paxos_state::{
-    ATTEMPT_AGE_MAX_MICROS, Answer, Commit, CommittedWrite, LeaderRequest, Lock, Reads, Record,
-    RequestId, RequestKind, RoundReport, Step, StepResult, TransactionState,
+    ATTEMPT_AGE_MAX_MICROS, Answer, Commit, CommittedWrite, KeptResult, LeaderRequest, Lock, Reads,
+    Record, RequestId, RequestKind, RoundReport, Step, StepResult, TransactionState,
 };
-use quorate_data::{CellState, CorruptFragment, DataReply, Mutation, Row};
+use quorate_data::{DataReply, Mutation};
 use quorate_types::{Epoch, NowInSeconds, RequestError};
 use uuid::Uuid;
 
 /// The delay after which the deletions of a late Finish are dated again.
 const LATE_SECS: u64 = 60;
+/// The maximum size of a result that is kept for retries.
+const RESULT_BYTES_MAX: usize = 4 << 10;
+/// The maximum size of the results in one proposal.
+const RESULTS_BYTES_MAX: usize = 64 << 10;
 
 /// The conditions for transactions on a table, from the metadata of a round.
 #[derive(Debug, Clone, Copy, Default)]
@@ -31,6 +36,21 @@ pub struct TransactionGate {
     pub record_bytes_max: usize,
     /// The leader's clock, in microseconds.
     pub now_micros: u64,
+    /// Whether the format level lets transactions use a partition whose ballots are after `timestamp_max`.
+    pub has_own_timestamps: bool,
+}
+
+/// The writes of a transaction whose conditions hold.
+#[derive(Debug, Default)]
+pub struct TransactionWrites {
+    /// The mutations for all partitions, with the timestamp of the check.
+    pub mutations: Vec<Mutation>,
+    /// The ballot of the lock for each mutation, or zero for that of the primary. Empty without [`Stamping`].
+    ///
+    /// [`Stamping`]: quorate_data::paxos_state::Stamping
+    pub lock_ballots: Vec<u64>,
+    /// The time of the evaluation and the rows to keep for a retry, if the transaction has a SELECT.
+    pub result: Option<(NowInSeconds, Vec<Vec<Bytes>>)>,
 }
 
 impl TransactionGate {
@@ -41,17 +61,31 @@ impl TransactionGate {
 
 /// Returns the transaction state at the start of a round whose timestamps are later than `before`.
 pub(super) fn initial_state(snapshot: Snapshot<'_>, before: u64) -> Option<TransactionState> {
-    let stored = snapshot.promises.transactions();
-    (stored.is_some() || snapshot.gate.is_transactional).then(|| with_minimum_bound(stored, before))
+    let has_state = snapshot.promises.transactions().is_some() || snapshot.gate.is_transactional;
+    has_state.then(|| stored_state(snapshot, before))
 }
 
 /// Returns the stored state with an abort bound that is at least as high as any that was purged.
-fn with_minimum_bound(stored: Option<&TransactionState>, before: u64) -> TransactionState {
+fn stored_state(snapshot: Snapshot<'_>, before: u64) -> TransactionState {
+    let (gate, stored) = (snapshot.gate, snapshot.promises.transactions());
     let mut state = stored.cloned().unwrap_or(TransactionState::NEW);
+    let mut time = before;
+    if gate.has_own_timestamps {
+        // A bound that follows ballots in the future would abort every attempt. Earlier format levels have stored such
+        // bounds, which differ from those of a Resolve in their nil UUID.
+        time = steps::shared_timestamp(before, gate.now_micros, gate.timestamp_max);
+        if state.abort_bound.unique.is_nil() {
+            state.abort_bound.micros = state.abort_bound.micros.min(gate.timestamp_max);
+        }
+    }
     state.abort_bound = state.abort_bound.max(RequestId {
-        micros: before.saturating_sub(ATTEMPT_AGE_MAX_MICROS),
+        micros: time.saturating_sub(ATTEMPT_AGE_MAX_MICROS),
         unique: Uuid::nil(),
     });
+    // The replicas have cached the results of a decided proposal.
+    if !state.results.0.is_empty() && snapshot.promises.open_changes().0.is_none() {
+        state.results.0.clear();
+    }
     state
 }
 
@@ -79,9 +113,9 @@ impl Evaluation<'_> {
     }
 
     fn state(&mut self) -> &mut TransactionState {
-        let before = self.before;
+        let (snapshot, before) = (self.snapshot, self.before);
         self.transactions
-            .get_or_insert_with(|| with_minimum_bound(None, before))
+            .get_or_insert_with(|| stored_state(snapshot, before))
     }
 
     /// Evaluates a request as far as locks determine its result. Returns `None` if it continues as an LWT would.
@@ -107,10 +141,7 @@ impl Evaluation<'_> {
         }
         // A read returns the rows from before the round, so it is subject to the lock from then.
         let admission = if request.kind.is_read() {
-            steps::admit(
-                &with_minimum_bound(self.snapshot.promises.transactions(), self.before),
-                &request.kind,
-            )
+            steps::admit(&stored_state(self.snapshot, self.before), &request.kind)
         } else {
             steps::admit(self.state(), &request.kind)
         };
@@ -154,6 +185,30 @@ impl Evaluation<'_> {
             .any(|rows| rows.expires_between(commit.now, now)))
     }
 
+    /// Returns the refusal of an LWT that would act on a value which has expired since its coordinator read the clock.
+    pub(super) fn check_expiry(
+        &self,
+        candidate: &Candidate<'_>,
+        check: &ConditionCheck,
+    ) -> Option<Evaluated> {
+        let RequestKind::Write {
+            now: begun,
+            checks_expiry,
+            ..
+        } = candidate.request.kind
+        else {
+            return None;
+        };
+        let now = self.snapshot.gate.now();
+        let has_expired = checks_expiry.0
+            && begun.0 < now.0
+            && check
+                .rows
+                .iter()
+                .any(|rows| rows.expires_between(begun, now));
+        has_expired.then(|| Self::unless_proposed(candidate, reply(StepResult::Expired(now))))
+    }
+
     /// Returns `refusal`, or an unknown outcome if it would deny a proposal that may have been chosen. An abort only
     /// concerns one attempt, but an error also denies the earlier ones.
     fn unless_proposed(candidate: &Candidate<'_>, refusal: Evaluated) -> Evaluated {
@@ -182,9 +237,11 @@ impl Evaluation<'_> {
         {
             return Some(reply(StepResult::Aborted));
         }
-        (spans_partitions && self.before > gate.timestamp_max).then(|| {
+        let passes_time_on = spans_partitions && request.kind.stamping().is_none();
+        (passes_time_on && self.before > gate.timestamp_max).then(|| {
             let message = "A partition of the transaction contains a timestamp that is more than a minute in the \
-                 future, which the transaction would pass on to its other partitions; nothing was written";
+                 future, which the transaction would pass on to its other partitions; nothing was written. \
+                 From format level 6, such partitions can take part: run `quorate admin finalize`";
             Evaluated::Reply(RoundReply::Invalid(message.to_owned()))
         })
     }
@@ -321,16 +378,30 @@ impl Evaluation<'_> {
         Ok(mutation)
     }
 
-    /// Completes the evaluation of a commit. `written` are the transaction's mutations for all partitions.
+    /// Adds a result to the proposal, unless it is too large.
+    fn keep_result(&mut self, result: KeptResult) {
+        let room = RESULTS_BYTES_MAX.min(self.snapshot.gate.record_bytes_max / 4);
+        let results = &mut self.state().results.0;
+        let kept: usize = results.iter().map(KeptResult::bytes).sum();
+        if result.bytes() <= RESULT_BYTES_MAX.min(room.saturating_sub(kept)) {
+            results.push(result);
+        }
+    }
+
+    /// Completes the evaluation of a commit.
     pub fn on_commit_checked(
         &mut self,
         check: &ConditionCheck,
         attempt: Option<RequestId>,
-        written: Result<Vec<Mutation>, RequestError>,
+        written: Result<TransactionWrites, RequestError>,
     ) -> Evaluated {
         let rows = encoded(&check.rows);
-        let mut mutations = match written {
-            Ok(mutations) if !mutations.is_empty() => mutations,
+        let TransactionWrites {
+            mut mutations,
+            lock_ballots,
+            result,
+        } = match written {
+            Ok(writes) if !writes.mutations.is_empty() => writes,
             Ok(_) => {
                 let version = self.state().version;
                 let result = StepResult::Read { rows, version };
@@ -345,6 +416,22 @@ impl Evaluation<'_> {
         let is_own = |mutation: &Mutation| {
             (mutation.table, &mutation.key) == (self.rows.table, &self.rows.key)
         };
+        let (gate, checked_at) = (self.snapshot.gate, check.timestamp.micros().unsigned_abs());
+        let timestamp = if lock_ballots.is_empty() {
+            checked_at
+        } else {
+            steps::shared_timestamp(checked_at, gate.now_micros, gate.timestamp_max)
+        };
+        for (mutation, lock_ballot) in mutations.iter_mut().zip(lock_ballots) {
+            let own = steps::own_timestamp(timestamp, lock_ballot);
+            if own != checked_at
+                && !is_own(mutation)
+                && let Err(error) = shift(mutation, own.cast_signed() - checked_at.cast_signed())
+            {
+                let error = RequestError::Server(error.to_string());
+                return self.without_write(check, RoundReply::Failed(Box::new(error)));
+            }
+        }
         let own = match mutations.iter().position(is_own) {
             Some(at) => mutations.remove(at),
             None => Mutation::new(self.rows.table, epoch, self.rows.key.clone()),
@@ -353,7 +440,7 @@ impl Evaluation<'_> {
             Some(attempt) if !mutations.is_empty() => Some(Record {
                 attempt,
                 request: check.id,
-                timestamp: u64::try_from(check.timestamp.micros()).unwrap_or(0),
+                timestamp,
                 epoch,
                 mutations: mutations.iter().map(Mutation::encode).collect(),
             }),
@@ -369,6 +456,13 @@ impl Evaluation<'_> {
         match self.on_conditions_hold(check, own) {
             Evaluated::Reply(RoundReply::Applied) => {
                 self.state().records.extend(record.clone());
+                if let Some((now, rows)) = result {
+                    self.keep_result(KeptResult {
+                        request: check.id,
+                        now,
+                        rows,
+                    });
+                }
                 reply(StepResult::Committed {
                     rows: Some(rows),
                     record,
@@ -381,46 +475,6 @@ impl Evaluation<'_> {
 
 /// The error for a transaction that reads too much.
 pub const READ_LIMIT: &str = "A transaction may read at most 4 MiB, including tombstones and unselected columns, and cannot be paged; select a narrower range of rows, or read them outside the transaction";
-
-/// Moves the deletion and expiry times of a mutation forward to `secs`, which must be in the past. A repair watermark
-/// may have passed them while the write waited in its record, and some replicas could purge it before others have it.
-fn postpone_purging(mutation: &mut Mutation, secs: u32) -> Result<(), CorruptFragment> {
-    for entry in mutation
-        .entries
-        .iter_mut()
-        .filter(|entry| !entry.is_change())
-    {
-        let mut row = Row::decode_shared(&entry.fragment)?;
-        let deletions = row
-            .column_deletions
-            .iter_mut()
-            .map(|(_, tombstone)| tombstone);
-        let times = deletions
-            .chain(&mut row.deletion)
-            .map(|tombstone| &mut tombstone.local_deletion_secs)
-            .chain(
-                row.liveness
-                    .iter_mut()
-                    .filter_map(|one| Some(&mut one.expiring.as_mut()?.expiry)),
-            )
-            .chain(
-                row.cells
-                    .iter_mut()
-                    .filter_map(|cell| match &mut cell.state {
-                        CellState::Live(_) => None,
-                        CellState::Expiring(_, expiring) => Some(&mut expiring.expiry),
-                        CellState::Tombstone {
-                            local_deletion_secs,
-                        } => Some(local_deletion_secs),
-                    }),
-            );
-        for time in times {
-            *time = secs.max(*time);
-        }
-        entry.fragment = row.encode();
-    }
-    Ok(())
-}
 
 #[cfg(test)]
 mod tests;

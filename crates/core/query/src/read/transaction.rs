@@ -11,7 +11,7 @@ use crate::term::{Bound, Context};
 use bytes::Bytes;
 use quorate_cluster::{Column, Metadata, TableSchema};
 use quorate_cql::ast;
-use quorate_data::{DataReply, ReadTarget, Slice};
+use quorate_data::{ColumnId, DataReply, ReadTarget, Slice};
 use quorate_types::RequestError;
 use std::sync::Arc;
 
@@ -73,6 +73,22 @@ impl SelectPlan {
     pub(crate) fn names_rows(&self) -> bool {
         self.names_partitions()
             && self.shape.clause.clustering_points() == self.table().clustering().len()
+    }
+
+    /// Returns whether the query selects or filters by a column.
+    pub(crate) fn reads_column(&self, id: ColumnId) -> bool {
+        let (columns, positions) = (
+            self.table().columns(),
+            self.shape.selected.slots.positions(),
+        );
+        positions
+            .iter()
+            .any(|at| columns.get(*at).is_some_and(|column| column.id == id))
+    }
+
+    /// Returns whether the query computes values, and reads no masked column.
+    pub(crate) fn computes_from_unmasked_values(&self) -> bool {
+        self.shape.projection.is_none() && self.shape.masks.is_empty()
     }
 
     /// Returns whether the query may name several partitions.

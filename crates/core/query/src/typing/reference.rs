@@ -49,9 +49,9 @@ impl Compiler<'_> {
         })
     }
 
-    /// Returns whether an integer overflow is an error. It is in a transaction, except in the select list of a query.
+    /// Returns whether an integer overflow is an error. It is in a transaction.
     pub(super) fn is_checked(&self) -> bool {
-        self.names.in_transaction.get() && self.selection.is_none()
+        self.names.in_transaction.get()
     }
 
     /// Compiles `-of`.

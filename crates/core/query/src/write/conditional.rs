@@ -230,6 +230,23 @@ impl<'p> Conditional<'p> {
         reads
     }
 
+    /// Returns a command for the ranges that each statement deletes, so that the write can be made newer than their rows.
+    pub fn deletions(&self, context: &mut Context<'_>) -> Result<Vec<ReadCommand>, RequestError> {
+        let mut commands = Vec::new();
+        for Part { plan, markers, .. } in self.parts.iter().filter(|part| part.row.is_none()) {
+            let ranges = plan.in_scope(markers, context, |scope| plan.deleted_ranges(scope))?;
+            if !ranges.is_empty() {
+                commands.push(super::prefetch::row_read(
+                    self.table,
+                    &self.key,
+                    &ranges,
+                    context.now,
+                ));
+            }
+        }
+        Ok(commands)
+    }
+
     /// Returns the rows whose non-static content is tested.
     fn tested_rows(&self) -> BTreeSet<&Bytes> {
         self.parts.iter().filter_map(Part::tested_row).collect()
@@ -410,7 +427,7 @@ pub(crate) fn applied(table: &TableSchema) -> ColumnSpec {
     ColumnSpec::new(table, "[applied]", Scalar::Boolean.into())
 }
 
-fn encode_applied(is_applied: bool) -> Bytes {
+pub(super) fn encode_applied(is_applied: bool) -> Bytes {
     Bytes::copy_from_slice(&[u8::from(is_applied)])
 }
 

@@ -263,6 +263,21 @@ impl ModifyPlan {
         Mutation::new(self.table.id, self.table.epoch, key)
     }
 
+    /// Returns the ranges of rows that the statement deletes. There are none if it names each of its rows.
+    pub(super) fn deleted_ranges(&self, scope: &mut Scope<'_>) -> Result<Vec<Slice>, RequestError> {
+        let deletes_ranges = self.kind == StatementKind::Delete
+            && self.statics.is_empty()
+            && self.regulars.is_empty()
+            && self.clause.clustering_points() != self.table.clustering().len();
+        if !deletes_ranges {
+            Ok(Vec::new())
+        } else if self.clause.clustering.is_empty() {
+            Ok(vec![Slice::everything()])
+        } else {
+            self.clause.slices(&self.table, scope)
+        }
+    }
+
     /// Builds the mutations of a DELETE without columns, which deletes partitions, ranges or rows.
     fn deletions(
         &self,

@@ -15,6 +15,7 @@ mod condition;
 mod explain;
 mod partitions;
 mod plan;
+mod result;
 mod seed;
 mod warnings;
 

@@ -246,7 +246,9 @@ impl ReceiptChecker {
             Some(RequestError::ConditionalTimeout {
                 is_applied: true, ..
             }) => {
-                findings.require(is_indeterminate, || "an applied LWT has failed".to_owned());
+                findings.require(receipt.outcome == RequestOutcome::Applied, || {
+                    "an applied LWT has another outcome".to_owned()
+                });
             }
             _ => {}
         }

@@ -194,6 +194,7 @@ impl ScenarioRunner {
                 id: Uuid::new_v1(time, &[key as u8; 6]),
                 is_repeated: false,
                 may_repeat_silently: true,
+                is_first: false,
             }),
             ..Options::default()
         };

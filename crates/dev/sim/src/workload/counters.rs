@@ -76,6 +76,7 @@ impl Client {
             id: self.new_idempotency_key(),
             is_repeated: false,
             may_repeat_silently: false,
+            is_first: true,
         });
         for _ in 0..ATTEMPTS {
             let options = Options {

@@ -124,6 +124,7 @@ impl Client {
                 id: self.new_idempotency_key(),
                 is_repeated: false,
                 may_repeat_silently: false,
+                is_first: true,
             });
         }
         let executor = cluster.executor();

@@ -10,7 +10,7 @@ use crate::coordinator::write_path::{PlannedWrite, WriteRequest};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::Level;
-use quorate_coordinator::{Claim, ClaimAnswer};
+use quorate_coordinator::{Claim, ClaimAnswer, KEY_NEEDS_REPLICAS};
 use quorate_data::Mutation;
 use quorate_data::counter::operation::{AHEAD_MAX_MICROS, Attempt, clustering, named_at};
 use quorate_data::key::row_suffix;
@@ -96,8 +96,12 @@ impl<W: World> CounterService<W> {
             live,
             request.level,
             &self.context.identity().datacenter,
-            operation.is_repeated,
+            operation.mark(),
         );
+        if let Some(error) = claim.unavailable().filter(|_| !operation.is_repeated) {
+            request.recorder.explain(KEY_NEEDS_REPLICAS);
+            return Err(error);
+        }
         // Coordinators of earlier releases count a first attempt without a claim.
         let excludes_earlier = claim.is_exclusive() && request.metadata.level >= Level::KEY_CLAIMS;
         if !operation.is_repeated || excludes_earlier {

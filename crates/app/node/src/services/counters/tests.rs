@@ -189,6 +189,7 @@ fn operation(cluster: &TestCluster, node: u8) -> Operation {
         id: Uuid::new_v1(time, &[node; 6]),
         is_repeated: false,
         may_repeat_silently: false,
+        is_first: true,
     }
 }
 

@@ -304,7 +304,7 @@ impl<'a, W: World> Log<'a, W> {
         let swap = RequestKind::Swap(Box::new(append.swap.clone()));
         match lwt.decide_serially(&request, None, swap, &[]).await? {
             (Outcome::Applied(_), _) => Ok(()),
-            (Outcome::Rows(_), _) => Err(RequestError::Overloaded(
+            (Outcome::Rows(_, _), _) => Err(RequestError::Overloaded(
                 "another node has appended to the stream".to_owned(),
             )),
         }

@@ -10,6 +10,7 @@ use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
 use bytes::Bytes;
+use quorate_cluster::Level;
 use quorate_coordinator::Receipt;
 use quorate_data::DataReply;
 use quorate_data::paxos_state::{
@@ -18,8 +19,8 @@ use quorate_data::paxos_state::{
 };
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::{STEPS_BEFORE_PROPOSAL, Voters};
-use quorate_transaction::Failure;
-use quorate_types::{Deadline, FailureReason, HostId, RequestError};
+use quorate_transaction::{Failure, time_of_retry};
+use quorate_types::{Deadline, FailureReason, HostId, NowInSeconds, RequestError};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -164,7 +165,7 @@ impl<W: World> LwtService<W> {
     pub(crate) fn identity(&self, client_id: Option<ClientRequestId>) -> RequestIdentity {
         RequestIdentity {
             id: client_id.map_or_else(|| self.new_request_id(), |client_id| client_id.id),
-            is_clients: client_id.is_some(),
+            is_clients: client_id.is_some_and(|client_id| client_id.is_key),
             was_sent: client_id.is_some_and(|client_id| client_id.was_sent),
         }
     }
@@ -202,6 +203,8 @@ struct LwtCall<'a, W: World> {
     was_sent: bool,
     /// The leaders that were unreachable or failed.
     tried: Vec<HostId>,
+    /// The time at which an LWT evaluates TTLs, once a leader has found a value expired.
+    later_time: Option<NowInSeconds>,
 }
 
 impl<'a, W: World> LwtCall<'a, W> {
@@ -226,6 +229,7 @@ impl<'a, W: World> LwtCall<'a, W> {
             has_client_id: identity.is_clients,
             was_sent: identity.was_sent,
             tried: Vec::new(),
+            later_time: None,
         }
     }
 
@@ -243,7 +247,7 @@ impl<'a, W: World> LwtCall<'a, W> {
     /// asked.
     async fn try_leaders(
         &mut self,
-        kind: RequestKind,
+        mut kind: RequestKind,
         statements: &Statements,
     ) -> Result<(Answer, Duration), RequestError> {
         let (lwt, request) = (self.lwt, self.request);
@@ -303,6 +307,7 @@ impl<'a, W: World> LwtCall<'a, W> {
                     self.id = lwt.new_request_id();
                     self.was_sent = false;
                 }
+                Answer::Step(result, ..) if self.advances_time(&mut kind, &result) => {}
                 // Only `SETTLE` reports that an outcome is forgotten.
                 Answer::Forgotten if !matches!(kind, RequestKind::Settle) => {
                     return Ok((Answer::Unknown(RoundReport::default()), sent_after));
@@ -345,6 +350,17 @@ impl<'a, W: World> LwtCall<'a, W> {
             _ => Answer::NotApplied(report),
         };
         Ok((answer, lwt.context.now().since(request.started)))
+    }
+
+    /// Gives an LWT a later time, if its leader has found that a value has expired meanwhile. Returns whether it has.
+    fn advances_time(&mut self, kind: &mut RequestKind, result: &StepResult) -> bool {
+        let (RequestKind::Write { now, .. }, StepResult::Expired(leader_time)) = (kind, result)
+        else {
+            return false;
+        };
+        *now = time_of_retry(self.lwt.context.clock.now_in_seconds(), Some(*leader_time));
+        self.later_time = Some(*now);
+        true
     }
 
     /// Forwards the request to a remote leader. Returns `None` if it is unreachable or gives no valid answer.
@@ -479,16 +495,28 @@ impl<'a, W: World> LwtCall<'a, W> {
         )
     }
 
+    /// Records what an answer proves about the earlier attempts of a write.
+    fn record_effect(&self, answer: &Answer) {
+        if !self.was_sent || self.is_repeatable {
+            return;
+        }
+        let recorder = &self.request.recorder;
+        match answer {
+            // A leader gives these answers to a request that was sent before only once a majority has its rejection.
+            Answer::Invalid(_) | Answer::RetryWithNewId
+                if self.request.metadata.level >= Level::TRANSACTIONS =>
+            {
+                recorder.note_rejected();
+            }
+            Answer::Invalid(_) | Answer::Forgotten => recorder.may_take_effect(),
+            _ => {}
+        }
+    }
+
     // C8 Return the result.
     fn conclude(&self, answer: Answer) -> Result<Outcome, RequestError> {
         let serial_level = self.request.serial_level;
-        // This answer rules out neither an earlier attempt nor one that an unresponsive leader still holds.
-        if self.was_sent
-            && !self.is_repeatable
-            && matches!(answer, Answer::Invalid(_) | Answer::Forgotten)
-        {
-            self.request.recorder.may_take_effect();
-        }
+        self.record_effect(&answer);
         // If no leader ran a round, the answer does not contain the quorum size.
         let needed = |report: &RoundReport| {
             let voters = Voters::of(&self.request.metadata, &self.request.instance);
@@ -506,7 +534,7 @@ impl<'a, W: World> LwtCall<'a, W> {
                     RequestError::Server(format!("cannot decode the reply of the partition's LWT leader: {corruption}"))
                 })?;
                 self.request.recorder.add_scanned(rows.scanned_or_estimate());
-                Ok(Outcome::Rows(rows))
+                Ok(Outcome::Rows(rows, self.later_time))
             }
             Answer::AppliedLate(report) => {
                 // A leader that times out during the commit reports the numbers of its Paxos round.

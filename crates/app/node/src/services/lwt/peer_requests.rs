@@ -4,7 +4,7 @@ use super::LwtService;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::drain::{flush, is_drained};
-use crate::replica::acceptor::{Prepare, Refusal};
+use crate::replica::acceptor::{Prepare, Refusal, newest_in};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
@@ -67,6 +67,27 @@ impl<W: World> LwtService<W> {
                     Ok(has_replayed) => Ok(Reply::Verdict(has_replayed)),
                     Err(error) => reply_to(Refusal::Failed(error.to_string())),
                 }
+            }
+            .boxed(),
+            Ok(Message::Newest {
+                instance,
+                epoch,
+                ranges,
+            }) => async move {
+                metadata_service
+                    .wait_for_plan_epoch(from, epoch, None)
+                    .await?;
+                newest_in(&self.replica, &instance, epoch, &ranges)
+                    .await
+                    .map_or_else(reply_to, |newest| Ok(Reply::Newest(newest)))
+            }
+            .boxed(),
+            Ok(Message::KeptResult(primary, request)) => async move {
+                let result = self
+                    .replica
+                    .acceptor()
+                    .kept_result(&self.replica, &primary, request);
+                Ok(Reply::KeptResult(result.await))
             }
             .boxed(),
             Err(corruption) => ready(Err(PeerFailure::corrupt(corruption))).boxed(),

@@ -7,6 +7,7 @@
 
 mod bind;
 mod continuation;
+mod deletions;
 mod evaluate;
 mod prepare;
 mod propose;
@@ -15,6 +16,7 @@ use super::request::QueuedRequest;
 use super::{LwtService, shortfall};
 use crate::World;
 use crate::replica::acceptor::Refusal;
+use bytes::Bytes;
 use futures_util::future::poll_immediate;
 use quorate_cluster::{Metadata, Replica, TableSchema};
 use quorate_data::paxos_state::{Answer, Lock, PaxosInstance, RequestId, RequestKind, RoundReport};
@@ -60,6 +62,8 @@ struct Item<'r> {
     transaction: Option<Box<Transaction<'r>>>,
     /// The indexes of its reads among those of the round.
     reads: Vec<usize>,
+    /// Encoded read commands for the ranges that it deletes.
+    deletions: Vec<Bytes>,
 }
 
 /// The metadata and replicas of one round.
@@ -266,14 +270,24 @@ impl<W: World> Rounds<W> {
         if !self.state.needs_round(items.len()) {
             return Ok(());
         }
+        let deletions: Vec<Bytes> = items
+            .iter()
+            .flat_map(|item| &item.deletions)
+            .cloned()
+            .collect();
+        let deleted = if deletions.is_empty() {
+            0
+        } else {
+            Box::pin(self.newest_deleted(&round_context, deletions)).await?
+        };
         let clock = u64::try_from(self.lwt.context.clock.next_timestamp().micros()).unwrap_or(0);
         // TC4
-        let clock = items
-            .iter()
-            .fold(clock, |clock, item| match &item.queued.request.kind {
+        let clock = items.iter().fold(clock.max(deleted), |clock, item| {
+            match &item.queued.request.kind {
                 RequestKind::Step(request) => clock.max(request.after),
                 _ => clock,
-            });
+            }
+        });
         let ids: Vec<RequestId> = items.iter().map(|item| item.queued.request.id).collect();
         let round_ballot = self.state.ballot(self.lwt.context.me(), clock, &ids)?;
         let ballot = round_ballot.ballot;

@@ -500,6 +500,7 @@ async fn named(
         id,
         is_repeated,
         may_repeat_silently: false,
+        is_first: true,
     };
     let done = cluster.execute_named(node, text, Quorum, Some(operation));
     shown(&done.await.unwrap_or_else(|error| panic!("{text}: {error}")))
@@ -585,6 +586,7 @@ fn failed_condition_of_a_retried_lwt_is_recorded() {
                 is_repeated,
                 // The driver may have done that by itself.
                 may_repeat_silently: !is_repeated,
+                is_first: false,
             });
             let refused = cluster.execute_named(replicas[0], text, Quorum, operation);
             assert_eq!(shown(&refused.await.unwrap()), "false");
@@ -629,6 +631,7 @@ fn undecided_condition_failure_is_not_reported_as_final() {
                 id,
                 is_repeated: true,
                 may_repeat_silently: false,
+                is_first: true,
             };
             cluster
                 .execute_named(replicas[0], text, Quorum, Some(operation))
@@ -714,6 +717,7 @@ fn asked(cluster: &TestCluster, text: &str, now: u32, was_sent: bool) -> LeaderR
             now: NowInSeconds(now),
             now_millis: 0,
             is_batch: false,
+            checks_expiry: quorate_data::field::Trailing(false),
             statements: vec![Statement {
                 prepared: None,
                 text: text.to_owned(),

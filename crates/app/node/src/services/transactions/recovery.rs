@@ -168,10 +168,7 @@ impl<W: World> TransactionService<W> {
         let call = Call {
             partition: partition.clone(),
             epoch: self.context.epoch(),
-            request: StepRequest {
-                after: 0,
-                step: Step::Inspect,
-            },
+            request: StepRequest::new(0, Step::Inspect),
         };
         let reply = self.send_internal(vec![call]).await.pop()?.ok()?;
         match reply.result {
@@ -191,9 +188,17 @@ impl<W: World> TransactionService<W> {
         records: Vec<Record>,
         ballot: u64,
     ) -> bool {
-        let resolvers = records
-            .into_iter()
-            .map(|record| self.resolve(Resolver::of_record(primary.clone(), record, ballot)));
+        let horizon = self
+            .horizon(&self.context.current_metadata())
+            .unwrap_or(u64::MAX);
+        let resolvers = records.into_iter().map(|record| {
+            self.resolve(Resolver::of_record(
+                primary.clone(),
+                record,
+                ballot,
+                horizon,
+            ))
+        });
         join_all(resolvers)
             .await
             .into_iter()
@@ -207,7 +212,11 @@ impl<W: World> TransactionService<W> {
             return;
         }
         if !self.is_running(held).await {
-            self.resolve(Resolver::of_lock(partition, held)).await;
+            let horizon = self
+                .horizon(&self.context.current_metadata())
+                .unwrap_or(u64::MAX);
+            self.resolve(Resolver::of_lock(partition, held, horizon))
+                .await;
         }
         lock(&self.resolving).remove(&key);
     }

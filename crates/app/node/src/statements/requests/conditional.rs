@@ -8,15 +8,20 @@ use crate::services::lwt::{
     to_wire_statements,
 };
 use crate::services::prepared::CachedStatement;
-use quorate_cluster::{ReplicationStrategy, Setting, TableSchema};
+use quorate_cluster::{Level, ReplicationStrategy, Setting, TableSchema};
 use quorate_coordinator::Receipt;
-use quorate_data::counter::operation::{InvalidOperationId, check_id};
+use quorate_data::counter::operation::{AGE_MAX_MICROS, InvalidOperationId, check_id};
+use quorate_data::field::Trailing;
 use quorate_data::paxos_state::{PaxosInstance, RequestId, RequestKind, request_uuid};
 use quorate_lwt::accept::transactional_level;
 use quorate_query::{BoundValue, Conditional, Plan, verdict};
 use quorate_request::{Outcome, Response};
 use quorate_types::{ConsistencyLevel, RequestError, Token};
 use std::sync::Arc;
+use uuid::Uuid;
+
+/// How far a driver's timestamp may be ahead of the clock, in microseconds, and still identify its request.
+const CLIENT_LEAD_MAX_MICROS: i64 = 2_000_000;
 
 /// A statement with its values, and their names if they have some.
 pub(super) type StatementInput<'a> = (Arc<CachedStatement>, &'a [BoundValue], Option<&'a [String]>);
@@ -94,13 +99,25 @@ impl<W: World> Executor<W> {
             now_millis: request.now_millis,
             is_batch,
             statements,
+            checks_expiry: Trailing(
+                table.is_transactional()
+                    && request.options.now.is_none()
+                    && request.metadata.level >= Level::LWT_EXPIRY,
+            ),
         };
-        let decided = self.lwt.decide_serially(&serial, client_id, kind, &own);
-        let (decided, receipt) = decided.await?;
+        let (decided, receipt) = match self.applied_elsewhere(request, &serial, client_id).await? {
+            Some(applied) => applied,
+            None => {
+                self.lwt
+                    .decide_serially(&serial, client_id, kind, &own)
+                    .await?
+            }
+        };
+        let mut time = request.now;
         let receipt = self.note_decision(request, &serial.instance, receipt);
         let refused_by = match &decided {
             Decided::Applied(written_at) => {
-                request.recorder.may_take_effect(); // OC1
+                request.recorder.note_applied();
                 let ahead = written_at.saturating_sub(unix_micros(&self.context)) / 1_000_000;
                 if ahead > 0 {
                     warnings.push(format!(
@@ -111,9 +128,13 @@ impl<W: World> Executor<W> {
                 }
                 None
             }
-            Decided::Rows(rows) => Some(rows),
+            Decided::Rows(rows, later) => {
+                time = later.unwrap_or(time);
+                Some(rows)
+            }
         };
         let rows = self.with_context(request, &[], None, |context| {
+            context.now = time;
             conditional.result(refused_by, &request.metadata, context)
         })?;
         Ok(Response {
@@ -121,6 +142,27 @@ impl<W: World> Executor<W> {
             receipt,
             ..Outcome::Rows(rows).into()
         })
+    }
+
+    /// Returns the outcome of an LWT at `LOCAL_SERIAL` whose idempotency key an attempt in another datacenter has applied.
+    async fn applied_elsewhere(
+        &self,
+        request: &Request<'_>,
+        serial: &SerialRequest,
+        client_id: Option<ClientRequestId>,
+    ) -> Result<Option<(Decided, Option<Box<Receipt>>)>, RequestError> {
+        match request.options.operation.zip(client_id) {
+            Some((operation, client_id))
+                if serial.instance.datacenter.is_some() && operation.may_be_retry() =>
+            {
+                Box::pin(
+                    self.lwt
+                        .settle_elsewhere(serial, client_id.id, operation.is_repeated),
+                )
+                .await
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Adds a decided LWT to the request's session. Returns the receipt if the client has asked for it.
@@ -154,18 +196,39 @@ impl<W: World> Executor<W> {
         };
         let refused = |why: InvalidOperationId| RequestError::Invalid(why.to_string());
         let micros = check_id(operation.id, self.context.clock.unix_micros()).map_err(refused)?;
-        // Omit the results of user-defined functions, which may differ on a retry.
-        let mut statements = to_wire_statements(own);
-        for (statement, (cached, _)) in statements.iter_mut().zip(own) {
-            statement.values.truncate(cached.prepared.markers.len());
-        }
         Ok(Some(ClientRequestId {
-            id: RequestId {
-                micros: u64::try_from(micros).unwrap_or(0),
-                unique: request_uuid(operation.id, instance, &statements),
-            },
-            was_sent: operation.is_repeated || operation.may_repeat_silently,
+            id: request_id(micros, operation.id, instance, own),
+            was_sent: operation.is_repeated || operation.may_repeat_silently && !operation.is_first,
+            is_key: true,
         }))
+    }
+
+    /// Returns the request ID by which a transactional table recognizes a driver's repetition of an idempotent write. On
+    /// other tables, the driver's timestamp alone keeps the repetition from overwriting a later write.
+    pub(super) fn repetition_id(
+        &self,
+        request: &Request<'_>,
+        instance: &PaxosInstance,
+        own: &Statements,
+    ) -> Option<ClientRequestId> {
+        let timestamp = request.options.timestamp?.micros();
+        // An ID in the future would raise the ballot, and with it the clocks of the replicas.
+        let micros = timestamp.saturating_sub(CLIENT_LEAD_MAX_MICROS);
+        let age = self.context.clock.unix_micros().saturating_sub(micros);
+        let is_recognized = (0..=AGE_MAX_MICROS).contains(&age)
+            && own
+                .iter()
+                .all(|(cached, _)| cached.prepared.is_pure_write());
+        is_recognized.then(|| ClientRequestId {
+            id: request_id(
+                micros,
+                Uuid::from_u64_pair(0, timestamp.cast_unsigned()),
+                instance,
+                own,
+            ),
+            was_sent: false,
+            is_key: false,
+        })
     }
 
     /// Returns the serial consistency level, at which conditions are evaluated. The ordinary level determines
@@ -223,7 +286,11 @@ impl<W: World> Executor<W> {
             wants_receipt: request.wants_receipt || request.session.is_active(),
             recorder: request.recorder.clone(),
         };
-        let client_id = ClientRequestId { id, was_sent: true };
+        let client_id = ClientRequestId {
+            id,
+            was_sent: true,
+            is_key: true,
+        };
         let settled = self
             .lwt
             .decide_serially(&serial, Some(client_id), RequestKind::Settle, &[]);
@@ -237,5 +304,18 @@ impl<W: World> Executor<W> {
             receipt,
             ..Outcome::Rows(verdict(table, is_applied)).into()
         })
+    }
+}
+
+/// Returns the ID of the request that has this `name` and these statements.
+fn request_id(micros: i64, name: Uuid, instance: &PaxosInstance, own: &Statements) -> RequestId {
+    // Omit the results of user-defined functions, which may differ on a retry.
+    let mut statements = to_wire_statements(own);
+    for (statement, (cached, _)) in statements.iter_mut().zip(own) {
+        statement.values.truncate(cached.prepared.markers.len());
+    }
+    RequestId {
+        micros: u64::try_from(micros).unwrap_or(0),
+        unique: request_uuid(name, instance, &statements),
     }
 }

@@ -3,7 +3,7 @@
 
 use super::Executor;
 use crate::World;
-use crate::coordinator::recorder::{Recorder, Recording};
+use crate::coordinator::recorder::{Effect, Recorder};
 use crate::metrics::{Answered, Operation};
 use crate::services::prepared::CachedStatement;
 use crate::services::request_monitor::{SlotGuard, redacted_text};
@@ -31,7 +31,11 @@ pub(super) struct RequestSummary<'a> {
     pub(super) operation: Operation,
     pub(super) level: ConsistencyLevel,
     pub(super) started: Monotonic,
+    /// This node's epoch when the request arrived.
+    epoch: Epoch,
     pub(super) is_batch: bool,
+    /// Whether the request has a text that does not begin like a write. It matters only if that cannot be planned.
+    pub(super) is_other_text: bool,
     /// The statement, or the first of a batch, once it has been planned.
     pub(super) statement: Option<Arc<CachedStatement>>,
     /// The number of requests that this one represents in the statistics, or zero if it is not sampled.
@@ -47,8 +51,6 @@ pub(super) struct RequestSummary<'a> {
 /// The data that only receipts, traces and spans need.
 #[derive(Clone, Copy)]
 struct Report {
-    /// This node's epoch when the request arrived.
-    epoch: Epoch,
     has_spans: bool,
 }
 
@@ -70,6 +72,23 @@ impl RequestSummary<'_> {
         Some(redacted_text(self.statement.as_ref()?, self.is_batch))
     }
 
+    /// Returns whether the request writes rows, or may do so.
+    fn is_write(&self) -> bool {
+        match self.plan() {
+            Some(Plan::Settle { .. } | Plan::Truncate { .. }) => true,
+            Some(_) => !self.only_reads() && self.plan().and_then(Plan::rows).is_some(),
+            None => !self.is_other_text,
+        }
+    }
+
+    fn only_reads(&self) -> bool {
+        match self.plan().and_then(Plan::rows) {
+            Some(RowPlan::Select(_)) => true,
+            Some(RowPlan::Transaction(plan)) => !plan.writes(),
+            _ => false,
+        }
+    }
+
     /// Returns the plan of a request that is not a batch.
     fn plan(&self) -> Option<&Plan> {
         let statement = self.statement.as_ref().filter(|_| !self.is_batch)?;
@@ -82,10 +101,8 @@ impl<W: World> Executor<W> {
     #[inline]
     pub(super) fn summarize(&self, options: &Options, is_batch: bool) -> RequestSummary<'_> {
         let has_spans = spans::is_sampled(&self.context.world, options);
-        let report = (options.receipt || options.trace || has_spans).then(|| Report {
-            epoch: self.context.epoch(),
-            has_spans,
-        });
+        let report =
+            (options.receipt || options.trace || has_spans).then_some(Report { has_spans });
         let slot = self.monitor().claim_slot();
         let recorder = slot
             .as_ref()
@@ -103,7 +120,9 @@ impl<W: World> Executor<W> {
                 .consistency
                 .unwrap_or(self.context.config.default_consistency),
             started: self.context.now(),
+            epoch: self.context.epoch(),
             is_batch,
+            is_other_text: false,
             statement: None,
             sample_weight: 0,
             audit: RequestAudit::default(),
@@ -201,20 +220,27 @@ impl<W: World> Executor<W> {
         error: RequestError,
     ) -> Failure {
         self.finish(summary, options, Err(&error));
-        let Some(report) = summary.report else {
-            return error.into();
-        };
         let recording = summary.recorder.take();
-        let outcome = self.outcome(summary.plan(), report.epoch, &recording, options, &error);
+        let outcome = self.outcome(summary, options, &error);
+        let failure = Failure {
+            outcome: Some(outcome),
+            is_write: summary.is_write(),
+            explanation: recording.explanation,
+            ..error.into()
+        };
+        let Some(report) = summary.report else {
+            return failure;
+        };
+        let error = &failure.error;
         let mut receipt = recording
             .failed_part
-            .unwrap_or_else(|| Box::new(Receipt::new(report.epoch, summary.level)));
+            .unwrap_or_else(|| Box::new(Receipt::new(summary.epoch, summary.level)));
         receipt.outcome = outcome;
         receipt.guarantees = Guarantees::default();
         if receipt.block_for == 0 {
-            (receipt.answered, receipt.block_for) = replica_counts(&error);
+            (receipt.answered, receipt.block_for) = replica_counts(error);
         }
-        if let RequestError::ConditionalUnknown { ticket, .. } = &error {
+        if let RequestError::ConditionalUnknown { ticket, .. } = error {
             receipt.settle_ticket = Some(ticket.clone());
         }
         receipt.scanned = summary
@@ -222,45 +248,54 @@ impl<W: World> Executor<W> {
             .has_read()
             .then(|| summary.recorder.scanned());
         if report.has_spans {
-            self.write_spans(summary, options, Some(&*receipt), Some(&error));
+            self.write_spans(summary, options, Some(&*receipt), Some(error));
         }
         let tracing_id = options
             .trace
-            .then(|| self.trace(summary, options, subject, Some(&*receipt), Some(&error)));
+            .then(|| self.trace(summary, options, subject, Some(&*receipt), Some(error)));
         Failure {
-            error,
             receipt: options.receipt.then_some(receipt),
             tracing_id,
+            ..failure
         }
     }
 
-    /// Decides whether a request that returned `error` certainly had no effect (**OC1**).
+    /// Decides what effect a request that returned `error` has had (**OC1**).
     fn outcome(
         &self,
-        plan: Option<&Plan>,
-        arrived_at: Epoch,
-        recording: &Recording,
+        summary: &RequestSummary<'_>,
         options: &Options,
         error: &RequestError,
     ) -> RequestOutcome {
-        let may_take_effect = match plan {
-            _ if ProtocolBug::FailedAfterSend.is_injected() => false,
-            Some(Plan::Rows(RowPlan::Select(_)) | Plan::ExplainConsistency(RowPlan::Select(_))) => {
-                false
-            }
+        let effect = summary.recorder.effect();
+        let may_take_effect = match summary.plan() {
+            _ if ProtocolBug::FailedAfterSend.is_injected() || summary.only_reads() => false,
             // The outcome of the LWT is still unknown.
             Some(Plan::Settle { .. }) => true,
             // The entry that made the change invalid may be its own, if another node completed the proposal.
             Some(Plan::Schema(_) | Plan::Roles(_) | Plan::Truncate { .. })
-                if self.context.epoch() > arrived_at =>
+                if self.context.epoch() > summary.epoch =>
             {
                 true
             }
+            _ if effect == Effect::Applied
+                || matches!(
+                    error,
+                    RequestError::ConditionalTimeout {
+                        is_applied: true,
+                        ..
+                    }
+                ) =>
+            {
+                return RequestOutcome::Applied;
+            }
+            _ if error.is_indeterminate() => true,
+            _ if effect == Effect::Rejected => false,
             _ => {
-                let is_retry = options
-                    .operation
-                    .is_some_and(|operation| operation.is_repeated);
-                recording.may_take_effect || error.is_indeterminate() || is_retry
+                effect == Effect::Possible
+                    || options
+                        .operation
+                        .is_some_and(|operation| operation.is_repeated)
             }
         };
         if may_take_effect {
@@ -375,4 +410,19 @@ fn table_of(plan: &Plan) -> Option<TableId> {
         Plan::Load { table, .. } => Some(table.id),
         _ => None,
     }
+}
+
+/// Returns whether a statement is a text whose first word is not that of a write. It need not be valid.
+pub(super) fn is_other_text(statement: &Statement) -> bool {
+    let Statement::Text(text) = statement else {
+        return false;
+    };
+    let text = text.trim_start();
+    let begins_with = |word: &str| {
+        text.get(..word.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(word))
+    };
+    !["INSERT", "UPDATE", "DELETE", "BEGIN", "TRUNCATE", "SETTLE"]
+        .into_iter()
+        .any(begins_with)
 }

@@ -17,7 +17,7 @@ use quorate_data::{DataReply, ReadCommand};
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
 use quorate_request::{FREE_BYTES, Outcome, Reservation, Response, Share};
-use quorate_types::{ConsistencyLevel, Deadline, RequestError};
+use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError};
 use smallvec::SmallVec;
 use std::time::Duration;
 
@@ -35,7 +35,8 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
-        let mut execution = self.bind_select(request, plan, values, names)?;
+        let mut time = request.now;
+        let mut execution = self.bind_select(request, plan, (values, names), time)?;
         let timeout = self.context.live.duration(timeout_setting(plan));
         let mut read = read_request(request, plan, &execution, timeout);
         let login = request.options.login.as_ref();
@@ -53,17 +54,18 @@ impl<W: World> Executor<W> {
         read.freshness = freshness(request, &read, &execution, system_table.is_some())?;
         let mut receipt: Option<Box<Receipt>> = None;
         let mut held = empty_reservation(request);
-        if let Some(choice) = execution.open_choice() {
-            Box::pin(
-                self.reader
-                    .choose_index(request.origin(), plan.table(), choice),
-            )
-            .await;
-        }
         let deadline = read.deadline;
         let mut pauses_on_timeout = false;
-        let mut serial_reads = 0_u32;
+        let (mut serial_reads, mut is_unread) = (0_u32, true);
         loop {
+            if let Some(choice) = execution.open_choice().filter(|_| is_unread) {
+                Box::pin(
+                    self.reader
+                        .choose_index(request.origin(), plan.table(), choice),
+                )
+                .await;
+            }
+            is_unread = false;
             let mut commands = execution.next_reads();
             if commands.is_empty() {
                 break;
@@ -131,6 +133,13 @@ impl<W: World> Executor<W> {
                 arrived.push(held);
                 receipt = Receipt::sum(receipt, part);
             }
+            if serial_reads == 1
+                && let Some(now) = self.time_of_expiry(request, &read, time, &replies)
+            {
+                execution = self.bind_select(request, plan, (values, names), now)?;
+                (time, receipt, serial_reads, is_unread) = (now, None, 0, true);
+                continue;
+            }
             if execution.calls_functions() {
                 execution = Box::pin(self.feed_calling(execution, replies, deadline)).await?;
             } else if entry_count(&replies) > INLINE_ENTRIES_MAX {
@@ -191,6 +200,21 @@ impl<W: World> Executor<W> {
         Ok(response(rows, receipt, held))
     }
 
+    /// Returns the current time if a value in a snapshot of a transactional table has expired since `time`. A transaction
+    /// in that snapshot may have acted on the expiry, so the read must be repeated.
+    fn time_of_expiry(
+        &self,
+        request: &Request<'_>,
+        read: &ReadRequest,
+        time: NowInSeconds,
+        replies: &[DataReply],
+    ) -> Option<NowInSeconds> {
+        let now = self.context.clock.now_in_seconds();
+        let is_checked =
+            read.table.is_transactional() && request.options.now.is_none() && time.0 < now.0;
+        (is_checked && replies.iter().any(|reply| reply.expires_between(time, now))).then_some(now)
+    }
+
     /// Runs one read of a page, and reserves memory for its reply. `is_single` is whether no others run with it.
     async fn read_one(
         &self,
@@ -239,8 +263,8 @@ impl<W: World> Executor<W> {
         &self,
         request: &Request<'_>,
         plan: &SelectPlan,
-        values: &[BoundValue],
-        names: Option<&[String]>,
+        (values, names): (&[BoundValue], Option<&[String]>),
+        now: NowInSeconds,
     ) -> Result<Box<SelectExecution>, RequestError> {
         // A request without a page size gets the default one.
         let page_size = request
@@ -250,6 +274,7 @@ impl<W: World> Executor<W> {
         let paging_state = request.options.paging_state.as_deref();
         let mut execution =
             self.with_timed_context(request, timeout_setting(plan), values, names, |context| {
+                context.now = now;
                 plan.bind(&request.metadata, context, page_size, paging_state)
             })?;
         self.guard_select(request, plan, &mut execution)?;

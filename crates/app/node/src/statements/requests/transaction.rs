@@ -90,6 +90,8 @@ pub(super) async fn run_transaction<W: World>(
     let completed = match members.last() {
         Some(primary) if members.iter().any(|member| member.is_written) => {
             let client_id = executor.client_request_id(request, &primary.instance, &own)?;
+            let client_id =
+                client_id.or_else(|| executor.repetition_id(request, &primary.instance, &own));
             let commit = Commit {
                 attempt: None,
                 now: request.now,
@@ -155,8 +157,8 @@ pub(super) async fn run_transaction<W: World>(
         }
     });
     let (result, false_condition) =
-        built.map_err(|error| after_commit(error, completed.has_written, level))?;
-    let applied = Some(false_condition.is_none());
+        built.map_err(|error| after_commit(request, error, completed.has_written, level))?;
+    let is_applied = false_condition.is_none();
     if let Some(details) = receipt
         .as_mut()
         .and_then(|receipt| receipt.transaction.as_mut())
@@ -164,11 +166,11 @@ pub(super) async fn run_transaction<W: World>(
         details.false_condition = false_condition;
     }
     let mut held = Reservation::default();
-    let outcome = match result {
+    let outcome = match transaction.with_applied(result, is_applied) {
         Some(mut rows) => {
             warnings.append(&mut rows.warnings);
             held = reserve(request, &rows)
-                .map_err(|error| after_commit(error, completed.has_written, level))?;
+                .map_err(|error| after_commit(request, error, completed.has_written, level))?;
             Outcome::Rows(rows)
         }
         None => Outcome::Void,
@@ -176,9 +178,16 @@ pub(super) async fn run_transaction<W: World>(
     Ok(Response {
         warnings,
         receipt,
-        applied,
+        applied: Some(is_applied),
         held,
         ..outcome.into()
+    })
+}
+
+/// Returns whether the statements are a transaction with a SELECT.
+fn returns_rows(statements: &Statements) -> bool {
+    statements.iter().any(|(cached, _)| {
+        matches!(cached.prepared.plan.rows(), Some(RowPlan::Transaction(plan)) if plan.returns_rows())
     })
 }
 
@@ -213,12 +222,20 @@ fn reserve(request: &Request<'_>, result: &ResultSet) -> Result<Reservation, Req
 
 /// Returns the error for a result that cannot be built. Once the transaction has written, no error may deny that, or
 /// invite a retry.
-fn after_commit(error: RequestError, has_written: bool, level: ConsistencyLevel) -> RequestError {
-    if has_written {
-        applied_without_result(level)
-    } else {
-        error
+fn after_commit(
+    request: &Request<'_>,
+    error: RequestError,
+    has_written: bool,
+    level: ConsistencyLevel,
+) -> RequestError {
+    let lost = applied_without_result(level);
+    if !has_written || error == lost {
+        return error;
     }
+    request
+        .recorder
+        .explain(&format!("The result could not be built: {error}"));
+    lost
 }
 
 fn member(partition: &TransactionPartition, tombstones_max: u32) -> Member {
@@ -240,6 +257,11 @@ fn member(partition: &TransactionPartition, tombstones_max: u32) -> Member {
             probes: partition.probes.iter().map(encode).collect(),
             is_paged: false,
         },
+        deletions: partition
+            .deletions
+            .iter()
+            .map(ReadCommand::encode)
+            .collect(),
         is_written: partition.is_written,
     }
 }
@@ -278,6 +300,9 @@ async fn run<W: World>(
         time,
         members,
         client_id: commit.as_ref().and_then(|(.., client_id)| *client_id),
+        needs_rows: commit
+            .as_ref()
+            .is_some_and(|(_, statements, _)| returns_rows(statements)),
         commit: commit.map(|(commit, statements, _)| (commit, statements)),
         session: &request.session,
     };
@@ -337,6 +362,7 @@ pub(super) async fn read_snapshot<W: World>(
                 probes: Vec::new(),
                 is_paged: true,
             },
+            deletions: Vec::new(),
             is_written: false,
         });
     }

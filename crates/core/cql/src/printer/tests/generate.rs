@@ -789,6 +789,7 @@ fn transaction(named: bool) -> Generator<Transaction> {
         vec(computed_modification(named), 0..3),
     )
         .prop_map(|(lets, returning, conditions, statements)| Transaction {
+            returns_applied: statements.len() == 1,
             lets,
             returning,
             conditions,

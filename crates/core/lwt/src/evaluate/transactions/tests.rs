@@ -8,10 +8,13 @@ use crate::test_support::{
     step_reads, voters, write,
 };
 use crate::{Promises, RequestState};
-use quorate_data::Tombstone;
+use quorate_data::field::Trailing;
 use quorate_data::key::row_suffix;
+use quorate_data::paxos_state::Stamping;
 use quorate_data::paxos_state::{Accepted, Commit};
 use quorate_data::read::live_rows;
+use quorate_data::reconcile::newest_timestamp;
+use quorate_data::{Row, Tombstone};
 use quorate_types::{Monotonic, NowInSeconds};
 
 const BEFORE: u64 = 100;
@@ -22,6 +25,7 @@ const GATE: TransactionGate = TransactionGate {
     timestamp_max: u64::MAX,
     record_bytes_max: 1 << 20,
     now_micros: BEFORE,
+    has_own_timestamps: true,
 };
 
 /// Evaluates a round after a proposal with this state. Every commit writes this partition and another one.
@@ -60,7 +64,14 @@ fn round_at(
                 };
                 match request.kind.step() {
                     Some(Step::Commit(commit)) => {
-                        evaluation.on_commit_checked(&check, commit.attempt, Ok(vec![other, own]))
+                        let stamping = request.kind.stamping();
+                        let writes = TransactionWrites {
+                            mutations: vec![other, own],
+                            lock_ballots: stamping
+                                .map_or_else(Vec::new, |one| one.lock_ballots.clone()),
+                            result: stamping.map(|_| (commit.now, Vec::new())),
+                        };
+                        evaluation.on_commit_checked(&check, commit.attempt, Ok(writes))
                     }
                     _ => evaluation.on_checked(&check, Ok(Some(own))),
                 }
@@ -244,6 +255,90 @@ fn future_timestamp_does_not_spread_to_other_partitions() {
             .all(|one| matches!(one, Evaluated::Reply(RoundReply::Invalid(_))))
     );
     assert_eq!(change, None);
+}
+
+fn stamped_commit(attempt: u64, lock_ballot: u64) -> LeaderRequest {
+    let mut request = commit(attempt);
+    if let RequestKind::Step(step) = &mut request.kind {
+        step.stamping = Trailing(Some(Stamping {
+            deletions: Vec::new(),
+            lock_ballots: vec![lock_ballot],
+        }));
+    }
+    request
+}
+
+#[test]
+fn each_partition_keeps_its_own_future_timestamp() {
+    const FUTURE: u64 = 1 << 60;
+    let gate = TransactionGate {
+        timestamp_max: 2 * BEFORE,
+        ..GATE
+    };
+    for (primary, lock_ballot, expected) in [
+        (BEFORE, 70, BEFORE + 1),
+        (BEFORE, FUTURE, FUTURE + 2),
+        (FUTURE, 70, BEFORE),
+        (FUTURE, FUTURE / 2, FUTURE / 2 + 2),
+    ] {
+        let (_, change) = round_at(
+            primary,
+            gate,
+            (TransactionState::NEW, true),
+            &[stamped_commit(2, lock_ballot)],
+        );
+        let change = change.unwrap();
+        assert_eq!(change.rows, row(1, primary as i64 + 1));
+        let record = change.transactions.unwrap().records.remove(0);
+        let other = Mutation::decode(record.mutations[0].clone()).unwrap();
+        assert_eq!(
+            newest_timestamp(&other.entries[0].fragment),
+            Ok(expected as i64)
+        );
+        assert!(record.timestamp <= gate.timestamp_max);
+    }
+}
+
+#[test]
+fn abort_bound_that_followed_a_future_ballot_is_lowered_to_the_horizon() {
+    let gate = TransactionGate {
+        timestamp_max: 2 * BEFORE,
+        ..GATE
+    };
+    let abort_bound = RequestId {
+        micros: 1 << 60,
+        unique: Uuid::nil(),
+    };
+    let state = TransactionState {
+        abort_bound,
+        ..TransactionState::NEW
+    };
+    let requests = [
+        stamped_commit(2 * BEFORE - 1, 0),
+        stamped_commit(2 * BEFORE + 1, 0),
+    ];
+    let (results, _) = round_at(1 << 61, gate, (state, true), &requests);
+    assert_eq!(result(&results[0]), &StepResult::Aborted);
+    assert!(matches!(result(&results[1]), StepResult::Committed { .. }));
+}
+
+#[test]
+fn results_are_proposed_again_only_until_they_are_decided() {
+    let (_, change) = round(TransactionState::NEW, &[stamped_commit(2, 0)]);
+    let state = change.unwrap().transactions.unwrap();
+    for (is_decided, expected) in [(true, &[id(3)][..]), (false, &[id(2), id(3)])] {
+        let (_, change) = round_at(
+            BEFORE,
+            GATE,
+            (state.clone(), is_decided),
+            &[stamped_commit(3, 0)],
+        );
+        let results = change.unwrap().transactions.unwrap().results.0;
+        assert_eq!(
+            results.iter().map(|one| one.request).collect::<Vec<_>>(),
+            expected
+        );
+    }
 }
 
 #[test]

@@ -32,6 +32,8 @@ pub struct TransactionPartition {
     pub reads: Vec<ReadCommand>,
     /// The reads of the other rows that are written, so that the write can be made newer than their existing data.
     pub probes: Vec<ReadCommand>,
+    /// The ranges that are deleted, for the same purpose. They are not read.
+    pub deletions: Vec<ReadCommand>,
     /// Whether a statement writes to it if the conditions hold.
     pub is_written: bool,
 }
@@ -89,8 +91,7 @@ impl Collector {
         let is_within_limit = slices.len() <= read.rows as usize
             && (table.clustering().is_empty() || slices.iter().all(Slice::is_point));
         let rows = if is_within_limit { u32::MAX } else { read.rows };
-        let bounds = slices.iter().map(|one| one.start.0.len() + one.end.0.len());
-        let bytes = size_of::<ReadCommand>() + ENTRY_BYTES * slices.len() + bounds.sum::<usize>();
+        let bytes = command_bytes(slices);
         let mut indexes = Vec::with_capacity(read.keys.len());
         for key in &read.keys {
             budget.charge(bytes)?;
@@ -129,8 +130,19 @@ impl Collector {
             )
         };
         let needs_rows = plan.needs_rows();
+        let (ranges, now) = (plan.deleted_ranges(scope)?, self.now);
         for key in &keys {
             let collected = self.partition(&plan.table, key)?;
+            if !ranges.is_empty() {
+                scope.budget.charge(2 * command_bytes(&ranges))?;
+                collected.partition.deletions.push(command(
+                    &plan.table,
+                    key,
+                    &ranges,
+                    u32::MAX,
+                    now,
+                ));
+            }
             collected.partition.is_written = true;
             collected.needs_rows |= needs_rows;
             scope.budget.charge_each(statics.len(), VALUE_BYTES)?;
@@ -199,6 +211,7 @@ impl Collector {
                 key: key.clone(),
                 reads: Vec::new(),
                 probes: Vec::new(),
+                deletions: Vec::new(),
                 is_written: false,
             },
             rows: BTreeMap::new(),
@@ -295,6 +308,12 @@ fn writes_nothing(change: &Change, scope: &mut Scope<'_>) -> Result<bool, Reques
         // A collection begins with the number of its elements.
         Bound::Value(collection) => is_relative && collection.starts_with(&0_i32.to_be_bytes()),
     })
+}
+
+/// Returns the memory of a command with these slices.
+fn command_bytes(slices: &[Slice]) -> usize {
+    let bounds = slices.iter().map(|one| one.start.0.len() + one.end.0.len());
+    size_of::<ReadCommand>() + ENTRY_BYTES * slices.len() + bounds.sum::<usize>()
 }
 
 fn command(

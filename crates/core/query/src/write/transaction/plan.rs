@@ -1,7 +1,7 @@
 //! Compiles `BEGIN TRANSACTION … COMMIT TRANSACTION`.
 
 use super::condition::Condition;
-use crate::error::invalid;
+use crate::error::{invalid, refused};
 use crate::expr::{Expr, Typed};
 use crate::names::{Names, Referenced, check_name};
 use crate::read::SelectPlan;
@@ -9,8 +9,9 @@ use crate::spec::{ColumnSpec, Markers};
 use crate::typing::Compiler;
 use crate::write::batch::{compile_one, own_timestamp};
 use crate::write::change::Change;
+use crate::write::conditional::applied;
 use crate::write::{ModifyPlan, PartialPlan};
-use quorate_cluster::{Column, TableSchema};
+use quorate_cluster::{Column, Level, TableSchema};
 use quorate_cql::ast;
 use quorate_cql::ast::{Expression, Modification, Selection};
 use quorate_types::RequestError;
@@ -27,6 +28,8 @@ pub struct TransactionPlan {
     pub(crate) markers: Arc<[ColumnSpec]>,
     pub(super) lets: Vec<Let>,
     pub(super) returning: Option<Returning>,
+    /// The columns of the result, if the first is `[applied]`.
+    pub(super) columns_with_applied: Option<Arc<[ColumnSpec]>>,
     pub(super) conditions: Vec<Condition>,
     pub(super) statements: Vec<ModifyPlan>,
     /// The values of [`Expr::Reference`], by slot.
@@ -77,6 +80,7 @@ impl TransactionPlan {
             markers,
             lets,
             returning,
+            columns_with_applied: None,
             conditions,
             references: names.references.borrow().used(),
             computed_references,
@@ -86,6 +90,18 @@ impl TransactionPlan {
         let tables = tables.chain(plan.written_tables());
         let tables: BTreeMap<_, _> = tables.map(|table| (table.id, Arc::clone(table))).collect();
         plan.tables = tables.into_values().collect();
+        if written.returns_applied {
+            names
+                .metadata
+                .require_level(Level::KEPT_RESULTS, "RETURNING APPLIED")
+                .map_err(refused)?;
+            let table = plan.written_tables().next().ok_or_else(|| {
+                invalid("RETURNING APPLIED needs at least one INSERT, UPDATE or DELETE")
+            })?;
+            let selected = plan.result_columns();
+            let columns = std::iter::once(applied(table)).chain(selected.iter().cloned());
+            plan.columns_with_applied = Some(columns.collect());
+        }
         Ok(plan)
     }
 
@@ -141,6 +157,9 @@ impl TransactionPlan {
     }
 
     pub(crate) fn result_columns(&self) -> Arc<[ColumnSpec]> {
+        if let Some(columns) = &self.columns_with_applied {
+            return Arc::clone(columns);
+        }
         match &self.returning {
             None => Arc::default(),
             Some(Returning::Rows(select)) => Arc::clone(select.result_columns()),

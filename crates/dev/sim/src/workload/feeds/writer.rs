@@ -102,6 +102,7 @@ impl FeedWriter {
                 id,
                 is_repeated: attempt > 0,
                 may_repeat_silently: false,
+                is_first: true,
             });
             cluster
                 .executor()

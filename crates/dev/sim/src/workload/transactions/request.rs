@@ -187,6 +187,7 @@ impl TransactionClient {
                 id: client.new_idempotency_key(),
                 is_repeated: false,
                 may_repeat_silently: false,
+                is_first: true,
             });
         }
         let statements = request.statements.iter().map(|text| {

@@ -3,7 +3,7 @@
 use super::{Item, Rounds};
 use crate::World;
 use crate::services::lwt::request::QueuedRequest;
-use quorate_cluster::{Metadata, Setting};
+use quorate_cluster::{Level, Metadata, Setting};
 use quorate_data::ReadCommand;
 use quorate_data::paxos_state::{Commit, RequestKind, Step};
 use quorate_lwt::batch::ReadSet;
@@ -47,11 +47,18 @@ impl<W: World> Rounds<W> {
         deadline: &OnceLock<Deadline>,
     ) -> Result<Item<'r>, RequestError> {
         let (mut conditional, mut transaction) = (None, None);
+        let stamping = queued.request.kind.stamping();
+        let mut deletions = stamping
+            .map(|one| one.deletions.clone())
+            .unwrap_or_default();
         let reads = match &queued.request.kind {
             RequestKind::Settle => Vec::new(),
             RequestKind::Read(command) => read_set.add_serial_read(command.clone())?,
             RequestKind::Write { .. } => {
-                let (bound, reads) = self.bind_write(queued, deadline)?;
+                let (bound, reads, deleted) = self.bind_write(queued, deadline)?;
+                if metadata.level >= Level::OWN_TIMESTAMPS {
+                    deletions.extend(deleted.iter().map(ReadCommand::encode));
+                }
                 conditional = Some(bound);
                 read_set.add(reads)
             }
@@ -72,6 +79,7 @@ impl<W: World> Rounds<W> {
             conditional,
             transaction,
             reads,
+            deletions,
         })
     }
 
@@ -107,12 +115,12 @@ impl<W: World> Rounds<W> {
         Ok(Box::new(transaction))
     }
 
-    /// Binds the statements of a write, and returns the reads that they need.
+    /// Binds the statements of a write, and returns the reads that they need and the ranges that they delete.
     fn bind_write<'r>(
         &self,
         queued: &'r QueuedRequest,
         deadline: &OnceLock<Deadline>,
-    ) -> Result<(Conditional<'r>, Vec<ReadCommand>), RequestError> {
+    ) -> Result<(Conditional<'r>, Vec<ReadCommand>, Vec<ReadCommand>), RequestError> {
         let is_batch = matches!(
             queued.request.kind,
             RequestKind::Write { is_batch: true, .. }
@@ -122,7 +130,8 @@ impl<W: World> Rounds<W> {
             let conditional = Conditional::bind(&statements, is_batch, context)?;
             let conditional = conditional.of_partition(self.instance.key.clone());
             let reads = conditional.reads(context);
-            Ok((conditional, reads))
+            let deletions = conditional.deletions(context)?;
+            Ok((conditional, reads, deletions))
         })
     }
 

@@ -87,6 +87,7 @@ impl<W: World> Rounds<W> {
             conditional: None,
             transaction: None,
             reads: Vec::new(),
+            deletions: Vec::new(),
         }];
         self.step_done(&items);
         let commit = self.start_commit(

@@ -8,22 +8,19 @@ use crate::context::value_sizes::largest_value;
 use crate::replica::acceptor::unix_micros;
 use crate::replica::outboxes;
 use crate::services::lwt::decode_rows;
-use quorate_cluster::{Guardrail, Metadata};
+use quorate_cluster::{Guardrail, Level, Metadata};
 use quorate_data::change::TransactionTag;
-use quorate_data::paxos_state::{Answer, Commit, RequestKind, Step};
+use quorate_data::paxos_state::{Answer, Commit, RequestKind, Stamping, Step};
 use quorate_data::{DataReply, Mutation};
 use quorate_lwt::evaluate::{
     Change, ConditionCheck, Evaluated, Evaluation, EvaluationStep, READ_LIMIT, RoundReply,
-    Snapshot, TransactionGate,
+    Snapshot, TransactionGate, TransactionWrites,
 };
 use quorate_lwt::{RequestState, RoundError};
 use quorate_query::{Plan, RowPlan, Transaction};
-use quorate_transaction::limits::{READ_BYTES_MAX, check_written, record_bytes_max};
+use quorate_transaction::limits::{READ_BYTES_MAX, check_written, horizon, record_bytes_max};
 use quorate_types::{ConsistencyLevel, Deadline, RequestError};
 use std::sync::OnceLock;
-
-/// How far ahead of the leader's clock the timestamp of a transaction across partitions may be, in microseconds.
-const TIMESTAMP_AHEAD_MAX_MICROS: u64 = 60_000_000;
 
 /// The reply to each request of a round, and the change to propose, if a proposal is needed.
 type RoundResult = (Vec<RoundReply>, Option<Change>);
@@ -40,9 +37,10 @@ impl<W: World> Rounds<W> {
             is_transactional: table.is_transactional(),
             is_draining: transactions.drain_step(table.id).is_some(),
             fence: *fence,
-            timestamp_max: now_micros.saturating_add(TIMESTAMP_AHEAD_MAX_MICROS),
+            timestamp_max: horizon(now_micros),
             record_bytes_max: record_bytes_max(self.lwt.context.config.mutation_bytes_max),
             now_micros,
+            has_own_timestamps: round_context.metadata.level >= Level::OWN_TIMESTAMPS,
         }
     }
 
@@ -131,7 +129,7 @@ impl<W: World> Rounds<W> {
         Ok((replies, change))
     }
 
-    /// Returns the mutations of a transaction for all its partitions. There are none if its condition does not hold.
+    /// Returns the writes of a transaction to all its partitions. There are none if its condition does not hold.
     fn run_transaction(
         &self,
         metadata: &Metadata,
@@ -139,14 +137,18 @@ impl<W: World> Rounds<W> {
         (commit, transaction): (&Commit, &Transaction<'_>),
         check: &ConditionCheck,
         deadline: &OnceLock<Deadline>,
-    ) -> Result<Vec<Mutation>, RequestError> {
+    ) -> Result<TransactionWrites, RequestError> {
         let mut rows = decode_rows(&commit.locked_rows)?;
         rows.push(check.rows.clone());
         if rows.iter().flatten().map(DataReply::bytes).sum::<usize>() > READ_BYTES_MAX {
             return Err(RequestError::Invalid(READ_LIMIT.to_owned()));
         }
         let mutations = self.with_context(item.queued, deadline, check.timestamp, |context| {
-            transaction.evaluate(&rows, metadata, context)
+            let mutations = transaction.evaluate(&rows, metadata, context)?;
+            if mutations.is_some() {
+                transaction.check_result(&rows, metadata, context)?;
+            }
+            Ok::<_, RequestError>(mutations)
         })?;
         let mut mutations = mutations.unwrap_or_default();
         // A plain write to one partition may be as large as on any table.
@@ -182,7 +184,18 @@ impl<W: World> Rounds<W> {
         if is_transaction && !metadata.feeds.by_table.is_empty() {
             tag_changes(metadata, commit, &mut mutations);
         }
-        Ok(mutations)
+        let keeps_result = metadata.level >= Level::KEPT_RESULTS && !mutations.is_empty();
+        let result = keeps_result
+            .then(|| transaction.rows_for_result(&rows))
+            .flatten();
+        let stamping = item.queued.request.kind.stamping();
+        Ok(TransactionWrites {
+            lock_ballots: stamping.map_or_else(Vec::new, |stamping| {
+                lock_ballots(transaction, stamping, &mutations)
+            }),
+            result: result.map(|rows| (commit.now, rows)),
+            mutations,
+        })
     }
 
     /// Refuses a write while the outbox of its table is full on this node.
@@ -261,6 +274,21 @@ impl<W: World> Rounds<W> {
             Ok(Some(written))
         })
     }
+}
+
+/// Returns the ballot that has locked the partition of each mutation, or zero for the primary.
+fn lock_ballots(
+    transaction: &Transaction<'_>,
+    stamping: &Stamping,
+    mutations: &[Mutation],
+) -> Vec<u64> {
+    let ballot_of = |mutation: &Mutation| {
+        let mut locked = transaction.partitions().iter().zip(&stamping.lock_ballots);
+        let own =
+            locked.find(|(one, _)| (one.table.id, &one.key) == (mutation.table, &mutation.key));
+        own.map_or(0, |(_, ballot)| *ballot)
+    };
+    mutations.iter().map(ballot_of).collect()
 }
 
 /// Tells the consumers of change feeds which writes belong to one transaction.

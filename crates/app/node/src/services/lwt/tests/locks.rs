@@ -56,7 +56,7 @@ async fn send(cluster: &TestCluster, leader: u32, key: i32, unlocks: bool) -> An
         level: Quorum,
         datacenter: Bytes::from_static(b"dc1"),
         timeout_micros: 200_000,
-        kind: RequestKind::Step(Box::new(StepRequest { after: 0, step })),
+        kind: RequestKind::Step(Box::new(StepRequest::new(0, step))),
     };
     node.lwt().serve_as_leader(request).await
 }

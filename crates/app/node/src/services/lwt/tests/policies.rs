@@ -95,6 +95,7 @@ fn retry_is_not_acknowledged_while_the_write_quorum_lacks_the_write() {
                 id,
                 is_repeated,
                 may_repeat_silently: false,
+                is_first: true,
             };
             let done = cluster
                 .execute_named(replicas(cluster, 1)[0], INSERT, Quorum, Some(operation))

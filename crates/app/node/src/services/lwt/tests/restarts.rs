@@ -11,6 +11,7 @@ pub(super) fn new_key(cluster: &TestCluster) -> Operation {
         id: Uuid::new_v1(time, &[1; 6]),
         is_repeated: false,
         may_repeat_silently: true,
+        is_first: false,
     }
 }
 
