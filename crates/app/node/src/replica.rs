@@ -19,6 +19,7 @@ pub(crate) mod markers;
 mod open_batches;
 pub(crate) mod outboxes;
 mod participation;
+pub(crate) mod proposal_cutoff;
 pub(crate) mod queue_shares;
 mod snapshot_copies;
 pub(crate) mod storage_error;

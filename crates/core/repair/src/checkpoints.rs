@@ -6,6 +6,7 @@
 //! * **CJ4** A repair watermark rests on comparisons alone, never on delivery watermarks.
 
 use bytes::Buf;
+use quorate_cluster::Level;
 use quorate_engine::journal::Visit;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, Token, TokenRange, murmur3_h1};
 use std::collections::BTreeMap;
@@ -33,6 +34,19 @@ pub enum Evidence {
     Compared(NowInSeconds),
     /// The delivery watermarks of the replicas, under the placement of this epoch.
     Delivered(Epoch),
+    /// Like `Compared`, and each comparison has decided the open Paxos proposals (**PF3**).
+    Decided(NowInSeconds),
+}
+
+impl Evidence {
+    /// Returns the evidence of a full comparison that began at this time, in the form that a format level allows.
+    pub fn of_full_pass(level: Level, begun: NowInSeconds) -> Self {
+        if level >= Level::PAXOS_REPAIR {
+            Self::Decided(begun)
+        } else {
+            Self::Compared(begun)
+        }
+    }
 }
 
 /// A point up to which the replicas of a range have each other's writes (**CJ3**).
@@ -61,17 +75,24 @@ pub enum RepairGoal {
 
 impl RepairGoal {
     /// Returns the usable checkpoints of a range that has these replicas, newest first.
-    pub fn select(self, mut checkpoints: Vec<Checkpoint>, replicas: &[HostId]) -> Vec<Checkpoint> {
+    pub fn select(
+        self,
+        mut checkpoints: Vec<Checkpoint>,
+        replicas: &[HostId],
+        level: Level,
+    ) -> Vec<Checkpoint> {
         checkpoints.retain(|checkpoint| {
             let has_no_others = checkpoint.visits.len() == replicas.len();
             let fits = match (self, checkpoint.evidence) {
                 // CJ4
                 (Self::Full, _) | (Self::Routine(_), Evidence::Delivered(_)) => false,
-                (Self::Routine(now), Evidence::Compared(last)) => {
+                // An earlier release may have left an open proposal that the journals no longer list.
+                (Self::Routine(_), Evidence::Compared(_)) if level >= Level::PAXOS_REPAIR => false,
+                (Self::Routine(now), Evidence::Compared(last) | Evidence::Decided(last)) => {
                     has_no_others
                         && !is_full_pass_due(checkpoint.table, checkpoint.range, last, now)
                 }
-                (Self::Gap(_), Evidence::Compared(_)) => has_no_others,
+                (Self::Gap(_), Evidence::Compared(_) | Evidence::Decided(_)) => has_no_others,
                 (Self::Gap(layout), Evidence::Delivered(known)) => layout == known,
             };
             fits && replicas
@@ -101,6 +122,7 @@ impl Checkpoint {
             words.extend(match checkpoint.evidence {
                 Evidence::Compared(time) => [1, u64::from(time.0)],
                 Evidence::Delivered(layout) => [2, layout.0],
+                Evidence::Decided(time) => [3, u64::from(time.0)],
             });
             words.push(checkpoint.visits.len() as u64);
             for (host, visit) in &checkpoint.visits {
@@ -121,6 +143,7 @@ impl Checkpoint {
             let evidence = match word()? {
                 1 => Evidence::Compared(NowInSeconds(word()?.try_into().ok()?)),
                 2 => Evidence::Delivered(Epoch(word()?)),
+                3 => Evidence::Decided(NowInSeconds(word()?.try_into().ok()?)),
                 _ => return None,
             };
             let mut visits = BTreeMap::new();
@@ -166,7 +189,8 @@ impl Checkpoints {
     pub fn record(&mut self, new: Checkpoint) {
         let known = self.tables.entry(new.table).or_default();
         if !known.contains(&new) {
-            let kind = |checkpoint: &Checkpoint| std::mem::discriminant(&checkpoint.evidence);
+            let kind =
+                |checkpoint: &Checkpoint| matches!(checkpoint.evidence, Evidence::Delivered(_));
             known.retain(|old| kind(old) != kind(&new) || !new.range.contains(old.range.end()));
             known.push(new);
             self.has_changed = true;
@@ -208,16 +232,17 @@ mod tests {
 
     #[test]
     fn checkpoint_serves_only_its_own_replicas_and_purpose() {
-        let compared = checkpoint(Evidence::Compared(NowInSeconds(0)), 1);
+        let compared = checkpoint(Evidence::Decided(NowInSeconds(0)), 1);
         let delivered = checkpoint(Evidence::Delivered(Epoch(4)), 2);
         let mut stored = Checkpoints::default();
         stored.record(checkpoint(Evidence::Delivered(Epoch(4)), 0));
+        stored.record(checkpoint(Evidence::Compared(NowInSeconds(0)), 0));
         stored.record(compared.clone());
         stored.record(delivered.clone());
         let stored = Checkpoints::decode(&stored.encode_if_changed(|_| true).unwrap());
         assert_eq!(stored.covering(TABLE, range(5, 11)), []);
         let select = |goal: RepairGoal, hosts: &[HostId]| {
-            goal.select(stored.covering(TABLE, range(0, 5)), hosts)
+            goal.select(stored.covering(TABLE, range(0, 5)), hosts, Level::NEWEST)
         };
         let (all, routine) = ([1, 2, 3].map(host), RepairGoal::Routine(NowInSeconds(9)));
         assert_eq!(
@@ -236,6 +261,19 @@ mod tests {
             select(RepairGoal::Routine(NowInSeconds(FULL_PASS_SECS)), &all),
             []
         );
+    }
+
+    #[test]
+    fn checkpoint_that_may_hide_open_proposals_ends_with_the_upgrade() {
+        let evidence = Evidence::of_full_pass(Level::JOURNALS, NowInSeconds(0));
+        let stored = Checkpoint::encode_all([&checkpoint(evidence, 1)]);
+        let usable = |level| {
+            let checkpoints = Checkpoint::decode_all(&stored).unwrap();
+            RepairGoal::Routine(NowInSeconds(9))
+                .select(checkpoints, &[1, 2, 3].map(host), level)
+                .len()
+        };
+        assert_eq!([Level::JOURNALS, Level::PAXOS_REPAIR].map(usable), [1, 0]);
     }
 
     #[test]

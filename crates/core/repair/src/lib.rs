@@ -6,11 +6,11 @@
 //! 3. The session asks each replica for its state, which forms the [`Baseline`]. With a [`Checkpoint`], it reads
 //!    only the rows that were written since. Without change journals, the [`ComparisonHistory`] skips unwritten ranges.
 //! 4. It compares the replicas page by page. A [`PaxosPager`] sizes the pages of Paxos state, and a [`RowPager`]
-//!    those of rows. A [`Bisection`] narrows down corrupt blocks.
+//!    those of rows. A [`Bisection`] narrows down corrupt blocks. Each [`OpenProposal`] is decided first.
 //! 5. If all replicas took part, the [`Baseline`] yields a new watermark, which each stores in its
 //!    [`RepairWatermarks`].
 //! 6. Tombstones older than the watermark may then be purged, when the [`CollectionPlanner`] or the
-//!    [`SweepSchedule`] selects their span.
+//!    [`SweepSchedule`] selects their span. The [`ProposalCutoff`] keeps Paxos from writing older data again.
 
 mod baseline;
 mod bisection;
@@ -20,6 +20,8 @@ mod handover;
 mod history;
 mod pages;
 mod paxos_pages;
+mod proposal_cutoff;
+mod proposals;
 mod range_repair;
 mod round;
 pub mod stream_window;
@@ -39,6 +41,8 @@ pub use handover::{DirectoryHistory, PARTICIPATION_INTERVAL_SECS};
 pub use history::{COMPARISON_AGE_MAX, ComparisonHistory};
 pub use pages::{PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, RowPager, throttle_pause};
 pub use paxos_pages::{PaxosPage, PaxosPager};
+pub use proposal_cutoff::ProposalCutoff;
+pub use proposals::OpenProposal;
 pub use range_repair::{
     RangeRepair, RepairTotals, SessionPlan, first_part, merged_ranges, remainder, repaired_part,
 };

@@ -3,7 +3,7 @@
 //! These pages are the outer loop of a session: it reads a page of Paxos state, repairs the rows of the partitions
 //! that the page covers, and only then repairs their Paxos state (**CM1**).
 
-use crate::{PAGE_TIMEOUT, PageLimits};
+use crate::{OpenProposal, PAGE_TIMEOUT, PageLimits};
 use bytes::Bytes;
 use quorate_data::{DataReply, Entry, Mutation, Position};
 use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
@@ -110,6 +110,27 @@ impl PaxosPage {
             });
             each.fold(empty.clone(), Mutation::merge)
         })
+    }
+
+    /// Returns the proposals that are undecided in the merged state.
+    pub fn open_proposals(&self, table: TableId, epoch: Epoch) -> Vec<OpenProposal> {
+        self.merged(table, epoch)
+            .flat_map(|state| OpenProposal::all_in(&state))
+            .collect()
+    }
+
+    /// Returns whether the page is known to have reached a partition of its range.
+    pub(crate) fn has_read(&self, key: &Bytes) -> bool {
+        self.last.is_none() || self.states.contains_key(key)
+    }
+
+    /// Replaces the state of the partitions that a later page of the same replicas has too.
+    pub fn update(&mut self, later: Self) {
+        for (key, of_replicas) in later.states {
+            if let Some(known) = self.states.get_mut(&key) {
+                *known = of_replicas;
+            }
+        }
     }
 
     /// Returns the merged state of each partition for each replica whose state differs from it. `hosts` is in the

@@ -109,6 +109,11 @@ impl RangeRepair {
         self.totals.partitions += partitions;
     }
 
+    /// Records that an open Paxos proposal has kept the watermark from advancing.
+    pub const fn on_blocked(&mut self) {
+        self.totals.failed = 1;
+    }
+
     /// Records a failed session. Returns the pause before the next one, or `None` if the repair is abandoned.
     pub const fn on_failure(&mut self) -> Option<Duration> {
         self.failures += 1;

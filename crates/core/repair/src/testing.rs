@@ -1,8 +1,12 @@
 //! Values for tests.
 
 use crate::{ReplicaState, WatermarkReport};
+use bytes::Bytes;
+use quorate_data::key::row_suffix;
+use quorate_data::paxos_state::{LwtOutcome, Proposal, RequestId};
+use quorate_data::{Cell, CellState, ColumnId, Mutation, Row};
 use quorate_engine::WriteMark;
-use quorate_types::{HostId, TableId, Token, TokenRange};
+use quorate_types::{Ballot, Epoch, HostId, TableId, Token, TokenRange};
 use uuid::Uuid;
 
 pub(crate) const TABLE: TableId = TableId(Uuid::from_u128(7));
@@ -13,6 +17,41 @@ pub(crate) fn host(number: u128) -> HostId {
 
 pub(crate) fn range(start: i64, end: i64) -> TokenRange {
     TokenRange::new(start, Token::new(end)).unwrap()
+}
+
+/// Returns a proposal whose requests each write one cell of the same row. All times are in seconds.
+pub(crate) fn proposal(ballot_secs: u16, request_secs: &[u16]) -> Proposal {
+    let mut rows = Mutation::new(TABLE, Epoch::NONE, Bytes::from_static(b"key"));
+    let mut evaluated = Vec::new();
+    for &secs in request_secs {
+        let cell = Cell {
+            column: ColumnId(secs),
+            path: None,
+            timestamp: i64::from(secs) * 1_000_000,
+            state: CellState::Live(Bytes::from_static(b"value")),
+        };
+        let row = Row {
+            cells: vec![cell],
+            ..Row::default()
+        };
+        rows.insert(row_suffix(b"8"), &row);
+        let id = RequestId {
+            micros: u64::from(secs) * 1_000_000,
+            unique: Uuid::nil(),
+        };
+        evaluated.push((id, LwtOutcome::Applied));
+    }
+    Proposal {
+        ballot: Ballot {
+            micros: u64::from(ballot_secs) * 1_000_000,
+            proposer: host(1),
+        },
+        datacenter: None,
+        evaluated,
+        reproposed: Vec::new(),
+        rows,
+        transactions: None,
+    }
 }
 
 /// Returns the write position after `write` writes in the engine incarnation `incarnation`.

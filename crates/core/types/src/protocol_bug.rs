@@ -67,6 +67,10 @@ pub enum ProtocolBug {
     SkipIngestionSummary,
     /// The change journal omits a partition that was written.
     JournalDropsEntry,
+    /// A repair advances the watermark without deciding the open Paxos proposals.
+    RepairSkipsProposals,
+    /// Paxos rounds and their commits write data that is older than the repair watermark.
+    WriteBelowWatermark,
     /// A forwarder sends no copies, and the replicas that wait for them acknowledge the write.
     ForwarderLosesWrite,
     /// A transaction does not keep the locks of the partitions that it only reads.

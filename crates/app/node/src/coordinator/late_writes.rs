@@ -4,6 +4,7 @@ use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::hints::{accepts_late_writes, predates_legacy_truncation};
 use crate::coordinator::write_path::Writer;
+use crate::replica::proposal_cutoff::trim_decided;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorate_cluster::Access;
@@ -121,6 +122,8 @@ impl<W: World> Writer<W> {
             return Ok(());
         }
         let mutation = super::change_entries::adopt(&metadata, mutation);
+        // A commit is as recent as its round, but the rows that it re-proposes can be much older.
+        let mutation = trim_decided(&self.replica, mutation);
         let (reply_tx, reply_rx) = oneshot::channel();
         // A broken connection cancels this future, but the write stays in the queue.
         self.replica

@@ -327,7 +327,14 @@ impl<W: World> DataServices<W> {
             &batch_replayer,
         );
         let barriers = BarrierService::new(context, &base.metadata_service, &base.hint_store);
-        let repairer = RepairService::new(context, &base.replica, &views, &comparer, &barriers);
+        let repairer = RepairService::new(
+            context,
+            &base.replica,
+            &views,
+            &comparer,
+            &barriers,
+            Box::new(lwt.clone()),
+        );
         let tombstone_gc = TombstoneGc::new(context, &base.replica);
         let verifier = Verifier::new(context, history, &base.replica, &repairer);
         let movements = MovementService::new(

@@ -20,6 +20,7 @@ use super::LocalReplica;
 use crate::World;
 use crate::context::NodeContext;
 use crate::replica::admission::AdmittedPlan;
+use crate::replica::proposal_cutoff::trim_decided;
 use bytes::Bytes;
 pub(crate) use newest::newest_in;
 use promise_bound::PromiseBound;
@@ -468,6 +469,7 @@ impl Acceptor {
             paxos_state.accepted_ballot()
         };
         promised.propose(accepted, ballot)?;
+        let mutation = trim_decided(replica, mutation);
         let (applied_tx, applied_rx) = oneshot::channel();
         replica.apply_here_then(mutation, DiskAdmission::Everything, move |applied| {
             drop(partition); // RA3

@@ -24,6 +24,7 @@
 mod attempts;
 mod confirm;
 mod datacenters;
+mod decider;
 mod forward;
 mod leader;
 mod peer_requests;

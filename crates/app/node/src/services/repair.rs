@@ -25,9 +25,10 @@ use quorate_repair::{
     replicated_ranges,
 };
 use quorate_types::TokenRange;
+use session::proposals::{ProposalDecider, WatermarkGoal};
 use session::{RangeComparer, RepairSession, RepairTrigger};
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Schedules and runs anti-entropy repair.
@@ -37,6 +38,7 @@ pub struct RepairService<W: World> {
     views: Arc<ViewService<W>>,
     comparer: Arc<RangeComparer<W>>,
     barriers: Arc<BarrierService<W>>,
+    decider: Box<dyn ProposalDecider>,
 }
 
 impl<W: World> RepairService<W> {
@@ -46,6 +48,7 @@ impl<W: World> RepairService<W> {
         views: &Arc<ViewService<W>>,
         comparer: &Arc<RangeComparer<W>>,
         barriers: &Arc<BarrierService<W>>,
+        decider: Box<dyn ProposalDecider>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
@@ -53,6 +56,7 @@ impl<W: World> RepairService<W> {
             views: views.clone(),
             comparer: comparer.clone(),
             barriers: barriers.clone(),
+            decider,
         })
     }
 
@@ -188,6 +192,7 @@ impl<W: World> RepairService<W> {
         let (mut repair, mut pass) = (RangeRepair::new(range), None);
         let key = (table.id, range.end());
         self.replica.repair_state().failures().remove(&key);
+        let blocked_by = OnceLock::new();
         while let Some(left) = repair.left() {
             let metadata = self.context.current_metadata();
             let Some(table) = metadata.table_by_id(table.id) else {
@@ -199,9 +204,11 @@ impl<W: World> RepairService<W> {
             let plan = repair.plan_session(&set, self.context.liveness_for(table.id), |host| {
                 self.context.health.is_full(host)
             });
-            let gc_grace_secs = plan
-                .advances_watermark
-                .then(|| self.replica.grace_secs(table));
+            let watermark = plan.advances_watermark.then(|| WatermarkGoal {
+                grace_secs: self.replica.grace_secs(table),
+                decider: self.decider.as_ref(),
+                blocked_by: &blocked_by,
+            });
             let session = RepairSession {
                 read_only: plan.read_only,
                 comparer: &self.comparer,
@@ -221,14 +228,9 @@ impl<W: World> RepairService<W> {
             } else {
                 RepairGoal::Full
             };
-            let compared = Box::pin(session.repair_for(
-                goal,
-                &set,
-                &mut pass,
-                &mut left_of_part,
-                gc_grace_secs,
-            ))
-            .await;
+            let compared =
+                Box::pin(session.repair_for(goal, &set, &mut pass, &mut left_of_part, watermark))
+                    .await;
             self.close_gaps(table.id, repaired_part(part, left_of_part), marks)
                 .await;
             repair.advance(part, left_of_part);
@@ -247,6 +249,15 @@ impl<W: World> RepairService<W> {
                     }
                 }
             }
+        }
+        if let Some(reason) = blocked_by.into_inner() {
+            tracing::warn!(
+                table = table.full_name(),
+                error = reason,
+                "failed to decide an LWT during a repair; the range keeps its tombstones until a later repair succeeds"
+            );
+            repair.on_blocked();
+            self.replica.repair_state().failures().insert(key, reason);
         }
         repair.totals()
     }

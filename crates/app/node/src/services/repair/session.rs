@@ -15,6 +15,7 @@
 mod corruption;
 pub(crate) mod incremental;
 mod merged_page;
+pub(crate) mod proposals;
 mod watermarks;
 
 use crate::World;
@@ -26,6 +27,7 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use incremental::Shortcut;
+use proposals::WatermarkGoal;
 use quorate_data::read::merge_replies;
 use quorate_data::{DataReply, Entry, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_internode::{PeerReply, PeerRequest, RangeCommand};
@@ -79,21 +81,21 @@ struct LocalPage {
 
 impl<W: World> RepairSession<'_, W> {
     /// Repairs the range in `left`, and returns the number of partitions sent to replicas. After a failure,
-    /// `left` holds the part to retry. `gc_grace_secs` is given if the session includes all replicas and none
+    /// `left` holds the part to retry. `watermark` is given if the session includes all replicas and none
     /// is pending, in which case the watermark is advanced.
     pub(crate) async fn repair(
         &self,
         left: &mut Option<TokenRange>,
-        gc_grace_secs: Option<u32>,
+        watermark: Option<WatermarkGoal<'_>>,
     ) -> Result<u64, PeerFailure> {
-        self.repair_from(None, left, gc_grace_secs).await
+        self.repair_from(None, left, watermark).await
     }
 
     async fn repair_from(
         &self,
         shortcut: Option<&mut Shortcut>,
         left: &mut Option<TokenRange>,
-        gc_grace_secs: Option<u32>,
+        watermark: Option<WatermarkGoal<'_>>,
     ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
         let me = self.comparer.context.me();
@@ -116,9 +118,9 @@ impl<W: World> RepairSession<'_, W> {
             *left = None;
             Ok(0)
         } else if let Some(shortcut) = shortcut {
-            Box::pin(self.compare_changes(shortcut, left)).await
+            Box::pin(self.compare_changes(shortcut, left, watermark)).await
         } else {
-            self.compare(left).await
+            self.compare(left, watermark).await
         };
         if matches!(
             self.trigger,
@@ -130,12 +132,14 @@ impl<W: World> RepairSession<'_, W> {
             return Err(failure);
         }
         let done = repaired_part(range, *left);
-        if let Some((done, gc_grace_secs)) = done.zip(gc_grace_secs) {
+        if let Some((done, watermark)) = done.zip(watermark)
+            && !watermark.is_blocked()
+        {
             let advanced = self
                 .advance_watermark(
                     baseline,
                     done,
-                    gc_grace_secs,
+                    watermark.grace_secs,
                     !is_unchanged && !has_journals,
                 )
                 .await;
@@ -146,7 +150,11 @@ impl<W: World> RepairSession<'_, W> {
         compared
     }
 
-    async fn compare(&self, left: &mut Option<TokenRange>) -> Result<u64, PeerFailure> {
+    async fn compare(
+        &self,
+        left: &mut Option<TokenRange>,
+        watermark: Option<WatermarkGoal<'_>>,
+    ) -> Result<u64, PeerFailure> {
         let context = &self.comparer.context;
         left.take_if(|_| self.hosts.len() < 2);
         let mut repaired = 0;
@@ -156,7 +164,7 @@ impl<W: World> RepairSession<'_, W> {
             let (begun, read_at) = (context.now(), context.clock.expiry_time());
             // CM1
             let read = self.read_paxos_state(range, after.clone(), pager.partitions());
-            let page = match read.await {
+            let mut page = match read.await {
                 Ok(page) => page,
                 Err(failure) => {
                     // A smaller page would reach the same corrupt block.
@@ -167,6 +175,7 @@ impl<W: World> RepairSession<'_, W> {
                 }
             };
             pager.on_success(context.now().since(begun), self.page_limits());
+            Box::pin(self.close_proposals(&mut page, watermark, read_at)).await?;
             if let Some(part) = page.covered(range) {
                 // A replica that has no Paxos state covers the whole range with one page, so track the progress by rows.
                 let is_in_sync = page.repairs(self.table, self.epoch, &self.hosts).is_empty();

@@ -212,7 +212,13 @@ fn repair_skips_unchanged_ranges() {
             let baseline = session.exchange_watermarks(range).await.unwrap();
             let is_read = !session.is_unchanged(&baseline);
             let mut left = Some(range);
-            let repaired = session.repair(&mut left, Some(GRACE_SECS));
+            let blocked_by = OnceLock::new();
+            let watermark = WatermarkGoal {
+                grace_secs: GRACE_SECS,
+                decider: node.repairer().decider.as_ref(),
+                blocked_by: &blocked_by,
+            };
+            let repaired = session.repair(&mut left, Some(watermark));
             repaired.await.unwrap();
             is_read
         };

@@ -5,6 +5,7 @@ use super::{RoundContext, Rounds};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::acceptor::{Prepare, Refusal, decided_entries};
+use crate::replica::proposal_cutoff::trim_promises;
 use crate::services::lwt::request::QueuedRequest;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
@@ -97,7 +98,7 @@ impl<W: World> Rounds<W> {
                 phase.on_recall_event(event)?;
             }
         }
-        phase.finish()
+        Ok(trim_promises(&lwt.replica, &self.instance, phase.finish()?))
     }
 
     /// Gets the promise of this node's acceptor.

@@ -71,7 +71,7 @@ fn state_is_purged_after_a_repair_and_is_not_copied_back() {
 }
 
 #[test]
-fn undecided_proposal_is_kept() {
+fn undecided_proposal_is_kept_until_a_repair_decides_it() {
     with_table(3, async |cluster| {
         let (replicas, text) = (
             replicas(cluster, 1),
@@ -79,9 +79,10 @@ fn undecided_proposal_is_kept() {
         );
         accepted_by_one(cluster, text, replicas[0], &replicas[1..]).await;
         cluster.sleep(TWO_DAYS).await;
+        assert_eq!(sweep(cluster, replicas[0]).await, 1);
         repair(cluster).await;
         for number in replicas {
-            assert_eq!(sweep(cluster, number).await, 1);
+            assert_eq!(sweep(cluster, number).await, 2);
         }
         assert_eq!(result_of(cluster, 1, text).await, "false 1 1");
     });

@@ -1,6 +1,7 @@
 //! The steps of a session that use the replicas' change journals to compare only the rows that were written.
 
 use super::RepairSession;
+use super::proposals::WatermarkGoal;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use futures_util::future::try_join_all;
@@ -45,13 +46,13 @@ impl<W: World> RepairSession<'_, W> {
         set: &ReplicaSet,
         pass: &mut Option<Pass>,
         left: &mut Option<TokenRange>,
-        gc_grace_secs: Option<u32>,
+        watermark: Option<WatermarkGoal<'_>>,
     ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
         let begun = self.comparer.context.clock.now_in_seconds();
         let Some(before) = self.try_cursors().await? else {
             *pass = None;
-            return self.repair_from(None, left, gc_grace_secs).await;
+            return self.repair_from(None, left, watermark).await;
         };
         let replies = self
             .ask_journals(JournalQuery::Checkpoints(self.table, range))
@@ -71,17 +72,17 @@ impl<W: World> RepairSession<'_, W> {
             before,
             used: None,
         });
+        let level = self.comparer.context.peek().level;
         let mut shortcut = Shortcut {
-            checkpoints: goal.select(known, &replicas),
+            checkpoints: goal.select(known, &replicas, level),
             used: current.used,
         };
-        let outcome = self
-            .repair_from(Some(&mut shortcut), left, gc_grace_secs)
-            .await;
-        *pass = gc_grace_secs.and(Some(Pass {
+        let outcome = self.repair_from(Some(&mut shortcut), left, watermark).await;
+        let is_complete = watermark.is_some_and(|watermark| !watermark.is_blocked());
+        *pass = is_complete.then_some(Pass {
             used: shortcut.used,
             ..current
-        }));
+        });
         let repaired = outcome?;
         // A part of a range must not replace the checkpoint of the whole.
         let ring = self.comparer.context.current_metadata().ranges();
@@ -92,7 +93,9 @@ impl<W: World> RepairSession<'_, W> {
             let checkpoint = Checkpoint {
                 table: self.table,
                 range: pass.range,
-                evidence: pass.used.unwrap_or(Evidence::Compared(pass.begun)),
+                evidence: pass
+                    .used
+                    .unwrap_or_else(|| Evidence::of_full_pass(level, pass.begun)),
                 visits,
             };
             // A replica that misses the message keeps its older checkpoint.
@@ -187,6 +190,7 @@ impl<W: World> RepairSession<'_, W> {
         &self,
         shortcut: &mut Shortcut,
         left: &mut Option<TokenRange>,
+        watermark: Option<WatermarkGoal<'_>>,
     ) -> Result<u64, PeerFailure> {
         left.take_if(|_| self.hosts.len() < 2);
         let mut repaired = 0;
@@ -195,14 +199,18 @@ impl<W: World> RepairSession<'_, W> {
                 && let Some(page) = self.changes(range, &checkpoint.visits).await
             {
                 shortcut.used = Some(checkpoint.evidence);
-                repaired += self.repair_changes(&page).await?;
+                repaired += self.repair_changes(&page, watermark).await?;
                 *left = TokenRange::new(page.range.end().value(), range.end());
             }
         }
-        Ok(repaired + self.compare(left).await?)
+        Ok(repaired + self.compare(left, watermark).await?)
     }
 
-    async fn repair_changes(&self, page: &ChangePage) -> Result<u64, PeerFailure> {
+    async fn repair_changes(
+        &self,
+        page: &ChangePage,
+        watermark: Option<WatermarkGoal<'_>>,
+    ) -> Result<u64, PeerFailure> {
         if page.partitions.is_empty() {
             return Ok(0);
         }
@@ -216,20 +224,28 @@ impl<W: World> RepairSession<'_, W> {
         for group in tokens.chunks(PAXOS_READS_AT_ONCE) {
             let calls: Vec<_> = group
                 .iter()
-                .map(|token| self.repair_paxos_state_at(*token))
+                .map(|token| self.repair_paxos_state_at(*token, watermark))
                 .collect();
             repaired += try_join_all(calls).await?.into_iter().sum::<u64>();
         }
         Ok(repaired)
     }
 
-    async fn repair_paxos_state_at(&self, token: Token) -> Result<u64, PeerFailure> {
+    async fn repair_paxos_state_at(
+        &self,
+        token: Token,
+        watermark: Option<WatermarkGoal<'_>>,
+    ) -> Result<u64, PeerFailure> {
         let range = TokenRange::only(token);
         let page = self.read_paxos_state(range, None, u32::MAX).await?;
-        if page.last().is_none() && page.repairs(self.table, self.epoch, &self.hosts).is_empty() {
+        // Equal replicas can all hold the same open proposal.
+        if page.last().is_none()
+            && page.repairs(self.table, self.epoch, &self.hosts).is_empty()
+            && (watermark.is_none() || page.open_proposals(self.table, self.epoch).is_empty())
+        {
             return Ok(0);
         }
         // CM1: the state may refer to rows that were written after the journals were read.
-        self.compare(&mut Some(range)).await
+        self.compare(&mut Some(range), watermark).await
     }
 }
