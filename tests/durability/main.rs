@@ -13,3 +13,4 @@ mod keyed_counters;
 mod kill;
 mod stalled_disk;
 mod truncate;
+mod undecided_lwts;

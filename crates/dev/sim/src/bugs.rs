@@ -58,6 +58,10 @@ pub enum InjectedBug {
     TakeLateRepairs,
     /// Hints of any age are accepted.
     TakeLateHints,
+    /// A repair advances the watermark without deciding the open Paxos proposals.
+    RepairSkipsProposals,
+    /// Paxos rounds and their commits write data that is older than the repair watermark.
+    WriteBelowWatermark,
     /// Only rows that satisfy all predicates count as candidates.
     #[value(alias = "two-tests-select")]
     FilterBeforeMerge,
@@ -233,6 +237,8 @@ impl InjectedBug {
         match self {
             Self::KeepForkedMovement => Some(ProtocolBug::KeepForkedMovement),
             Self::FlushArchiveOnce => Some(ProtocolBug::FlushArchiveOnce),
+            Self::RepairSkipsProposals => Some(ProtocolBug::RepairSkipsProposals),
+            Self::WriteBelowWatermark => Some(ProtocolBug::WriteBelowWatermark),
             _ if self.concerns_feeds() => self.in_feeds(),
             _ if self.concerns_transactions() => self.in_transactions(),
             _ => self.in_receipts(),

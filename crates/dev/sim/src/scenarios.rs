@@ -13,6 +13,7 @@ mod outages;
 mod restores;
 mod time_faults;
 mod transactions;
+mod undecided;
 
 use crate::bugs::InjectedBug;
 use crate::cluster::Cluster;
@@ -65,6 +66,10 @@ pub enum Scenario {
     RepairOutlastsDeletion,
     /// A hint arrives after the row is deleted and its tombstone is purged.
     HintOutlastsDeletion,
+    /// LWTs stay undecided, and only incremental repairs precede the purging of tombstones for their rows.
+    LwtOutlastsDeletion,
+    /// A repair decides old LWTs, and their commits arrive after the tombstones for their rows are purged.
+    CommitOutlastsDeletion,
     /// A node restarts while it has hints.
     HintOutlastsRestart,
     /// A query has predicates on two cells, and no replica has both.
@@ -289,6 +294,8 @@ impl Scenario {
             InjectedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
             InjectedBug::DropHints => Self::HintOutlastsRestart,
             InjectedBug::TakeLateHints => Self::HintOutlastsDeletion,
+            InjectedBug::RepairSkipsProposals => Self::LwtOutlastsDeletion,
+            InjectedBug::WriteBelowWatermark => Self::CommitOutlastsDeletion,
             InjectedBug::FilterBeforeMerge => Self::CellsLieApart,
             InjectedBug::IgnoreLostWrites => Self::QuorumOutlastsLog,
             InjectedBug::KeepOutdatedRows => Self::CopyOutlastsDeletion,
@@ -394,7 +401,8 @@ impl Scenario {
             num_tokens: 4,
             request_timeout: REQUEST_TIMEOUT,
             sweep_interval: MOMENT,
-            repair_interval: (self == Self::RepairIsIncremental).then_some(GRACE),
+            repair_interval: matches!(self, Self::RepairIsIncremental | Self::LwtOutlastsDeletion)
+                .then_some(GRACE),
             gc_grace: GRACE,
             hint_window: if has_hints { GRACE } else { Duration::ZERO },
             disk: crate::disk_profile::DiskProfile::HEALTHY,
@@ -435,6 +443,8 @@ impl Scenario {
             Self::RepairOutlastsDeletion => runner.repair_outlasts_deletion().await,
             Self::HintOutlastsRestart => runner.hint_outlasts_restart().await,
             Self::HintOutlastsDeletion => runner.hint_outlasts_deletion().await,
+            Self::LwtOutlastsDeletion => runner.lwt_outlasts_deletion().await,
+            Self::CommitOutlastsDeletion => runner.commit_outlasts_deletion().await,
             Self::CellsLieApart => runner.cells_lie_apart().await,
             Self::QuorumOutlastsLog => runner.quorum_outlasts_log().await,
             Self::CopyOutlastsDeletion => runner.copy_outlasts_deletion().await,

@@ -9,6 +9,7 @@ mod purging;
 mod refusals;
 mod restarts;
 mod snapshots;
+mod undecided;
 
 use crate::NodeConfig;
 use crate::testing::{Faults, TestCluster, host, with_config, with_datacenters, with_nodes};
