@@ -149,6 +149,7 @@ async fn consistency(client: &Client) -> anyhow::Result<()> {
     let message = match claim.execute().await {
         Ok(response) if response.applied() => format!("registered: {:?}", response.receipt()),
         Ok(_) => "the name is taken".to_owned(),
+        Err(failure) if failure.outcome() == Outcome::Applied => format!("registered: {failure}"),
         Err(failure) if failure.outcome() == Outcome::Failed => format!("failed: {failure}"),
         Err(failure) => format!("possibly registered: {failure}"),
     };
