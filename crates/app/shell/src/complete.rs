@@ -475,6 +475,8 @@ mod tests {
                 "APPLY DELETE INSERT UPDATE",
             ),
             ("BEGIN T|", "TRANSACTION"),
+            ("BEGIN TRANSACTION RET|", "RETURNING"),
+            ("BEGIN TRANSACTION RETURNING |", "APPLIED"),
             ("BEGIN TRANSACTION\n L|", "LET"),
             ("BEGIN TRANSACTION LET a = (SELECT * FROM c|", "carts"),
             (

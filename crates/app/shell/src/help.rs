@@ -270,7 +270,7 @@ const TOPICS: [(&str, &str); 57] = [
     ),
     (
         "TRANSACTION",
-        "BEGIN TRANSACTION\n  \
+        "BEGIN TRANSACTION [RETURNING APPLIED]\n  \
          [LET name = (SELECT … FROM table WHERE primary key); …]\n  \
          [SELECT … FROM table WHERE partition key; | SELECT name.column, …;]\n  \
          [IF condition [AND …] THEN] [INSERT …; | UPDATE …; | DELETE …;] … [END IF]\n\
@@ -279,7 +279,8 @@ const TOPICS: [(&str, &str); 57] = [
          transactional_mode = 'full' or 'mixed_reads'. LET names one row. A condition compares\n\
          name.column with a value, or tests it with IS [NOT] NULL. Reads see the state before the\n\
          writes. The whole text is one statement, which the shell sends after COMMIT TRANSACTION.\n\
-         The shell then prints whether the condition held; RECEIPT ON names the one that did not.",
+         The shell then prints whether the condition held; RECEIPT ON names the one that did not.\n\
+         For drivers, RETURNING APPLIED puts the column [applied] first in the result.",
     ),
     ("TRUNCATE", "TRUNCATE [TABLE] name;"),
     (
