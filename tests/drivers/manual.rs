@@ -1,6 +1,7 @@
 //! The commands and code samples of the README, the tutorial and the driver pages work as printed.
 
 mod grpc;
+mod retries;
 mod rust_guide;
 mod samples;
 mod testing;
