@@ -9,6 +9,7 @@ mod datacenters;
 mod large_schema;
 mod model;
 mod point_in_time;
+mod purged_tombstones;
 mod repository;
 mod restored_schema;
 mod s3;

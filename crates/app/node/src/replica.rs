@@ -78,6 +78,8 @@ pub(crate) struct LocalReplica<W: World> {
     pub(crate) queue_shares: queue_shares::QueueShares,
     /// Whether a schema change is missing from the commit log, so that the archive has a gap.
     lacks_catalog: AtomicBool,
+    /// Whether a backup holds the tombstones. This is set before its start is logged, and so before the metadata shows it.
+    pub(crate) holds_tombstones: AtomicBool,
     /// Counts the requests from which `load.rs` takes its sample.
     client_requests: AtomicU32,
     suspect_checks: RateLimit<{ superseded::CHECKS_PER_SECOND }>,
@@ -103,6 +105,7 @@ impl<W: World> LocalReplica<W> {
             diversion: diversion::Diversion::default(),
             queue_shares: queue_shares::QueueShares::default(),
             lacks_catalog: AtomicBool::new(false),
+            holds_tombstones: AtomicBool::new(false),
             client_requests: AtomicU32::new(0),
             suspect_checks: RateLimit::default(),
         })

@@ -188,8 +188,12 @@ impl<W: World> PeerHandler<W> {
         if let Some(table) = quorate_system::table_by_id(command.table) {
             return self.read_local_system_table(table, command);
         }
+        // OV1: a backup, whose scans keep all tombstones, must wait until this node has logged its start.
+        let may_be_backup =
+            command.purge_before_secs == 0 && matches!(command.target, ReadTarget::Range(_));
+        let table = (!may_be_backup).then_some((command.table, Access::Read));
         self.metadata_service
-            .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
+            .wait_for_plan_epoch(from, command.epoch, table)
             .await?;
         let reply = if is_long(&command) {
             let read = || {

@@ -10,6 +10,9 @@ use std::sync::atomic::Ordering;
 impl<W: World> LocalReplica<W> {
     /// Logs the catalog of metadata that is about to be published. A failure must not delay that.
     pub(super) async fn log_changed_catalog(&self, metadata: &Metadata) {
+        // OV2: a write that follows the start of a backup in the log must not lose its tombstone.
+        self.holds_tombstones
+            .store(metadata.backups.holds_tombstones(), Ordering::SeqCst);
         if metadata.needs_archive_catalog(&self.context.current_metadata())
             && let Err(error) = self
                 .context

@@ -10,6 +10,7 @@ use quorate_cluster::{TableSchema, is_system_keyspace};
 use quorate_engine::{Engine, EngineError, PurgePolicy, SweepReport};
 use quorate_types::TokenRange;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The result of a manual compaction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -57,8 +58,11 @@ impl<W: World> TombstoneGc<W> {
             .collect()
     }
 
+    /// **OV2**
     fn is_paused_by_backup(&self, table: &TableSchema) -> bool {
-        !is_system_keyspace(&table.keyspace) && self.context.peek().backups.holds_tombstones()
+        !is_system_keyspace(&table.keyspace)
+            && (self.replica.holds_tombstones.load(Ordering::SeqCst)
+                || self.context.peek().backups.holds_tombstones())
     }
 
     fn policy(
@@ -79,7 +83,7 @@ impl<W: World> TombstoneGc<W> {
                 .min(purge_before_secs),
             is_still_valid: Arc::new(move || {
                 let metadata = service.context.peek();
-                (is_system_keyspace(&of.keyspace) || !metadata.backups.holds_tombstones())
+                !service.is_paused_by_backup(&of)
                     && service.replica.purge_before(&metadata, &of, range) >= purge_before_secs
             }),
         }

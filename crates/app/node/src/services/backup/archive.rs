@@ -13,7 +13,7 @@ use crate::context::NodeContext;
 use bytes::Bytes;
 use futures_util::future::select;
 use quorate_backup::{LogBuilder, LogName, LogPoint, REPLAY_MARGIN_SECS};
-use quorate_cluster::{Archive, Metadata, TimelineId, batches_table_id, markers_table_id};
+use quorate_cluster::{Archive, Level, Metadata, TimelineId, batches_table_id, markers_table_id};
 use quorate_data::Mutation;
 use quorate_engine::{Engine, LogRecord};
 use quorate_repository::{Repository, RepositoryAccess};
@@ -22,6 +22,7 @@ use quorate_types::{Epoch, Monotonic, TableId};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// An object is uploaded when it spans this much time or this much of the log.
@@ -211,6 +212,7 @@ impl<W: World> Archiver<'_, W> {
         let (context, state) = (&self.service.context, &self.service.archive);
         let (mut object, mut bytes, mut read_at) = (LogBuilder::new(context.me(), from), 0, None);
         let service = self.service;
+        let mut last_catalog = Epoch::NONE;
         let is_due = |object: &LogBuilder, secs: u32| {
             let is_on_old_timeline = service.is_on_old_timeline();
             let (from, state) = (object.name().from.secs, lock(state));
@@ -240,16 +242,27 @@ impl<W: World> Archiver<'_, W> {
                     continue;
                 }
             };
+            // In this order, either the flag or the metadata shows every backup whose start is in the page.
+            let replica = service.comparer.replica();
+            let is_backing_up = replica.holds_tombstones.load(Ordering::SeqCst);
             let metadata = context.current_metadata();
             for (record, after) in page.records {
                 let ends_second =
                     matches!(record, LogRecord::Clock(secs) if secs > object.name().to.secs);
-                if bytes >= OBJECT_BYTES || ends_second && object.has_catalog() {
+                // The names of the objects then tell a replay which writes precede the backup, even within a second.
+                let may_start_backup = matches!(record, LogRecord::Catalog(_))
+                    && metadata.level >= Level::BACKUP_STARTS
+                    && (is_backing_up || has_job_after(&metadata, last_catalog));
+                if bytes >= OBJECT_BYTES
+                    || ends_second && object.has_catalog()
+                    || may_start_backup && bytes > 0
+                {
                     self.upload(&mut object).await?;
                     bytes = 0;
                 }
                 bytes += self.add(&metadata, &mut object, record)?;
                 object.advance(after);
+                last_catalog = last_catalog.max(object.name().catalog);
             }
             if page.is_last {
                 read_at = progress;
@@ -396,6 +409,13 @@ impl<W: World> Archiver<'_, W> {
         }
         context.world.sleep(RETRY_PAUSE).await;
     }
+}
+
+/// Returns whether a running or finished job started after an epoch.
+fn has_job_after(metadata: &Metadata, epoch: Epoch) -> bool {
+    let backups = &metadata.backups;
+    let mut jobs = backups.jobs.keys().chain(backups.history.keys());
+    jobs.any(|job| *job > epoch)
 }
 
 /// Returns whether a mutation fills a staging table. No replay can use it, because a restored table needs a new backup.

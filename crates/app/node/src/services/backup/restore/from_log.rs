@@ -1,6 +1,6 @@
 //! Replays the archived commit logs of all nodes into this node's ranges of the staging tables. Merging is commutative
 //! and idempotent, so neither the order nor the copies from other replicas matter. [`TransactionCut`] chooses the
-//! writes to transactional tables.
+//! writes to transactional tables, and [`Overlap`] excludes those that precede the backup.
 
 use super::Step;
 use super::from_backup::Source;
@@ -10,7 +10,7 @@ use crate::services::backup::archive_reader::read_catalog;
 use crate::services::backup::point_in_time::catalog_of;
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate_backup::{LogIndex, LogName, Manifest, TransactionCut, shift_expiry};
+use quorate_backup::{LogIndex, LogName, Manifest, Overlap, TransactionCut, shift_expiry};
 use quorate_cluster::{Level, LogReplay};
 use quorate_data::Mutation;
 use quorate_types::{ClusterId, Epoch, NowInSeconds, TableId, Token, TokenRange};
@@ -71,7 +71,8 @@ impl<W: World> Step<'_, W> {
         replay: &LogReplay,
         chunks: usize,
     ) -> Result<(), BackupError> {
-        let (worker, cluster) = (self.worker, catalog_of(manifest)?.cluster_id);
+        let catalog = catalog_of(manifest)?;
+        let (worker, cluster) = (self.worker, catalog.cluster_id);
         let replica = worker.service.comparer.replica();
         let started_secs = manifest.header.started_secs;
         let listing = source.repository.list_log(cluster).await?;
@@ -85,6 +86,8 @@ impl<W: World> Step<'_, W> {
         worker
             .progress
             .begin(done as u64, replay.objects, worker.context().now());
+        let overlap = Overlap::new(manifest, &catalog, replay, &names);
+        drop(catalog);
         let mut cut = self.cut(source, manifest, cluster, &names, replay).await?;
         // The cut remembers proposals from one object to the next, so it must see the finished objects again.
         let first = if cut.is_some() { 0 } else { done };
@@ -107,7 +110,9 @@ impl<W: World> Step<'_, W> {
             for group in contents.mutations.chunks(MUTATIONS_AT_ONCE) {
                 let mut selected = Vec::new();
                 for (secs, bytes) in group.iter().filter(|(secs, _)| *secs < replay.until_secs) {
-                    selected.extend(select(&targets, cut.as_mut(), *secs, bytes)?);
+                    let mut writes = select(&targets, cut.as_mut(), *secs, bytes)?;
+                    writes.retain(|write| !overlap.skips(&name, *secs, write));
+                    selected.extend(writes);
                 }
                 if repeated > 0 {
                     continue;

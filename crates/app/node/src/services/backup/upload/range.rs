@@ -278,6 +278,11 @@ impl<'j, W: World> RangeUpload<'j, W> {
         let mut command = session.command(target.clone());
         // This leaves out the hidden rows that hold the idempotency keys of counter updates.
         (command.slices, command.after) = (vec![Slice::everything()], after);
+        // OV2: a tombstone that may be purged still covers the late writes that a replay applies.
+        let metadata = self.worker.context().current_metadata();
+        if metadata.backups.archive_in(self.task.repository).is_some() {
+            command.purge_before_secs = 0;
+        }
         match Box::pin(session.read_merged(&command)).await {
             Err(failure) if failure.is_corruption() && replicas == 1 => {
                 Err(BackupError::Replica(failure.message))
