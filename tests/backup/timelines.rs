@@ -6,8 +6,23 @@ use crate::point_in_time::next_second;
 use crate::repository::TestRepository;
 use crate::shop::{self, admin, admin_fails, admin_field, cql};
 use anyhow::ensure;
-use quorate_tests::{Cluster, copy_directory, paths_below, until, with_cluster};
+use quorate_tests::{
+    Cluster, copy_directory, paths_below, preloading_program, until, with_cluster,
+};
 use std::fs;
+
+const DAY_SECS: i64 = 24 * 60 * 60;
+
+/// A preloaded library that gives every block device the device-mapper UUID in the file `TRIGGER`.
+const VOLUME_UUID: &str = r#"
+#include <fcntl.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int open64(const char *path, int flags, int mode) {
+    return syscall(SYS_openat, AT_FDCWD, strstr(path, "/dm/uuid") ? TRIGGER : path, flags, mode);
+}
+"#;
 
 /// Restarts the first nodes, and exchanges each disk with a spare one. The first call makes the spares as copies.
 pub(crate) async fn switch_disks(cluster: &mut Cluster, nodes: u8) -> anyhow::Result<()> {
@@ -149,13 +164,14 @@ fn the_pruning_of_a_copy_spares_an_original_that_has_written_nothing_since() -> 
     })
 }
 
-/// Makes the prune marks in a repository older than their grace period.
-fn age_prune_marks(repository: &TestRepository) -> anyhow::Result<()> {
+/// Dates the prune marks in a repository some days back.
+fn age_prune_marks(repository: &TestRepository, days: i64) -> anyhow::Result<()> {
+    let secs = jiff::Timestamp::now().as_second() - days * DAY_SECS;
     for path in paths_below(&repository.path("objects/manifests")) {
         if path.extension().is_some()
             && let Some((undated, _)) = path.to_string_lossy().rsplit_once('-')
         {
-            fs::rename(&path, format!("{undated}-0"))?;
+            fs::rename(&path, format!("{undated}-{secs}"))?;
         }
     }
     Ok(())
@@ -182,7 +198,7 @@ fn a_clone_keeps_the_backups_of_a_stopped_original_until_its_timeline_is_dropped
         let prune_for_good = async |options: &str| {
             let command = format!("backup prune main --keep 1{options}");
             admin(cluster, &command).await?;
-            age_prune_marks(&repository)?;
+            age_prune_marks(&repository, 2)?;
             let summary = admin_field(cluster, "backup prune main --keep 1", "/message").await?;
             let manifests = fs::read_dir(repository.path("objects/manifests"))?.count();
             anyhow::Ok((manifests, summary))
@@ -282,19 +298,89 @@ fn an_inherited_backup_takes_no_parts_from_the_original() -> anyhow::Result<()> 
 }
 
 #[test]
-fn a_backup_from_before_a_restart_is_deleted_a_day_after_it_was_pruned() -> anyhow::Result<()> {
+fn the_last_backup_before_a_restart_stays_for_weeks_and_the_others_for_a_day() -> anyhow::Result<()>
+{
     let repository = TestRepository::new()?;
     with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
         create(cluster).await?;
-        admin(cluster, "backup run main").await?;
+        for _ in 0..3 {
+            admin(cluster, "backup run main").await?;
+        }
+        // After a restart in the second in which a backup ended, the one before it would be kept too.
+        next_second().await?;
         switch_disks(cluster, 1).await?;
         admin(cluster, "backup run main").await?;
         admin(cluster, "backup prune main --keep 1").await?;
         let manifests = repository.path("objects/manifests");
-        assert_eq!(fs::read_dir(&manifests)?.count(), 3);
-        age_prune_marks(&repository)?;
+        assert_eq!(fs::read_dir(&manifests)?.count(), 7);
+        for (days, expected) in [(2, 3), (27, 3), (29, 1)] {
+            age_prune_marks(&repository, days)?;
+            admin(cluster, "backup prune main --keep 1").await?;
+            assert_eq!(fs::read_dir(&manifests)?.count(), expected, "{days} days");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn an_undetected_clone_leaves_its_stopped_original_a_backup() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        create(cluster).await?;
+        insert(cluster, 1).await?;
+        admin(cluster, "backup run main").await?;
+        // The clone keeps the directory, and with it the identity of the disk.
+        switch_disks(cluster, 1).await?;
+        cql(cluster, "TRUNCATE k.t").await?;
+        admin(cluster, "backup run main").await?;
         admin(cluster, "backup prune main --keep 1").await?;
-        assert_eq!(fs::read_dir(&manifests)?.count(), 1);
+        age_prune_marks(&repository, 2)?;
+        let summary = admin_field(cluster, "backup prune main --keep 1", "/message").await?;
+        ensure!(
+            summary.contains("to be deleted after 24 hours: 0"),
+            "{summary}"
+        );
+
+        switch_disks(cluster, 1).await?;
+        assert_eq!(restored_sum(cluster, "main").await?, 1);
+        Ok(())
+    })
+}
+
+#[test]
+fn another_volume_uuid_is_a_copy_but_an_upgrade_is_not() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    let directory = tempfile::tempdir()?;
+    let uuid = directory.path().join("uuid");
+    let program = preloading_program(directory.path(), &uuid, VOLUME_UUID)?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        create(cluster).await?;
+        admin(cluster, "backup run main").await?;
+        cluster.stop(1).await?;
+        // Release 0.5.0 neither read the UUID nor stored it.
+        let stored = cluster.data_directory(1)?.join("blobs/volume");
+        if stored.exists() {
+            fs::remove_file(&stored)?;
+        }
+        cluster.install(1, Some(program))?;
+        for (volume, is_copy) in [("LVM-a", false), ("LVM-a", false), ("LVM-b", true)] {
+            fs::write(&uuid, volume)?;
+            cluster.start(1)?;
+            cluster.wait_until_ready().await?;
+            admin(cluster, "backup run main").await?;
+            let list = admin(cluster, "backup list main").await?;
+            assert_eq!(
+                list.pointer("/other_timelines/0").is_some(),
+                is_copy,
+                "{list}"
+            );
+            until("the UUID is stored", shop::WITHIN, async || {
+                ensure!(stored.exists());
+                Ok(())
+            })
+            .await?;
+            cluster.stop(1).await?;
+        }
         Ok(())
     })
 }

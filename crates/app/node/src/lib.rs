@@ -28,7 +28,7 @@ pub use context::Identity;
 pub use context::conditions::Condition;
 pub use context::config::{InitialSuperuser, NodeConfig};
 pub use context::liveness::Liveness;
-pub use context::world::{BlobError, World};
+pub use context::world::{BlobError, DiskId, World};
 pub use membership::departure::may_erase_data_directory;
 pub use membership::metadata_log::{
     CommitError, CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, MetadataService,

@@ -1,5 +1,6 @@
 //! Identifies a data directory, so that a node notices when it has been started from a copy.
 
+use quorate_node::DiskId;
 use quorate_types::murmur3_h1;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -16,10 +17,10 @@ const SERIAL_FILES: [&str; 6] = [
     "../serial",
 ];
 
-/// Returns a hash of the directory's inode number and creation time, which differ in a copy of the files, and of its
-/// volume's serial number, which differs in a copy of the volume. Device numbers, addresses and host names are left
-/// out, because they change when the same volume is attached to another machine.
-pub(crate) fn disk_id(directory: &Path) -> Option<u32> {
+/// Returns hashes of the directory's inode number and creation time, which differ in a copy of the files, and of its
+/// volume's serial number and UUID, which differ in a copy of the volume. Device numbers, addresses and host names are
+/// left out, because they change when the same volume is attached to another machine.
+pub(crate) fn disk_id(directory: &Path) -> Option<DiskId> {
     let metadata = fs::metadata(directory).ok()?;
     let created = metadata
         .created()
@@ -29,16 +30,21 @@ pub(crate) fn disk_id(directory: &Path) -> Option<u32> {
     let identity = [
         &metadata.ino().to_be_bytes()[..],
         &created.as_nanos().to_be_bytes(),
-        &volume_serial(metadata.dev()).unwrap_or_default(),
+        &read_first(metadata.dev(), &SERIAL_FILES),
     ];
-    Some(murmur3_h1(&identity.concat()) as u32)
+    Some(DiskId {
+        directory: murmur3_h1(&identity.concat()) as u32,
+        volume: murmur3_h1(&read_first(metadata.dev(), &["dm/uuid"])) as u32,
+    })
 }
 
-fn volume_serial(device: u64) -> Option<Vec<u8>> {
+/// Returns the contents of the first of these sysfs files that a block device has, or nothing.
+fn read_first(device: u64, files: &[&str]) -> Vec<u8> {
     // Linux splits the minor number around the 12 bits of the major number.
     let major = (device >> 8) & 0xfff;
     let minor = (device & 0xff) | ((device >> 12) & 0xf_ff00);
-    SERIAL_FILES
+    files
         .iter()
         .find_map(|file| fs::read(format!("/sys/dev/block/{major}:{minor}/{file}")).ok())
+        .unwrap_or_default()
 }

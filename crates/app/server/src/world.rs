@@ -16,7 +16,7 @@ use quorate_internode::{
     Answered, CallError, ConnectionTraffic, Destination, MessageHeader, PeerRequest, Peers,
     RequestOwner,
 };
-use quorate_node::{BlobError, World};
+use quorate_node::{BlobError, DiskId, World};
 use quorate_query::Sandbox;
 use quorate_repository::{RepositoryAccess, RepositoryError};
 use quorate_storage::{BlobStore, DiskEngine};
@@ -34,7 +34,7 @@ pub(crate) struct RealWorld {
     started_micros: i64,
     engine: DiskEngine,
     blobs: BlobStore,
-    disk_id: Option<u32>,
+    disk_id: Option<DiskId>,
     peers: Peers,
     runtime: Handle,
     sandbox: Option<Arc<dyn Sandbox>>,
@@ -47,7 +47,7 @@ impl RealWorld {
     pub(crate) fn new(
         engine: DiskEngine,
         blobs: BlobStore,
-        disk_id: Option<u32>,
+        disk_id: Option<DiskId>,
         peers: Peers,
         sandbox: Option<Interpreter>,
         repositories: BTreeMap<String, RepositorySettings>,
@@ -183,7 +183,7 @@ impl World for RealWorld {
             .map(|settings| settings.open(name))
     }
 
-    fn disk_id(&self) -> Option<u32> {
+    fn disk_id(&self) -> Option<DiskId> {
         self.disk_id
     }
 

@@ -20,6 +20,7 @@ mod pack;
 mod part;
 mod patch;
 mod patch_budget;
+mod restarts;
 mod retention;
 mod summary;
 mod transactions;
@@ -39,6 +40,7 @@ pub use part::Part;
 pub use patch::Patch;
 pub use patch_budget::PatchBudget;
 pub use quorate_cluster::{Lineage, Selection, Timeline, TimelineCause, TimelineId};
+pub use restarts::{RESTART_GRACE_SECS, last_backups_before_restarts};
 pub use retention::{InvalidRetention, Retention, log_needed_since};
 pub use summary::{Summary, import_cluster_id};
 pub use transactions::{

@@ -24,6 +24,11 @@ pub struct Retention(Vec<(usize, &'static str)>);
 pub struct InvalidRetention(String);
 
 impl Retention {
+    /// Returns the policy `1`.
+    pub(crate) fn last_only() -> Self {
+        Self(vec![(1, "")])
+    }
+
     /// Returns the IDs of the backups to keep, given all backups in ascending order. These include the backups that a
     /// point-in-time restore to `window_start_secs` or later needs.
     ///

@@ -1,6 +1,7 @@
 //! Stores, lists, reads and prunes the objects of the commit log archive. Each cluster that has owned the repository has
 //! a directory of its own, because epochs of different clusters cannot be compared.
 
+use crate::prune::GRACE_SECS;
 use crate::repository::is_id;
 use crate::{Repository, RepositoryError, StoreError};
 use bytes::Bytes;
@@ -181,7 +182,11 @@ impl Repository {
 
     /// Deletes the objects that no restore to `oldest_secs` or later needs, and returns their number. Such a restore starts
     /// from the last backup before that time. The objects of other branches stay.
-    pub async fn prune_log(&self, oldest_secs: u32) -> Result<usize, RepositoryError> {
+    pub async fn prune_log(
+        &self,
+        oldest_secs: u32,
+        now_secs: u32,
+    ) -> Result<usize, RepositoryError> {
         let damage = self.damage().await?;
         let mut backups = Vec::new();
         for id in self.backup_ids().await? {
@@ -191,6 +196,8 @@ impl Repository {
             .released_backups()
             .await?
             .iter()
+            // A backup that is held for weeks must not hold all of the log since then.
+            .filter(|mark| mark.age_secs(now_secs) < GRACE_SECS)
             .map(|mark| mark.started_secs)
             .fold(log_needed_since(&backups, oldest_secs), u32::min)
             .saturating_sub(REPLAY_MARGIN_SECS);

@@ -22,6 +22,8 @@ pub struct PruneReport {
     pub shared: usize,
     /// The IDs of the deleted backups.
     pub removed: Vec<String>,
+    /// The number of hidden backups that are not deleted yet, because they were the last before a restart.
+    pub held: usize,
     /// The number of deleted objects.
     pub objects_deleted: usize,
     /// The number of unreferenced objects that a later run will delete.
@@ -112,8 +114,9 @@ impl Repository {
         let mut marked = self.damage().await?.0;
         // The grace periods of a marked manifest and of its objects run together.
         let released = self.delete_released(now_secs).await?;
+        report.held = released.held;
         let mut ids = self.all_backup_ids().await?;
-        ids.retain(|id| !released.contains(id));
+        ids.retain(|id| !released.expiring.contains(id));
         for id in ids {
             for object in self.manifest(&id).await?.chunks().flat_map(Chunk::objects) {
                 unreferenced.remove(&object.name());

@@ -1,11 +1,15 @@
 //! Defers the deletion of a backup from before a restart. The cluster may be an undetected copy whose original still
 //! needs that backup, but has written nothing since. A mark hides the backup from this branch alone.
+//! The last backups before a restart stay for weeks, and the others for a day.
 
 use crate::prune::GRACE_SECS;
 use crate::repository::{MANIFESTS, backup_ids_among};
 use crate::{Repository, RepositoryError};
 use bytes::Bytes;
-use quorate_backup::{Damage, Summary, TimelineId};
+use quorate_backup::{
+    Damage, RESTART_GRACE_SECS, Summary, TimelineId, last_backups_before_restarts,
+};
+use std::collections::BTreeSet;
 
 /// The name of an empty object beside the manifest of a pruned backup.
 pub(crate) struct PruneMark {
@@ -14,6 +18,15 @@ pub(crate) struct PruneMark {
     pub(crate) timeline: TimelineId,
     pub(crate) started_secs: u32,
     pruned_secs: u32,
+}
+
+/// The released backups whose manifests still exist.
+#[derive(Default)]
+pub(crate) struct Deferred {
+    /// The IDs of those that are deleted within a day.
+    pub(crate) expiring: Vec<String>,
+    /// The number of those that stay restorable for an original, because they were the last before a restart.
+    pub(crate) held: usize,
 }
 
 impl PruneMark {
@@ -27,6 +40,11 @@ impl PruneMark {
             pruned_secs: fields.next()?.parse().ok()?,
         };
         (mark.path() == path).then_some(mark)
+    }
+
+    /// Returns the time since the pruning. The mark of a clock that was far ahead must expire too.
+    pub(crate) const fn age_secs(&self, now_secs: u32) -> u32 {
+        now_secs.abs_diff(self.pruned_secs)
     }
 
     fn path(&self) -> String {
@@ -96,21 +114,47 @@ impl Repository {
         Ok(released)
     }
 
-    /// Deletes the released manifests whose grace period has ended. Returns the IDs of the others.
-    pub(crate) async fn delete_released(
-        &self,
-        now_secs: u32,
-    ) -> Result<Vec<String>, RepositoryError> {
-        let mut waiting = Vec::new();
-        for mark in self.released_backups().await? {
-            // The mark of a clock that was far ahead must expire too.
-            if now_secs.abs_diff(mark.pruned_secs) < GRACE_SECS {
-                waiting.push(mark.backup);
+    /// Deletes the released manifests whose grace period has ended.
+    pub(crate) async fn delete_released(&self, now_secs: u32) -> Result<Deferred, RepositoryError> {
+        let mut deferred = Deferred::default();
+        let marks = self.released_backups().await?;
+        if marks.is_empty() {
+            return Ok(deferred);
+        }
+        let last_backups = self.backups_before_restarts(now_secs).await?;
+        for mark in marks {
+            let age_secs = mark.age_secs(now_secs);
+            if last_backups.contains(&mark.backup) && age_secs < RESTART_GRACE_SECS {
+                deferred.held += 1;
+            } else if age_secs < GRACE_SECS {
+                deferred.expiring.push(mark.backup);
             } else {
                 self.delete(&format!("{MANIFESTS}{}", mark.backup)).await?;
                 self.delete(&mark.path()).await?;
             }
         }
-        Ok(waiting)
+        Ok(deferred)
+    }
+
+    /// Returns the last backups before the recent restarts of the handle's own cluster, including the hidden ones.
+    async fn backups_before_restarts(
+        &self,
+        now_secs: u32,
+    ) -> Result<BTreeSet<String>, RepositoryError> {
+        let Some(lineage) = self.own_lineage() else {
+            return Ok(BTreeSet::new());
+        };
+        let damage = self.damage().await?;
+        let mut backups = Vec::new();
+        for id in self.all_backup_ids().await? {
+            if self.follows_backup(&id).await? {
+                match self.summary(&id, &damage).await {
+                    Err(error) if error.is_bad_object() => {}
+                    summary => backups.push(summary?),
+                }
+            }
+        }
+        let ids = last_backups_before_restarts(lineage, &backups, now_secs);
+        Ok(ids.into_iter().map(str::to_owned).collect())
     }
 }

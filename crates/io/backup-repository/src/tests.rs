@@ -339,7 +339,7 @@ fn pruning_keeps_files_that_only_resemble_objects() {
     for secs in [0, DAY] {
         now(repository.prune(&"1".parse().unwrap(), None, secs, false)).unwrap();
     }
-    now(repository.prune_log(u32::MAX)).unwrap();
+    now(repository.prune_log(u32::MAX, u32::MAX)).unwrap();
     for name in names {
         assert!(lock(&store.0).contains_key(&name), "{name} was deleted");
     }

@@ -158,9 +158,13 @@ impl Repository {
         })
     }
 
+    pub(crate) fn own_lineage(&self) -> Option<&Lineage> {
+        Some(&self.viewpoint.branch.as_ref()?.lineage)
+    }
+
     /// Returns the last restart of the handle's own cluster, if that may have followed a backup.
     pub(crate) fn restart_since(&self, backup: &str) -> Option<TimelineId> {
-        let lineage = &self.viewpoint.branch.as_ref()?.lineage;
+        let lineage = self.own_lineage()?;
         Some(lineage.last_restart(TimelineId::of_backup(backup))?.id)
     }
 
@@ -172,7 +176,7 @@ impl Repository {
             .is_some_and(|own| own.has_given_up(backup))
     }
 
-    async fn follows_backup(&self, id: &str) -> Result<bool, RepositoryError> {
+    pub(crate) async fn follows_backup(&self, id: &str) -> Result<bool, RepositoryError> {
         let Some(timeline) = TimelineId::of_backup(id) else {
             return Ok(true);
         };

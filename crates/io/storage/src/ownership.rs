@@ -39,6 +39,7 @@ pub const BLOBS: &[&str] = &[
     "restore",
     "run-clocks",
     "sweeps",
+    "volume",
 ];
 
 /// A directory that the engine fills.

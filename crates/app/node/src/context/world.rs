@@ -20,6 +20,15 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The identity of a data directory. It stays the same across restarts, but should differ for a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskId {
+    /// A hash of the directory's inode and of the serial number of its volume.
+    pub directory: u32,
+    /// A hash of the volume's device-mapper UUID, which is empty for other volumes.
+    pub volume: u32,
+}
+
 /// A failure to read or write a blob.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BlobError {
@@ -163,8 +172,8 @@ pub trait World: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Returns a number that stays the same across restarts, but differs for a copy of the data directory.
-    fn disk_id(&self) -> Option<u32> {
+    /// Returns the identity of the data directory.
+    fn disk_id(&self) -> Option<DiskId> {
         None
     }
 

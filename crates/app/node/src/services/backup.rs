@@ -12,6 +12,7 @@ mod archive_monitor;
 mod archive_reader;
 mod commands;
 mod coverage;
+mod disk_identity;
 mod error;
 mod later_catalogs;
 mod maintenance;

@@ -5,6 +5,7 @@ use super::point_in_time::KEEP_SECS_DEFAULT;
 use super::{BackupError, Worker};
 use crate::World;
 use futures_util::future::join;
+use quorate_backup::RESTART_GRACE_SECS;
 use quorate_cluster::Task;
 use quorate_repository::{GRACE_SECS, ReadAhead, Repository, VerifyTarget};
 
@@ -100,15 +101,22 @@ impl<W: World> Worker<W> {
         {
             oldest_secs = oldest_secs.min(now_secs.saturating_sub(KEEP_SECS_DEFAULT));
         }
-        let log_objects = repository.prune_log(oldest_secs).await?;
+        let log_objects = repository.prune_log(oldest_secs, now_secs).await?;
         let shared = match report.shared {
             0 => String::new(),
             count => format!(
                 "; kept only for other copies of the cluster: {count}, see `quorate admin backup list`"
             ),
         };
+        let held = match report.held {
+            0 => String::new(),
+            count => format!(
+                "; hidden, but stored until {} days after the restart that followed them: {count}",
+                RESTART_GRACE_SECS / (24 * 60 * 60)
+            ),
+        };
         Ok(format!(
-            "backups kept: {}, removed: {}; objects deleted: {}, to be deleted after 24 hours: {}{shared}",
+            "backups kept: {}, removed: {}; objects deleted: {}, to be deleted after 24 hours: {}{shared}{held}",
             report.kept.len(),
             report.removed.len(),
             report.objects_deleted + log_objects,

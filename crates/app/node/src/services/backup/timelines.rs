@@ -5,6 +5,7 @@
 //! * **TML1** A process writes no backup or log object until it has begun a timeline and stored that in the repository.
 
 use super::archive_cursor::Cursor;
+use super::disk_identity::{disk_identity, remember_volume};
 use super::{BackupError, BackupService, RETRY_PAUSE};
 use crate::World;
 use futures_util::future::select;
@@ -70,7 +71,7 @@ impl<W: World> BackupService<W> {
                     is_restart: self.context.fence.is_restart
                         && !state.has_earlier_run
                         && self.is_owner(),
-                    disk: self.context.world.disk_id(),
+                    disk: disk_identity(&self.context.world),
                 },
             });
         }
@@ -175,6 +176,9 @@ impl<W: World> BackupService<W> {
                 self.context.world.sleep(RETRY_PAUSE / 5).await;
             }
             let metadata = self.context.current_metadata();
+            if metadata.level >= Level::VOLUME_UUIDS {
+                remember_volume(&self.context.world).await;
+            }
             let mut must_retry = self.begin_run().await.is_err();
             if self.is_leader() {
                 for name in repositories_in_use(&metadata) {
