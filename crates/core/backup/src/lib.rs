@@ -22,6 +22,7 @@ mod patch;
 mod patch_budget;
 mod restarts;
 mod retention;
+mod succession;
 mod summary;
 mod transactions;
 
@@ -42,6 +43,7 @@ pub use patch_budget::PatchBudget;
 pub use quorate_cluster::{Lineage, Selection, Timeline, TimelineCause, TimelineId};
 pub use restarts::{RESTART_GRACE_SECS, last_backups_before_restarts};
 pub use retention::{InvalidRetention, Retention, log_needed_since};
+pub use succession::{LaterBackup, later_backups};
 pub use summary::{Summary, import_cluster_id};
 pub use transactions::{
     InvalidLog, TransactionCut, cut_secs, is_partly_applied, undecided_rows, without_locks,

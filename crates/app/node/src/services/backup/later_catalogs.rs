@@ -3,6 +3,7 @@
 
 use super::BackupError;
 use super::archive_reader::read_catalog;
+use quorate_backup::later_backups;
 use quorate_cluster::{Metadata, Refused, TableSchema};
 use quorate_repository::Repository;
 use quorate_types::{ClusterId, Epoch};
@@ -51,11 +52,9 @@ impl LaterCatalogs {
         let mut unseen: Vec<_> = unknown.iter().map(|table| table.id).collect();
         // The newest backup of each cluster that has adopted the repository and has some of the tables.
         let mut successors = BTreeMap::new();
-        // Within one second, IDs are ordered by epoch, which says nothing about the backups of two clusters.
-        let second = backup.split('-').next().unwrap_or(backup);
-        let (_, newer) = ids.split_at(ids.partition_point(|id| id.as_str() < second));
-        for id in newer.iter().rev().filter(|id| *id != backup) {
-            let later = match self.of_backups.entry(id.clone()) {
+        for candidate in later_backups(&ids, backup) {
+            let id = candidate.id;
+            let later = match self.of_backups.entry(id.to_owned()) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
                     entry.insert(widest_catalog(repository, id, warnings).await?)
@@ -69,18 +68,18 @@ impl LaterCatalogs {
                 if later.cluster_id != live.cluster_id && unknown.iter().any(has) {
                     successors
                         .entry(later.cluster_id)
-                        .or_insert_with(|| id.clone());
+                        .or_insert_with(|| id.to_owned());
                 }
                 continue;
             }
-            if id.as_str() < backup {
+            if candidate.needs_other_cluster {
                 continue;
             }
             let count = unknown.len() + unseen.len();
             unknown.retain(|table| !has(table));
             unseen.retain(|id| later.table_by_id(*id).is_none());
             if used.is_empty() || unknown.len() + unseen.len() < count {
-                used.push(id.clone());
+                used.push(id.to_owned());
             }
             if unknown.is_empty() && unseen.is_empty() {
                 break;
