@@ -6,6 +6,7 @@
 mod cassandra;
 mod check;
 mod copy;
+mod cut_over;
 mod faults;
 mod feeds;
 mod files;

@@ -91,9 +91,11 @@ fn another_run_keeps_the_writes_that_only_the_target_has() -> anyhow::Result<()>
                 assert_eq!(rows(target, cql).await?, rows(source, cql).await?);
             }
 
-            let output = importer.run(&["--restart"], 3).await?;
+            let output = importer.run(&["--restart", "--overwrite-newer"], 3).await?;
             output.mentions(&["warning: --restart"])?;
-            importer.run(&["--verify", "--fix"], 0).await?;
+            importer
+                .run(&["--verify", "--fix", "--overwrite-newer"], 0)
+                .await?;
             same_values(source, target).await?;
             on_both(source, target, "DROP KEYSPACE ks").await?;
         }

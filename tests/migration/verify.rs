@@ -85,7 +85,9 @@ fn verify_finds_and_fixes_every_kind_of_difference() -> anyhow::Result<()> {
         output.mentions(&["stopped at --max-differences"])?;
         assert_eq!(rows(target, "SELECT * FROM ks.t").await?, before);
 
-        let output = importer.run(&["--verify", "--fix", "--json"], 0).await?;
+        let output = importer
+            .run(&["--verify", "--fix", "--overwrite-newer", "--json"], 0)
+            .await?;
         assert_eq!(output.json("/verify/fixed")?, 17);
         importer.run(&["--verify"], 0).await?;
         same_values(source, target).await?;
@@ -110,7 +112,9 @@ fn verify_finds_and_fixes_every_kind_of_difference() -> anyhow::Result<()> {
             "DELETE FROM ks.t USING TIMESTAMP 9000000000000000 WHERE k = 7 AND c = 0",
         )
         .await?;
-        let output = importer.run(&["--verify", "--fix"], 3).await?;
+        let output = importer
+            .run(&["--verify", "--fix", "--overwrite-newer"], 3)
+            .await?;
         output.mentions(&["k = 7 AND c = 0: missing row", "timestamp in the future"])
     })
 }
@@ -174,7 +178,9 @@ fn decimal_keys_are_copied_as_written_and_a_lost_scale_is_found_and_fixed() -> a
             "k = 3 AND c = 1: changed value in e",
             "k = 4 AND c = (1.50, null): changed value in c",
         ])?;
-        importer.run(&["--verify", "--fix"], 0).await?;
+        importer
+            .run(&["--verify", "--fix", "--overwrite-newer"], 0)
+            .await?;
         same_values(source, target).await
     })
 }

@@ -142,7 +142,8 @@ def verify_finds_and_fixes_each_kind_of_difference():
     tables = run("planted", "--verify", code=FINDINGS)["verify"]["tables"]
     found = sorted((example["kind"], example["key"]) for table in tables for example in table["examples"])
     assert found == sorted((kind, key) for kind, (_, key) in changes.items()), found
-    assert run("planted", "--verify", "--fix")["verify"]["fixed"] == len(changes)
+    assert "--overwrite-newer" in run("planted", "--verify", "--fix", code=FAILED)["error"]
+    assert run("planted", "--verify", "--fix", "--overwrite-newer")["verify"]["fixed"] == len(changes)
     for table in ["cells", "counters"]:
         check_equal(source, target, f"planted.{table}", write_times=False)
 

@@ -129,6 +129,10 @@ pub(crate) struct CopyArgs {
     /// Copy the selected tables from the beginning, and give counters the source's values
     #[arg(long, conflicts_with_all = ["check", "schema_only", "verify"])]
     pub(crate) restart: bool,
+
+    /// Let --fix, --restart or an unfinished copy proceed although Quorate has writes that are newer than the source's last
+    #[arg(long, conflicts_with_all = ["check", "schema_only", "to_backup"])]
+    pub(crate) overwrite_newer: bool,
 }
 
 /// The options of `--to-backup`.
@@ -211,6 +215,7 @@ mod tests {
         for options in [
             "",
             "--verify --fix",
+            "--verify --fix --overwrite-newer",
             "--no-verify --restart",
             "--rate 0",
             "--rate 1.5MiB/s",

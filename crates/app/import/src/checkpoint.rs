@@ -86,6 +86,15 @@ impl Checkpoint {
         Ok(read(path, clusters)?.map(|state| state.boundary))
     }
 
+    /// Returns the saved progress of each table, without locking the checkpoint.
+    pub(crate) fn read_tables(
+        path: &Path,
+        clusters: &Clusters,
+    ) -> anyhow::Result<BTreeMap<String, TableState>> {
+        let state = read(path, clusters)?;
+        Ok(state.map(|state| state.tables).unwrap_or_default())
+    }
+
     /// Returns the time of the first run, in microseconds since 1970.
     pub(crate) fn boundary(&self) -> i64 {
         self.state.borrow().boundary

@@ -86,8 +86,11 @@ impl Context {
             .named_rows()
             .find_map(|row| row.bigint("millis"))
             .context("the source did not return its time")?;
-        Ok(millis
-            .saturating_mul(1_000)
-            .min(jiff::Timestamp::now().as_microsecond()))
+        Ok(millis.saturating_mul(1_000).min(now_micros()))
     }
+}
+
+/// Returns the local time in microseconds since 1970.
+pub(crate) fn now_micros() -> i64 {
+    jiff::Timestamp::now().as_microsecond()
 }

@@ -3,11 +3,12 @@
 mod report;
 
 use crate::checkpoint::{Checkpoint, Counts, TableState};
-use crate::context::Context;
+use crate::context::{Context, now_micros};
 use crate::scan::Scanner;
 use crate::sink::Sink;
 use anyhow::{Context as _, ensure};
 use quorate_cassandra::Page;
+use quorate_import_rules::cut_over::newest_loaded;
 use quorate_import_rules::schema::SourceTable;
 use quorate_import_rules::{Layout, Rules, convert};
 use quorate_types::TokenRange;
@@ -135,6 +136,7 @@ impl<S: Sink> TableCopy<'_, S> {
             bytes,
             rejected: (converted.rejected.len() + refused.len()) as u64,
             estimates: converted.estimates,
+            newest: newest_loaded(&self.layout, self.rules, &converted.rows, now_micros()),
         })
     }
 }

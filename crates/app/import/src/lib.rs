@@ -1,7 +1,8 @@
 //! `quorate import`: copies a live Cassandra cluster into Quorate, and verifies the copy.
 //!
 //! Start with `steps.rs`. `scan.rs` reads the source, `copy.rs` passes its pages to a sink, and `verify.rs` compares them
-//! with the target. The rules for translating schemas and rows are in `quorate-import-rules`.
+//! with the target. `cut_over.rs` refuses to undo newer writes. The rules for translating schemas and rows are in
+//! `quorate-import-rules`.
 //!
 //! A run is a single task that polls its concurrent requests, so shared state needs no locks, and a signal cancels the run
 //! by dropping it.
@@ -11,6 +12,7 @@ mod check;
 mod checkpoint;
 mod context;
 mod copy;
+mod cut_over;
 mod load;
 mod output;
 mod progress;
@@ -19,6 +21,7 @@ mod retry;
 mod scan;
 mod schema;
 mod sink;
+mod source_rows;
 mod steps;
 mod target;
 mod throttle;

@@ -52,7 +52,15 @@ pub(crate) struct Scanner<'a> {
 impl<'a> Scanner<'a> {
     /// Prepares a scan with the table's [`Layout::range_query`].
     pub(crate) async fn new(cx: &'a Context, table: &'a SourceTable) -> anyhow::Result<Self> {
-        let layout = Layout::new(table);
+        Self::with_layout(cx, table, Layout::new(table)).await
+    }
+
+    /// Like [`Self::new`], for another layout of the table.
+    pub(crate) async fn with_layout(
+        cx: &'a Context,
+        table: &'a SourceTable,
+        layout: Layout,
+    ) -> anyhow::Result<Self> {
         let cql = layout.range_query();
         let statement = cx.source.prepare(&table.schema.keyspace, &cql).await;
         let statement = statement

@@ -4,8 +4,10 @@ use crate::args::CassandraArgs;
 use crate::checkpoint::{Checkpoint, Clusters};
 use crate::context::Context;
 use crate::copy::{self, TableReport};
+use crate::cut_over::{Action, Guard};
 use crate::output::{Output, Status};
 use crate::to_cluster::TableLoader;
+use crate::verify::Fix;
 use crate::{check, schema, to_backup, verify};
 use anyhow::ensure;
 use quorate_cassandra::Session;
@@ -111,7 +113,13 @@ async fn run_mode(
             schema::require_in_target(&cx.schema)?;
             let boundary =
                 Checkpoint::read_boundary(&args.copy.checkpoint, &steps.clusters(client))?;
-            steps.verify(client, boundary).await?
+            let fix = if args.mode.fix {
+                let source_last = steps.guard(client, boundary, Action::Fix).await?;
+                source_last.map_or(Fix::Everything, Fix::UpTo)
+            } else {
+                Fix::Nothing
+            };
+            steps.verify(client, boundary, fix).await?
         }
         Destination::Cluster(client, _) => Box::pin(steps.import(client)).await?,
     };
@@ -135,6 +143,12 @@ impl Steps<'_> {
             self.clusters(client),
             cx.now().await?,
         )?;
+        let boundary = Some(checkpoint.boundary());
+        if args.copy.restart {
+            self.guard(client, boundary, Action::Restart).await?;
+        } else if !args.mode.schema_only {
+            self.guard(client, boundary, Action::Resume).await?;
+        }
         let created = schema::create(cx, client, &cx.schema.schema_steps).await?;
         self.output
             .add_created("schema", "Schema objects", created)?;
@@ -164,7 +178,7 @@ impl Steps<'_> {
         if args.mode.schema_only || args.mode.no_verify {
             return Ok(copied);
         }
-        let verified = self.verify(client, Some(checkpoint.boundary())).await?;
+        let verified = self.verify(client, boundary, Fix::Nothing).await?;
         Ok(if copied == Status::Rejected {
             copied
         } else {
@@ -178,14 +192,36 @@ impl Steps<'_> {
         Ok(report.status())
     }
 
-    async fn verify(&mut self, client: &Client, boundary: Option<i64>) -> anyhow::Result<Status> {
+    /// Runs [`Guard::check`].
+    async fn guard(
+        &self,
+        client: &Client,
+        boundary: Option<i64>,
+        action: Action,
+    ) -> anyhow::Result<Option<i64>> {
+        let guard = Guard {
+            cx: self.cx,
+            args: self.args,
+            client,
+            boundary,
+            states: Checkpoint::read_tables(&self.args.copy.checkpoint, &self.clusters(client))?,
+        };
+        Box::pin(guard.check(action)).await
+    }
+
+    async fn verify(
+        &mut self,
+        client: &Client,
+        boundary: Option<i64>,
+        fix: Fix,
+    ) -> anyhow::Result<Status> {
         let (cx, args) = (self.cx, self.args);
         let report = Box::pin(verify::run(
             cx,
             client,
             &cx.schema.tables,
             boundary,
-            args.mode.fix,
+            fix,
             &args.verification,
         ))
         .await?;

@@ -7,15 +7,15 @@ mod merge;
 mod recheck;
 mod report;
 
+pub(crate) use merge::MergedScan;
 pub(crate) use report::Report;
 
 use crate::args::VerifyArgs;
-use crate::context::Context;
+use crate::context::{Context, now_micros};
 use crate::scan::Scanner;
 use crate::target::TargetQuery;
 use anyhow::{Context as _, Result};
 use futures_util::{TryStreamExt, stream};
-use merge::MergedScan;
 use quorate_client::Client;
 use quorate_import_rules::schema::SourceTable;
 use quorate_import_rules::{Layout, compare};
@@ -30,11 +30,16 @@ const PENDING_BYTES_MAX: usize = 64 << 20;
 /// The memory that is charged for a waiting row's future and response buffers.
 const PENDING_OVERHEAD_BYTES: usize = 16 << 10;
 
+/// The end of each error about newer writes in the target.
+pub(crate) const OVERWRITE_ADVICE: &str = "If applications have moved to Quorate, the source is out of date. If the source is right, add --overwrite-newer";
+
 /// Selects the persistent differences that are fixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fix {
+pub(crate) enum Fix {
     Nothing,
     WithoutDeleting,
+    /// Fails instead of overriding a deletion or row marker that is newer than this time, the source's last write.
+    UpTo(i64),
     Everything,
 }
 
@@ -44,10 +49,14 @@ pub(crate) async fn run(
     client: &Client,
     tables: &[SourceTable],
     boundary: Option<i64>,
-    fix: bool,
+    fix: Fix,
     args: &VerifyArgs,
 ) -> Result<Report> {
-    let fix = if fix { Fix::Everything } else { Fix::Nothing };
+    let boundary = match fix {
+        // Data without a write time is fixed just before the boundary, which may have been set after the cut-over.
+        Fix::UpTo(last) => Some(boundary.unwrap_or(i64::MAX).min(last.saturating_add(1))),
+        Fix::Nothing | Fix::WithoutDeleting | Fix::Everything => boundary,
+    };
     let mut report = Report::default();
     for table in tables {
         let result = verify_table(cx, client, table, boundary, fix, args).await;
@@ -84,7 +93,7 @@ async fn verify_table(
     fix: Fix,
     args: &VerifyArgs,
 ) -> Result<TableReport> {
-    let rules = cx.rules(boundary.unwrap_or_else(recheck::now_micros));
+    let rules = cx.rules(boundary.unwrap_or_else(now_micros));
     let layout = &Layout::new(table);
     let source = &Scanner::new(cx, table).await?;
     let target = &TargetQuery::prepare(cx, client, layout, Layout::range_query).await?;

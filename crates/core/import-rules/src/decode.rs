@@ -161,6 +161,9 @@ impl CellWriter<'_> {
         let times: Times<'_, [u8]> = times.map(|both| both.map(|time| time.map(AsRef::as_ref)));
         if cql_type.is_multi_cell() {
             self.push_elements(cql_type, value, times)
+        } else if *cql_type == Scalar::Counter && matches!(times, Some([None, _])) {
+            // A source may accept WRITETIME of a counter without knowing it.
+            self.push(LoadElement::Whole, value.clone(), None)
         } else {
             self.push(LoadElement::Whole, value.clone(), times)
         }

@@ -14,6 +14,8 @@ pub enum FixTimestamps {
     Lowest,
     /// At least the time at which the difference was observed.
     Observed,
+    /// At least just after this time, unless the difference was observed earlier.
+    After(i64),
 }
 
 impl Difference {
@@ -29,6 +31,7 @@ impl Difference {
         let least = match timestamps {
             FixTimestamps::Lowest => UNKNOWN,
             FixTimestamps::Observed => observed_at,
+            FixTimestamps::After(time) => observed_at.min(time.saturating_add(1)),
         };
         let mut fix = LoadRow {
             key: self.row.key.clone(),

@@ -24,6 +24,7 @@ pub struct Layout {
     pub(crate) default_ttl: i32,
     pub(crate) has_element_times: bool,
     pub(crate) has_frozen_times: bool,
+    pub(crate) has_counter_times: bool,
 }
 
 impl Layout {
@@ -39,6 +40,7 @@ impl Layout {
             default_ttl: schema.options.default_time_to_live,
             has_element_times: table.has_element_times,
             has_frozen_times: table.has_frozen_times,
+            has_counter_times: false,
         }
     }
 
@@ -48,6 +50,15 @@ impl Layout {
         Self {
             has_element_times: true,
             has_frozen_times: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a layout that also selects the time of each counter's last update. Its rows must not be converted.
+    #[must_use]
+    pub fn with_counter_times(&self) -> Self {
+        Self {
+            has_counter_times: true,
             ..self.clone()
         }
     }
@@ -108,7 +119,7 @@ impl Layout {
     /// Returns whether WRITETIME and TTL are selected for a column of this type.
     pub(crate) fn has_times(&self, cql_type: &CqlType) -> bool {
         match cql_type {
-            CqlType::Scalar(scalar) => *scalar != Scalar::Counter,
+            CqlType::Scalar(scalar) => self.has_counter_times || *scalar != Scalar::Counter,
             CqlType::Frozen(inner) => {
                 self.has_frozen_times || matches!(**inner, CqlType::UserType(_))
             }

@@ -2,10 +2,12 @@
 //!
 //! [`schema`] translates the source's schema. A [`Layout`] builds the queries for one table, and a [`Decoder`] splits
 //! their results into cells. The copy passes each page to [`convert()`]. Verification calls [`compare()`] for each row,
-//! and [`Difference::fix`] for the differences that persist.
+//! and [`Difference::fix`] for the differences that persist. [`cut_over`] detects that applications have moved to the
+//! target.
 
 mod compare;
 mod convert;
+pub mod cut_over;
 mod decode;
 mod fix;
 mod layout;

@@ -9,7 +9,7 @@ use quorate_value::text::parse_text;
 use quorate_value::{CqlType, Scalar, UserType, encode_parts};
 use std::sync::Arc;
 
-const RULES: Rules = Rules {
+pub(crate) const RULES: Rules = Rules {
     boundary: 100,
     row_markers: true,
     prefers_target: false,
@@ -63,6 +63,7 @@ pub(crate) fn table(types: &[&str]) -> Layout {
         default_ttl: 0,
         has_element_times: true,
         has_frozen_times: true,
+        has_counter_times: false,
     }
 }
 
@@ -132,7 +133,7 @@ fn converted(layout: &Layout, rules: Rules, rows: &[&str]) -> Vec<String> {
 }
 
 /// Decodes a result row. The empty text is an absent row.
-fn decoded(layout: &Layout, text: &str) -> Option<LoadRow> {
+pub(crate) fn decoded(layout: &Layout, text: &str) -> Option<LoadRow> {
     (!text.is_empty()).then(|| {
         Decoder::new(layout)
             .page(&[result(layout, text)])
@@ -308,6 +309,14 @@ fn fix_uses_the_lowest_timestamps_first() {
             .map(|it| summary(&found.fix(&layout, RULES, OBSERVED_AT, it)));
         assert_eq!(fixes, expected);
     }
+}
+
+#[test]
+fn a_limited_fix_overrides_no_deletion_after_the_limit() {
+    let layout = table(&["int"]);
+    let found = difference(&layout, "a|1|7|10|-", "").unwrap();
+    let fix = found.fix(&layout, RULES, OBSERVED_AT, FixTimestamps::After(200));
+    assert_eq!(summary(&fix), "row@201 v0@201");
 }
 
 #[test]

@@ -15,6 +15,9 @@ pub(crate) struct Counts {
     pub(crate) bytes: u64,
     pub(crate) rejected: u64,
     pub(crate) estimates: Estimates,
+    /// The newest timestamp that the rows got in the target. Release 0.5.0 does not record this.
+    #[serde(default)]
+    pub(crate) newest: i64,
 }
 
 impl AddAssign for Counts {
@@ -23,6 +26,7 @@ impl AddAssign for Counts {
         self.bytes += other.bytes;
         self.rejected += other.rejected;
         self.estimates += other.estimates;
+        self.newest = self.newest.max(other.newest);
     }
 }
 
@@ -69,6 +73,11 @@ impl TableState {
             prefers_target,
             ..Self::default()
         }
+    }
+
+    /// Returns whether a run has selected the table.
+    pub(crate) const fn is_registered(&self) -> bool {
+        !self.identity.is_empty()
     }
 
     pub(crate) fn belongs_to(&self, identity: &str) -> bool {

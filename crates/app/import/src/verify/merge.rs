@@ -39,7 +39,7 @@ impl<'a> Cursor<'a> {
 }
 
 /// A full outer join of one token range of the source and the target.
-pub(super) struct MergedScan<'a> {
+pub(crate) struct MergedScan<'a> {
     scanner: &'a Scanner<'a>,
     query: &'a TargetQuery<'a>,
     position: RangeCursor,
@@ -49,7 +49,7 @@ pub(super) struct MergedScan<'a> {
 }
 
 impl<'a> MergedScan<'a> {
-    pub(super) const fn new(
+    pub(crate) const fn new(
         layout: &'a Layout,
         scanner: &'a Scanner<'a>,
         query: &'a TargetQuery<'a>,
@@ -66,7 +66,7 @@ impl<'a> MergedScan<'a> {
     }
 
     /// Returns the source's and the target's version of the next row. Both are `None` at the end of the range.
-    pub(super) async fn next(&mut self) -> Result<(Option<LoadRow>, Option<LoadRow>)> {
+    pub(crate) async fn next(&mut self) -> Result<(Option<LoadRow>, Option<LoadRow>)> {
         let Self {
             scanner,
             query,

@@ -1,16 +1,15 @@
 //! Reads a row by key until it matches or its difference proves persistent, and fixes persistent differences.
 
-use super::Fix;
-use crate::context::Context;
+use super::{Fix, OVERWRITE_ADVICE};
+use crate::context::{Context, now_micros};
 use crate::sink::ClusterSink;
-use crate::target::{TargetRows, find};
-use anyhow::{Context as _, Result};
+use crate::source_rows::SourceRows;
+use crate::target::TargetRows;
+use anyhow::{Result, ensure};
 use bytes::Bytes;
-use quorate_cassandra::Statement;
 use quorate_client::Client;
 use quorate_import_rules::schema::SourceTable;
 use quorate_import_rules::{Difference, FixTimestamps, Layout, Rules, compare};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -35,13 +34,11 @@ pub(super) enum Outcome {
 
 /// Rechecks the rows of one table.
 pub(super) struct Rechecker<'a> {
-    cx: &'a Context,
     layout: Layout,
     rules: Rules,
     fix: Fix,
     delay: Duration,
-    /// The point queries of the source, by the number of key columns.
-    queries: BTreeMap<usize, Statement>,
+    source: SourceRows<'a>,
     target: TargetRows<'a>,
     sink: ClusterSink<'a>,
     permits: Semaphore,
@@ -57,22 +54,16 @@ impl<'a> Rechecker<'a> {
         delay: Duration,
     ) -> Result<Self> {
         let layout = Layout::new(table);
-        let mut queries = BTreeMap::new();
-        for length in layout.key_lengths() {
-            let cql = layout.point_query(length);
-            let source = cx.source.prepare(&table.schema.keyspace, &cql).await?;
-            queries.insert(length, source);
-        }
+        let source = SourceRows::prepare(cx, table, layout.clone()).await?;
         let target = TargetRows::prepare(cx, client, &layout).await?;
         let sink = ClusterSink::new(cx, client, table, layout.column_names());
         let permits = Semaphore::new(cx.concurrency * ROWS_PER_SCAN);
         Ok(Self {
-            cx,
             layout,
             rules,
             fix,
             delay,
-            queries,
+            source,
             target,
             sink,
             permits,
@@ -84,6 +75,10 @@ impl<'a> Rechecker<'a> {
         let mut current = {
             let _permit = self.permits.acquire().await?;
             self.observe(key).await?
+        };
+        let highest = match self.fix {
+            Fix::UpTo(source_last) => FixTimestamps::After(source_last),
+            Fix::Nothing | Fix::WithoutDeleting | Fix::Everything => FixTimestamps::Observed,
         };
         let mut fixed = None;
         for _ in 0..ROUNDS_MAX {
@@ -98,9 +93,9 @@ impl<'a> Rechecker<'a> {
             let first = if fixed.is_none() {
                 FixTimestamps::Lowest
             } else {
-                FixTimestamps::Observed
+                highest
             };
-            let mut attempts = [first, FixTimestamps::Observed].into_iter();
+            let mut attempts = [first, highest].into_iter();
             let mut failure = OVERRIDDEN;
             loop {
                 current = self.observe(key).await?;
@@ -116,6 +111,10 @@ impl<'a> Rechecker<'a> {
                     return Ok(Outcome::Different(difference, None));
                 }
                 let Some(timestamps) = attempts.next() else {
+                    ensure!(
+                        highest == FixTimestamps::Observed || failure != OVERRIDDEN,
+                        "the target has a deletion or insertion of this row that is newer than the source's last write, so --fix has stopped without undoing it. {OVERWRITE_ADVICE}"
+                    );
                     return Ok(Outcome::Different(difference, Some(failure.to_owned())));
                 };
                 let write = [difference.fix(&self.layout, self.rules, observed_at, timestamps)];
@@ -137,14 +136,7 @@ impl<'a> Rechecker<'a> {
 
     /// Reads a row from both clusters at once, and compares the two versions.
     async fn observe(&self, key: &[Bytes]) -> Result<Option<Difference>> {
-        let statement = self
-            .queries
-            .get(&key.len())
-            .context("the key is incomplete")?;
-        let source = async {
-            let page = self.cx.source.execute(statement, key.to_vec()).await?;
-            find(&self.layout, &page.rows, key)
-        };
+        let source = self.source.get(key);
         let target = self.target.get(key);
         let (source, target) = tokio::try_join!(Box::pin(source), Box::pin(target))?;
         Ok(compare(
@@ -154,8 +146,4 @@ impl<'a> Rechecker<'a> {
             target.as_ref(),
         ))
     }
-}
-
-pub(super) fn now_micros() -> i64 {
-    jiff::Timestamp::now().as_microsecond()
 }
