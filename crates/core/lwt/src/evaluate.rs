@@ -137,6 +137,8 @@ pub struct Evaluation<'r> {
     has_steps: bool,
     /// The change feed of the table.
     feed: Option<FeedId>,
+    /// The latest time that the ID of the next change may have.
+    clock_micros: u64,
 }
 
 impl<'r> Evaluation<'r> {
@@ -159,6 +161,7 @@ impl<'r> Evaluation<'r> {
             transactions: transactions::initial_state(snapshot, before),
             has_steps: false,
             feed: None,
+            clock_micros: u64::MAX,
         };
         for merged in write_reads.filter_map(|read| snapshot.merged.get(read)) {
             let partitions = merged.reply.partitions.iter();
@@ -177,6 +180,11 @@ impl<'r> Evaluation<'r> {
     #[must_use]
     pub fn with_feed(self, feed: Option<FeedId>) -> Self {
         Self { feed, ..self }
+    }
+
+    /// Takes a new reading of the leader's hybrid clock, for the change of the next request.
+    pub const fn set_clock(&mut self, micros: u64) {
+        self.clock_micros = micros;
     }
 
     /// Makes entries visible to the conditions.
@@ -330,7 +338,9 @@ impl<'r> Evaluation<'r> {
     fn write(&mut self, mut mutation: Mutation, timestamp: u64, request: RequestId) {
         let transaction = mutation.take_tag();
         if let Some(feed) = self.feed {
-            let id = ChangeId::of_request(timestamp, request.unique, &mutation.key);
+            // A client can move the timestamp far ahead, and a change is not published before the time in its ID.
+            let micros = timestamp.min(self.clock_micros);
+            let id = ChangeId::of_request(micros, request.unique, &mutation.key);
             mutation.epoch = self.rows.epoch;
             feed.stamp_copy(&mut mutation, id, transaction);
         }

@@ -27,7 +27,7 @@ pub struct Subscription {
     pub stops_at_end: bool,
     /// The position, from the first page on.
     pub follower: Option<Follower>,
-    /// The time of the first page, in microseconds since 1970.
+    /// A time that is later than the change ID of every write that preceded the first page, in microseconds since 1970.
     pub opened_micros: u64,
     /// The time before which all changes have been delivered. The node reads it for its metrics.
     pub delivered_micros: Arc<AtomicU64>,

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 /// A peer's timestamp is observed only if it is at most this far ahead, so that one broken clock cannot move the
 /// whole cluster into the future.
-const CLOCK_SKEW_TRUSTED: Duration = Duration::from_millis(500);
+pub(crate) const CLOCK_SKEW_TRUSTED: Duration = Duration::from_millis(500);
 /// The lead of the hybrid clock at which it is rewound, in microseconds. Beyond it, LWT leaders would reject its ids.
 const LEAD_MAX: i64 = 10_000_000;
 /// The same for a node whose clock is known to be wrong. Following the fastest peer explains no larger lead.

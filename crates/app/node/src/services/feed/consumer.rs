@@ -9,6 +9,7 @@ use super::log::Log;
 use super::sequencer::SKEW_MICROS;
 use super::status::blocker;
 use crate::World;
+use crate::context::clocks::CLOCK_SKEW_TRUSTED;
 use futures_util::future::{join_all, select, try_join_all};
 use quorate_cluster::Metadata;
 use quorate_feed::{Cursor, FeedError, Follower, Place, Resume, Start};
@@ -183,13 +184,10 @@ async fn open<W: World>(
     subscription: &mut Subscription,
 ) -> Result<Follower, FeedError> {
     let service = log.service;
-    subscription.opened_micros = service
-        .context
-        .clock
-        .next_timestamp()
-        .micros()
-        .unsigned_abs()
-        + SKEW_MICROS;
+    // Another node may have observed a future timestamp, and used it in a change ID, before this node hears of it.
+    let lead_micros = CLOCK_SKEW_TRUSTED.as_micros() as u64 + SKEW_MICROS;
+    let clock = service.context.clock.next_timestamp();
+    subscription.opened_micros = clock.micros().unsigned_abs() + lead_micros;
     let streams = chosen_streams(log, &subscription.streams)?;
     let cursor = match &subscription.start {
         Start::Cursor(cursor) => {

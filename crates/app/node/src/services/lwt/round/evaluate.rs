@@ -67,6 +67,10 @@ impl<W: World> Rounds<W> {
         let mut replies = Vec::with_capacity(items.len());
         let deadline = OnceLock::new();
         for (index, item) in items.iter().enumerate() {
+            if feed.is_some() {
+                let clock = self.lwt.context.clock.next_timestamp();
+                evaluation.set_clock(clock.micros().unsigned_abs());
+            }
             let queued = item.queued;
             let candidate =
                 queued.with_state(|state| state.candidate(&queued.request, &item.reads));
