@@ -67,7 +67,7 @@ impl Metadata {
         transformation: &Transformation,
         requires_drain: bool,
     ) -> Result<(Self, Change), Refused> {
-        let bytes_max = match transformation {
+        let bytes_max = match transformation.undated() {
             // A restore carries the schema and roles of its backup, which may be all that a cluster can hold.
             Transformation::Backup(BackupChange::StartJob { .. })
                 if self.level >= Level::LARGE_RESTORES =>
@@ -85,6 +85,9 @@ impl Metadata {
         next.epoch = self.epoch.next();
         let change = next.change(transformation)?;
         next.follow_feeds(self)?;
+        if let Transformation::Dated { micros, .. } = transformation {
+            next.date_feeds(self, *micros)?;
+        }
         next.snapshot_removed_rows(self, &change);
         next.follow_placement();
         next.follow_queue();
@@ -160,6 +163,7 @@ impl Metadata {
                 self.create_first_superuser(name, salted_hash)
             }
             Transformation::Authored { author, asked } => self.apply_authored(author, asked),
+            Transformation::Dated { undated, .. } => self.change(&undated.0),
         }
     }
 

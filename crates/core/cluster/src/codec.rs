@@ -28,9 +28,9 @@ mod views;
 mod wire;
 
 use crate::{
-    BackupChange, DroppedColumns, LayoutEpochs, Level, Metadata, Movement, MovementChange,
-    MovementStep, Node, NodeChange, NodePosition, NodeState, PendingJoin, Refused, RoleChange,
-    SchemaChange, TableSchema, Transformation,
+    BackupChange, DroppedColumns, FeedChange, LayoutEpochs, Level, Metadata, Movement,
+    MovementChange, MovementStep, Node, NodeChange, NodePosition, NodeState, PendingJoin, Refused,
+    RoleChange, SchemaChange, TableSchema, Transformation,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -212,7 +212,9 @@ impl Transformation {
                 Level::TIMELINES
             }
             Self::Backup(_) => Level::BACKUPS,
+            Self::Feed(FeedChange::RaiseIdWatermarks { .. }) => Level::FEED_TIMES,
             Self::Feed(_) => Level::FEEDS,
+            Self::Dated { undated, .. } => undated.0.level().max(Level::FEED_TIMES),
             Self::Drain(_) => Level::TRANSACTIONS,
             Self::ChangeSetting { .. } => Level::LIVE_SETTINGS,
             Self::Schema(

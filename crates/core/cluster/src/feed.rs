@@ -2,8 +2,11 @@
 //! moved and repaired like any other.
 
 pub mod log_table;
+mod retention;
 
-use crate::{Metadata, TableSchema};
+pub use retention::{EarlierTtl, Retention};
+
+use crate::{Level, Metadata, TableSchema};
 use quorate_data::change::FeedId;
 use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +34,21 @@ pub struct Feed {
     pub log: TableId,
     /// The latest nodes that may have lost unpublished changes, with the epoch at which that was recorded.
     pub losses: BTreeMap<HostId, Epoch>,
+    /// The latest retention periods that it had before the current one, from the oldest.
+    pub earlier_ttls: Vec<EarlierTtl>,
+    /// The *ID watermark*: no node has a copy of a change that was published before this time, in microseconds since
+    /// 1970. The log need not keep the IDs of those changes.
+    pub id_watermark: u64,
+}
+
+impl Feed {
+    /// Returns the retention periods of this feed, which belongs to `base`.
+    pub fn retention(&self, base: &TableSchema) -> Retention<'_> {
+        Retention {
+            ttl_secs: base.options.cdc.unwrap_or_default().ttl_secs,
+            earlier: &self.earlier_ttls,
+        }
+    }
 }
 
 /// A log entry about change feeds.
@@ -54,6 +72,11 @@ pub enum FeedChange {
         host: HostId,
         /// Whether its outboxes are empty. If not, every feed records a loss.
         has_handed_over: bool,
+    },
+    /// Raises [`Feed::id_watermark`].
+    RaiseIdWatermarks {
+        /// The watermarks by log table, which identifies a feed even if it has been replaced meanwhile.
+        watermarks: BTreeMap<TableId, u64>,
     },
 }
 
@@ -82,6 +105,31 @@ impl Metadata {
     #[inline]
     pub fn feed_of(&self, table: TableId) -> Option<&Feed> {
         self.feeds.by_table.get(&table)
+    }
+
+    /// Returns whether the entry that led here from `before` enables a feed or changes its `ttl`, and must therefore be
+    /// [dated](crate::Transformation::Dated).
+    pub fn needs_date(&self, before: &Self) -> bool {
+        self.level >= Level::FEED_TIMES
+            && self.feeds.by_table.iter().any(|(table, feed)| {
+                let options = |metadata: &Self| metadata.table_by_id(*table)?.options.cdc;
+                feed.id.epoch > before.epoch || options(self) != options(before)
+            })
+    }
+
+    /// Returns whether a hint or a logged batch is older than the ID watermark of its table's feed. It then comes from an
+    /// old copy of a disk, and its change has been published.
+    pub fn precedes_id_watermark(
+        &self,
+        table: TableId,
+        created_millis: u64,
+        now_millis: u64,
+    ) -> bool {
+        self.feed_of(table).is_some_and(|feed| {
+            // A watermark in the future comes from a wrong clock, and would cover new writes.
+            let watermark_millis = feed.id_watermark / 1_000;
+            created_millis < watermark_millis && watermark_millis <= now_millis
+        })
     }
 
     /// Returns the base table of a change feed's log.

@@ -67,7 +67,7 @@ pub use describe::{
 };
 pub use dropped_columns::DroppedColumns;
 pub use error::Refused;
-pub use feed::{Feed, FeedChange, FeedMetadata, log_table};
+pub use feed::{EarlierTtl, Feed, FeedChange, FeedMetadata, Retention, log_table};
 pub use history::{Ancestry, History, HistoryMark, PeerClaim, PeerHistories, RESTART_HOLD};
 pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
@@ -105,7 +105,8 @@ pub use timeline::{Lineage, Timeline, TimelineCause, TimelineId};
 pub use transactions::{Drain, DrainChange, DrainStep, Period, TransactionMetadata};
 pub use transformation::{
     Change, ColumnDefinition, KeyspaceProperties, MovementChange, NodeChange, RoleChange,
-    SchemaChange, TableChange, TableDefinition, Transformation, TypeChange, keyspace_properties,
+    SchemaChange, TableChange, TableDefinition, Transformation, TypeChange, Undated,
+    keyspace_properties,
 };
 pub use user_types::UserTypes;
 pub use view::{View, ViewChange, ViewCondition, ViewDefinition, ViewTest};

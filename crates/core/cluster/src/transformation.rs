@@ -52,6 +52,27 @@ pub enum Transformation {
         /// The requested transformation, which is never itself `Authored`.
         asked: Box<Transformation>,
     },
+    /// A transformation with the time of its proposal. The proposer adds that if [`crate::Metadata::needs_date`].
+    Dated {
+        /// The time, in microseconds since 1970.
+        micros: u64,
+        /// The transformation.
+        undated: Undated,
+    },
+}
+
+/// The transformation inside [`Transformation::Dated`], which is never itself `Dated`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Undated(pub Box<Transformation>);
+
+impl Transformation {
+    /// Returns the transformation without its date.
+    pub fn undated(&self) -> &Self {
+        match self {
+            Self::Dated { undated, .. } => &undated.0,
+            other => other,
+        }
+    }
 }
 
 /// A change to the cluster's membership or to a node's attributes.

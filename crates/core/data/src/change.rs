@@ -261,6 +261,8 @@ pub struct FeedId {
     pub streams: u8,
     /// Keeps a reader of masked columns from testing guessed values against the IDs of [`Self::adopt`].
     pub salt: u64,
+    /// The time at which the feed was enabled, in microseconds since 1970. It is unknown if that was before format level 6.
+    pub began_micros: Option<u64>,
 }
 
 impl FeedId {
@@ -338,8 +340,10 @@ impl FeedId {
             entry.put(&mut content);
             newest = newest_timestamp(&entry.fragment).unwrap_or(0).max(newest);
         }
+        // A future timestamp must not delay the publication.
+        let latest_micros = self.began_micros.unwrap_or(u64::MAX);
         let id = ChangeId {
-            micros: newest.unsigned_abs(),
+            micros: newest.unsigned_abs().min(latest_micros),
             unique: murmur3(&content) as u64,
         };
         self.stamp(mutation, id);

@@ -2,7 +2,8 @@
 
 use super::invalid;
 use crate::{
-    Change, Feed, FeedChange, Level, Metadata, NodeState, Property, Refused, TableSchema, log_table,
+    Change, EarlierTtl, Feed, FeedChange, Level, Metadata, NodeState, Property, Refused,
+    TableSchema, log_table,
 };
 use quorate_data::change::FeedId;
 use quorate_types::{Epoch, HostId, TableId};
@@ -11,6 +12,8 @@ use std::sync::Arc;
 
 /// The number of nodes whose losses a feed remembers.
 const LOSSES_MAX: usize = 16;
+/// The number of earlier retention periods that a feed remembers.
+const EARLIER_TTLS_MAX: usize = 16;
 
 impl Feed {
     fn record_loss(&mut self, host: HostId, epoch: Epoch) {
@@ -68,8 +71,48 @@ impl Metadata {
                     }
                 }
             }
+            FeedChange::RaiseIdWatermarks { watermarks } => {
+                self.require_level(Level::FEED_TIMES, "The ID watermark of a change feed")?;
+                for feed in self.feeds.by_table.values_mut() {
+                    if let Some(watermark) = watermarks.get(&feed.log) {
+                        feed.id_watermark = feed.id_watermark.max(*watermark);
+                    }
+                }
+            }
         }
         Ok(Change::Feeds)
+    }
+
+    /// Records the time of an entry in the feeds that it enables, and in those whose `ttl` it changes.
+    pub(super) fn date_feeds(&mut self, before: &Self, micros: u64) -> Result<(), Refused> {
+        self.require_level(Level::FEED_TIMES, "A dated entry")?;
+        // The lookup of tables by ID is still that of `before`.
+        for table in self
+            .keyspaces
+            .values()
+            .flat_map(|keyspace| keyspace.tables.values())
+        {
+            let Some(feed) = self.feeds.by_table.get_mut(&table.id) else {
+                continue;
+            };
+            let earlier = before
+                .table_by_id(table.id)
+                .and_then(|table| table.options.cdc);
+            if feed.id.epoch == self.epoch {
+                feed.id.began_micros = Some(micros);
+            } else if let Some(options) = earlier
+                && earlier != table.options.cdc
+            {
+                if feed.earlier_ttls.len() >= EARLIER_TTLS_MAX {
+                    feed.earlier_ttls.remove(0);
+                }
+                feed.earlier_ttls.push(EarlierTtl {
+                    ttl_secs: options.ttl_secs,
+                    until_micros: micros,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// Updates the feeds after any entry. The lookup of tables by ID is still that of `before`.
@@ -135,9 +178,12 @@ impl Metadata {
                 epoch: self.epoch,
                 streams: base.options.cdc.unwrap_or_default().streams,
                 salt: self.history.head(),
+                began_micros: None,
             },
             log: TableId::of_feed_log(self.epoch, index),
             losses: BTreeMap::new(),
+            earlier_ttls: Vec::new(),
+            id_watermark: 0,
         });
         let log = log_table::schema_of(base, feed.log)?;
         match self.table(&log.keyspace, &log.name) {

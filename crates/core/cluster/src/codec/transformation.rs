@@ -4,17 +4,20 @@ use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{
     ColumnDefinition, MovementChange, NodeChange, Property, QueuedChange, RoleChange, SchemaChange,
-    TableChange, TableDefinition, Transformation, TypeChange, ViewChange,
+    TableChange, TableDefinition, Transformation, TypeChange, Undated, ViewChange,
 };
 
 /// The code of [`Transformation::Authored`].
 const AUTHORED: u8 = 18;
+/// The code of [`Transformation::Dated`].
+const DATED: u8 = 85;
 
 coded_enum!(Transformation, "transformation" {
     10 => CreateFirstSuperuser { name, salted_hash },
     18 => Authored { author, asked },
     61 => ChangeSetting { name, value },
-} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 | 76..=78 => Movement, 45..=48 => View, 51..=60 | 62..=64 => Backup, 70..=72 => Drain, 73..=75 => Feed);
+    85 => Dated { micros, undated },
+} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 | 76..=78 => Movement, 45..=48 => View, 51..=60 | 62..=64 => Backup, 70..=72 => Drain, 73..=75 | 86 => Feed);
 
 coded_enum!(NodeChange, "node change" {
     1 => Initialize { cluster_id, cluster_name, first, num_tokens },
@@ -93,7 +96,20 @@ impl Coded for Box<Transformation> {
         if reader.peek() == Some(AUTHORED) {
             return corrupt("an entry has two authors");
         }
-        Transformation::read(reader).map(Self::new)
+        Undated::read(reader).map(|undated| undated.0)
+    }
+}
+
+impl Coded for Undated {
+    fn write(&self, out: &mut Writer) {
+        Transformation::write(&self.0, out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+        if reader.peek() == Some(DATED) {
+            return corrupt("a dated entry is inside another entry");
+        }
+        Ok(Self(Box::new(Transformation::read(reader)?)))
     }
 }
 

@@ -11,6 +11,7 @@ const FEED: FeedId = FeedId {
     epoch: Epoch(3),
     streams: 1,
     salt: 0,
+    began_micros: None,
 };
 const OUTBOX: OutboxId = FEED.outbox(0);
 const ID: ChangeId = ChangeId {
@@ -320,4 +321,16 @@ fn release_removes_exactly_its_ids_from_its_outbox() {
         Mutation::of_outbox_entries(empty().table, Epoch(4), Bytes::new(), entries.into());
     outboxes.apply(&Mutation::decode(release.encode()).unwrap());
     assert_eq!(outboxes, outboxes_with([1, 3]));
+}
+
+#[test]
+fn id_of_an_adopted_write_is_not_later_than_the_start_of_the_feed() {
+    let feed = FeedId {
+        began_micros: Some(15),
+        ..FEED
+    };
+    for (timestamp, expected) in [(10, 10), (20, 15)] {
+        let adopted = edited(write(1, timestamp), |mutation| feed.adopt(mutation));
+        assert!(adopted.change_ids().map(|id| id.micros).eq([expected]));
+    }
 }

@@ -16,7 +16,7 @@ impl<W: World> MetadataService<W> {
     /// Logs and records an entry whose result, `next`, is about to be published.
     pub(super) fn report_entry(&self, next: &Metadata, entry: &[u8], change: &Change) {
         let transformation = decode(entry);
-        let (role, request) = match &transformation {
+        let (role, request) = match transformation.as_ref().map(Transformation::undated) {
             Some(Transformation::Authored { author, asked }) => {
                 (Some(author.as_str()), Some(&**asked))
             }
@@ -25,7 +25,7 @@ impl<W: World> MetadataService<W> {
                     value: Some(value), ..
                 },
             ) => (value.author.as_deref(), Some(request)),
-            other => (None, other.as_ref()),
+            other => (None, other),
         };
         let description = describe(request, change);
         tracing::info!(
@@ -142,6 +142,9 @@ fn describe(request: Option<&Transformation>, change: &Change) -> String {
         Some(Transformation::Feed(FeedChange::BeginGeneration { .. })) => {
             "recorded the time of the first change feed".to_owned()
         }
+        Some(Transformation::Feed(FeedChange::RaiseIdWatermarks { .. })) => {
+            "allowed change feeds to delete old change IDs".to_owned()
+        }
         Some(Transformation::Feed(FeedChange::EndDeparture {
             host,
             has_handed_over: true,
@@ -155,7 +158,10 @@ fn describe(request: Option<&Transformation>, change: &Change) -> String {
         }
         Some(Transformation::View(_)) => describe_change(change, "materialized view"),
         Some(
-            Transformation::Schema(_) | Transformation::Backup(_) | Transformation::Authored { .. },
+            Transformation::Schema(_)
+            | Transformation::Backup(_)
+            | Transformation::Authored { .. }
+            | Transformation::Dated { .. },
         )
         | None => describe_change(change, "table"),
     }

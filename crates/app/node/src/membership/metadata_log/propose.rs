@@ -15,7 +15,7 @@ use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
 use quorate_cluster::{
-    Change, DrainChange, Metadata, NodeChange, Refused, SchemaChange, Transformation,
+    Change, DrainChange, Metadata, NodeChange, Refused, SchemaChange, Transformation, Undated,
 };
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_paxos::{Action, Proposer, Reply, Request};
@@ -150,10 +150,19 @@ impl<W: World> MetadataService<W> {
             let (next, change) = match self.log().cache.apply(&metadata, &entry) {
                 Ok((next, change, _)) => (next, change),
                 // A transformation that is refused or changes nothing is not a valid entry.
-                Err(_) => metadata.apply(&transformation)?,
+                Err(_) => metadata.apply(&proposal.transformation)?,
             };
             if change == Change::None {
                 return Ok((change, metadata));
+            }
+            if !matches!(proposal.transformation, Transformation::Dated { .. })
+                && next.needs_date(&metadata)
+            {
+                proposal.transformation = Transformation::Dated {
+                    micros: self.context.clock.unix_micros().unsigned_abs(),
+                    undated: Undated(Box::new(transformation.clone())),
+                };
+                continue;
             }
             self.check_confirmed()?;
             if next.metadata_replicas != metadata.metadata_replicas {

@@ -352,3 +352,58 @@ fn pass_follows_the_quorum_policy_of_the_table() {
     ));
     assert!(!has_quorums(&metadata, "123", "1234"));
 }
+
+fn dated(micros: u64, transformation: Transformation) -> Transformation {
+    Transformation::Dated {
+        micros,
+        undated: Undated(Box::new(transformation)),
+    }
+}
+
+#[test]
+fn dated_entries_record_the_start_of_a_feed_and_its_earlier_ttls() {
+    let first = applied(&cluster(), &dated(5, enable(true)));
+    let second = applied(&first, &dated(7, configure(&[("ttl", "60")])));
+    let third = applied(&second, &alter_table("t", add("w int")));
+    assert!(
+        first.needs_date(&cluster()) && second.needs_date(&first) && !third.needs_date(&second)
+    );
+    let earlier = EarlierTtl {
+        ttl_secs: 86_400,
+        until_micros: 7,
+    };
+    assert_eq!(feed(&third).id.began_micros, Some(5));
+    assert_eq!(feed(&third).earlier_ttls, [earlier]);
+
+    let again = applied(&applied(&third, &enable(false)), &dated(9, enable(true)));
+    assert_eq!(feed(&again).id.began_micros, Some(9));
+    assert!(feed(&again).earlier_ttls.is_empty());
+    assert!(Transformation::decode(&dated(1, dated(2, enable(true))).encode()).is_err());
+}
+
+fn raise_id_watermark(metadata: &Metadata, micros: u64) -> Transformation {
+    let watermarks = [(feed(metadata).log, micros)].into();
+    Transformation::Feed(FeedChange::RaiseIdWatermarks { watermarks })
+}
+
+#[test]
+fn id_watermark_only_rises_and_marks_older_late_writes() {
+    let mut metadata = with_feed();
+    for micros in [5_000, 3_000] {
+        metadata = applied(&metadata, &raise_id_watermark(&metadata, micros));
+    }
+    let base = table(&metadata, "t").id;
+    let precedes = [(4, 9), (5, 9), (3, 4)]
+        .map(|(created, now)| metadata.precedes_id_watermark(base, created, now));
+    assert_eq!(precedes, [true, false, false]);
+}
+
+#[test]
+fn times_of_feeds_need_their_format_level() {
+    let mut before = cluster();
+    before.level = Level::FEEDS;
+    let (metadata, _) = before.apply(&enable(true)).unwrap();
+    assert!(!metadata.needs_date(&before));
+    assert_refused(&before, &dated(5, enable(true)), "level 6");
+    assert_refused(&metadata, &raise_id_watermark(&metadata, 1), "level 6");
+}

@@ -13,6 +13,7 @@ const FEED: FeedId = FeedId {
     epoch: Epoch(3),
     streams: 8,
     salt: 0,
+    began_micros: None,
 };
 const EPOCH: Epoch = Epoch(4);
 const BYTES_MAX: usize = 1 << 20;

@@ -10,6 +10,7 @@ const FEED: FeedId = FeedId {
     epoch: Epoch(1),
     streams: 1,
     salt: 0,
+    began_micros: None,
 };
 const OUTBOX: OutboxId = FEED.outbox(0);
 const SECOND: u64 = 1_000_000;
@@ -89,6 +90,7 @@ fn outboxes_match_the_model_through_late_writes_flushes_and_crashes() {
             epoch: Epoch(1 + random.below(2)),
             streams: 2,
             salt: 0,
+            began_micros: None,
         };
         let outbox = feed.outbox(random.below(2) as u8);
         let query = OutboxQuery {
