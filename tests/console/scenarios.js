@@ -302,6 +302,7 @@ function feed(scenario, index) {
     delivered: 8e6,
     consumers: 2,
     consumer_lag_secs: 1,
+    consumer_ttl_secs: 86400,
     consumer_node: address(1),
     ...(scenario === "broken" && faults[index]),
   };

@@ -234,7 +234,7 @@ fn expired_window_returns_the_remaining_rows_with_a_warning() -> anyhow::Result<
             let has_warning = response
                 .warnings
                 .concat()
-                .contains("keeps them for 60 seconds");
+                .contains("kept them for 60 seconds");
             ensure!(
                 has_warning == warns && rows_of(response.clone()).len() == rows,
                 "{query}: {response:?}"

@@ -271,6 +271,7 @@ export interface Feed extends InTable {
   delivered: number;
   consumers: number;
   consumer_lag_secs: number;
+  consumer_ttl_secs: number;
   consumer_node: string | null;
 }
 

@@ -7,11 +7,19 @@ use quorate_types::RequestError;
 pub enum FeedError {
     /// Changes after the start or the cursor are no longer kept.
     #[error(
-        "changes after this position have expired, because the feed keeps them for {ttl_secs} seconds; start again with an initial scan, or from the oldest change"
+        "changes after this position have expired, because the feed kept them for {ttl_secs} seconds; start again with an initial scan, or from the oldest change"
     )]
     Expired {
-        /// The feed's retention period.
+        /// The retention period of those changes.
         ttl_secs: u32,
+        /// The earliest time from which the feed can be read, in microseconds since 1970.
+        oldest_micros: u64,
+    },
+    /// The start time precedes the feed.
+    #[error(
+        "the change feed began after this time, so it lacks earlier changes: the table has been created or restored since, or its feed has been enabled since; start again with an initial scan, or from the oldest change"
+    )]
+    BeforeFeed {
         /// The earliest time from which the feed can be read, in microseconds since 1970.
         oldest_micros: u64,
     },

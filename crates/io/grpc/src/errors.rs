@@ -29,7 +29,7 @@ pub(crate) fn feed_status(error: &FeedError) -> Status {
     let mut message = error.to_string();
     let (code, reason) = match error {
         FeedError::Request(error) => return status(error),
-        FeedError::Expired { oldest_micros, .. } => {
+        FeedError::Expired { oldest_micros, .. } | FeedError::BeforeFeed { oldest_micros } => {
             if let Ok(oldest) = jiff::Timestamp::from_microsecond(oldest_micros.cast_signed()) {
                 message = format!("{message} ({oldest})");
             }

@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// Changes after the cursor or the start time are no longer kept.
+    /// Changes after the cursor or the start time are no longer kept, or the feed began after that time.
     #[error("{0}")]
     Expired(String),
     /// The cursor belongs to another table, or to an earlier feed of this one.

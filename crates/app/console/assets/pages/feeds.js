@@ -19,7 +19,10 @@ const BLOCKERS = {
 };
 
 /** @param {Feed} feed */
-const lagShare = (feed) => feed.consumer_lag_secs / feed.ttl_secs;
+const lagMax = (feed) => feed.consumer_ttl_secs || feed.ttl_secs;
+
+/** @param {Feed} feed */
+const lagShare = (feed) => feed.consumer_lag_secs / lagMax(feed);
 
 /** @type {(feed: Feed) => [Tone, string]} */
 function state(feed) {
@@ -50,7 +53,7 @@ export function feedTable(rows) {
         format: format.percent,
         cell: (feed) =>
           feed.consumers > 0
-            ? meter(lagShare(feed), `${format.seconds(feed.consumer_lag_secs)} of ${format.seconds(feed.ttl_secs)}`)
+            ? meter(lagShare(feed), `${format.seconds(feed.consumer_lag_secs)} of ${format.seconds(lagMax(feed))}`)
             : null,
       },
     ],

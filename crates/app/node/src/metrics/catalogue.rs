@@ -193,7 +193,7 @@ catalogue! {
         FEED_DELIVERED: Counter "quorate_feed_changes_delivered_total" ["keyspace", "table"] "Changes that this node sent to gRPC consumers.";
         FEED_CONSUMERS: Gauge "quorate_feed_consumers" ["keyspace", "table"] "Consumers that are connected to this node over gRPC.";
         FEED_CONSUMER_LAG: Gauge "quorate_feed_consumer_lag_seconds" ["keyspace", "table"] "Approximate age of the position of this node's slowest gRPC consumer, or 0 if it has none. A few seconds are normal for an idle feed.";
-        FEED_CONSUMER_LAG_SHARE: Gauge "quorate_feed_consumer_lag_ratio" ["keyspace", "table"] "Lag of this node's slowest gRPC consumer, divided by the feed's ttl. Its cursor expires at about 1.";
+        FEED_CONSUMER_LAG_SHARE: Gauge "quorate_feed_consumer_lag_ratio" ["keyspace", "table"] "Lag of this node's slowest gRPC consumer, divided by the shortest ttl of the changes that it has yet to read. Its cursor expires at about 1.";
     }
 }
 

@@ -87,7 +87,7 @@ fn consumers(feed: &FeedReport, table: &str, findings: &mut Findings) {
         let message = format!(
             "A consumer of the change feed, connected to {node}, is {} behind. Its cursor expires when it is {} behind.",
             period(feed.consumer_lag_secs),
-            period(feed.ttl_secs)
+            period(feed.consumer_lag_max_secs())
         );
         let advice = "Speed the consumer up, or reduce the rate of writes. A higher ttl in the cdc option applies only to later changes. To list the clients:";
         findings

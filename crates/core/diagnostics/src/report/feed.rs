@@ -38,6 +38,9 @@ pub struct FeedReport {
     pub consumers: u64,
     /// The approximate age of the slowest consumer's position.
     pub consumer_lag_secs: u64,
+    /// The shortest retention period of the changes that it has yet to read. It is 0 without a consumer, and in the
+    /// reports of release 0.5.0.
+    pub consumer_ttl_secs: u64,
     /// The address of the node that serves the slowest consumer.
     pub consumer_node: Option<String>,
 }
@@ -58,9 +61,20 @@ pub enum FeedBlocker {
 }
 
 impl FeedReport {
-    /// Returns the slowest consumer's lag as a share of the retention period. Its cursor expires at about 1.
+    /// Returns the lag at which the slowest consumer can miss a change.
+    pub const fn consumer_lag_max_secs(&self) -> u64 {
+        match self.consumer_ttl_secs {
+            0 => self.ttl_secs,
+            secs => secs,
+        }
+    }
+
+    /// Returns the slowest consumer's lag as a share of that limit. Its cursor expires at about 1.
     pub fn consumer_lag_share(&self) -> f64 {
-        ratio(self.consumer_lag_secs as f64, self.ttl_secs as f64)
+        ratio(
+            self.consumer_lag_secs as f64,
+            self.consumer_lag_max_secs() as f64,
+        )
     }
 
     /// Adds the state of the same feed on another node.
@@ -80,6 +94,7 @@ impl FeedReport {
         self.delivered += other.delivered;
         if self.consumers == 0 || other.consumer_lag_secs > self.consumer_lag_secs {
             self.consumer_lag_secs = other.consumer_lag_secs;
+            self.consumer_ttl_secs = other.consumer_ttl_secs;
             self.consumer_node.clone_from(&other.consumer_node);
         }
         self.consumers += other.consumers;

@@ -247,7 +247,15 @@ async fn new_cursor<W: World>(
             )
             .into());
         }
-        Start::Time(time) => *time,
+        Start::Time(time) => {
+            if let Some(began) = log.feed.id.began_micros
+                && *time < began
+            {
+                let oldest_micros = log.oldest_micros().max(began);
+                return Err(FeedError::BeforeFeed { oldest_micros });
+            }
+            *time
+        }
         Start::Oldest => log.oldest_micros(),
         Start::Now | Start::InitialScan | Start::Cursor(_) => u64::MAX,
     };
@@ -354,11 +362,7 @@ async fn refresh<W: World>(
             });
         for (stream, place, result) in join_all(reads).await {
             // After `ttl` was lowered and raised again, a gap can lie within the retention period.
-            let gap_end = result
-                .iter()
-                .flatten()
-                .next()
-                .map_or(0, |next| next.start.time + 1);
+            let next_start = result.iter().flatten().next().map(|next| next.start);
             let has_continued = match result {
                 Ok(segments) => Ok(follower.on_segments(stream, segments, level == Serial)?),
                 Err(error) => Err(error),
@@ -366,7 +370,14 @@ async fn refresh<W: World>(
             match has_continued {
                 Ok(true) => {}
                 _ if level == LocalOne => missing.push((stream, place)),
-                Ok(false) => return Err(log.expired(gap_end)),
+                Ok(false) => {
+                    let mut heads = follower.heads().into_iter();
+                    let head = heads
+                        .find(|(other, _)| *other == stream)
+                        .and_then(|(_, head)| head);
+                    let gap_end = next_start.unwrap_or(head.unwrap_or_default().end);
+                    return Err(log.expired(gap_end.time + 1));
+                }
                 Err(error) => failure = Some(error),
             }
         }

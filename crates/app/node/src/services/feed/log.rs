@@ -7,7 +7,7 @@ use crate::context::world::random_bytes;
 use crate::coordinator::recorder::Recorder;
 use crate::services::lwt::{Outcome, SerialRequest};
 use bytes::Bytes;
-use quorate_cluster::{Feed, Metadata, Setting, TableSchema};
+use quorate_cluster::{Feed, Metadata, Retention, Setting, TableSchema};
 use quorate_data::field::Field;
 use quorate_data::paxos_state::RequestKind;
 use quorate_data::{Mutation, ReadTarget, Slice};
@@ -56,15 +56,13 @@ impl<'a, W: World> Log<'a, W> {
         (self.feed.log, stream)
     }
 
-    pub(crate) fn ttl_secs(&self) -> u32 {
-        self.base.options.cdc.unwrap_or_default().ttl_secs
+    pub(super) fn retention(&self) -> Retention<'a> {
+        self.feed.retention(self.base)
     }
 
     /// Returns the start of the retention period, in microseconds since 1970.
     pub(crate) fn oldest_micros(&self) -> u64 {
-        self.service
-            .now_micros()
-            .saturating_sub(u64::from(self.ttl_secs()) * 1_000_000)
+        self.retention().oldest_micros(self.service.now_micros())
     }
 
     /// Returns the epoch of the last TRUNCATE since the feed was enabled.
@@ -92,7 +90,7 @@ impl<'a, W: World> Log<'a, W> {
     /// Returns the error for changes that have expired, and whose feed times are before `gap_end`.
     pub(super) fn expired(&self, gap_end: u64) -> FeedError {
         FeedError::Expired {
-            ttl_secs: self.ttl_secs(),
+            ttl_secs: self.retention().shortest_since(gap_end.saturating_sub(1)),
             oldest_micros: self.oldest_micros().max(gap_end),
         }
     }
@@ -212,7 +210,11 @@ impl<'a, W: World> Log<'a, W> {
                     return decode(&parts.concat());
                 }
                 _ if level == LocalOne => {}
-                Ok(_) if segment.end.time < self.oldest_micros() => {
+                Ok(_)
+                    if self
+                        .retention()
+                        .may_have_expired(segment.end.time, self.service.now_micros()) =>
+                {
                     return Err(self.expired(segment.end.time + 1));
                 }
                 result => drop(result?),
@@ -258,7 +260,7 @@ impl<'a, W: World> Log<'a, W> {
             now_micros: self.service.now_micros(),
             epoch: self.metadata.epoch,
             truncated: self.truncated(),
-            ttl_secs: self.ttl_secs(),
+            ttl_secs: self.retention().ttl_secs,
             part_bytes: (REPLY_BYTES as usize).min(context.config.mutation_bytes_max / 2),
             nonce: random_bytes(&context.world),
         };

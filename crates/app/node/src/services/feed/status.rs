@@ -72,12 +72,14 @@ fn feed_report<W: World>(
         .cloned()
         .unwrap_or_default();
     let now_micros = service.now_micros();
-    let lags: Vec<u64> = activity
+    let positions: Vec<u64> = activity
         .consumers
         .iter()
         .filter_map(Weak::upgrade)
-        .map(|delivered| now_micros.saturating_sub(delivered.load(Relaxed)) / 1_000_000)
+        .map(|delivered| delivered.load(Relaxed))
         .collect();
+    let slowest = positions.iter().copied().min();
+    let retention = feed.retention(table);
     let blockers: Vec<FeedBlocker> = (0..feed.id.streams)
         .filter_map(|stream| blocker(service, metadata, table, feed, stream))
         .collect();
@@ -86,7 +88,7 @@ fn feed_report<W: World>(
         keyspace: table.keyspace.clone(),
         table: table.name.clone(),
         streams: feed.id.streams.into(),
-        ttl_secs: table.options.cdc.unwrap_or_default().ttl_secs.into(),
+        ttl_secs: retention.ttl_secs.into(),
         outbox_changes: outboxes.iter().map(|outbox| outbox.changes).sum(),
         outbox_bytes: outboxes.iter().map(|outbox| outbox.bytes).sum(),
         outbox_age_secs: activity
@@ -106,9 +108,10 @@ fn feed_report<W: World>(
         },
         published: activity.published,
         delivered: activity.delivered,
-        consumers: lags.len() as u64,
-        consumer_lag_secs: lags.iter().copied().max().unwrap_or(0),
-        consumer_node: (!lags.is_empty()).then(|| node.to_owned()),
+        consumers: positions.len() as u64,
+        consumer_lag_secs: slowest.map_or(0, |time| now_micros.saturating_sub(time) / 1_000_000),
+        consumer_ttl_secs: slowest.map_or(0, |time| retention.shortest_since(time).into()),
+        consumer_node: slowest.map(|_| node.to_owned()),
     }
 }
 

@@ -13,10 +13,11 @@ use quorate_feed::{FeedError, Head, Segment};
 use quorate_query::changes::{ChangeDecoder, LogLayout, Window};
 use quorate_request::Reservation;
 use quorate_types::ConsistencyLevel::{LocalOne, Serial};
+use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, ProtocolBug, RequestError};
+use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// How far in the future a window may end.
@@ -34,7 +35,7 @@ pub(crate) struct WindowReader<'a, W: World> {
     decoder: ChangeDecoder<'a>,
     layout: LogLayout<'a>,
     deadline: Deadline,
-    has_met_expiry: AtomicBool,
+    warnings: Mutex<BTreeSet<String>>,
 }
 
 impl<'a, W: World> WindowReader<'a, W> {
@@ -49,19 +50,34 @@ impl<'a, W: World> WindowReader<'a, W> {
             decoder: ChangeDecoder::new(log.metadata, log.base, actor),
             layout: LogLayout::new(log.base, table),
             deadline,
-            has_met_expiry: AtomicBool::new(false),
+            warnings: Mutex::default(),
         }
     }
 
-    /// Returns the warning for the client, if a read has skipped expired changes.
-    pub(crate) fn warning(&self) -> Option<String> {
-        self.has_met_expiry.load(Relaxed).then(|| {
-            format!(
-                "The result may be incomplete: changes after the start of this time range have expired, because the change feed of {} keeps them for {} seconds",
-                self.log.base.full_name(),
-                self.log.ttl_secs()
-            )
-        })
+    /// Returns the warnings for the client from the reads so far.
+    pub(crate) fn take_warnings(&self) -> BTreeSet<String> {
+        std::mem::take(&mut *lock(&self.warnings))
+    }
+
+    /// Warns that a read has skipped expired changes, the last of which had this feed time.
+    fn warn_of_expiry(&self, time: u64) {
+        lock(&self.warnings).insert(format!(
+            "The result may be incomplete: changes after the start of this time range have expired, because the change feed of {} kept them for {} seconds",
+            self.log.base.full_name(),
+            self.log.retention().shortest_since(time)
+        ));
+    }
+
+    /// Warns if a window has a lower bound that precedes the feed. An error would stop ScyllaDB's libraries for good,
+    /// because they begin at the cluster's generation.
+    fn check_start(&self, window: &Window<'_>) {
+        let began = self.log.feed.id.began_micros.unwrap_or(0);
+        if (1..began).contains(&window.times.start) {
+            lock(&self.warnings).insert(format!(
+                "The result may be incomplete: the change feed of {} began after the start of this time range",
+                self.log.base.full_name()
+            ));
+        }
     }
 
     /// Returns the next rows of a read. `held` then has the memory of the reply.
@@ -73,6 +89,7 @@ impl<'a, W: World> WindowReader<'a, W> {
         let Some(mut window) = Window::next(command, self.log.feed.id.streams) else {
             return Ok(DataReply::default());
         };
+        self.check_start(&window);
         let head = match Window::last_time(command, window.stream) {
             Some(time) => self.wait_for_head(&window, time).await?,
             None => self.log.read_head(window.stream).await?,
@@ -159,7 +176,7 @@ impl<'a, W: World> WindowReader<'a, W> {
             _ => self.log.segments_from(window.stream, time, Serial).await?,
         };
         if !continues(&segments) {
-            self.has_met_expiry.store(true, Relaxed);
+            self.warn_of_expiry(segments.first().map_or(time, |next| next.start.time));
             if window.is_reversed() {
                 window.pass(0);
                 segments.clear();
@@ -185,7 +202,7 @@ impl<'a, W: World> WindowReader<'a, W> {
             self.check_schema(segment.epoch).await?;
             match self.log.records(segment, offsets.start).await {
                 Ok(read) => records = read,
-                Err(FeedError::Expired { .. }) => self.has_met_expiry.store(true, Relaxed),
+                Err(FeedError::Expired { .. }) => self.warn_of_expiry(segment.end.time),
                 Err(FeedError::Request(error)) => return Err(error),
                 Err(_) => {
                     return Err(RequestError::Server(format!(

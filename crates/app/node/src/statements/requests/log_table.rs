@@ -47,10 +47,10 @@ pub(super) async fn log_reads<W: World>(
         Ok((reply, None, held))
     }))
     .await;
-    if let Some(warning) = reader.warning()
-        && !warnings.contains(&warning)
-    {
-        warnings.push(warning);
+    for warning in reader.take_warnings() {
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
     }
     results
 }
