@@ -3,7 +3,7 @@
 //! The caller reads the head if [`Appender::head`] is unknown, then the IDs of [`Appender::missing_seconds`], both at
 //! `SERIAL` and in that order (**CF3**). It writes the bodies of [`Appender::plan`] at `QUORUM`, and then runs its swap.
 
-use crate::log::RowName;
+use crate::log::{RowName, deletion_before};
 use crate::{Batch, ChangeId, Head, Place, Segment, Truncation};
 use bytes::Bytes;
 use quorate_data::Entry;
@@ -17,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const SEGMENT_BYTES: usize = 256 << 10;
 /// A body up to this size is stored in the row of its segment, which saves a write.
 const INLINE_BYTES_MAX: usize = 2 << 10;
-/// Segments outlive the retention period by this much, so that a consumer can start at the oldest. Bodies and IDs outlive
-/// their segments by as much.
+/// Segments outlive the retention period by this much, so that a consumer can start at the oldest. Bodies outlive their
+/// segments by as much.
 const GRACE_SECS: u32 = 15;
 /// The number of recent seconds whose IDs stay cached.
 const CACHED_SECONDS: u64 = 5;
@@ -34,6 +34,8 @@ pub struct AppendContext {
     pub truncated: Epoch,
     /// The feed's retention period.
     pub ttl_secs: u32,
+    /// The feed's ID watermark. Below format level 6 there is none, and IDs expire with the bodies.
+    pub id_watermark: Option<u64>,
     /// The size of one part of a body.
     pub part_bytes: usize,
     /// Random bytes for the keys of the bodies.
@@ -248,7 +250,10 @@ impl Append {
 
     fn add_ids_and_head(&mut self, context: AppendContext) {
         let time = self.head.time;
-        let ttl_secs = Some(context.ttl_secs + 2 * GRACE_SECS);
+        let ttl_secs = match context.id_watermark {
+            Some(_) => None, // CF7
+            None => Some(context.ttl_secs + 2 * GRACE_SECS),
+        };
         for (second, run) in by_second(&self.ids) {
             self.swap.entries.push(RowName::Ids { second, time }.entry(
                 ChangeId::encode_all(run),
@@ -260,5 +265,12 @@ impl Append {
             self.head.newest_id_micros = self.head.newest_id_micros.max(newest.micros);
         }
         self.swap.entries.insert(0, self.head.entry());
+        // A watermark in the future comes from a wrong clock, and would delete the rows of this append.
+        if let Some(watermark) = context.id_watermark
+            && (1..=context.now_micros).contains(&watermark)
+        {
+            let deletion = deletion_before(watermark, context.now_micros);
+            self.swap.entries.insert(0, deletion);
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Merges the outboxes of one stream into batches.
 //!
-//! A page stays valid however old it is: whatever it lacks before its own bound had been published when it was read. A
-//! slow node's page can therefore join a later batch.
+//! An old page stays valid: whatever it lacks before its own bound had been published when it was read. A slow node's page
+//! can therefore join a later batch.
 
 use crate::{ChangeId, Offer};
 use bytes::Bytes;
@@ -35,6 +35,9 @@ pub struct Collector {
     releases: BTreeMap<HostId, Vec<ChangeId>>,
     /// The highest horizon of a published batch.
     published_before: ChangeId,
+    id_watermark: u64,
+    /// Whether the next batch must be appended even without a change, to delete old IDs.
+    wants_head: bool,
 }
 
 impl Collector {
@@ -65,12 +68,23 @@ impl Collector {
         self.offers.insert(host, offer);
     }
 
+    /// Takes the feed's ID watermark. If it has risen, the pages are discarded: they are copies that no survey has counted
+    /// (**CF7**).
+    pub fn on_id_watermark(&mut self, watermark: u64) {
+        if watermark > self.id_watermark {
+            self.id_watermark = watermark;
+            self.wants_head = true;
+            self.offers.clear();
+        }
+    }
+
     /// Returns whether no page gives a reason to append, and discards the pages if so.
     pub fn skip_if_idle(&mut self) -> bool {
-        let is_idle = self
-            .offers
-            .values()
-            .all(|offer| offer.page.changes.is_empty() && !offer.wants_head);
+        let is_idle = !self.wants_head
+            && self
+                .offers
+                .values()
+                .all(|offer| offer.page.changes.is_empty() && !offer.wants_head);
         if is_idle {
             self.offers.clear();
         }
@@ -86,6 +100,7 @@ impl Collector {
         let horizon = self.horizon(is_quorum)?;
         let mut batch = Batch {
             horizon,
+            wants_head: std::mem::take(&mut self.wants_head),
             ..Batch::default()
         };
         for (

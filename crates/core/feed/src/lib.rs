@@ -12,6 +12,7 @@
 //! * **CF4** A batch includes every unpublished change that a quorum held before the batch's horizon.
 //! * **CF5** A consumer gets only the segment that continues its cursor.
 //! * **CF6** The feed time of a stream increases with every append.
+//! * **CF7** The log keeps the ID of a change until no node has a copy of that change ([`Survey`]).
 
 mod appender;
 mod collector;
@@ -21,6 +22,7 @@ mod error;
 mod follower;
 pub mod log;
 mod message;
+mod survey;
 mod takeover;
 
 pub use appender::{Append, AppendContext, Appender};
@@ -32,6 +34,7 @@ pub use follower::{Follower, Next};
 pub use log::{Head, Place, Record, Segment, Truncation};
 pub use message::{Announcement, Offer, Pull, Reply, Request};
 pub use quorate_data::change::{ChangeId, TransactionTag};
+pub use survey::Survey;
 pub use takeover::Takeover;
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use crate::ChangeId;
 use bytes::Bytes;
 use quorate_data::change::Change;
 use quorate_data::field::{ByteReader, DecodeError, Field, fields};
-use quorate_data::key::{hidden_clustering, row_suffix};
-use quorate_data::{Cell, CellState, ColumnId, DataReply, Entry, Expiring, Row, Slice};
+use quorate_data::key::{header_suffix, hidden_clustering, row_suffix};
+use quorate_data::{Cell, CellState, ColumnId, DataReply, Entry, Expiring, Row, Slice, Tombstone};
 use quorate_types::{Epoch, TableId};
 
 /// A horizon that is further ahead than this comes from a wrong clock.
@@ -191,6 +191,22 @@ impl RowName {
             }
             .encode(),
         }
+    }
+}
+
+/// Returns the partition tombstone that deletes the rows of a stream from before a feed time. It must be written with a new
+/// head, which it would otherwise delete too.
+pub(crate) fn deletion_before(time: u64, now_micros: u64) -> Entry {
+    let row = Row {
+        deletion: Some(Tombstone {
+            deleted_at: time.cast_signed() - 1,
+            local_deletion_secs: u32::try_from(now_micros / 1_000_000).unwrap_or(u32::MAX),
+        }),
+        ..Row::default()
+    };
+    Entry {
+        suffix: header_suffix(),
+        fragment: row.encode(),
     }
 }
 

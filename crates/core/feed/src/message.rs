@@ -2,7 +2,7 @@
 
 use crate::{ChangeId, Head};
 use bytes::Bytes;
-use quorate_data::field::{ByteReader, DecodeError, Field, fields};
+use quorate_data::field::{ByteReader, DecodeError, Field, Trailing, fields};
 use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery};
 use quorate_types::{Epoch, TableId};
 
@@ -19,6 +19,8 @@ pub struct Request {
     pub barrier: Option<TableId>,
     /// Whether the barrier precedes an initial scan. It then fails while the node holds late writes from before a loss.
     pub precedes_scan: bool,
+    /// The base tables of a [`Survey`](crate::Survey), from format level 6.
+    pub surveyed: Trailing<TableId>,
 }
 
 /// A decided head of a stream.
@@ -54,6 +56,8 @@ pub struct Reply {
     pub offers: Vec<Option<Offer>>,
     /// The answer to the barrier.
     pub is_drained: bool,
+    /// For each surveyed table, a time such that the node has no copy of a change that was published earlier.
+    pub copies_since: Trailing<u64>,
 }
 
 /// A node's contribution to a batch.
@@ -66,9 +70,9 @@ pub struct Offer {
 }
 
 fields! {
-    Request { epoch, heads, pulls, barrier, precedes_scan }
+    Request { epoch, heads, pulls, barrier, precedes_scan, surveyed }
     Announcement { log, stream, head }
     Pull { table, outbox, release, query }
-    Reply { epoch, offers, is_drained }
+    Reply { epoch, offers, is_drained, copies_since }
     Offer { page, wants_head }
 }

@@ -30,6 +30,7 @@ const CONTEXT: AppendContext = AppendContext {
     epoch: Epoch(9),
     truncated: Epoch::NONE,
     ttl_secs: 60,
+    id_watermark: None,
     part_bytes: 100_000,
     nonce: [7; 16],
 };

@@ -39,6 +39,8 @@ use quorate_types::{
 };
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The interval at which a node looks for batches whose coordinator did not finish.
@@ -51,6 +53,8 @@ pub(crate) struct BatchReplayer<W: World> {
     context: Arc<NodeContext<W>>,
     writer: Arc<Writer<W>>,
     search: tokio::sync::Mutex<Search>,
+    /// See [`Self::finished_before_millis`].
+    finished_before: AtomicU64,
 }
 
 /// The progress of [`BatchReplayer::has_replayed`].
@@ -67,6 +71,7 @@ impl<W: World> BatchReplayer<W> {
             context: context.clone(),
             writer: writer.clone(),
             search: tokio::sync::Mutex::default(),
+            finished_before: AtomicU64::new(0),
         })
     }
 }
@@ -342,21 +347,31 @@ impl<W: World> BatchReplayer<W> {
 
     /// Makes one pass over the unfinished batches.
     async fn replay_once(&self) -> Result<(), BatchLogError> {
+        let mut oldest_millis = self.context.clock.unix_millis();
         let open = &self.writer.replica.open_batches;
         let targets = match open.take() {
             Some(keys) => keys.into_iter().map(ReadTarget::Partition).collect(),
             None => vec![ReadTarget::Range(TokenRange::FULL)],
         };
         for target in targets {
-            self.replay_in(target)
-                .await
-                .inspect_err(|_| open.invalidate())?;
+            let remaining = self.replay_in(target).await;
+            oldest_millis = remaining
+                .inspect_err(|_| open.invalidate())?
+                .min(oldest_millis);
         }
+        self.finished_before.store(oldest_millis, Relaxed);
         Ok(())
     }
 
-    /// Replays the batches in a part of the log, and lists those that remain as open.
-    async fn replay_in(&self, target: ReadTarget) -> Result<(), BatchLogError> {
+    /// Returns a time such that the last pass has left no earlier batch, in milliseconds since 1970.
+    pub(crate) fn finished_before_millis(&self) -> u64 {
+        self.finished_before.load(Relaxed)
+    }
+
+    /// Replays the batches in a part of the log, and lists those that remain as open. Returns the creation time of the
+    /// oldest of them.
+    async fn replay_in(&self, target: ReadTarget) -> Result<u64, BatchLogError> {
+        let mut oldest_millis = u64::MAX;
         let mut scan = Some(ReadCommand {
             target,
             ..every_batch(self.context.clock.now_in_seconds())
@@ -374,10 +389,12 @@ impl<W: World> BatchReplayer<W> {
                 });
                 if !is_finished {
                     self.writer.replica.open_batches.add(&key);
+                    let batch = row.cells.first().and_then(read_batch);
+                    oldest_millis = batch.map_or(0, |(millis, _)| millis).min(oldest_millis);
                 }
             }
         }
-        Ok(())
+        Ok(oldest_millis)
     }
 
     /// Reads one page of unfinished batches with their keys, and advances `scan`. Returns `None` after the last page.

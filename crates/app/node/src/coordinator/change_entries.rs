@@ -37,9 +37,19 @@ pub(super) fn replan(metadata: &Metadata, mutations: &mut [Mutation]) {
     }
 }
 
-/// Updates the entry of a late write that predates the table's feed.
-pub(super) fn adopt(metadata: &Metadata, late: EncodedMutation) -> EncodedMutation {
+/// Updates the entry of a late write that predates the table's feed, or whose change ID may have been deleted (**CF7**).
+pub(super) fn update_late(
+    metadata: &Metadata,
+    late: EncodedMutation,
+    created_millis: u64,
+    now_millis: u64,
+) -> EncodedMutation {
     match metadata.feed_of(late.table) {
+        Some(_) if metadata.precedes_id_watermark(late.table, created_millis, now_millis) => {
+            let mut mutation = Mutation::clone(&late);
+            mutation.remove_changes();
+            mutation.into()
+        }
         Some(feed) if late.epoch < feed.id.epoch => {
             let mut mutation = Mutation::clone(&late);
             feed.id.adopt(&mut mutation);

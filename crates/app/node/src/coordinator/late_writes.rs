@@ -124,6 +124,9 @@ impl<W: World> Writer<W> {
         let mutation = super::change_entries::adopt(&metadata, mutation);
         // A commit is as recent as its round, but the rows that it re-proposes can be much older.
         let mutation = trim_decided(&self.replica, mutation);
+        let now_millis = self.context.clock.unix_millis();
+        let mutation =
+            super::change_entries::update_late(&metadata, mutation, created_millis, now_millis);
         let (reply_tx, reply_rx) = oneshot::channel();
         // A broken connection cancels this future, but the write stays in the queue.
         self.replica

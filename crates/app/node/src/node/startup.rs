@@ -31,7 +31,7 @@ use crate::services::backup::BackupService;
 use crate::services::barriers::BarrierService;
 use crate::services::counters::{CounterService, Counters};
 use crate::services::feed::sequencer::Sequencer;
-use crate::services::feed::{FeedService, upkeep};
+use crate::services::feed::{FeedService, id_watermark, upkeep};
 use crate::services::movement::MovementService;
 use crate::services::recovery::{Recovery, RecoveryService};
 use crate::services::repair::RepairService;
@@ -432,6 +432,11 @@ impl<W: World> Startup<W> {
         jobs.spawn("loss records", &self.context, share_losses);
         jobs.spawn("feed records", &self.feeds, upkeep::keep_records);
         jobs.spawn("feed cleanup", &self.feeds, upkeep::remove_old_data);
+        jobs.spawn(
+            "feed ID watermarks",
+            &self.feeds,
+            id_watermark::raise_id_watermarks,
+        );
         jobs.spawn("view builds", &self.views, ViewService::build_views);
         jobs.spawn("view cleanup", &self.views, ViewService::clean_views);
         jobs.spawn("backup jobs", &self.backups, BackupService::follow_jobs);

@@ -2,14 +2,15 @@
 //!
 //! `sequencer.rs` moves changes from the outboxes, which `outboxes.rs` serves, to the log, which `log.rs` reads and writes.
 //! `consumer.rs` builds pages from the log, with the help of `base_reads.rs` and `late_writes.rs`.
-//! `upkeep.rs` has the periodic work.
-//! `window.rs` reads the log for CQL clients.
+//! `upkeep.rs` and `id_watermark.rs` have the periodic work.
+//! `window.rs` reads the log for CQL clients, with the help of `lookback.rs`.
 //! `status.rs` supplies metrics and reports.
 
 mod base_reads;
 pub(crate) mod consumer;
 pub(crate) mod drain;
 mod heads;
+pub(crate) mod id_watermark;
 mod late_writes;
 pub(crate) mod log;
 pub(crate) mod outboxes;

@@ -30,6 +30,7 @@ use crate::replica::markers::MarkerStore;
 use crate::replica::storage_error::StorageError;
 use crate::services::backup::invalidate_restore_checkpoint;
 use crate::services::counters::CounterService;
+use crate::services::feed::outboxes::discard_published;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use error::RecoveryError;
 use futures_util::{StreamExt, stream};
@@ -366,6 +367,7 @@ impl<W: World> Recovery<W> {
         let metadata = service.context.current_metadata();
         let mut feeds: BTreeSet<TableId> = metadata.feeds.by_table.keys().copied().collect();
         feeds.retain(|table| service.context.fence.covers(*table));
+        discard_published(&service.context, &feeds).await?;
         replica
             .outboxes
             .note_loss(&service.context.world, feeds)

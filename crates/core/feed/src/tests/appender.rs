@@ -50,7 +50,7 @@ fn large_batch_is_split_into_segments_and_parts_that_read_back() {
 }
 
 #[test]
-fn bodies_and_ids_outlive_their_segment_and_the_head_never_expires() {
+fn bodies_and_ids_without_a_watermark_outlive_their_segment_and_the_head_never_expires() {
     let batch = batch_of([change(1, 1, &noise(1, 8_000))]);
     let mut log = Log::default();
     let head = log.publish(&batch, CONTEXT).unwrap().head;
@@ -169,4 +169,28 @@ fn horizon_of_a_wrong_clock_is_withdrawn() {
         assert_eq!(log.head().horizon, horizon_secs * SECOND);
         assert!(log.head().as_of(10 * SECOND).horizon <= 10 * SECOND);
     }
+}
+
+#[test]
+fn ids_are_kept_until_the_watermark_passes_their_append() {
+    let context = |now_micros, watermark| AppendContext {
+        now_micros,
+        id_watermark: Some(watermark),
+        ..CONTEXT
+    };
+    let [first, second] = [1, 2].map(|micros| batch_of([change(micros, 1, b"k")]));
+    let mut log = Log::default();
+    log.publish(&first, context(10, 0));
+    log.publish(&second, context(20, 0));
+    log.now_secs = 1 << 30;
+    let mut idle = Batch::default();
+    idle.wants_head = true;
+    // The first watermark is in the future, and the last one precedes the second append.
+    for (watermark, rows) in [(99, 3), (10, 3), (20, 2)] {
+        assert_eq!(log.publish(&first, context(30, watermark)), None);
+        let append = log.publish(&idle, context(30, watermark)).unwrap();
+        assert_eq!(log.head(), append.head);
+        assert_eq!(log.values(STREAM, Slice::hidden()).len(), rows);
+    }
+    assert_eq!(log.publish(&second, context(40, 20)), None);
 }

@@ -99,3 +99,15 @@ fn full_page_is_not_requested_again_while_it_waits() {
     assert!(take(&mut collector, &[]).has_backlog);
     assert!(collector.wants_page(host(0)));
 }
+
+#[test]
+fn higher_id_watermark_discards_the_pages_and_causes_one_append() {
+    let (mut collector, empty) = (Collector::default(), offer(&[], 100, 0));
+    collector.on_offer(host(2), offer(&[1], 100, 0));
+    for is_new in [true, false] {
+        collector.on_id_watermark(50);
+        assert_eq!(collector.skip_if_idle(), !is_new);
+        let batch = take(&mut collector, &[empty.clone(), empty.clone()]);
+        assert_eq!((times(&batch), batch.wants_head), (Vec::new(), is_new));
+    }
+}

@@ -2,6 +2,7 @@
 
 use super::*;
 use quorate_data::Position;
+use quorate_data::field::Trailing;
 use quorate_data::outbox::OutboxId;
 use quorate_types::Token;
 
@@ -125,10 +126,23 @@ fn messages_round_trip_and_fail_if_cut_or_extended() {
         }],
         barrier: Some(TABLE),
         precedes_scan: true,
+        surveyed: Trailing::default(),
     });
     check_encoding(&Reply {
         epoch: Epoch(3),
         offers: vec![None, Some(offer_of(changes, 7, 0))],
         is_drained: true,
+        copies_since: Trailing::default(),
     });
+}
+
+#[test]
+fn survey_follows_the_fields_of_format_level_5() {
+    let request = Request {
+        surveyed: Trailing(vec![TABLE]),
+        ..Request::default()
+    };
+    assert_eq!(Request::default().to_bytes(), [0; 5][..]);
+    assert!(request.to_bytes().starts_with(&[0, 0, 0, 0, 0, 1]));
+    assert_eq!(Request::parse(&request.to_bytes()), Some(request));
 }

@@ -81,6 +81,12 @@ impl Scenario {
             } else {
                 Duration::ZERO
             },
+            // This is also the interval of the surveys for the ID watermark.
+            sweep_interval: if self == Self::ChangeIdsExpire {
+                Duration::from_mins(2)
+            } else {
+                plan.sweep_interval
+            },
             gc_grace: Duration::from_hours(240),
             barrier_interval: Duration::from_secs(30),
             feeds: Some(feeds),

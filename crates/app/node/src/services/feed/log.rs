@@ -7,7 +7,7 @@ use crate::context::world::random_bytes;
 use crate::coordinator::recorder::Recorder;
 use crate::services::lwt::{Outcome, SerialRequest};
 use bytes::Bytes;
-use quorate_cluster::{Feed, Metadata, Retention, Setting, TableSchema};
+use quorate_cluster::{Feed, Level, Metadata, Retention, Setting, TableSchema};
 use quorate_data::field::Field;
 use quorate_data::paxos_state::RequestKind;
 use quorate_data::{Mutation, ReadTarget, Slice};
@@ -256,11 +256,18 @@ impl<'a, W: World> Log<'a, W> {
                     .collect(),
             );
         }
+        let now_micros = self.service.now_micros();
+        // A wrong clock may have raised the watermark too far, and its tombstone must not delete a change within its `ttl`.
+        let id_watermark = self
+            .feed
+            .id_watermark
+            .min(self.retention().expired_before(now_micros));
         let circumstances = AppendContext {
-            now_micros: self.service.now_micros(),
+            now_micros,
             epoch: self.metadata.epoch,
             truncated: self.truncated(),
             ttl_secs: self.retention().ttl_secs,
+            id_watermark: (self.metadata.level >= Level::FEED_TIMES).then_some(id_watermark),
             part_bytes: (REPLY_BYTES as usize).min(context.config.mutation_bytes_max / 2),
             nonce: random_bytes(&context.world),
         };

@@ -2,17 +2,20 @@
 
 use super::FeedService;
 use crate::World;
+use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
+use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quorate_data::change::Change;
 use quorate_data::field::Field;
-use quorate_data::outbox::OutboxQuery;
+use quorate_data::outbox::{OutboxId, OutboxQuery};
 use quorate_data::{Entry, Mutation};
 use quorate_engine::{Engine, EngineError};
 use quorate_feed::{ChangeId, Offer, Pull, Reply, Request};
 use quorate_internode::PeerReply;
 use quorate_types::{FailureReason, HostId, ProtocolBug, RequestError, TableId};
+use std::collections::BTreeSet;
 
 /// A reply ends when it has the size of this many full pages.
 const REPLY_PAGES: usize = 4;
@@ -53,7 +56,7 @@ pub(super) async fn answer<W: World>(
     for pull in &request.pulls {
         if !pull.release.is_empty() {
             releases.push(release(
-                service,
+                context,
                 pull.table,
                 Entry::of_release(pull.outbox, &pull.release),
             ));
@@ -81,19 +84,22 @@ pub(super) async fn answer<W: World>(
             )); // FN1
         }
     }
+    if !request.surveyed.0.is_empty() {
+        reply.copies_since.0 =
+            super::id_watermark::copies_since(service, &request.surveyed.0).await;
+    }
     reply.epoch = context.epoch();
     Ok(reply)
 }
 
-/// Removes changes through the commit log, so that a replay does not bring them back after their IDs have expired.
+/// Removes changes through the commit log, so that a replay does not bring them back after their IDs have been deleted.
 async fn release<W: World>(
-    service: &FeedService<W>,
+    context: &NodeContext<W>,
     table: TableId,
     entry: Entry,
 ) -> Result<(), EngineError> {
-    let mutation =
-        Mutation::of_outbox_entries(table, service.context.epoch(), Bytes::new(), vec![entry]);
-    service.context.engine().apply(mutation.into()).await
+    let mutation = Mutation::of_outbox_entries(table, context.epoch(), Bytes::new(), vec![entry]);
+    context.engine().apply(mutation.into()).await
 }
 
 /// Reads one outbox, unless the reply has enough `bytes`.
@@ -198,7 +204,7 @@ pub(crate) async fn hand_over<W: World>(service: &FeedService<W>) -> Result<(), 
                         .await
                 });
                 try_join_all(sent).await?;
-                release(service, *table, Entry::of_release(outbox, &ids))
+                release(context, *table, Entry::of_release(outbox, &ids))
                     .await
                     .map_err(failed)?;
             }
@@ -224,16 +230,45 @@ pub(super) async fn discard_obsolete<W: World>(
         {
             continue;
         }
-        loop {
-            let page = engine
-                .read_outbox(table, outbox, OutboxQuery::any(HANDOVER_BYTES))
-                .await?;
-            let ids: Vec<ChangeId> = page.changes.iter().map(|(id, _)| *id).collect();
-            if ids.is_empty() {
-                break;
+        discard_before(&service.context, table, outbox, u64::MAX).await?;
+    }
+    Ok(())
+}
+
+/// Removes the changes before the ID watermarks from the outboxes of a fenced node. An old copy of its disk has changes that
+/// were published long ago, and the log no longer knows them (**CF7**).
+pub(crate) async fn discard_published<W: World>(
+    context: &NodeContext<W>,
+    tables: &BTreeSet<TableId>,
+) -> Result<(), EngineError> {
+    let metadata = context.current_metadata();
+    for (table, feed) in &metadata.feeds.by_table {
+        // A watermark in the future comes from a wrong clock, and would cover new changes.
+        if tables.contains(table) && (1..=unix_micros(context)).contains(&feed.id_watermark) {
+            for summary in context.engine().outboxes(*table) {
+                discard_before(context, *table, summary.outbox, feed.id_watermark).await?;
             }
-            release(service, table, Entry::of_release(outbox, &ids)).await?;
         }
     }
     Ok(())
+}
+
+async fn discard_before<W: World>(
+    context: &NodeContext<W>,
+    table: TableId,
+    outbox: OutboxId,
+    horizon: u64,
+) -> Result<(), EngineError> {
+    let query = OutboxQuery {
+        horizon,
+        ..OutboxQuery::any(HANDOVER_BYTES)
+    };
+    loop {
+        let page = context.engine().read_outbox(table, outbox, query).await?;
+        let ids: Vec<ChangeId> = page.changes.iter().map(|(id, _)| *id).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        release(context, table, Entry::of_release(outbox, &ids)).await?;
+    }
 }

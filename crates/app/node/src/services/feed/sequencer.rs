@@ -293,6 +293,7 @@ impl<W: World> Sequencer<W> {
             else {
                 continue;
             };
+            stream.collector.on_id_watermark(log.feed.id_watermark);
             let has_truncated = appender
                 .head()
                 .map_or(Epoch::NONE, |head| head.truncation.epoch)

@@ -3,10 +3,11 @@
 use super::{FeedService, outboxes, status};
 use crate::World;
 use crate::context::world::BlobError;
-use quorate_cluster::{FeedChange, Metadata, Transformation};
+use quorate_cluster::{Feed, FeedChange, Metadata, Transformation};
 use quorate_engine::{Engine, EngineError, PurgePolicy};
+use quorate_feed::log::stream_key;
 use quorate_types::sync::lock;
-use quorate_types::{HostId, TableId, TokenRange};
+use quorate_types::{HostId, TableId, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_mins(1);
 const GENERATION_LEAD_MILLIS: u64 = 60_000;
 
 /// Waits until any table has had a feed.
-async fn first_feed<W: World>(service: &FeedService<W>) {
+pub(super) async fn first_feed<W: World>(service: &FeedService<W>) {
     let mut last_change = service.context.last_change();
     while !service.context.peek().feeds.is_used {
         last_change = service.context.change_after(last_change).await;
@@ -59,6 +60,13 @@ pub(crate) async fn watch_outboxes<W: World>(service: Arc<FeedService<W>>) {
     }
 }
 
+/// Returns whether this node makes the records for the whole cluster, as its first live metadata replica.
+pub(super) fn is_record_keeper<W: World>(service: &FeedService<W>, metadata: &Metadata) -> bool {
+    let context = &service.context;
+    let mut replicas = metadata.metadata_replicas.iter();
+    replicas.find(|host| context.is_peer_up(**host)) == Some(&context.me())
+}
+
 /// Records the first feed's time and the losses of outboxes in the metadata log, until the node stops.
 pub(crate) async fn keep_records<W: World>(service: Arc<FeedService<W>>) {
     let context = &service.context;
@@ -69,11 +77,8 @@ pub(crate) async fn keep_records<W: World>(service: Arc<FeedService<W>>) {
     let mut down_since = BTreeMap::new();
     loop {
         let metadata = context.current_metadata();
-        let first_live = metadata
-            .metadata_replicas
-            .iter()
-            .find(|host| context.is_peer_up(**host));
-        if metadata.feeds.generation_millis.is_none() && first_live == Some(&context.me()) {
+        let is_keeper = is_record_keeper(&service, &metadata);
+        if metadata.feeds.generation_millis.is_none() && is_keeper {
             let millis = context.clock.unix_micros_at(first_seen_at).unsigned_abs() / 1_000;
             commit(
                 &service,
@@ -89,8 +94,7 @@ pub(crate) async fn keep_records<W: World>(service: Arc<FeedService<W>>) {
         down_since.retain(|host, _| is_missing(host));
         for host in metadata.feeds.departed.iter().copied().filter(is_missing) {
             let since = *down_since.entry(host).or_insert_with(|| context.now());
-            if first_live == Some(&context.me()) && context.now().since(since) >= HANDOVER_PATIENCE
-            {
+            if is_keeper && context.now().since(since) >= HANDOVER_PATIENCE {
                 commit(
                     &service,
                     FeedChange::EndDeparture {
@@ -181,7 +185,7 @@ pub(crate) async fn confirm_handover<W: World>(service: &FeedService<W>) {
     }
 }
 
-async fn commit<W: World>(service: &FeedService<W>, change: FeedChange) -> bool {
+pub(super) async fn commit<W: World>(service: &FeedService<W>, change: FeedChange) -> bool {
     let result = service
         .metadata_service
         .commit(Transformation::Feed(change))
@@ -221,8 +225,7 @@ async fn record_losses<W: World>(
     Ok(())
 }
 
-/// Deletes the outboxes of disabled feeds, and the expired rows of logs whose retention period is too short for tombstone
-/// GC, until the node stops.
+/// Deletes the outboxes of disabled feeds, and the rows of logs that tombstone GC would find too late, until the node stops.
 pub(crate) async fn remove_old_data<W: World>(service: Arc<FeedService<W>>) {
     let context = &service.context;
     first_feed(&service).await;
@@ -236,11 +239,11 @@ pub(crate) async fn remove_old_data<W: World>(service: Arc<FeedService<W>>) {
             if let (Some(feed), Some(options)) = (metadata.feed_of(table.id), table.options.cdc) {
                 let interval = Duration::from_secs(options.ttl_secs.into()) / 2;
                 let last = swept_at.entry(feed.log).or_insert_with(|| context.now());
-                if interval < context.config.sweep_interval
-                    && context.now().since(*last) >= interval
-                {
+                if context.now().since(*last) >= interval {
                     *last = context.now();
-                    result = result.and(sweep(&service, feed.log).await);
+                    for range in swept_ranges(feed, interval < context.config.sweep_interval) {
+                        result = result.and(sweep(&service, feed.log, range).await);
+                    }
                 }
             }
             match result {
@@ -259,7 +262,25 @@ pub(crate) async fn remove_old_data<W: World>(service: Arc<FeedService<W>>) {
     }
 }
 
-async fn sweep<W: World>(service: &FeedService<W>, log: TableId) -> Result<(), EngineError> {
+/// Returns the whole log if its retention period is too short for tombstone GC. Otherwise, returns the partitions with
+/// deleted IDs, because the estimate of garbage does not show how many rows one tombstone covers.
+fn swept_ranges(feed: &Feed, has_short_ttl: bool) -> Vec<TokenRange> {
+    if has_short_ttl {
+        vec![TokenRange::FULL]
+    } else if feed.id_watermark > 0 {
+        (0..feed.id.streams)
+            .map(|stream| TokenRange::only(Token::of_key(&stream_key(feed.log, stream))))
+            .collect()
+    } else {
+        Vec::new()
+    }
+}
+
+async fn sweep<W: World>(
+    service: &FeedService<W>,
+    log: TableId,
+    range: TokenRange,
+) -> Result<(), EngineError> {
     let Some(now) = service.context.clock.purge_time() else {
         return Ok(());
     };
@@ -270,13 +291,8 @@ async fn sweep<W: World>(service: &FeedService<W>, log: TableId) -> Result<(), E
         ..PurgePolicy::after_gc_grace(now)
     };
     let engine = service.context.engine();
-    if engine
-        .sweep(log, TokenRange::FULL, policy)
-        .await?
-        .entries_purged()
-        > 0
-    {
-        engine.reclaim(log, TokenRange::FULL).await?;
+    if engine.sweep(log, range, policy).await?.entries_purged() > 0 {
+        engine.reclaim(log, range).await?;
     }
     Ok(())
 }

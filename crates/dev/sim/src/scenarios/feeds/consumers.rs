@@ -59,7 +59,8 @@ impl FeedScript {
             .collect())
     }
 
-    /// A replica returns with a published change in its outbox, first within the retention period and then after it.
+    /// A replica returns with a published change in its outbox, first within the retention period and then after it. Once
+    /// the log has deleted the ID, the replica returns once more, from an old copy of its disk.
     pub(crate) async fn change_ids_expire(&self) -> Result<usize, String> {
         let [sequencer, second, third] = self.log_replicas()?;
         let early = self.consumer(Start::Oldest, false);
@@ -78,27 +79,33 @@ impl FeedScript {
 
         self.write(sequencer, All).await?;
         self.cluster.crash(third);
-        self.runner.sleep(MOMENT).await;
-        let kept = self.published_ids(second).await?.pop();
-        let (log, disk) = (
-            self.log_table()?,
-            self.cluster.disk(second).ok_or("no disk")?,
-        );
-        self.runner.sleep(Duration::from_secs(90)).await;
-        // The head and the Paxos state remain.
-        self.wait_until("the log is not purged", || {
-            lock(&disk)
-                .tables
-                .get(&log)
-                .is_some_and(|log| log.len() <= 2)
-        })
-        .await?;
+        let old_disk = self.cluster.snapshot_disk(third);
+        self.runner.sleep(Duration::from_secs(150)).await;
         self.cluster.crash(sequencer);
         self.heal().await?;
         wait_until_published(&self.cluster).await?;
         self.require(
-            self.published_ids(second).await? == Vec::from_iter(kept),
-            "the late change lacks its original ID",
+            self.published_ids(second).await?.is_empty(),
+            "a change repeats after the retention period",
+        );
+
+        let log = self.log_table()?;
+        let disk = self.cluster.disk(second).ok_or("no disk")?;
+        self.runner.sleep(Duration::from_mins(4)).await;
+        // The head, the tombstone and the Paxos state remain.
+        self.wait_until("the log is not purged", || {
+            lock(&disk)
+                .tables
+                .get(&log)
+                .is_some_and(|log| log.len() <= 3)
+        })
+        .await?;
+        self.cluster.restore_disk(old_disk);
+        self.heal().await?;
+        wait_until_published(&self.cluster).await?;
+        self.require(
+            self.published_ids(second).await?.is_empty(),
+            "an old disk repeats a change",
         );
         let expired = early.read(second, 2, false, 5 * MOMENT).await;
         self.require(
