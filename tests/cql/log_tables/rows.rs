@@ -1,9 +1,12 @@
 //! The rows that each kind of write produces.
 
-use super::{LOG, ONE_STREAM, Row, create_schema, execute, literal, published, select};
+use super::{
+    FIRST_STREAM, LOG, ONE_STREAM, Row, WITHIN, create_schema, execute, literal, published, select,
+    select_paged,
+};
 use anyhow::{Context, ensure};
 use quorate_client::Access;
-use quorate_tests::{Direct, Setup, fails_with, with_cluster};
+use quorate_tests::{Direct, Setup, fails_with, until, with_cluster};
 use serde_json::Value;
 
 /// Statements with their log rows, as [`summary`] shows them.
@@ -55,9 +58,9 @@ const CASES: [(&str, &str); 14] = [
         "2 a=2 b=3 k=1 | 1 a=2 b=3 k=1 ttl=900 v=4",
     ),
     (
-        "BEGIN BATCH INSERT INTO ks.t (k, a, b) VALUES (1, 2, 3) USING TIMESTAMP 20
-        DELETE FROM ks.t USING TIMESTAMP 10 WHERE k = 1 APPLY BATCH",
-        "4 k=1 | 2 a=2 b=3 k=1",
+        "BEGIN BATCH INSERT INTO ks.t (k, a, b) VALUES (4, 2, 3) USING TIMESTAMP 20
+        DELETE FROM ks.t USING TIMESTAMP 10 WHERE k = 4 APPLY BATCH",
+        "4 k=4 | 2 a=2 b=3 k=4",
     ),
     (
         "INSERT INTO ks.t (k, a, b, v) VALUES (2, 2, 3, 4) IF NOT EXISTS",
@@ -215,6 +218,57 @@ fn log_has_the_permissions_and_masks_of_its_base_table() -> anyhow::Result<()> {
         ensure!(select(&reader, &guess).await?.is_empty());
         execute(&admin, "GRANT UNMASK ON ks.t TO reader").await?;
         ensure!(select(&reader, &guess).await?.len() == 1);
+        Ok(())
+    })
+}
+
+#[test]
+fn rows_in_log_order_give_the_table_and_have_the_timestamps_of_their_writes() -> anyhow::Result<()>
+{
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let script = format!(
+            "CREATE TABLE ks.t (k int, c int, v int, w int, PRIMARY KEY (k, c)) WITH {ONE_STREAM};
+            UPDATE ks.t USING TIMESTAMP 30 SET v = 3 WHERE k = 1 AND c = 1"
+        );
+        let node = create_schema(cluster, 1, &script).await?;
+        // The other writes are then in later segments.
+        published(&node, 1).await?;
+        let script = "UPDATE ks.t USING TIMESTAMP 20 SET v = 2 WHERE k = 1 AND c = 1;
+            UPDATE ks.t USING TIMESTAMP 10 SET v = 1, w = 1 WHERE k = 1 AND c = 1;
+            DELETE FROM ks.t USING TIMESTAMP 15 WHERE k = 1;
+            INSERT INTO ks.t (k, c, v) VALUES (1, 2, 4) USING TIMESTAMP 12;
+            INSERT INTO ks.t (k, c, v) VALUES (2, 1, 5) USING TIMESTAMP 5";
+        execute(&node, script).await?;
+        let expected = [
+            "1 c=1 k=1 ts=30 v=3",
+            "1 c=1 k=1 ts=10 w=1",
+            "4 k=1 ts=15",
+            "1 c=1 k=1 ts=30 v=3",
+            "2 c=1 k=2 ts=5 v=5",
+        ];
+        let query = format!(
+            r#""cdc$operation", k, c, v, w, writetime(k) AS ts FROM {LOG} WHERE {FIRST_STREAM}"#
+        );
+        let check = async |order: &str, page_size: u32| {
+            let mut rows = select_paged(&node, &format!("{query} {order}"), page_size).await?;
+            if !order.is_empty() {
+                rows.reverse();
+            }
+            let actual: Vec<String> = rows.iter().map(summary).collect();
+            ensure!(actual == expected, "{order} {page_size}: {actual:?}");
+            Ok(())
+        };
+        until("the log has the effects", WITHIN, async || {
+            check("", 100).await
+        })
+        .await?;
+        // A restarted node has no summaries of the earlier segments.
+        cluster.stop(1).await?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        for order in [r#"ORDER BY "cdc$time" DESC"#, ""] {
+            until("small pages agree", WITHIN, async || check(order, 1).await).await?;
+        }
         Ok(())
     })
 }

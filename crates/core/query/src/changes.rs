@@ -1,10 +1,12 @@
 //! Decodes the writes in a change feed under the current schema, with the masks that apply to the consumer. The cells of
 //! dropped columns are omitted.
 
+mod history;
 mod log_rows;
 mod lookup;
 mod window;
 
+pub use history::{WriteHistory, WriteSummary};
 pub use log_rows::LogLayout;
 pub use lookup::{lacks, touched_slices};
 pub use window::Window;

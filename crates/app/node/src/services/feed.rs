@@ -13,6 +13,7 @@ mod heads;
 pub(crate) mod id_watermark;
 mod late_writes;
 pub(crate) mod log;
+mod lookback;
 pub(crate) mod outboxes;
 pub(crate) mod sequencer;
 pub(crate) mod status;
@@ -59,6 +60,7 @@ pub(crate) struct FeedService<W: World> {
     lwt: Arc<LwtService<W>>,
     batch_replayer: Arc<BatchReplayer<W>>,
     pub(crate) heads: heads::Heads,
+    summaries: Mutex<lookback::SummaryCache>,
     activity: Mutex<BTreeMap<TableId, Activity>>,
 }
 
@@ -97,6 +99,7 @@ impl<W: World> FeedService<W> {
             lwt: lwt.clone(),
             batch_replayer: batch_replayer.clone(),
             heads: heads::Heads::default(),
+            summaries: Mutex::default(),
             activity: Mutex::default(),
         })
     }

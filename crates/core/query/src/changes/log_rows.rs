@@ -1,6 +1,6 @@
 //! Converts a change into the rows of a log table, in the form that ScyllaDB's client libraries read.
 //!
-//! The rows do not show write timestamps. They are therefore ordered by timestamp, with deletions after the writes that
+//! The libraries ignore write timestamps. The rows are therefore ordered by timestamp, with deletions after the writes that
 //! they cover, so that applying them in order has the effect of the change.
 
 use super::{CellChange, Element, PartitionChange, RangeBound, RowChange, Values, corrupt};
@@ -31,7 +31,7 @@ enum Operation {
 /// A row of a log table, without its primary key.
 #[derive(Debug)]
 pub(super) struct LogRow {
-    timestamp: i64,
+    pub(super) timestamp: i64,
     is_deletion: bool,
     pub(super) values: Vec<(ColumnId, Bytes)>,
 }

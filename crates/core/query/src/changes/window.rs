@@ -170,12 +170,17 @@ impl<'c> Window<'c> {
         }
     }
 
+    /// Returns the number of rows at which the reply ends.
+    pub fn rows_max(&self) -> usize {
+        let limits = self.command.limits;
+        limits.rows.min(limits.rows_per_partition) as usize
+    }
+
     /// Returns whether the reply has reached a limit.
     pub fn is_full(&self) -> bool {
-        let limits = self.command.limits;
         !self.entries.is_empty()
-            && (self.entries.len() >= limits.rows.min(limits.rows_per_partition) as usize
-                || self.bytes >= limits.reply_bytes as usize)
+            && (self.entries.len() >= self.rows_max()
+                || self.bytes >= self.command.limits.reply_bytes as usize)
     }
 
     fn selects(&self, framed: &[u8]) -> bool {
@@ -193,14 +198,13 @@ impl<'c> Window<'c> {
             })
     }
 
-    /// Adds the selected rows of the next change, as far as they fit. Their write timestamp is the feed time.
+    /// Adds the selected rows of the next change, as far as they fit. They keep the timestamps of its writes.
     pub fn add(
         &mut self,
         layout: &LogLayout<'_>,
         time: u64,
         change: &PartitionChange,
     ) -> Result<(), RequestError> {
-        let timestamp = time.cast_signed();
         let mut rows: Vec<_> = (0..).zip(layout.rows(change)?).collect();
         if self.is_reversed() {
             rows.reverse();
@@ -213,6 +217,7 @@ impl<'c> Window<'c> {
             if !self.selects(&framed) {
                 continue;
             }
+            let timestamp = row.timestamp;
             row.values.sort_unstable_by_key(|(column, _)| *column);
             let cells = row.values.into_iter().map(|(column, value)| Cell {
                 column,

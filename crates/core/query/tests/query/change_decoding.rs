@@ -20,7 +20,7 @@ fn database() -> TestDb {
 }
 
 /// Returns the mutation of a statement without applying it.
-fn mutation(db: &mut TestDb, text: &str) -> Mutation {
+pub(crate) fn mutation(db: &mut TestDb, text: &str) -> Mutation {
     db.micros += 1;
     let plan = db.prepare(text).unwrap().plan;
     let writes = db.in_context(&[], |context| match &plan {

@@ -12,6 +12,7 @@ mod binding;
 mod budget;
 mod cassandra;
 mod change_decoding;
+mod change_history;
 mod collections;
 mod composites;
 mod conditions;

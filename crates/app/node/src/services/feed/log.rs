@@ -25,6 +25,8 @@ const REPLY_BYTES: u32 = 1 << 20;
 /// The number of segments, and their size with inline bodies, that a consumer reads ahead in all streams together.
 const READ_AHEAD_SEGMENTS: u32 = 1_024;
 const READ_AHEAD_BYTES: usize = 256 << 10;
+/// The number of earlier segments that are read at once.
+const READ_BACK_SEGMENTS: u32 = 32;
 
 /// The log of a feed, under one snapshot of the metadata.
 pub(crate) struct Log<'a, W: World> {
@@ -183,6 +185,31 @@ impl<'a, W: World> Log<'a, W> {
                 break;
             }
         }
+        Ok(segments)
+    }
+
+    /// Reads the last segments that end at or before a feed time, and returns them from the oldest.
+    pub(super) async fn segments_until(
+        &self,
+        stream: u8,
+        time: u64,
+        level: ConsistencyLevel,
+    ) -> Result<Vec<Segment>, RequestError> {
+        let target = ReadTarget::Partition(stream_key(self.table.id, stream));
+        let mut command = self
+            .service
+            .command(self.metadata, self.table, target, REPLY_BYTES);
+        command.slices = vec![RowName::Segment(0).through(RowName::Segment(time))];
+        command.reversed = true;
+        command.limits.rows = READ_BACK_SEGMENTS;
+        let reply = self
+            .service
+            .read(self.metadata, self.table, level, command)
+            .await?;
+        let segments: Option<Vec<Segment>> =
+            values_in(&reply).and_then(|values| values.iter().map(Segment::parse).collect());
+        let mut segments = segments.ok_or_else(|| self.corrupt())?;
+        segments.sort_unstable_by_key(|segment| segment.end.offset);
         Ok(segments)
     }
 

@@ -5,16 +5,17 @@
 
 use super::consumer::lacks_epoch;
 use super::log::Log;
+use super::lookback::{Lookback, MEMORY_PER_BYTE};
 use crate::World;
 use futures_util::future::select;
 use quorate_cluster::TableSchema;
 use quorate_data::{DataReply, ReadCommand};
-use quorate_feed::{FeedError, Head, Segment};
-use quorate_query::changes::{ChangeDecoder, LogLayout, Window};
+use quorate_feed::{FeedError, Head, Record, Segment};
+use quorate_query::changes::{ChangeDecoder, LogLayout, Window, WriteHistory};
 use quorate_request::Reservation;
 use quorate_types::ConsistencyLevel::{LocalOne, Serial};
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, Epoch, ProtocolBug, RequestError};
+use quorate_types::{Deadline, Epoch, NowInSeconds, ProtocolBug, RequestError};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Mutex;
@@ -26,8 +27,6 @@ const AHEAD_MAX: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A reply ends after segments of this size, so that decoding does not delay the thread's other requests.
 const DECODED_BYTES_MAX: usize = 256 << 10;
-/// The memory for each byte of a segment: the compressed body, the changes and their rows.
-const MEMORY_PER_BYTE: usize = 3;
 
 /// Reads a log table for one role.
 pub(crate) struct WindowReader<'a, W: World> {
@@ -98,12 +97,12 @@ impl<'a, W: World> WindowReader<'a, W> {
         if head.end.offset == 0 {
             window.pass(head.end.time);
         }
-        let mut decoded_bytes = 0;
-        for segment in self.next_segments(&mut window).await? {
-            held.resize(decoded_bytes + MEMORY_PER_BYTE * segment.bytes as usize)?;
-            self.add_segment(&mut window, &segment).await?;
-            decoded_bytes += segment.bytes as usize;
-            if window.is_full() || window.times.is_empty() || decoded_bytes >= DECODED_BYTES_MAX {
+        let segments = self.next_segments(&mut window).await?;
+        let segments = self.read_segments(&window, segments, held).await?;
+        let mut history = Box::pin(self.read_history(&window, &segments, held)).await?;
+        for (segment, records) in &segments {
+            self.add_segment(&mut window, &mut history, segment, records)?;
+            if window.is_full() {
                 break;
             }
         }
@@ -190,37 +189,120 @@ impl<'a, W: World> WindowReader<'a, W> {
         Ok(segments)
     }
 
-    async fn add_segment(
+    /// Returns the first segments that can fill a reply, each with all its changes. No TRUNCATE lies between them.
+    async fn read_segments(
         &self,
-        window: &mut Window<'_>,
-        segment: &Segment,
-    ) -> Result<(), RequestError> {
-        let offsets = segment.place_before(window.times.start).offset
-            ..segment.place_before(window.times.end).offset;
-        let mut records = Vec::new();
-        if !offsets.is_empty() {
-            self.check_schema(segment.epoch).await?;
-            match self.log.records(segment, offsets.start).await {
-                Ok(read) => records = read,
-                Err(FeedError::Expired { .. }) => self.warn_of_expiry(segment.end.time),
-                Err(FeedError::Request(error)) => return Err(error),
-                Err(_) => {
-                    return Err(RequestError::Server(format!(
-                        "the change feed of {} has lost changes in this time range",
-                        self.log.base.full_name()
-                    )));
-                }
+        window: &Window<'_>,
+        segments: Vec<Segment>,
+        held: &mut Reservation,
+    ) -> Result<Vec<(Segment, Vec<Record>)>, RequestError> {
+        let mut read: Vec<(Segment, Vec<Record>)> = Vec::new();
+        let mut bytes = 0;
+        let mut changes = 0;
+        for segment in segments {
+            if read
+                .first()
+                .is_some_and(|(first, _)| first.truncation != segment.truncation)
+            {
+                break;
+            }
+            let offsets = segment.place_before(window.times.start).offset
+                ..segment.place_before(window.times.end).offset;
+            let mut records = Vec::new();
+            if !offsets.is_empty() {
+                changes += (offsets.end - offsets.start) as usize;
+                bytes += segment.bytes as usize;
+                held.resize(MEMORY_PER_BYTE * bytes)?;
+                records = self.read_records(window.stream, &segment).await?;
+            }
+            let ends_window = segment.end.time + 1 >= window.times.end;
+            read.push((segment, records));
+            if ends_window || bytes >= DECODED_BYTES_MAX || changes > window.rows_max() {
+                break;
             }
         }
-        records.retain(|record| record.end.offset <= offsets.end);
-        if window.is_reversed() {
-            records.reverse();
+        Ok(read)
+    }
+
+    /// Returns the changes of a segment, or none if they have expired.
+    async fn read_records(
+        &self,
+        stream: u8,
+        segment: &Segment,
+    ) -> Result<Vec<Record>, RequestError> {
+        self.check_schema(segment.epoch).await?;
+        match self.log.records(segment, segment.start.offset).await {
+            Ok(records) => {
+                Lookback::new(self.log, stream).remember(segment, &records);
+                Ok(records)
+            }
+            Err(FeedError::Expired { .. }) => {
+                self.warn_of_expiry(segment.end.time);
+                Ok(Vec::new())
+            }
+            Err(FeedError::Request(error)) => Err(error),
+            Err(_) => Err(RequestError::Server(format!(
+                "the change feed of {} has lost changes in this time range",
+                self.log.base.full_name()
+            ))),
         }
-        for record in records {
-            let change = self
-                .decoder
-                .decode(&record.change.key, &record.change.entries)?;
-            window.add(&self.layout, record.end.time, &change)?;
+    }
+
+    /// Returns the writes that precede some segments, and can conflict with their changes in the window.
+    async fn read_history(
+        &self,
+        window: &Window<'_>,
+        segments: &[(Segment, Vec<Record>)],
+        held: &mut Reservation,
+    ) -> Result<WriteHistory, RequestError> {
+        let mut history = WriteHistory::new(
+            segments
+                .iter()
+                .flat_map(|(_, records)| records)
+                .filter(|record| window.times.contains(&record.end.time))
+                .map(|record| &record.change),
+        );
+        let oldest = history.oldest_timestamp();
+        if let Some((first, _)) = segments.first()
+            && !history.is_empty()
+        {
+            let mut lookback = Lookback::new(self.log, window.stream);
+            let unread_time = lookback.fill(&mut history, first, held).await?;
+            if unread_time.is_some_and(|time| oldest < time.cast_signed()) {
+                lock(&self.warnings).insert(format!(
+                    "The result may include overwritten values: some writes to {} have older timestamps than the earliest change with which they could be compared; compare writetime(), or use `quorate changes --rows`",
+                    self.log.base.full_name()
+                ));
+            }
+        }
+        Ok(history)
+    }
+
+    fn add_segment(
+        &self,
+        window: &mut Window<'_>,
+        history: &mut WriteHistory,
+        segment: &Segment,
+        records: &[Record],
+    ) -> Result<(), RequestError> {
+        let mut effects = Vec::new();
+        for Record { end, change, .. } in records {
+            if end.time < window.times.start {
+                history.add(change)?;
+            } else if end.time < window.times.end {
+                let now = NowInSeconds(u32::try_from(end.time / 1_000_000).unwrap_or(u32::MAX));
+                effects.push((
+                    end.time,
+                    &change.key,
+                    history.apply(change, self.log.base, now)?,
+                ));
+            }
+        }
+        if window.is_reversed() {
+            effects.reverse();
+        }
+        for (time, key, entries) in effects {
+            window.add(&self.layout, time, &self.decoder.decode(key, &entries)?)?;
             if window.is_full() {
                 return Ok(());
             }

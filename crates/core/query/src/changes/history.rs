@@ -1,0 +1,394 @@
+//! Reduces a change to its effect after the earlier changes of its partition.
+//!
+//! A feed is ordered by the coordinators' clocks, but a table resolves conflicts by write timestamp. The readers of a log
+//! table ignore timestamps and apply its rows in order. A change therefore omits the data that an earlier change has
+//! superseded, and a deletion is followed by the earlier data that survives it.
+
+use super::corrupt;
+use bytes::Bytes;
+use quorate_cluster::TableSchema;
+use quorate_data::change::Change;
+use quorate_data::key::{header_suffix, split_range_tombstone};
+use quorate_data::partition::RangeTombstones;
+use quorate_data::reconcile::{merge_fragments, merge_rows, newest_timestamp, oldest_timestamp};
+use quorate_data::{Cell, CellState, Entry, EntryKind, Row, Tombstone, spelling};
+use quorate_types::{NowInSeconds, RequestError, Token};
+use std::collections::BTreeMap;
+
+/// The memory of an entry beyond its bytes.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
+
+fn hash_of(key: &[u8]) -> u32 {
+    Token::of_key(key).value() as u32
+}
+
+/// A corrupt fragment has no timestamps here, and fails when it is decoded.
+fn newest_in(change: &Change) -> i64 {
+    change
+        .entries
+        .iter()
+        .filter_map(|entry| newest_timestamp(&entry.fragment).ok())
+        .fold(i64::MIN, i64::max)
+}
+
+fn oldest_in(change: &Change) -> i64 {
+    change
+        .entries
+        .iter()
+        .filter_map(|entry| oldest_timestamp(&entry.fragment).ok())
+        .fold(i64::MAX, i64::min)
+}
+
+/// A summary of some changes, which shows whether a [`WriteHistory`] can do without them.
+#[derive(Debug)]
+pub struct WriteSummary {
+    newest: i64,
+    /// The sorted hashes of their partition keys.
+    hashes: Box<[u32]>,
+}
+
+impl WriteSummary {
+    /// Summarizes changes.
+    pub fn of<'c>(changes: impl Iterator<Item = &'c Change>) -> Self {
+        let mut newest = i64::MIN;
+        let mut hashes = Vec::new();
+        for change in changes {
+            newest = newest.max(newest_in(change));
+            hashes.push(hash_of(&change.key));
+        }
+        hashes.sort_unstable();
+        hashes.dedup();
+        Self {
+            newest,
+            hashes: hashes.into(),
+        }
+    }
+
+    /// Returns the size of its allocation.
+    pub fn bytes(&self) -> usize {
+        size_of_val(&*self.hashes)
+    }
+}
+
+/// The earlier writes that can conflict with some changes, which are then [applied](Self::apply) in the order of the log.
+#[derive(Debug)]
+pub struct WriteHistory {
+    partitions: BTreeMap<Bytes, PartitionHistory>,
+    oldest: i64,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct PartitionHistory {
+    hash: u32,
+    /// The oldest timestamp of the changes that will be applied. Older writes cannot affect them.
+    oldest: i64,
+    /// The newest timestamp in `fragments`.
+    newest: i64,
+    /// The merged writes by suffix.
+    fragments: BTreeMap<Bytes, Bytes>,
+}
+
+impl WriteHistory {
+    /// Starts an empty history for the changes that will be applied.
+    pub fn new<'c>(changes: impl Iterator<Item = &'c Change>) -> Self {
+        let mut partitions = BTreeMap::new();
+        let mut oldest = i64::MAX;
+        for change in changes {
+            let partition =
+                partitions
+                    .entry(change.key.clone())
+                    .or_insert_with(|| PartitionHistory {
+                        hash: hash_of(&change.key),
+                        oldest: i64::MAX,
+                        newest: i64::MIN,
+                        fragments: BTreeMap::new(),
+                    });
+            partition.oldest = partition.oldest.min(oldest_in(change));
+            oldest = oldest.min(partition.oldest);
+        }
+        Self {
+            partitions,
+            oldest,
+            bytes: 0,
+        }
+    }
+
+    /// Returns whether no change will be applied.
+    pub fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// Returns the oldest timestamp of the changes that will be applied.
+    pub const fn oldest_timestamp(&self) -> i64 {
+        self.oldest
+    }
+
+    /// Returns an upper bound on the memory of the changes that were [added](Self::add).
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns whether some earlier changes may have to be added.
+    pub fn needs(&self, summary: &WriteSummary) -> bool {
+        summary.newest >= self.oldest
+            && self.partitions.values().any(|partition| {
+                summary.newest >= partition.oldest
+                    && summary.hashes.binary_search(&partition.hash).is_ok()
+            })
+    }
+
+    /// Adds a change that precedes all those that will be applied. The order of these calls does not matter.
+    pub fn add(&mut self, change: &Change) -> Result<(), RequestError> {
+        let Some(partition) = self.partitions.get_mut(&change.key) else {
+            return Ok(());
+        };
+        let newest = newest_in(change);
+        if newest >= partition.oldest {
+            partition.newest = partition.newest.max(newest);
+            for entry in &change.entries {
+                self.bytes += ENTRY_OVERHEAD_BYTES + entry.suffix.len() + entry.fragment.len();
+                // The copies keep the history from holding the whole segment.
+                partition.merge(Entry {
+                    suffix: Bytes::copy_from_slice(&entry.suffix),
+                    fragment: Bytes::copy_from_slice(&entry.fragment),
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the next change, which was published at `now`. Returns the entries that have its effect if they are applied in
+    /// the order of their timestamps, after all earlier ones.
+    pub fn apply(
+        &mut self,
+        change: &Change,
+        table: &TableSchema,
+        now: NowInSeconds,
+    ) -> Result<Vec<Entry>, RequestError> {
+        let Some(partition) = self.partitions.get_mut(&change.key) else {
+            return Ok(change.entries.clone());
+        };
+        let is_in_order = oldest_in(change) > partition.newest;
+        partition.newest = partition.newest.max(newest_in(change));
+        for entry in &change.entries {
+            partition.merge(entry.clone())?;
+        }
+        if is_in_order {
+            Ok(change.entries.clone())
+        } else {
+            partition.effect_of(&change.entries, table, now)
+        }
+    }
+}
+
+/// The partition and range tombstones of a partition or a change.
+struct Deletions {
+    partition: Option<Tombstone>,
+    ranges: RangeTombstones,
+}
+
+impl Deletions {
+    fn covering(&self, suffix: &[u8]) -> Option<Tombstone> {
+        let framed = suffix.strip_prefix(&[EntryKind::Row.byte()]);
+        self.partition
+            .max(framed.and_then(|framed| self.ranges.covering(framed)))
+    }
+}
+
+fn decode(fragment: &Bytes) -> Result<Row, RequestError> {
+    Row::decode_shared(fragment).map_err(corrupt)
+}
+
+fn deletion_row(deletion: Option<Tombstone>) -> Row {
+    Row {
+        deletion,
+        ..Row::default()
+    }
+}
+
+impl PartitionHistory {
+    fn merge(&mut self, mut entry: Entry) -> Result<(), RequestError> {
+        if let Some(earlier) = self.fragments.get(&entry.suffix) {
+            let mut merged = Vec::new();
+            merge_fragments(earlier, &entry.fragment, &mut merged).map_err(corrupt)?;
+            entry.fragment = merged.into();
+        }
+        self.fragments.insert(entry.suffix, entry.fragment);
+        Ok(())
+    }
+
+    fn row(&self, suffix: &Bytes) -> Result<Row, RequestError> {
+        self.fragments
+            .get(suffix)
+            .map_or_else(|| Ok(Row::default()), decode)
+    }
+
+    fn deletions(&self) -> Result<Deletions, RequestError> {
+        let kind = EntryKind::RangeTombstone.byte();
+        let mut ranges = Vec::new();
+        for (suffix, fragment) in self
+            .fragments
+            .range(Bytes::from(vec![kind])..Bytes::from(vec![kind + 1]))
+        {
+            let slice = split_range_tombstone(suffix).map_err(corrupt)?;
+            ranges.extend(decode(fragment)?.deletion.map(|deletion| (slice, deletion)));
+        }
+        Ok(Deletions {
+            partition: self.row(&header_suffix())?.deletion,
+            ranges: RangeTombstones::new(ranges),
+        })
+    }
+
+    /// Returns the effect of a change that has been merged.
+    fn effect_of(
+        &self,
+        entries: &[Entry],
+        table: &TableSchema,
+        now: NowInSeconds,
+    ) -> Result<Vec<Entry>, RequestError> {
+        let all = self.deletions()?;
+        let mut effect = Vec::new();
+        let mut partition = None;
+        let mut ranges = Vec::new();
+        let mut rows = BTreeMap::new();
+        for entry in entries {
+            let row = decode(&entry.fragment)?;
+            match EntryKind::of_suffix(&entry.suffix) {
+                Some(EntryKind::Header) if row.deletion == all.partition => {
+                    partition = row.deletion
+                }
+                Some(EntryKind::RangeTombstone) if row.deletion > all.partition => {
+                    let slice = split_range_tombstone(&entry.suffix).map_err(corrupt)?;
+                    ranges.extend(row.deletion.map(|deletion| (slice, deletion)));
+                    effect.push(entry.clone());
+                }
+                Some(EntryKind::Static | EntryKind::Row) => {
+                    rows.insert(&entry.suffix, row);
+                }
+                _ => {}
+            }
+        }
+        let deletes_rows = partition.is_some() || !ranges.is_empty();
+        let own = Deletions {
+            partition,
+            ranges: RangeTombstones::new(ranges),
+        };
+        if deletes_rows {
+            for suffix in self.fragments.keys() {
+                let kind = EntryKind::of_suffix(suffix);
+                if matches!(kind, Some(EntryKind::Static | EntryKind::Row))
+                    && own.covering(suffix).is_some()
+                {
+                    rows.entry(suffix).or_default();
+                }
+            }
+        }
+        for (suffix, written) in rows {
+            let merged = merge_rows(&self.row(suffix)?, &deletion_row(all.covering(suffix)));
+            let mut row = surviving_part(written, &merged);
+            let covering = own.covering(suffix);
+            // Some readers write all rows of a change with one timestamp, so a deletion would hide the data after it. It is
+            // not needed if it concerns only this row, whose marker survives.
+            if let Some(deletion) = row.deletion.max(covering)
+                && merged.liveness.is_some()
+                && (covering.is_none() || table.clustering().is_empty())
+            {
+                if covering.is_some() {
+                    partition = None;
+                }
+                delete_columns(&mut row, &merged, table, deletion);
+            } else if row.deletion.is_some() || covering.is_some() {
+                row.liveness = merged.liveness.filter(|marker| {
+                    marker
+                        .expiring
+                        .is_none_or(|expiring| !expiring.has_expired(now))
+                });
+                add_survivors(&mut row, &merged, now, |_| true);
+            }
+            let replaced = row.column_deletions.clone();
+            add_survivors(&mut row, &merged, now, |cell| {
+                replaced.iter().any(|(column, _)| *column == cell.column)
+            });
+            if !row.is_empty() {
+                effect.push(Entry {
+                    suffix: suffix.clone(),
+                    fragment: row.encode(),
+                });
+            }
+        }
+        if partition.is_some() {
+            effect.push(Entry {
+                suffix: header_suffix(),
+                fragment: deletion_row(partition).encode(),
+            });
+        }
+        effect.sort_by(|a, b| a.suffix.cmp(&b.suffix));
+        Ok(effect)
+    }
+}
+
+/// Removes from a write the data that has lost the merge.
+fn surviving_part(mut written: Row, merged: &Row) -> Row {
+    written
+        .liveness
+        .take_if(|marker| Some(*marker) != merged.liveness);
+    written
+        .deletion
+        .take_if(|deletion| Some(*deletion) != merged.deletion);
+    written
+        .column_deletions
+        .retain(|deletion| merged.column_deletions.contains(deletion));
+    written.cells.retain(|cell| {
+        let position = merged
+            .cells
+            .binary_search_by(|other| (other.column, &other.path).cmp(&(cell.column, &cell.path)));
+        cell.column == spelling::COLUMN
+            || position.is_ok_and(|position| merged.cells.get(position) == Some(cell))
+    });
+    written
+}
+
+/// Replaces the deletion of a whole row with that of each column that has no newer write of all its contents.
+fn delete_columns(row: &mut Row, merged: &Row, table: &TableSchema, deletion: Tombstone) {
+    row.deletion = None;
+    for column in table.regulars() {
+        if column.cql_type.is_multi_cell() {
+            if merged
+                .column_deletions
+                .iter()
+                .all(|(id, _)| *id != column.id)
+            {
+                row.column_deletions.push((column.id, deletion));
+            }
+        } else if merged.cells.iter().all(|cell| cell.column != column.id) {
+            row.cells.push(Cell {
+                column: column.id,
+                path: None,
+                timestamp: deletion.deleted_at,
+                state: CellState::Tombstone {
+                    local_deletion_secs: deletion.local_deletion_secs,
+                },
+            });
+        }
+    }
+}
+
+/// Adds the live cells that a reader removes when it applies a deletion. [`Row::encode`] drops the duplicates.
+fn add_survivors(
+    row: &mut Row,
+    merged: &Row,
+    now: NowInSeconds,
+    is_deleted: impl Fn(&Cell) -> bool,
+) {
+    for cell in &merged.cells {
+        let has_value = match &cell.state {
+            CellState::Live(_) => true,
+            CellState::Expiring(_, expiring) => !expiring.has_expired(now),
+            CellState::Tombstone { .. } => false,
+        };
+        if has_value && is_deleted(cell) {
+            row.cells.push(cell.clone());
+        }
+    }
+}
