@@ -2,8 +2,10 @@
 
 use crate::shop::{self, ITEMS, WITHIN, admin, admin_fails, admin_field, contents, cql, number};
 use anyhow::ensure;
+use quorate_client::ChangeStart;
 use quorate_client::proto::Consistency::{One, Quorum};
 use quorate_tests::{fails_with, until, with_cluster};
+use std::time::SystemTime;
 
 #[test]
 fn a_dropped_keyspace_returns_after_a_node_has_joined_and_another_has_left() -> anyhow::Result<()> {
@@ -198,6 +200,24 @@ fn a_restore_warns_if_the_replaced_tables_have_no_snapshot() -> anyhow::Result<(
         ensure!(!warns().await?);
         std::fs::remove_dir_all(cluster.data_directory(1)?.join("snapshots"))?;
         ensure!(warns().await?);
+        Ok(())
+    })
+}
+
+#[test]
+fn feed_of_a_replaced_table_refuses_a_start_time_before_the_restore() -> anyhow::Result<()> {
+    let repository = crate::repository::TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        crate::choice::create(cluster).await?;
+        cql(cluster, "ALTER TABLE k.t WITH cdc = true").await?;
+        admin(cluster, "backup run main").await?;
+        let before = SystemTime::now();
+        crate::choice::fill(cluster, 0..1).await?;
+        cluster.admin(1, &["restore", "main", "--replace"]).await?;
+        let client = cluster.client().await?;
+        let from = |time| client.changes("k", "t").start(ChangeStart::Time(time));
+        fails_with(from(before).open().await, "began after this time")?;
+        drop(from(SystemTime::now()).open().await?);
         Ok(())
     })
 }

@@ -6,6 +6,7 @@ mod driver;
 mod edges;
 mod mirror;
 mod replication;
+mod times;
 
 use anyhow::{Context, ensure};
 use quorate_client::{Change, ChangeError, ChangeEvent, ChangeStream, Changes, Client};

@@ -168,6 +168,13 @@ fn consumer_that_stops_reading_is_reported_until_it_disconnects() -> anyhow::Res
             )
         })
         .await?;
+        // The changes that it has yet to read keep their ttl.
+        execute(cluster, "ALTER TABLE shop.t WITH cdc = {'ttl': 86400}").await?;
+        let feeds = report(cluster, "feeds?node=local").await?.feeds;
+        ensure!(
+            matches!(&feeds[..], [feed] if feed.ttl_secs == 86_400 && feed.consumer_lag_share() > 0.75),
+            "{feeds:?}"
+        );
         ensure!(metric(cluster, "consumer_lag_seconds").await? > 45.0);
         assert_eq!(metric(cluster, "consumers").await? as u32, 1);
         drop(consumer);
