@@ -2,7 +2,7 @@
 
 use crate::rules::Breach::{AppliedTooOften, LevelNotMet};
 use crate::verdict::Exception;
-use crate::verdict::Kind::{KnownFault, Limit};
+use crate::verdict::Kind::Limit;
 
 const TRANSACTIONAL_READS: &[&str] = &[
     "select.full",
@@ -69,56 +69,5 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
         operations: IDEMPOTENT_WRITES_WITH_FEED,
         levels: &["LOCAL_*"],
         reason: REPEATED_CHANGE,
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[AppliedTooOften],
-        conditions: &["returns_after_days"],
-        operations: &[
-            "insert.feed",
-            "update.feed",
-            "append.feed",
-            "delete_*.feed",
-            "*_batch.feed",
-            "lwt_*.feed",
-        ],
-        levels: &["*"],
-        reason: "A feed forgets the IDs of its changes after its ttl, so the hints of a returning node repeat them.",
-        conditions: &["keyed_retry_in_other_datacenter"],
-        operations: &["increment*"],
-        levels: &["LOCAL_*"],
-        reason: "An increment is counted twice if its attempts reach no replica in common, unless the retry is flagged.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[AppliedTooOften],
-        conditions: &["keyed_retry_in_other_datacenter"],
-        operations: &[
-            "lwt_append.plain",
-            "lwt_append.indexed",
-            "lwt_append.view",
-            "lwt_append.constrained",
-            "lwt_and_settle.plain",
-            "lwt_*.feed",
-        ],
-        levels: &["LOCAL_*"],
-        reason: "At LOCAL_SERIAL, each datacenter remembers the keys of its own LWTs only, and applies the request.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[AppliedTooOften],
-        conditions: &["retry_after_overwrite"],
-        operations: transactional!("insert", "update", "delete_*"),
-        levels: &["*"],
-        reason: "A transactional table gives a repeated write a new timestamp, with which it overwrites a later write.",
-    },
-    Exception {
-        kind: KnownFault,
-        breaches: &[EffectLost, LevelNotMet, ReceiptOverstates],
-        conditions: &["timestamps_minute_ahead", "timestamps_in_nanoseconds"],
-        operations: transactional!("delete_range", "delete_partition", "transaction_delete"),
-        levels: &["*"],
-        reason: "A committed deletion of a range or partition leaves the rows that got a future timestamp before the \
-                 table became transactional.",
     },
 ];

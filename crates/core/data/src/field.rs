@@ -179,19 +179,6 @@ pub struct Trailing<T>(pub T);
 impl<T: Field + Default + PartialEq> Field for Trailing<T> {
     fn put(&self, out: &mut Vec<u8>) {
         if self.0 != T::default() {
-/// A list at the end of a message, which is omitted if it is empty. Older builds can then still read the message.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trailing<T>(pub Vec<T>);
-
-impl<T> Default for Trailing<T> {
-    fn default() -> Self {
-        Self(Vec::new())
-    }
-}
-
-impl<T: Field> Field for Trailing<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        if !self.0.is_empty() {
             self.0.put(out);
         }
     }
@@ -201,12 +188,6 @@ impl<T: Field> Field for Trailing<T> {
             return Ok(Self::default());
         }
         T::take(input, whole).map(Self)
-        let error = input.error("a list that is not empty");
-        let list = Vec::<T>::take(input, whole)?;
-        if list.is_empty() {
-            return Err(error);
-        }
-        Ok(Self(list))
     }
 }
 

@@ -20,7 +20,7 @@ pub struct Request {
     /// Whether the barrier precedes an initial scan. It then fails while the node holds late writes from before a loss.
     pub precedes_scan: bool,
     /// The base tables of a [`Survey`](crate::Survey), from format level 6.
-    pub surveyed: Trailing<TableId>,
+    pub surveyed: Trailing<Vec<TableId>>,
 }
 
 /// A decided head of a stream.
@@ -57,7 +57,7 @@ pub struct Reply {
     /// The answer to the barrier.
     pub is_drained: bool,
     /// For each surveyed table, a time such that the node has no copy of a change that was published earlier.
-    pub copies_since: Trailing<u64>,
+    pub copies_since: Trailing<Vec<u64>>,
 }
 
 /// A node's contribution to a batch.

@@ -121,7 +121,6 @@ impl<W: World> Writer<W> {
             self.context.lag.drop_late_write(mutation.table, token);
             return Ok(());
         }
-        let mutation = super::change_entries::adopt(&metadata, mutation);
         // A commit is as recent as its round, but the rows that it re-proposes can be much older.
         let mutation = trim_decided(&self.replica, mutation);
         let now_millis = self.context.clock.unix_millis();
