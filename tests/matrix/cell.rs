@@ -27,6 +27,16 @@ impl Cell {
         )
     }
 
+    /// Returns a name that no other cell uses, and that is no part of another such name.
+    pub(crate) fn object(&self) -> String {
+        format!("o{}x", self.id)
+    }
+
+    /// Returns whether the cell has a cluster to itself.
+    pub(crate) fn is_apart(&self) -> bool {
+        self.operation.profile().schedule == Schedule::OwnCluster
+    }
+
     pub(crate) fn level_name(&self) -> &'static str {
         self.level.map_or("none", |level| {
             level.as_str_name().trim_start_matches("CONSISTENCY_")
@@ -55,7 +65,7 @@ pub(crate) fn cells(operations: &[Rc<dyn Operation>], plan: &Plan) -> Vec<Cell> 
             continue;
         }
         let protocols: &[Protocol] = match profile.interface {
-            Interface::BothProtocols => &[Protocol::Grpc, Protocol::Native],
+            Interface::BothProtocols => &Protocol::ALL,
             Interface::Single => &[Protocol::Grpc],
         };
         for level in levels(profile.levels, plan) {
@@ -74,7 +84,8 @@ pub(crate) fn cells(operations: &[Rc<dyn Operation>], plan: &Plan) -> Vec<Cell> 
 
 /// Keeps one protocol for each operation and level, and omits the operations that consist of two requests.
 pub(crate) fn thin(cells: &mut Vec<Cell>, random: &mut Random) {
-    let mut is_grpc_turn = false;
+    let count = Protocol::ALL.len();
+    let mut turn = 0;
     let mut previous = String::new();
     cells.retain(|cell| {
         let profile = cell.operation.profile();
@@ -83,14 +94,14 @@ pub(crate) fn thin(cells: &mut Vec<Cell>, random: &mut Random) {
         }
         if cell.protocol == Protocol::Grpc {
             let name = cell.operation.name();
-            is_grpc_turn = if name == previous {
-                !is_grpc_turn
+            turn = if name == previous {
+                (turn + 1) % count
             } else {
-                random.one_in(2)
+                random.below(count as u64) as usize
             };
             previous = name;
         }
-        is_grpc_turn == (cell.protocol == Protocol::Grpc)
+        Protocol::ALL.get(turn) == Some(&cell.protocol)
     });
 }
 

@@ -6,6 +6,7 @@ mod cell;
 mod condition;
 mod conditions;
 mod exceptions;
+mod guarantees;
 mod history;
 mod injected;
 mod operation;
@@ -72,6 +73,24 @@ mod all_cells {
         roles,
         resources
     );
+}
+
+/// The cells that have a cluster to themselves. They mostly wait, so two tests share them.
+mod own_clusters {
+    use crate::conditions::all;
+    use crate::suite::run_apart;
+
+    #[test]
+    #[ignore = "release tier: matrix"]
+    fn first_half() -> anyhow::Result<()> {
+        run_apart(&all(), 0, 2)
+    }
+
+    #[test]
+    #[ignore = "release tier: matrix"]
+    fn second_half() -> anyhow::Result<()> {
+        run_apart(&all(), 1, 2)
+    }
 }
 
 #[test]

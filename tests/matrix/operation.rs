@@ -33,6 +33,16 @@ pub(crate) trait Operation {
         Vec::new()
     }
 
+    /// Returns the settings that the nodes need, for an operation that has its own cluster.
+    fn settings(&self) -> &[&str] {
+        &[]
+    }
+
+    /// Returns whether the nodes need a backup repository in the cell's directory, named [`Cell::object`].
+    fn has_repository(&self) -> bool {
+        false
+    }
+
     /// Creates the tables and rows, before the condition begins.
     fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a>;
 
@@ -58,6 +68,11 @@ pub(crate) trait Operation {
         cell: &'a Cell,
         node: u8,
     ) -> Step<'a, Vec<Seen>>;
+
+    /// Makes the cluster whole again after the condition has ended, for example by stopping a node that has left.
+    fn clean_up<'a>(&'a self, _site: &'a Site, _cell: &'a Cell) -> Step<'a> {
+        ready(())
+    }
 
     /// Observes the effect in the whole cluster after the condition has ended, including its copies in views and
     /// feeds. It is called again while a result is [`Seen::Pending`].
@@ -95,7 +110,7 @@ pub(crate) enum Levels {
 /// The way in which an action reaches the cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Interface {
-    /// The operation has a cell for each protocol.
+    /// The operation has a cell for each protocol, both as text and as a prepared statement.
     #[default]
     BothProtocols,
     /// The operation runs a program, or needs only one protocol. Its cells use gRPC.

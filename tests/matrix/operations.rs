@@ -1,8 +1,16 @@
 //! The operations, in families.
 
+mod admin;
+mod copy;
 mod coverage;
+mod feed_reader;
 mod feeds;
+mod functions;
+mod importer;
+mod lifecycle;
 mod options;
+mod procedure;
+mod program_coverage;
 mod rows;
 mod schema;
 mod tables;
@@ -18,6 +26,12 @@ pub(crate) fn all() -> Vec<Rc<dyn Operation>> {
         truncate::operations(),
         schema::operations(),
         options::operations(),
+        functions::operations(),
+        procedure::operations_of("copy", copy::PROCEDURES),
+        procedure::operations_of("changes", feed_reader::PROCEDURES),
+        procedure::operations_of("import", importer::PROCEDURES),
+        procedure::operations_of("admin", admin::PROCEDURES),
+        procedure::operations_of("cluster", lifecycle::PROCEDURES),
     ]
     .concat()
 }

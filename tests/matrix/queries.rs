@@ -65,7 +65,8 @@ pub(crate) async fn execute(site: &Site, cql: &str) -> anyhow::Result<()> {
     execute_at(site, Consistency::All, cql).await
 }
 
-async fn execute_at(site: &Site, level: Consistency, cql: &str) -> anyhow::Result<()> {
+/// Executes a statement with the clients' clock.
+pub(crate) async fn execute_at(site: &Site, level: Consistency, cql: &str) -> anyhow::Result<()> {
     let options = proto::Options {
         consistency: level.into(),
         timestamp: Some(site.timestamp()),

@@ -3,25 +3,39 @@
 use crate::cell::Cell;
 use crate::outcome::{Failure, Outcome, classify};
 use crate::site::Site;
-use anyhow::Context;
+use anyhow::{Context, bail};
 use bytes::{Buf, Bytes};
-use quorate_frame::{Request, Response};
+use quorate_frame::{Request, RequestFrame, Response, ResponseFrame, WireValue};
 use quorate_tests::native::{self, Native};
 use quorate_tests::proto::{self, Consistency, execute_response};
 use quorate_types::ConsistencyLevel;
 use serde_json::Value;
 
+const UNPREPARED: u32 = 0x2500;
+const PREPARATIONS_MAX: usize = 5;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Grpc,
     Native,
+    GrpcPrepared,
+    NativePrepared,
 }
 
 impl Protocol {
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Grpc,
+        Self::Native,
+        Self::GrpcPrepared,
+        Self::NativePrepared,
+    ];
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Grpc => "grpc",
             Self::Native => "native",
+            Self::GrpcPrepared => "grpc_prepared",
+            Self::NativePrepared => "native_prepared",
         }
     }
 }
@@ -92,6 +106,17 @@ pub(crate) async fn send(
     attempt: &Attempt,
     cql: &str,
 ) -> anyhow::Result<Reply> {
+    send_bound(site, cell, attempt, cql, &[]).await
+}
+
+/// Like [`send`]. If the cell prepares its statement, each string constant that is one of `texts` becomes a bind marker.
+pub(crate) async fn send_bound(
+    site: &Site,
+    cell: &Cell,
+    attempt: &Attempt,
+    cql: &str,
+    texts: &[String],
+) -> anyhow::Result<Reply> {
     let level = cell.level.unwrap_or(Consistency::Quorum);
     let serial = match level {
         Consistency::LocalOne | Consistency::LocalQuorum | Consistency::LocalSerial => {
@@ -112,20 +137,78 @@ pub(crate) async fn send(
         packed_rows: true,
         ..proto::Options::default()
     };
-    match cell.protocol {
-        Protocol::Grpc => send_grpc(site, attempt, cql, options).await,
-        Protocol::Native => send_native(site, attempt, cql, &options).await,
+    let (cql, values) = match cell.protocol {
+        Protocol::Grpc | Protocol::Native => (cql.to_owned(), None),
+        Protocol::GrpcPrepared | Protocol::NativePrepared => {
+            let (cql, values) = bind(cql, texts);
+            (cql, Some(values))
+        }
+    };
+    let once = async || match cell.protocol {
+        Protocol::Grpc | Protocol::GrpcPrepared => {
+            send_grpc(site, attempt, &cql, values.as_deref(), options.clone()).await
+        }
+        Protocol::Native | Protocol::NativePrepared => {
+            send_native(site, attempt, &cql, values.as_deref(), &options).await
+        }
+    };
+    // Like a driver, the client prepares a statement again if a schema change has made the node forget it.
+    let mut reply = once().await?;
+    for _ in 0..PREPARATIONS_MAX {
+        if reply
+            .failure
+            .as_ref()
+            .is_some_and(|failure| failure.code == Some(UNPREPARED))
+        {
+            reply = once().await?;
+        }
     }
+    Ok(reply)
 }
 
+/// Returns the statement with bind markers in place of the constants that are in `texts`, and their values.
+fn bind<'a>(cql: &'a str, texts: &[String]) -> (String, Vec<&'a str>) {
+    let (mut bound, mut values) = (String::new(), Vec::new());
+    for (index, part) in cql.split('\'').enumerate() {
+        if index % 2 == 0 {
+            bound += part;
+        } else if texts.iter().any(|text| text == part) {
+            bound.push('?');
+            values.push(part);
+        } else {
+            bound.extend(["'", part, "'"]);
+        }
+    }
+    (bound, values)
+}
+
+/// Sends a statement as text, or prepares it and executes it with `values`.
 async fn send_grpc(
     site: &Site,
     attempt: &Attempt,
     cql: &str,
+    values: Option<&[&str]>,
     options: proto::Options,
 ) -> anyhow::Result<Reply> {
     let node = site.client(attempt.coordinator, site.plan.role)?;
-    let response = match node.execute_with(cql, Vec::new(), options).await {
+    let exchange = async {
+        let Some(values) = values else {
+            return node.execute_with(cql, Vec::new(), options).await;
+        };
+        let request = proto::PrepareRequest {
+            cql: cql.to_owned(),
+            ..proto::PrepareRequest::default()
+        };
+        let id = node.service.clone().prepare(request).await?.into_inner().id;
+        node.send(proto::ExecuteRequest {
+            statement: Some(proto::execute_request::Statement::PreparedId(id)),
+            values: values.iter().copied().map(quorate_tests::text).collect(),
+            options: Some(options),
+            ..proto::ExecuteRequest::default()
+        })
+        .await
+    };
+    let response = match exchange.await {
         Ok(response) => response,
         Err(refusal) => {
             let failure = Failure {
@@ -169,10 +252,45 @@ fn unpack(row_count: u32, mut packed: Bytes) -> anyhow::Result<Vec<Vec<Option<By
     Ok(values.chunks(width).map(<[_]>::to_vec).collect())
 }
 
+/// Prepares a query, and turns it into the execution with `values`. Returns the response if that is not an ID.
+async fn prepare_native(
+    connection: &mut Native,
+    query: &mut RequestFrame,
+    values: &[&str],
+) -> anyhow::Result<Option<ResponseFrame>> {
+    let Request::Query {
+        text,
+        mut parameters,
+    } = query.request.clone()
+    else {
+        bail!("only a query can be prepared");
+    };
+    let prepare = RequestFrame {
+        request: Request::Prepare {
+            text,
+            keyspace: None,
+        },
+        ..native::statement("", parameters.consistency, &[])
+    };
+    let frame = connection.exchange(&prepare).await?;
+    let Response::Prepared(prepared) = &frame.response else {
+        return Ok(Some(frame));
+    };
+    let wire = |value: &&str| WireValue::Bytes(Bytes::copy_from_slice(value.as_bytes()));
+    parameters.values = values.iter().map(wire).collect();
+    query.request = Request::Execute {
+        id: prepared.id.clone(),
+        result_metadata_id: None,
+        parameters,
+    };
+    Ok(None)
+}
+
 async fn send_native(
     site: &Site,
     attempt: &Attempt,
     cql: &str,
+    values: Option<&[&str]>,
     options: &proto::Options,
 ) -> anyhow::Result<Reply> {
     let mut payload: Vec<(&str, &[u8])> = vec![("quorate-receipt", b"")];
@@ -188,6 +306,11 @@ async fn send_native(
     let exchange = async {
         let mut connection =
             Native::log_in(&site.host(attempt.coordinator), role, password).await?;
+        if let Some(values) = values
+            && let Some(refusal) = prepare_native(&mut connection, &mut request, values).await?
+        {
+            return Ok(refusal);
+        }
         connection.exchange(&request).await
     };
     let frame = match exchange.await {

@@ -71,6 +71,10 @@ pub(crate) async fn run(
         (condition.end)(site).await?;
     }
     site.heal().await?;
+    for_each(&runs, 1, None, |run| {
+        run.cell.operation.clean_up(run.site, run.cell)
+    })
+    .await?;
     site.wait_until_quiet().await?;
     observe_results(site, &runs).await?;
     Ok(runs.iter().map(|run| run.history.take()).collect())
@@ -111,7 +115,11 @@ async fn set_up(site: &Site, runs: &[&Run<'_>]) -> anyhow::Result<()> {
             .await
             .with_context(|| run.cell.name())?;
     }
-    site.wait_until_quiet().await
+    // A cell that has its own cluster may prepare a fault for its action.
+    if scheduled(runs, &[Schedule::OwnCluster]).is_empty() {
+        site.wait_until_quiet().await?;
+    }
+    Ok(())
 }
 
 fn scheduled<'a>(runs: &[&'a Run<'a>], schedules: &[Schedule]) -> Vec<&'a Run<'a>> {
@@ -133,8 +141,10 @@ async fn attempt(site: &Site, runs: &[&Run<'_>], coordinator: u8) -> anyhow::Res
         Box::pin(run.act(coordinator))
     })
     .await?;
+    let apart = scheduled(runs, &[Schedule::OwnCluster]);
+    for_each(&apart, 1, None, |run| Box::pin(run.act(coordinator))).await?;
     let mut may_start_late = false;
-    for run in scheduled(runs, &[Schedule::Alone, Schedule::OwnCluster]) {
+    for run in scheduled(runs, &[Schedule::Alone]) {
         let was_moving = site.is_moving().await?;
         // A movement of an earlier action is a valid reason for a refusal, even if that action timed out.
         run.history.borrow_mut().is_healthy &= !was_moving && !may_start_late;

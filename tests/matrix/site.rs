@@ -1,5 +1,6 @@
 //! The cluster of one run, with the faults that the conditions have applied to it.
 
+use crate::cell::Cell;
 use crate::condition::{NODES, Plan};
 use crate::queries::Memo;
 use anyhow::{Context, ensure};
@@ -8,8 +9,10 @@ use quorate_tests::proto::{MovementRequest, MovementResponse};
 use quorate_tests::{Cluster, Direct, SUPERUSER, SUPERUSER_PASSWORD, until};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
-use tokio::sync::{Mutex, MutexGuard};
+use tempfile::TempDir;
+use tokio::sync::{Mutex, MutexGuard, OnceCell};
 
 /// The keyspace in which each of the first nodes is a replica of all rows.
 pub(crate) const KEYSPACE: &str = "m";
@@ -20,10 +23,13 @@ pub(crate) const STATE_TIMEOUT: Duration = Duration::from_mins(3);
 pub(crate) struct Site {
     pub(crate) plan: Plan,
     pub(crate) memo: Memo,
+    /// The cluster from which the importer reads, once a cell needs it.
+    pub(crate) source: OnceCell<Cluster>,
     cluster: Mutex<Cluster>,
     /// The addresses of the cluster without their last number, such as `127.0.16.`.
     network: String,
     state: RefCell<State>,
+    files: TempDir,
 }
 
 #[derive(Default)]
@@ -41,8 +47,10 @@ enum Outage {
 }
 
 impl Site {
-    pub(crate) fn new(cluster: Cluster, plan: Plan) -> Self {
+    pub(crate) fn new(cluster: Cluster, plan: Plan, files: TempDir) -> Self {
         Self {
+            files,
+            source: OnceCell::new(),
             plan,
             memo: Memo::default(),
             network: cluster.host(1).trim_end_matches('1').to_owned(),
@@ -57,6 +65,11 @@ impl Site {
     /// Locks the cluster. Stop and start nodes through the site instead, so that it knows which can answer.
     pub(crate) async fn cluster(&self) -> MutexGuard<'_, Cluster> {
         self.cluster.lock().await
+    }
+
+    /// Returns the directory for the files of a cell, which may not exist yet.
+    pub(crate) fn directory(&self, cell: &Cell) -> PathBuf {
+        self.files.path().join(cell.object())
     }
 
     pub(crate) fn host(&self, node: u8) -> String {
@@ -142,14 +155,18 @@ impl Site {
         self.cluster().await.pause(node)
     }
 
+    /// Records that the outage of a node ends.
+    pub(crate) fn mark_running(&self, node: u8) {
+        let mut state = self.state.borrow_mut();
+        state.outages.remove(&node);
+        // A connection from before the outage would fail its next request.
+        state.clients.retain(|(peer, _), _| *peer != node);
+    }
+
     /// Starts a node that is down, or resumes one that is hung.
     pub(crate) async fn revive(&self, node: u8) -> anyhow::Result<()> {
-        let outage = self.state.borrow_mut().outages.remove(&node);
-        // A connection from before the outage would fail its next request.
-        self.state
-            .borrow_mut()
-            .clients
-            .retain(|(peer, _), _| *peer != node);
+        let outage = self.state.borrow().outages.get(&node).copied();
+        self.mark_running(node);
         match outage {
             Some(Outage::Down) => self.cluster().await.start(node),
             Some(Outage::Hung) => self.cluster().await.resume(node),

@@ -3,16 +3,19 @@
 use crate::cell::{self, Cell, matches};
 use crate::condition::{Condition, Plan, name_of};
 use crate::history::History;
-use crate::operation::Schedule;
+
 use crate::site::Site;
 use crate::{conditions, operations, runner, verdict};
 use anyhow::{Context, ensure};
-use quorate_tests::{Random, with_owned_cluster};
+use quorate_tests::{Random, Setup, with_owned_cluster};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Instant;
 
 /// The number of cells that the fast tier runs under each of its conditions.
 const SAMPLED_CELLS: usize = 100;
+/// The number of cells in a sample that may have a cluster to themselves.
+const SAMPLED_CLUSTERS: usize = 1;
 /// The number of pairs of conditions in the release tier, and of the cells under each.
 const PAIRS: usize = 3;
 const CELLS_OF_PAIR: usize = 60;
@@ -21,16 +24,28 @@ const CELLS_OF_PAIR: usize = 60;
 pub(crate) fn run_sample(group: &[Condition]) -> anyhow::Result<()> {
     let mut random = Random::stream(Random::seed(), &name_of(group), 0);
     let condition = *random.choice(group).context("the group is empty")?;
-    run_at_most(&[condition], SAMPLED_CELLS, &mut random)
+    run_at_most(&[condition], SAMPLED_CELLS, SAMPLED_CLUSTERS, &mut random)
 }
 
-/// Runs all cells under each condition of a group.
+/// Runs the cells that have a cluster to themselves under each condition of a group, or every `parts`th of them.
+pub(crate) fn run_apart(group: &[Condition], part: usize, parts: usize) -> anyhow::Result<()> {
+    combine(group.iter().map(|&condition| {
+        let mut cells = cell::cells(&operations::all(), &Plan::new(&[condition]));
+        cells.retain(Cell::is_apart);
+        let cells = cells.into_iter().skip(part).step_by(parts).collect();
+        run_cells(&[condition], cells, &|cells, histories| {
+            verdict::problems(&[condition], cells, histories, false)
+        })
+    }))
+}
+
+/// Runs all other cells under each condition of a group.
 pub(crate) fn run_all(group: &[Condition]) -> anyhow::Result<()> {
     let mut random = Random::stream(Random::seed(), &name_of(group), 0);
     combine(
         group
             .iter()
-            .map(|&condition| run_at_most(&[condition], usize::MAX, &mut random)),
+            .map(|&condition| run_at_most(&[condition], usize::MAX, 0, &mut random)),
     )
 }
 
@@ -42,11 +57,12 @@ pub(crate) fn run_pairs() -> anyhow::Result<()> {
     combine(
         pairs
             .iter()
-            .map(|pair| run_at_most(pair, CELLS_OF_PAIR, &mut random)),
+            .map(|pair| run_at_most(pair, CELLS_OF_PAIR, 0, &mut random)),
     )
 }
 
-/// Runs the cells that match `CONDITION/OPERATION/PROTOCOL/LEVEL`, and prints their histories.
+/// Runs the cells that match `CONDITION/OPERATION/PROTOCOL/LEVEL`, and prints their histories. Commas separate
+/// alternatives for the part after the condition.
 pub(crate) fn run_chosen(pattern: &str) -> anyhow::Result<()> {
     let (condition_pattern, cell_pattern) = pattern.split_once('/').unwrap_or((pattern, "*"));
     let mut chosen: Vec<Vec<Condition>> = if condition_pattern.contains('+') {
@@ -67,7 +83,12 @@ pub(crate) fn run_chosen(pattern: &str) -> anyhow::Result<()> {
     combine(chosen.iter().map(|conditions| {
         let plan = Plan::new(conditions);
         let mut cells = cell::cells(&operations::all(), &plan);
-        cells.retain(|cell| matches(cell_pattern, &cell.name()));
+        cells.retain(|cell| {
+            let name = cell.name();
+            cell_pattern
+                .split(',')
+                .any(|pattern| matches(pattern, &name))
+        });
         cell::sample(&mut cells, plan.cells_max, &mut random);
         count += cells.len();
         run_cells(conditions, cells, &|cells, histories| {
@@ -81,7 +102,13 @@ pub(crate) fn run_chosen(pattern: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn run_at_most(conditions: &[Condition], count: usize, random: &mut Random) -> anyhow::Result<()> {
+/// Runs at most `count` cells, of which at most `clusters` have a cluster to themselves.
+fn run_at_most(
+    conditions: &[Condition],
+    count: usize,
+    clusters: usize,
+    random: &mut Random,
+) -> anyhow::Result<()> {
     let plan = Plan::new(conditions);
     let mut cells = cell::cells(&operations::all(), &plan);
     if !plan.has_all_variants {
@@ -90,6 +117,11 @@ fn run_at_most(conditions: &[Condition], count: usize, random: &mut Random) -> a
     let count = count.min(plan.cells_max);
     let is_complete = cells.len() <= count;
     cell::sample(&mut cells, count, random);
+    let mut seen = 0;
+    cells.retain(|cell| {
+        seen += usize::from(cell.is_apart());
+        !cell.is_apart() || seen <= clusters
+    });
     run_cells(conditions, cells, &|cells, histories| {
         verdict::problems(conditions, cells, histories, is_complete)
     })
@@ -104,9 +136,7 @@ pub(crate) fn run_cells(
     cells: Vec<Cell>,
     evaluate: Evaluation<'_>,
 ) -> anyhow::Result<()> {
-    let (apart, together): (Vec<Cell>, Vec<Cell>) = cells
-        .into_iter()
-        .partition(|cell| cell.operation.profile().schedule == Schedule::OwnCluster);
+    let (apart, together): (Vec<Cell>, Vec<Cell>) = cells.into_iter().partition(Cell::is_apart);
     let batches = std::iter::once(together.as_slice()).chain(apart.chunks(1));
     combine(
         batches
@@ -123,8 +153,9 @@ fn run_on_cluster(
     let name = name_of(conditions);
     let plan = Plan::new(conditions);
     let started_at = Instant::now();
-    with_owned_cluster(plan.setup.clone(), async |cluster| {
-        let site = Site::new(cluster, plan);
+    let files = tempfile::tempdir()?;
+    with_owned_cluster(setup(&plan, cells, files.path()), async |cluster| {
+        let site = Site::new(cluster, plan, files);
         let histories = Box::pin(runner::run(&site, conditions, cells))
             .await
             .with_context(|| {
@@ -145,6 +176,22 @@ fn run_on_cluster(
         );
         Ok(())
     })
+}
+
+/// Returns the set-up of the plan, with the settings and the repositories that the cells need.
+fn setup(plan: &Plan, cells: &[Cell], files: &Path) -> Setup {
+    let repositories: Vec<String> = cells
+        .iter()
+        .filter(|cell| cell.operation.has_repository())
+        .map(|cell| {
+            let (name, top) = (cell.object(), files.display());
+            format!("{name} = {{ url = 'file://{top}/{name}/objects', key_files = ['{top}/{name}/key'] }}")
+        })
+        .collect();
+    let setup = plan.setup.clone();
+    let setup = setup.set(&format!("repositories={{ {} }}", repositories.join(", ")));
+    let settings = cells.iter().flat_map(|cell| cell.operation.settings());
+    settings.fold(setup, |setup, setting| setup.set(setting))
 }
 
 /// Counts the cells by the outcome of their last attempt.

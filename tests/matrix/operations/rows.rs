@@ -10,7 +10,7 @@ use crate::cell::Cell;
 use crate::operation::{Levels, Operation, Profile, Repetition, Seen, Sighting, Step};
 use crate::outcome::Outcome;
 use crate::queries::execute;
-use crate::request::{Attempt, Reply, send};
+use crate::request::{Attempt, Reply, send, send_bound};
 use crate::site::Site;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
@@ -250,7 +250,8 @@ impl Operation for RowOperation {
 
     fn act<'a>(&'a self, site: &'a Site, cell: &'a Cell, attempt: &'a Attempt) -> Step<'a, Reply> {
         Box::pin(async move {
-            let mut reply = send(site, cell, attempt, &self.cql(&self.keys(site, cell))).await?;
+            let keys = self.keys(site, cell);
+            let mut reply = send_bound(site, cell, attempt, &self.cql(&keys), &keys).await?;
             if self.statement.form == Form::Settled {
                 reply = settle(site, cell, attempt, reply).await?;
             }

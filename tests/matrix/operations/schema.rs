@@ -69,7 +69,7 @@ const MODULE: &str = r#"(module (memory (export "memory") 1)
 
 impl SchemaOperation {
     fn expand(&self, text: &str, site: &Site, cell: &Cell) -> anyhow::Result<String> {
-        let own = format!("o{}x", cell.id);
+        let own = cell.object();
         let mut text = text
             .replace("$o", &own)
             .replace("$s", &format!("{}_{}", cell.protocol.name(), self.is_twice))

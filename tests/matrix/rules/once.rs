@@ -36,10 +36,7 @@ fn check_answers(history: &History, violations: &mut Vec<Violation>) {
         let failure = first.reply.failure.as_ref();
         if history.profile.is_refused && failure.is_none() {
             violations.push(Breach::WrongAdmission.because("an invalid action was accepted"));
-        } else if !history.profile.is_refused
-            && first.reply.outcome == Outcome::Failed
-            && failure.is_some_and(Failure::is_refusal)
-        {
+        } else if !history.profile.is_refused && failure.is_some_and(Failure::is_refusal) {
             violations.push(Breach::WrongAdmission.because("a valid action was refused"));
         }
     }

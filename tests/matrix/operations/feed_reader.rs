@@ -1,0 +1,95 @@
+//! Runs `quorate changes` with each of its options. A reader that succeeds must print each change once.
+
+use super::procedure::Action::Run;
+use super::procedure::Move::{Cql, Keep, Shared};
+use super::procedure::{Evidence, HEALTHY, Move, Procedure};
+
+/// A feed with two changes of one row. The readers that need no position share it.
+const FEED: &[Move] = &[
+    Shared(
+        "CREATE TABLE IF NOT EXISTS m.reader (k int PRIMARY KEY, v text) WITH cdc = {'enabled': true, 'streams': 1}",
+    ),
+    Shared("INSERT INTO m.reader (k, v) VALUES (0, 'first')"),
+    Shared("INSERT INTO m.reader (k, v) VALUES (0, 'second')"),
+];
+const OWN_FEED: &[Move] = &[
+    Cql(
+        "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, v text) WITH cdc = {'enabled': true, 'streams': 1}",
+    ),
+    Cql("INSERT INTO m.$o (k, v) VALUES (0, 'first')"),
+];
+const SECOND: &[Move] = &[Cql("INSERT INTO m.$o (k, v) VALUES (0, 'second')")];
+const READER: Procedure = Procedure {
+    set_up: &[FEED],
+    prints: &[("first", 1), ("second", 1)],
+    ..Procedure::TOOL
+};
+
+pub(super) const PROCEDURES: &[Procedure] = &[
+    Procedure {
+        name: "from_oldest",
+        action: Run(
+            "changes m.reader --stop-at-end --from oldest --streams 0 --connect-timeout 2 --request-timeout 5 \
+             --retry-timeout 30",
+        ),
+        ..READER
+    },
+    Procedure {
+        name: "from_time",
+        set_up: &[
+            OWN_FEED,
+            &[Keep("changes m.$o --stop-at-end --from oldest", "/time")],
+            SECOND,
+        ],
+        action: Run("changes m.$o --stop-at-end --from $id"),
+        prints: &[("second", 1)],
+        conditions: HEALTHY,
+        ..READER
+    },
+    Procedure {
+        name: "initial_scan",
+        action: Run("changes m.reader --stop-at-end --initial-scan"),
+        prints: &[("\"stored\"", 1), ("scan_finished", 1)],
+        ..READER
+    },
+    Procedure {
+        name: "rows",
+        action: Run("changes m.reader --stop-at-end --from oldest --rows"),
+        prints: &[("\"current\":{\"k\":0,\"v\":\"second\"}", 2)],
+        ..READER
+    },
+    Procedure {
+        name: "cursor",
+        set_up: &[
+            OWN_FEED,
+            &[Keep(
+                "changes m.$o --stop-at-end --from oldest --print-cursors",
+                "/cursor",
+            )],
+            SECOND,
+        ],
+        action: Run("changes m.$o --stop-at-end --print-cursors --cursor $id"),
+        prints: &[("first", 0), ("second", 1)],
+        ..READER
+    },
+    Procedure {
+        name: "cursor_file",
+        set_up: &[
+            OWN_FEED,
+            &[Move::Run(
+                1,
+                "changes m.$o --stop-at-end --from oldest --cursor-file cursor",
+            )],
+            SECOND,
+        ],
+        action: Run("changes m.$o --stop-at-end --cursor-file cursor"),
+        prints: &[("first", 0), ("second", 1)],
+        effects: &[Evidence::Omits(
+            "changes m.$o --stop-at-end --cursor-file cursor",
+            "second",
+        )],
+        // The observation moves the cursor, so it is valid only after a success.
+        conditions: HEALTHY,
+        ..READER
+    },
+];

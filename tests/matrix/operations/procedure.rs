@@ -1,0 +1,328 @@
+//! An operation whose action runs the program `quorate`: an admin command, a tool or a node.
+//!
+//! A procedure is data. A command line omits the program's name, and backticks enclose a word that has spaces. All
+//! texts can have these variables:
+//!
+//! | Variable | Value |
+//! |---|---|
+//! | `$o` | A name that only this cell uses. It is also the name of its backup repository. |
+//! | `$d` | The cell's directory, in which its programs run |
+//! | `$r` | The replication of the cluster |
+//! | `$h1` to `$h9` | The address of a node |
+//! | `$quorate` | The path of the program |
+//! | `$source` | The address of the [source of imports](Move::Source) |
+//! | `$authority`, `$certificate`, `$key` | The files with which a client connects to that source |
+//! | `$id` | The value that the last [`Move::Keep`] or [`Move::KeepId`] has kept |
+
+mod evidence;
+mod moves;
+mod program;
+
+pub(super) use evidence::Evidence;
+pub(super) use moves::Move;
+
+use crate::cell::Cell;
+use crate::operation::{Interface, Levels, Operation, Profile, Schedule, Seen, Sighting, Step};
+use crate::outcome::Outcome;
+use crate::request::{Attempt, Reply};
+use crate::site::Site;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+#[derive(Clone, Copy)]
+pub(super) struct Procedure {
+    pub(super) name: &'static str,
+    /// The set-up, in parts that procedures can share.
+    pub(super) set_up: &'static [&'static [Move]],
+    pub(super) action: Action,
+    /// The exit status with which the program reports that it did its work.
+    pub(super) status: i32,
+    /// The texts that the output of a success contains, each with the number of its occurrences.
+    pub(super) prints: &'static [(&'static str, usize)],
+    pub(super) effects: &'static [Evidence],
+    /// The evidence that must exist at the end, whatever the outcome.
+    pub(super) keeps: &'static [Evidence],
+    /// Whether a success only starts the work.
+    pub(super) is_deferred: bool,
+    /// The moves that make the cluster whole again after the condition has ended.
+    pub(super) clean_up: &'static [Move],
+    /// The settings of a cluster that the procedure has to itself.
+    pub(super) settings: &'static [&'static str],
+    pub(super) profile: Profile,
+    pub(super) conditions: &'static [&'static str],
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Action {
+    /// Runs a command against the coordinator.
+    Run(&'static str),
+    /// Runs a command against a node, and starts each node that exits meanwhile, as a supervisor does.
+    RunOn(u8, &'static str),
+    /// Starts a node with these flags. It has succeeded when the node reports that it is ready.
+    Serve(u8, &'static str),
+}
+
+/// For an option that the program applies by itself, such as the syntax of a file.
+pub(super) const HEALTHY: &[&str] = &["healthy"];
+/// For a procedure that has its own cluster. It leaves node 3 to the condition.
+pub(super) const OUTAGE: &[&str] = &["healthy", "one_down"];
+/// The conditions that a program can notice. Programs choose their own keys and timestamps, and run as the superuser.
+pub(super) const DISTURBED: &[&str] = &[
+    "healthy",
+    "one_down",
+    "one_hung",
+    "lost_during_movement",
+    "partial_partition",
+    "joining_node",
+    "only_seed_lost",
+    "two_datacenters",
+    "local_replica_down",
+    "small_datacenter_down",
+    "large_datacenter_down",
+    "retry",
+    "retry_in_other_datacenter",
+    "small_memory",
+    "slow_link",
+    "overload",
+];
+
+impl Procedure {
+    /// A command that changes the metadata.
+    pub(super) const COMMAND: Self = Self {
+        name: "",
+        set_up: &[],
+        action: Action::Run(""),
+        status: 0,
+        prints: &[],
+        effects: &[],
+        keeps: &[],
+        is_deferred: false,
+        clean_up: &[],
+        settings: &[],
+        profile: profile(Schedule::Metadata, Levels::None),
+        conditions: DISTURBED,
+    };
+    /// A procedure that changes the cluster itself.
+    pub(super) const APART: Self = Self {
+        profile: profile(Schedule::OwnCluster, Levels::None),
+        conditions: OUTAGE,
+        ..Self::COMMAND
+    };
+    /// A tool that reads or writes rows at `QUORUM`.
+    pub(super) const TOOL: Self = Self {
+        profile: profile(Schedule::Concurrent, Levels::Quorum),
+        ..Self::COMMAND
+    };
+
+    /// Returns the command line of the action.
+    pub(super) fn line(&self) -> String {
+        match self.action {
+            Action::Run(line) | Action::RunOn(_, line) => line.to_owned(),
+            Action::Serve(_, flags) => format!("serve {flags}"),
+        }
+    }
+}
+
+pub(super) const fn profile(schedule: Schedule, levels: Levels) -> Profile {
+    Profile {
+        levels,
+        interface: Interface::Single,
+        schedule,
+        repetition: crate::operation::Repetition::NewRequest,
+        is_refused: false,
+    }
+}
+
+pub(super) fn operations_of(family: &str, procedures: &[Procedure]) -> Vec<Rc<dyn Operation>> {
+    let operation = |&procedure: &Procedure| {
+        Rc::new(ProcedureOperation {
+            name: format!("{family}.{}", procedure.name),
+            procedure,
+            kept: RefCell::default(),
+            has_succeeded: false.into(),
+        }) as Rc<dyn Operation>
+    };
+    procedures.iter().map(operation).collect()
+}
+
+/// A procedure has one interface and one level, and so only one cell in a run.
+struct ProcedureOperation {
+    name: String,
+    procedure: Procedure,
+    kept: RefCell<String>,
+    has_succeeded: std::cell::Cell<bool>,
+}
+
+/// The cell in which a procedure runs.
+#[derive(Clone, Copy)]
+struct Stage<'a> {
+    site: &'a Site,
+    cell: &'a Cell,
+    kept: &'a RefCell<String>,
+}
+
+impl Stage<'_> {
+    fn expand(self, text: &str) -> anyhow::Result<String> {
+        let site = self.site;
+        let mut text = text
+            .replace("$o", &self.cell.object())
+            .replace("$d", &site.directory(self.cell).to_string_lossy())
+            .replace("$r", &site.plan.replication())
+            .replace("$id", &self.kept.borrow());
+        for node in 1..=9 {
+            text = text.replace(&format!("$h{node}"), &site.host(node));
+        }
+        if text.contains("$quorate") {
+            text = text.replace("$quorate", &quorate_harness::binary()?.to_string_lossy());
+        }
+        if let Some(source) = site.source.get() {
+            let security = source.security()?;
+            text = text
+                .replace("$source", &source.host(1))
+                .replace("$authority", &security.authority().to_string_lossy())
+                .replace(
+                    "$certificate",
+                    &security.certificate("client").to_string_lossy(),
+                )
+                .replace("$key", &security.key("client").to_string_lossy());
+        }
+        Ok(text)
+    }
+
+    fn words(self, line: &str) -> anyhow::Result<Vec<String>> {
+        let mut words = Vec::new();
+        for (index, part) in self.expand(line)?.split('`').enumerate() {
+            if index % 2 == 1 {
+                words.push(part.to_owned());
+            } else {
+                words.extend(part.split_whitespace().map(str::to_owned));
+            }
+        }
+        Ok(words)
+    }
+}
+
+impl ProcedureOperation {
+    fn stage<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Stage<'a> {
+        let kept = &self.kept;
+        Stage { site, cell, kept }
+    }
+}
+
+impl Operation for ProcedureOperation {
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn profile(&self) -> Profile {
+        self.procedure.profile
+    }
+
+    fn runs_under(&self, condition: &str) -> bool {
+        self.procedure.conditions.contains(&condition)
+    }
+
+    fn settings(&self) -> &[&str] {
+        self.procedure.settings
+    }
+
+    fn has_repository(&self) -> bool {
+        let mut moves = self.procedure.set_up.iter().copied().flatten();
+        moves.any(|step| matches!(step, Move::Repository))
+    }
+
+    fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
+        Box::pin(async move {
+            std::fs::create_dir_all(site.directory(cell))?;
+            self.stage(site, cell)
+                .perform(&self.procedure.set_up.concat())
+                .await
+        })
+    }
+
+    fn act<'a>(&'a self, site: &'a Site, cell: &'a Cell, attempt: &'a Attempt) -> Step<'a, Reply> {
+        Box::pin(async move {
+            let stage = self.stage(site, cell);
+            let ending = match self.procedure.action {
+                Action::Run(line) => {
+                    stage
+                        .run(attempt.coordinator, line, stage.patience())
+                        .await?
+                }
+                Action::RunOn(node, line) => stage.supervise(node, line).await?,
+                Action::Serve(node, flags) => stage.serve(node, flags).await?,
+            };
+            let mut reply = ending.reply(self.procedure.status);
+            if reply.outcome == Outcome::Done {
+                self.has_succeeded.set(true);
+            }
+            for (text, count) in self.procedure.prints {
+                let (text, output) = (stage.expand(text)?, &ending.output);
+                if reply.outcome == Outcome::Done && output.matches(&text).count() != *count {
+                    reply.wrong_answer =
+                        Some(format!("expected {count} of {text:?} in {output:?}"));
+                }
+            }
+            Ok(reply)
+        })
+    }
+
+    fn observe_replica<'a>(
+        &'a self,
+        site: &'a Site,
+        cell: &'a Cell,
+        node: u8,
+    ) -> Step<'a, Vec<Seen>> {
+        Box::pin(async move {
+            let last = site
+                .plan
+                .retry
+                .map_or(site.plan.coordinator, |retry| retry.coordinator);
+            let mut parts = Vec::new();
+            // Without a level, only the coordinator must show the effect.
+            if cell.level.is_some() || node == last {
+                for effect in self.procedure.effects {
+                    parts.push(match self.stage(site, cell).on_node(*effect, node).await? {
+                        Seen::Times(0) if self.procedure.is_deferred => Seen::Pending,
+                        seen => seen,
+                    });
+                }
+            }
+            Ok(parts)
+        })
+    }
+
+    fn clean_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
+        Box::pin(self.stage(site, cell).perform(self.procedure.clean_up))
+    }
+
+    fn observe_result<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a, Vec<Sighting>> {
+        Box::pin(async move {
+            let stage = self.stage(site, cell);
+
+            let mut sightings = Vec::new();
+            for effect in self.procedure.effects {
+                let seen = match stage.in_cluster(*effect).await? {
+                    Seen::Times(0) if self.procedure.is_deferred && self.has_succeeded.get() => {
+                        if stage.has_failed_job().await? {
+                            Seen::Reported
+                        } else {
+                            Seen::Pending
+                        }
+                    }
+                    seen => seen,
+                };
+                sightings.push(Sighting::new(format!("{effect:?}"), seen));
+            }
+            for kept in self.procedure.keeps {
+                if stage.in_cluster(*kept).await? == Seen::Times(0) {
+                    sightings.push(Sighting::new(
+                        "the cluster",
+                        Seen::Wrong(format!("lost {kept:?}")),
+                    ));
+                }
+            }
+            Ok(sightings)
+        })
+    }
+}
