@@ -46,7 +46,7 @@ fn success(response: Response) -> anyhow::Result<Option<Vec<u8>>> {
         Response::Rows(rows) => Ok(rows
             .rows
             .first()
-            .and_then(|row| Some(row[0].as_ref()?.to_vec()))),
+            .and_then(|row| Some(row.first()?.as_ref()?.to_vec()))),
         _ => Ok(None),
     }
 }

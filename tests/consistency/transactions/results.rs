@@ -107,10 +107,10 @@ fn returning_applied_puts_the_verdict_into_the_first_column() -> anyhow::Result<
             ("SELECT payer.balance;", (false, Some(40))),
             ("SELECT balance FROM shop.t WHERE id = 7;", (false, None)),
         ] {
-            let row: (bool, Option<i32>) = client.cql(&with(select)).fetch_one().await?;
+            let row: (bool, Option<i32>) = client.cql(with(select)).fetch_one().await?;
             ensure!(row == expected, "{select} returned {row:?}");
         }
-        ensure!(client.cql(&with("")).fetch_one::<(bool,)>().await? == (false,));
+        ensure!(client.cql(with("")).fetch_one::<(bool,)>().await? == (false,));
         expect_payer(&node, 40).await
     })
 }

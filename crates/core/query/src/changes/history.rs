@@ -256,7 +256,7 @@ impl PartitionHistory {
             let row = decode(&entry.fragment)?;
             match EntryKind::of_suffix(&entry.suffix) {
                 Some(EntryKind::Header) if row.deletion == all.partition => {
-                    partition = row.deletion
+                    partition = row.deletion;
                 }
                 Some(EntryKind::RangeTombstone) if row.deletion > all.partition => {
                     let slice = split_range_tombstone(&entry.suffix).map_err(corrupt)?;

@@ -68,6 +68,22 @@ pub(super) fn check_call(
             };
             (scalar, fits)
         }
+        Function::Generic(call)
+            if matches!(
+                call.function,
+                Generic::SimilarityCosine
+                    | Generic::SimilarityEuclidean
+                    | Generic::SimilarityDotProduct
+            ) =>
+        {
+            let mut elements = arguments
+                .iter()
+                .flatten()
+                .flat_map(|vector| vector.chunks_exact(size_of::<f32>()));
+            let fits = is_finite((Scalar::Float, result))
+                || elements.any(|element| !is_finite((Scalar::Float, element)));
+            (Scalar::Float, fits)
+        }
         // The other functions compute no numbers, cannot leave the range of their arguments, or fail by themselves.
         _ => return Ok(()),
     };
