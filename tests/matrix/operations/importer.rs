@@ -36,6 +36,8 @@ const DIFFERENT: &[Move] = &[
     Move::Run(1, line!("--replication `$r` --schema-only")),
     Cql("INSERT INTO $o.t (k, l) VALUES (1, [2]) USING TIMESTAMP 7"),
 ];
+/// A write after the cut-over.
+const NEWER: &[Move] = &[Cql("INSERT INTO $o.t (k, l) VALUES (2, [3])")];
 const ROW: Evidence = Returns(
     "SELECT to_json(l), maxwritetime(l) FROM $o.t WHERE k = 0",
     "[1] 7",
@@ -82,6 +84,15 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         )),
         effects: &[Returns("SELECT k FROM $o.t", "0")],
         conditions: DISTURBED,
+        ..IMPORT
+    },
+    Procedure {
+        name: "fix_of_newer_row",
+        set_up: &[SOURCE, DIFFERENT, NEWER],
+        action: Action::Run(line!(
+            "--consistency QUORUM --verify --fix --overwrite-newer --recheck-delay 1s"
+        )),
+        effects: &[Returns("SELECT k FROM $o.t", "0")],
         ..IMPORT
     },
     Procedure {
