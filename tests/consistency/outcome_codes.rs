@@ -155,6 +155,17 @@ fn key_applies_a_request_once_in_all_datacenters_together() -> anyhow::Result<()
                 }
             }
 
+            // The rejection of a key in the other datacenter must not count in this one.
+            for _ in 0..30 {
+                let (key, insert) = (new_key(), "UPDATE shop.l SET v = 1 WHERE k = 1 IF l = null");
+                for payload in [&[(KEY, &key[..])][..], &[(KEY, &key[..]), REPEATED]] {
+                    ensure!(
+                        success(send(cluster, 1, (insert, LocalQuorum), payload).await?)?
+                            == Some(vec![1])
+                    );
+                }
+            }
+
             // One datacenter alone can rule out another attempt only if the client says that there is none.
             cluster.stop(2).await?;
             cluster.wait_until_ready().await?;

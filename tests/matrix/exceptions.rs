@@ -13,7 +13,7 @@ const TRANSACTIONAL_READ: &str = "A read that runs as a transaction needs a majo
     Each write to its table is on such a majority, so further replicas could not change the result.";
 
 const IDEMPOTENT_WRITES_WITH_FEED: &[&str] = &["insert.feed", "update.feed", "delete_*.feed"];
-const REPEATED_CHANGE: &str = "Without a key, a second coordinator cannot tell a retry from a new write, so each \
+const REPEATED_CHANGE: &str = "Without a key, a coordinator cannot tell a retry from a new write, so each \
     attempt is a change in the feed. Both changes store the same cells.";
 
 pub(crate) const EXCEPTIONS: &[Exception] = &[

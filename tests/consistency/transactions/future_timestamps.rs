@@ -17,7 +17,8 @@ fn now_micros() -> anyhow::Result<i64> {
 
 /// Creates `shop.t` with rows of `k`, `c` and a timestamp, all with the value 100, and then makes it transactional.
 async fn create(cluster: &mut Cluster, rows: &[(i64, i64, i64)]) -> anyhow::Result<Direct> {
-    let table = "CREATE TABLE shop.t (k int, c int, s int STATIC, v int, PRIMARY KEY (k, c))";
+    let table =
+        "CREATE TABLE shop.t (k int, c int, s int STATIC, v int, l list<int>, PRIMARY KEY (k, c))";
     change_schema(cluster, &[KEYSPACE, table]).await?;
     let node = cluster.direct(1)?;
     for (k, c, timestamp) in rows {
@@ -107,6 +108,46 @@ fn partitions_from_the_future_take_part_in_transfers_and_keep_their_timestamps()
             ensure!(
                 (timestamp < now + HOUR / 2) == ordinary.contains(&k),
                 "account {k} has the timestamp {timestamp}"
+            );
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn lists_keep_their_order_in_and_beside_partitions_from_the_future() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        let now = now_micros()?;
+        let rows = [
+            (5, 0, now),
+            (1, 0, now + HOUR),
+            (0, 0, now),
+            (2, 0, now * 1_000),
+        ];
+        let node = create(cluster, &rows).await?;
+        for element in 1..=3 {
+            // The second elements are written together.
+            let groups = if element == 2 {
+                &["5, 1, 0, 2"][..]
+            } else {
+                &["5", "1", "0", "2"]
+            };
+            for keys in groups {
+                for change in [format!("l + [{element}]"), format!("[-{element}] + l")] {
+                    run(
+                        &node,
+                        &format!("UPDATE shop.t SET l = {change} WHERE k IN ({keys}) AND c = 0"),
+                    )
+                    .await?;
+                }
+            }
+        }
+        let lists = run(&node, "SELECT to_json(l) FROM shop.t").await?;
+        ensure!(lists.len() == rows.len());
+        for row in lists {
+            ensure!(
+                format!("{row:?}").contains("[-3, -2, -1, 1, 2, 3]"),
+                "{row:?}"
             );
         }
         Ok(())

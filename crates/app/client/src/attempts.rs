@@ -13,18 +13,26 @@ use quorate_types::RequestError;
 pub(crate) struct AttemptReport {
     /// The name of the outcome.
     outcome: String,
+    /// Whether the node is of a release whose `failed` covers all attempts of a flagged retry.
+    covers_retries: bool,
     receipt: Option<Box<proto::Receipt>>,
 }
 
 impl AttemptReport {
     /// Takes the report from an error. Before release 0.6.0, only a receipt has the outcome.
     pub(crate) fn take_from(error: &mut proto::Error) -> Option<Box<Self>> {
-        let receipt = error.receipt.take();
+        let (receipt, covers_retries) = (error.receipt.take(), !error.outcome.is_empty());
         let outcome = match &receipt {
             Some(receipt) => receipt.outcome.clone(),
             None => std::mem::take(&mut error.outcome),
         };
-        (receipt.is_some() || !outcome.is_empty()).then(|| Box::new(Self { outcome, receipt }))
+        (receipt.is_some() || !outcome.is_empty()).then(|| {
+            Box::new(Self {
+                outcome,
+                covers_retries,
+                receipt,
+            })
+        })
     }
 }
 
@@ -86,7 +94,10 @@ impl Attempts {
             )
         {
             self.final_outcome = Some(Outcome::Applied);
-        } else if states(Outcome::Failed) && self.is_flagged {
+        } else if states(Outcome::Failed)
+            && self.is_flagged
+            && report.as_ref().is_some_and(|report| report.covers_retries)
+        {
             self.final_outcome.get_or_insert(Outcome::Failed);
         }
         self.may_take_effect |= if report.is_some() {

@@ -357,7 +357,10 @@ impl<W: World> LocalReplica<W> {
             );
         }
         if has_paxos_state {
-            let (replica, outcomes) = (self.clone(), outcomes_in(&mutation));
+            let (replica, outcomes) = (
+                self.clone(),
+                outcomes_in(&mutation, &self.context.identity().datacenter),
+            );
             let results = marker
                 .as_ref()
                 .map(|marker| marker.results())

@@ -187,7 +187,9 @@ impl<T: Field + Default + PartialEq> Field for Trailing<T> {
         if input.is_at_end() {
             return Ok(Self::default());
         }
-        T::take(input, whole).map(Self)
+        let error = input.error("a field that is not empty");
+        let field = T::take(input, whole)?;
+        (field != T::default()).then_some(Self(field)).ok_or(error)
     }
 }
 

@@ -357,8 +357,9 @@ pub fn proposals_in(mutation: &Mutation) -> impl Iterator<Item = Accepted> + use
     })
 }
 
-/// Returns the outcomes that become final when the mutation is applied.
-pub fn outcomes_in(mutation: &Mutation) -> LwtOutcomes {
+/// Returns the outcomes that become final when a replica in `datacenter` applies the mutation. A rejection in the Paxos
+/// instance of another datacenter is not among them, because the request may be applied in this one.
+pub fn outcomes_in(mutation: &Mutation, datacenter: &str) -> LwtOutcomes {
     let mut outcomes = LwtOutcomes::new();
     let Some(state) = mutation
         .entries
@@ -373,7 +374,13 @@ pub fn outcomes_in(mutation: &Mutation) -> LwtOutcomes {
     for cell in view.cells().filter(|cell| cell.column == ACCEPTED) {
         if let CellStateRef::Live(value) = cell.state {
             // The round that reads a corrupt value reports it.
+            let known = outcomes.len();
             let _ = Accepted::read_outcomes(value, &state.fragment, &mut outcomes);
+            if cell.path.is_some_and(|path| path != datacenter.as_bytes()) {
+                outcomes
+                    .extract_if(known.., |(_, outcome)| *outcome == LwtOutcome::Refused)
+                    .for_each(drop);
+            }
         }
     }
     outcomes
@@ -512,7 +519,7 @@ mod tests {
             assert_eq!(accepted.evaluated, proposal.evaluated);
             let fragment = &accepted.entries[0].fragment;
             assert_eq!(fragment.is_empty(), is_decided);
-            assert_eq!(outcomes_in(&mutation).len(), usize::from(is_decided));
+            assert_eq!(outcomes_in(&mutation, "dc1").len(), usize::from(is_decided));
         }
     }
 
@@ -525,9 +532,17 @@ mod tests {
             .merge(second.decided())
             .merge(proposal(70, Some("c")).undecided());
         assert_eq!(
-            outcomes_in(&all),
+            outcomes_in(&all, "a"),
             [first.evaluated, first.reproposed, second.evaluated].concat()
         );
+    }
+
+    #[test]
+    fn rejection_counts_only_in_its_own_datacenter() {
+        let mut rejection = proposal(50, Some("a"));
+        rejection.evaluated[0].1 = LwtOutcome::Refused;
+        assert_eq!(outcomes_in(&rejection.decided(), "a"), rejection.evaluated);
+        assert_eq!(outcomes_in(&rejection.decided(), "b"), []);
     }
 
     #[test]

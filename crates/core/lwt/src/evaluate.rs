@@ -8,7 +8,7 @@ mod transactions;
 
 pub use transactions::{READ_LIMIT, TransactionGate, TransactionWrites};
 
-use crate::{Promises, RequestStatus, RoundError};
+use crate::{Promises, RequestStatus, RoundError, steps};
 use bytes::Bytes;
 use quorate_data::change::{ChangeId, FeedId};
 use quorate_data::key::header_suffix;
@@ -96,6 +96,8 @@ pub struct ConditionCheck {
     pub rows: Vec<DataReply>,
     /// The timestamp of the write.
     pub timestamp: WriteTimestamp,
+    /// The timestamp that a transaction passes on to its other partitions, in microseconds.
+    pub shared_timestamp: u64,
     id: RequestId,
     was_sent: bool,
     status: RequestStatus,
@@ -151,6 +153,7 @@ impl<'r> Evaluation<'r> {
         write_reads: impl Iterator<Item = usize>,
     ) -> Self {
         let (undecided, _) = snapshot.promises.open_changes();
+        let initial = transactions::initial_state(snapshot, before);
         let mut evaluation = Self {
             snapshot,
             before,
@@ -158,8 +161,8 @@ impl<'r> Evaluation<'r> {
             table: MemoryTable::default(),
             evaluated: Vec::new(),
             rows: empty,
-            transactions: transactions::initial_state(snapshot, before),
-            has_steps: false,
+            has_steps: transactions::lowers_bound(snapshot, initial.as_ref()),
+            transactions: initial,
             feed: None,
             clock_micros: u64::MAX,
         };
@@ -284,7 +287,12 @@ impl<'r> Evaluation<'r> {
             (rows.first().cloned().unwrap_or_default(), rows)
         };
         let micros = self.timestamp_at(index);
+        let gate = self.snapshot.gate;
         Ok(ConditionCheck {
+            shared_timestamp: match request.kind.stamping() {
+                Some(_) => steps::shared_timestamp(micros, gate.now_micros, gate.timestamp_max),
+                None => micros,
+            },
             retry: self.retry_for_first_row(candidate, &tested),
             tested,
             rows,

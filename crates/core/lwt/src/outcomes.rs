@@ -24,7 +24,13 @@ impl OutcomeCache {
 
     /// Records outcomes, and evicts the oldest ones if they have expired or the cache is full.
     pub fn note(&mut self, outcomes: LwtOutcomes, now_micros: u64) {
-        self.outcomes.extend(outcomes);
+        for (id, outcome) in outcomes {
+            // At `LOCAL_SERIAL`, one datacenter can reject a request that another has applied.
+            let known = self.outcomes.entry(id).or_insert(outcome);
+            if outcome == LwtOutcome::Applied {
+                *known = outcome;
+            }
+        }
         let oldest = Self::oldest_kept(now_micros);
         let is_over = |outcomes: &BTreeMap<RequestId, LwtOutcome>| {
             let first = outcomes.first_key_value();

@@ -1,31 +1,6 @@
-//! Changes the times in the mutations of a committed transaction.
+//! Dates the deletions of a committed transaction again, if it is finished late.
 
 use quorate_data::{CellState, CorruptFragment, Mutation, Row};
-
-/// Adds `micros` to every timestamp of a mutation.
-pub(crate) fn shift(mutation: &mut Mutation, micros: i64) -> Result<(), CorruptFragment> {
-    for entry in mutation
-        .entries
-        .iter_mut()
-        .filter(|entry| !entry.is_change())
-    {
-        let mut row = Row::decode_shared(&entry.fragment)?;
-        let deletions = row
-            .column_deletions
-            .iter_mut()
-            .map(|(_, tombstone)| tombstone);
-        let timestamps = deletions
-            .chain(&mut row.deletion)
-            .map(|tombstone| &mut tombstone.deleted_at)
-            .chain(row.liveness.iter_mut().map(|one| &mut one.timestamp))
-            .chain(row.cells.iter_mut().map(|cell| &mut cell.timestamp));
-        for timestamp in timestamps {
-            *timestamp = timestamp.saturating_add(micros);
-        }
-        entry.fragment = row.encode();
-    }
-    Ok(())
-}
 
 /// Moves the deletion and expiry times of a mutation forward to `secs`, which must be in the past. A repair watermark
 /// may have passed them while the write waited in its record, and some replicas could purge it before others have it.

@@ -173,7 +173,7 @@ mod tests {
             let CatchUp(mutation) = reproposed
                 .with_decided(last, row(1, 50).entries, bytes_max)
                 .unwrap_err();
-            assert_eq!(outcomes_in(&mutation), last.evaluated);
+            assert_eq!(outcomes_in(&mutation, "dc1"), last.evaluated);
         };
         let mut last = accepted(50, true, 40);
         catch_up(&last, 4);

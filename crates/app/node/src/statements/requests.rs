@@ -28,6 +28,7 @@ mod modify;
 mod observe;
 mod prepare;
 mod report;
+mod request_ids;
 mod select;
 mod snapshot_check;
 mod transaction;

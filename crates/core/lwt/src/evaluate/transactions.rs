@@ -3,7 +3,7 @@
 
 use super::{Candidate, ConditionCheck, Evaluated, Evaluation, RoundReply, Snapshot, is_cut_short};
 use crate::RoundError;
-use crate::redate::{postpone_purging, shift};
+use crate::redate::postpone_purging;
 use crate::steps::{self, Admission};
 use bytes::Bytes;
 use quorate_data::paxos_state::{
@@ -43,12 +43,8 @@ pub struct TransactionGate {
 /// The writes of a transaction whose conditions hold.
 #[derive(Debug, Default)]
 pub struct TransactionWrites {
-    /// The mutations for all partitions, with the timestamp of the check.
+    /// The mutations for all partitions. That of a secondary has its [`steps::own_timestamp`].
     pub mutations: Vec<Mutation>,
-    /// The ballot of the lock for each mutation, or zero for that of the primary. Empty without [`Stamping`].
-    ///
-    /// [`Stamping`]: quorate_data::paxos_state::Stamping
-    pub lock_ballots: Vec<u64>,
     /// The time of the evaluation and the rows to keep for a retry, if the transaction has a SELECT.
     pub result: Option<(NowInSeconds, Vec<Vec<Bytes>>)>,
 }
@@ -87,6 +83,13 @@ fn stored_state(snapshot: Snapshot<'_>, before: u64) -> TransactionState {
         state.results.0.clear();
     }
     state
+}
+
+/// Returns whether a round has lowered the stored abort bound. It must then propose, or the next one would lower it to a
+/// later time.
+pub(super) fn lowers_bound(snapshot: Snapshot<'_>, initial: Option<&TransactionState>) -> bool {
+    let both = initial.zip(snapshot.promises.transactions());
+    both.is_some_and(|(initial, stored)| initial.abort_bound < stored.abort_bound)
 }
 
 /// Returns the reads of a step that has some.
@@ -398,7 +401,6 @@ impl Evaluation<'_> {
         let rows = encoded(&check.rows);
         let TransactionWrites {
             mut mutations,
-            lock_ballots,
             result,
         } = match written {
             Ok(writes) if !writes.mutations.is_empty() => writes,
@@ -416,22 +418,6 @@ impl Evaluation<'_> {
         let is_own = |mutation: &Mutation| {
             (mutation.table, &mutation.key) == (self.rows.table, &self.rows.key)
         };
-        let (gate, checked_at) = (self.snapshot.gate, check.timestamp.micros().unsigned_abs());
-        let timestamp = if lock_ballots.is_empty() {
-            checked_at
-        } else {
-            steps::shared_timestamp(checked_at, gate.now_micros, gate.timestamp_max)
-        };
-        for (mutation, lock_ballot) in mutations.iter_mut().zip(lock_ballots) {
-            let own = steps::own_timestamp(timestamp, lock_ballot);
-            if own != checked_at
-                && !is_own(mutation)
-                && let Err(error) = shift(mutation, own.cast_signed() - checked_at.cast_signed())
-            {
-                let error = RequestError::Server(error.to_string());
-                return self.without_write(check, RoundReply::Failed(Box::new(error)));
-            }
-        }
         let own = match mutations.iter().position(is_own) {
             Some(at) => mutations.remove(at),
             None => Mutation::new(self.rows.table, epoch, self.rows.key.clone()),
@@ -440,7 +426,7 @@ impl Evaluation<'_> {
             Some(attempt) if !mutations.is_empty() => Some(Record {
                 attempt,
                 request: check.id,
-                timestamp,
+                timestamp: check.shared_timestamp,
                 epoch,
                 mutations: mutations.iter().map(Mutation::encode).collect(),
             }),

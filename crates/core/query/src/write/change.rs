@@ -577,7 +577,12 @@ fn committed_paths(
 ) -> Vec<Bytes> {
     /// The memory limit of a request allows fewer statements and fewer cells than this.
     const NUMBERS: u64 = 1 << 24;
+    /// A later time could not be mirrored, so timestamps centuries ahead share this many ticks before it.
+    const FAR_TICKS: u64 = 1 << 50;
     let mut ticks = TICKS_TO_1970.saturating_add_signed(timestamp.saturating_mul(TICKS as i64));
+    if ticks >= 2 * MIRROR_TICKS - FAR_TICKS {
+        ticks = 2 * MIRROR_TICKS - FAR_TICKS + timestamp.unsigned_abs() % FAR_TICKS;
+    }
     let mut first = statement as u64 * NUMBERS + written as u64;
     if is_in_front {
         ticks = (2 * MIRROR_TICKS).saturating_sub(ticks);

@@ -37,7 +37,7 @@ use plan::Returning;
 use quorate_cluster::Metadata;
 use quorate_cql::ast::BatchKind;
 use quorate_data::{DataReply, Mutation};
-use quorate_types::{NowInSeconds, RequestError, TableId};
+use quorate_types::{NowInSeconds, RequestError, TableId, WriteTimestamp};
 use quorate_value::Meter;
 use seed::{Caller, Seed};
 use std::collections::BTreeSet;
@@ -249,6 +249,42 @@ impl<'p> Transaction<'p> {
                 })?;
         }
         Ok(Some(merged.finish(BatchKind::Unlogged).mutations))
+    }
+
+    /// Gives the mutations from [`Self::evaluate`] the `timestamps` of the leading partitions, where those differ from the
+    /// context's. The statements are evaluated again, because the positions of new list elements depend on the timestamp.
+    pub fn restamp(
+        &self,
+        mutations: &mut [Mutation],
+        timestamps: &[WriteTimestamp],
+        rows: &[Vec<DataReply>],
+        metadata: &Metadata,
+        context: &mut Context<'_>,
+    ) -> Result<(), RequestError> {
+        let others: BTreeSet<_> = timestamps
+            .iter()
+            .filter(|one| **one != context.timestamp)
+            .collect();
+        for timestamp in others {
+            let context = &mut Context {
+                timestamp: *timestamp,
+                ..with_values(context, &[])
+            };
+            let mark = context.budget.used();
+            for stamped in self.evaluate(rows, metadata, context)?.unwrap_or_default() {
+                let name = (stamped.table, &stamped.key);
+                let mut partitions = self.partitions.iter().zip(timestamps);
+                if partitions.any(|(one, own)| own == timestamp && (one.table.id, &one.key) == name)
+                    && let Some(place) = mutations
+                        .iter_mut()
+                        .find(|one| (one.table, &one.key) == name)
+                {
+                    *place = stamped;
+                }
+            }
+            context.budget.free_to(mark);
+        }
+        Ok(())
     }
 
     /// Returns the result for the context's role from the same rows as [`Self::evaluate`], or `None` without a SELECT.

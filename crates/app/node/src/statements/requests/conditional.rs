@@ -1,27 +1,22 @@
 //! Executes conditional statements and `SETTLE`, from the plan and values to the decision of the partition's leader.
 
+use super::request_ids::id_of_key;
 use super::{Executor, Request};
 use crate::World;
 use crate::replica::acceptor::unix_micros;
 use crate::services::lwt::{
-    ClientRequestId, Outcome as Decided, SerialRequest, Statements, serial_level_for,
-    to_wire_statements,
+    ClientRequestId, Outcome as Decided, SerialRequest, serial_level_for, to_wire_statements,
 };
 use crate::services::prepared::CachedStatement;
 use quorate_cluster::{Level, ReplicationStrategy, Setting, TableSchema};
 use quorate_coordinator::Receipt;
-use quorate_data::counter::operation::{AGE_MAX_MICROS, InvalidOperationId, check_id};
 use quorate_data::field::Trailing;
-use quorate_data::paxos_state::{PaxosInstance, RequestId, RequestKind, request_uuid};
+use quorate_data::paxos_state::{PaxosInstance, RequestId, RequestKind};
 use quorate_lwt::accept::transactional_level;
 use quorate_query::{BoundValue, Conditional, Plan, verdict};
 use quorate_request::{Outcome, Response};
 use quorate_types::{ConsistencyLevel, RequestError, Token};
 use std::sync::Arc;
-use uuid::Uuid;
-
-/// How far a driver's timestamp may be ahead of the clock, in microseconds, and still identify its request.
-const CLIENT_LEAD_MAX_MICROS: i64 = 2_000_000;
 
 /// A statement with its values, and their names if they have some.
 pub(super) type StatementInput<'a> = (Arc<CachedStatement>, &'a [BoundValue], Option<&'a [String]>);
@@ -93,7 +88,12 @@ impl<W: World> Executor<W> {
             recorder: request.recorder.clone(),
         };
         let statements = to_wire_statements(&own);
-        let client_id = self.client_request_id(request, &serial.instance, &own)?;
+        let client_id = id_of_key(
+            request.options,
+            self.context.clock.unix_micros(),
+            &serial.instance,
+            &own,
+        )?;
         let kind = RequestKind::Write {
             now: request.now,
             now_millis: request.now_millis,
@@ -153,7 +153,9 @@ impl<W: World> Executor<W> {
     ) -> Result<Option<(Decided, Option<Box<Receipt>>)>, RequestError> {
         match request.options.operation.zip(client_id) {
             Some((operation, client_id))
-                if serial.instance.datacenter.is_some() && operation.may_be_retry() =>
+                if serial.instance.datacenter.is_some()
+                    && operation.may_be_retry()
+                    && request.metadata.level >= Level::KEYS_ACROSS_DATACENTERS =>
             {
                 Box::pin(
                     self.lwt
@@ -181,54 +183,6 @@ impl<W: World> Executor<W> {
             &receipt,
         );
         request.wants_receipt.then_some(receipt)
-    }
-
-    /// Returns the request id for the client's idempotency key, if any. The id also covers the statements, so
-    /// a key that is reused for other statements does not return the first outcome.
-    pub(super) fn client_request_id(
-        &self,
-        request: &Request<'_>,
-        instance: &PaxosInstance,
-        own: &Statements,
-    ) -> Result<Option<ClientRequestId>, RequestError> {
-        let Some(operation) = request.options.operation else {
-            return Ok(None);
-        };
-        let refused = |why: InvalidOperationId| RequestError::Invalid(why.to_string());
-        let micros = check_id(operation.id, self.context.clock.unix_micros()).map_err(refused)?;
-        Ok(Some(ClientRequestId {
-            id: request_id(micros, operation.id, instance, own),
-            was_sent: operation.is_repeated || operation.may_repeat_silently && !operation.is_first,
-            is_key: true,
-        }))
-    }
-
-    /// Returns the request ID by which a transactional table recognizes a driver's repetition of an idempotent write. On
-    /// other tables, the driver's timestamp alone keeps the repetition from overwriting a later write.
-    pub(super) fn repetition_id(
-        &self,
-        request: &Request<'_>,
-        instance: &PaxosInstance,
-        own: &Statements,
-    ) -> Option<ClientRequestId> {
-        let timestamp = request.options.timestamp?.micros();
-        // An ID in the future would raise the ballot, and with it the clocks of the replicas.
-        let micros = timestamp.saturating_sub(CLIENT_LEAD_MAX_MICROS);
-        let age = self.context.clock.unix_micros().saturating_sub(micros);
-        let is_recognized = (0..=AGE_MAX_MICROS).contains(&age)
-            && own
-                .iter()
-                .all(|(cached, _)| cached.prepared.is_pure_write());
-        is_recognized.then(|| ClientRequestId {
-            id: request_id(
-                micros,
-                Uuid::from_u64_pair(0, timestamp.cast_unsigned()),
-                instance,
-                own,
-            ),
-            was_sent: false,
-            is_key: false,
-        })
     }
 
     /// Returns the serial consistency level, at which conditions are evaluated. The ordinary level determines
@@ -304,18 +258,5 @@ impl<W: World> Executor<W> {
             receipt,
             ..Outcome::Rows(verdict(table, is_applied)).into()
         })
-    }
-}
-
-/// Returns the ID of the request that has this `name` and these statements.
-fn request_id(micros: i64, name: Uuid, instance: &PaxosInstance, own: &Statements) -> RequestId {
-    // Omit the results of user-defined functions, which may differ on a retry.
-    let mut statements = to_wire_statements(own);
-    for (statement, (cached, _)) in statements.iter_mut().zip(own) {
-        statement.values.truncate(cached.prepared.markers.len());
-    }
-    RequestId {
-        micros: u64::try_from(micros).unwrap_or(0),
-        unique: request_uuid(name, instance, &statements),
     }
 }

@@ -94,7 +94,8 @@ impl<W: World> Executor<W> {
             if increments.is_empty() || !mutations.is_empty() {
                 return Err(RequestError::Invalid(
                     "An idempotency key (operation ID) can be used only with an LWT or with a \
-                     request that consists only of counter increments and decrements"
+                     request that consists only of counter increments and decrements, or with a \
+                     write to a transactional table"
                         .to_owned(),
                 ));
             }

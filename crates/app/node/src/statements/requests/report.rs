@@ -422,7 +422,7 @@ pub(super) fn is_other_text(statement: &Statement) -> bool {
         text.get(..word.len())
             .is_some_and(|start| start.eq_ignore_ascii_case(word))
     };
-    !["INSERT", "UPDATE", "DELETE", "BEGIN", "TRUNCATE", "SETTLE"]
+    !["INSERT", "UPDATE", "DELETE", "BEGIN", "TRUNCATE"]
         .into_iter()
         .any(begins_with)
 }

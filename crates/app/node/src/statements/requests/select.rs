@@ -134,7 +134,8 @@ impl<W: World> Executor<W> {
                 receipt = Receipt::sum(receipt, part);
             }
             if serial_reads == 1
-                && let Some(now) = self.time_of_expiry(request, &read, time, &replies)
+                && let now = self.context.clock.now_in_seconds()
+                && has_expired_meanwhile(request, &read, (time, now), &replies)
             {
                 execution = self.bind_select(request, plan, (values, names), now)?;
                 (time, receipt, serial_reads, is_unread) = (now, None, 0, true);
@@ -198,21 +199,6 @@ impl<W: World> Executor<W> {
             receipt.scanned = Some(scanned);
         }
         Ok(response(rows, receipt, held))
-    }
-
-    /// Returns the current time if a value in a snapshot of a transactional table has expired since `time`. A transaction
-    /// in that snapshot may have acted on the expiry, so the read must be repeated.
-    fn time_of_expiry(
-        &self,
-        request: &Request<'_>,
-        read: &ReadRequest,
-        time: NowInSeconds,
-        replies: &[DataReply],
-    ) -> Option<NowInSeconds> {
-        let now = self.context.clock.now_in_seconds();
-        let is_checked =
-            read.table.is_transactional() && request.options.now.is_none() && time.0 < now.0;
-        (is_checked && replies.iter().any(|reply| reply.expires_between(time, now))).then_some(now)
     }
 
     /// Runs one read of a page, and reserves memory for its reply. `is_single` is whether no others run with it.
@@ -374,6 +360,22 @@ fn report_second_snapshot(
         "This page was read as several snapshots, and may show only a part of a concurrent LWT or transaction. {LIMITS}"
     ));
     Ok(())
+}
+
+/// Returns whether a value in a snapshot of a transactional table has expired between `begun` and `now`. A transaction
+/// in that snapshot may have acted on the expiry, so the read must be repeated.
+fn has_expired_meanwhile(
+    request: &Request<'_>,
+    read: &ReadRequest,
+    (begun, now): (NowInSeconds, NowInSeconds),
+    replies: &[DataReply],
+) -> bool {
+    begun.0 < now.0
+        && read.table.is_transactional()
+        && request.options.now.is_none()
+        && replies
+            .iter()
+            .any(|reply| reply.expires_between(begun, now))
 }
 
 fn entry_count(replies: &[DataReply]) -> usize {

@@ -2,6 +2,7 @@
 
 use super::conditional::StatementInput;
 use super::guardrails::guard_transaction;
+use super::request_ids::{id_of_key, id_of_timestamp};
 use super::{Executor, Request};
 use crate::World;
 use crate::coordinator::read_path::ReadRequest;
@@ -89,9 +90,9 @@ pub(super) async fn run_transaction<W: World>(
     let time = request.options.now.is_none().then_some(request.now);
     let completed = match members.last() {
         Some(primary) if members.iter().any(|member| member.is_written) => {
-            let client_id = executor.client_request_id(request, &primary.instance, &own)?;
-            let client_id =
-                client_id.or_else(|| executor.repetition_id(request, &primary.instance, &own));
+            let (options, now_micros) = (request.options, executor.context.clock.unix_micros());
+            let client_id = id_of_key(options, now_micros, &primary.instance, &own)?
+                .or_else(|| id_of_timestamp(options, now_micros, &primary.instance, &own));
             let commit = Commit {
                 attempt: None,
                 now: request.now,

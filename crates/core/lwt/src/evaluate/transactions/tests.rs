@@ -13,7 +13,6 @@ use quorate_data::key::row_suffix;
 use quorate_data::paxos_state::Stamping;
 use quorate_data::paxos_state::{Accepted, Commit};
 use quorate_data::read::live_rows;
-use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{Row, Tombstone};
 use quorate_types::{Monotonic, NowInSeconds};
 
@@ -67,8 +66,6 @@ fn round_at(
                         let stamping = request.kind.stamping();
                         let writes = TransactionWrites {
                             mutations: vec![other, own],
-                            lock_ballots: stamping
-                                .map_or_else(Vec::new, |one| one.lock_ballots.clone()),
                             result: stamping.map(|_| (commit.now, Vec::new())),
                         };
                         evaluation.on_commit_checked(&check, commit.attempt, Ok(writes))
@@ -257,45 +254,30 @@ fn future_timestamp_does_not_spread_to_other_partitions() {
     assert_eq!(change, None);
 }
 
-fn stamped_commit(attempt: u64, lock_ballot: u64) -> LeaderRequest {
+fn stamped_commit(attempt: u64) -> LeaderRequest {
     let mut request = commit(attempt);
     if let RequestKind::Step(step) = &mut request.kind {
-        step.stamping = Trailing(Some(Stamping {
-            deletions: Vec::new(),
-            lock_ballots: vec![lock_ballot],
-        }));
+        step.stamping = Trailing(Some(Stamping::default()));
     }
     request
 }
 
 #[test]
-fn each_partition_keeps_its_own_future_timestamp() {
-    const FUTURE: u64 = 1 << 60;
+fn primary_keeps_its_future_timestamp_to_itself() {
     let gate = TransactionGate {
         timestamp_max: 2 * BEFORE,
         ..GATE
     };
-    for (primary, lock_ballot, expected) in [
-        (BEFORE, 70, BEFORE + 1),
-        (BEFORE, FUTURE, FUTURE + 2),
-        (FUTURE, 70, BEFORE),
-        (FUTURE, FUTURE / 2, FUTURE / 2 + 2),
-    ] {
+    for (primary, shared) in [(BEFORE, BEFORE + 1), (1 << 60, BEFORE)] {
         let (_, change) = round_at(
             primary,
             gate,
             (TransactionState::NEW, true),
-            &[stamped_commit(2, lock_ballot)],
+            &[stamped_commit(2)],
         );
         let change = change.unwrap();
         assert_eq!(change.rows, row(1, primary as i64 + 1));
-        let record = change.transactions.unwrap().records.remove(0);
-        let other = Mutation::decode(record.mutations[0].clone()).unwrap();
-        assert_eq!(
-            newest_timestamp(&other.entries[0].fragment),
-            Ok(expected as i64)
-        );
-        assert!(record.timestamp <= gate.timestamp_max);
+        assert_eq!(change.transactions.unwrap().records[0].timestamp, shared);
     }
 }
 
@@ -314,9 +296,14 @@ fn abort_bound_that_followed_a_future_ballot_is_lowered_to_the_horizon() {
         ..TransactionState::NEW
     };
     let requests = [
-        stamped_commit(2 * BEFORE - 1, 0),
-        stamped_commit(2 * BEFORE + 1, 0),
+        stamped_commit(2 * BEFORE - 1),
+        stamped_commit(2 * BEFORE + 1),
     ];
+    let (_, change) = round_at(1 << 61, gate, (state.clone(), true), &requests[..1]);
+    assert_eq!(
+        change.unwrap().transactions.unwrap().abort_bound.micros,
+        2 * BEFORE
+    );
     let (results, _) = round_at(1 << 61, gate, (state, true), &requests);
     assert_eq!(result(&results[0]), &StepResult::Aborted);
     assert!(matches!(result(&results[1]), StepResult::Committed { .. }));
@@ -324,14 +311,14 @@ fn abort_bound_that_followed_a_future_ballot_is_lowered_to_the_horizon() {
 
 #[test]
 fn results_are_proposed_again_only_until_they_are_decided() {
-    let (_, change) = round(TransactionState::NEW, &[stamped_commit(2, 0)]);
+    let (_, change) = round(TransactionState::NEW, &[stamped_commit(2)]);
     let state = change.unwrap().transactions.unwrap();
     for (is_decided, expected) in [(true, &[id(3)][..]), (false, &[id(2), id(3)])] {
         let (_, change) = round_at(
             BEFORE,
             GATE,
             (state.clone(), is_decided),
-            &[stamped_commit(3, 0)],
+            &[stamped_commit(3)],
         );
         let results = change.unwrap().transactions.unwrap().results.0;
         assert_eq!(

@@ -10,16 +10,17 @@ use crate::replica::outboxes;
 use crate::services::lwt::decode_rows;
 use quorate_cluster::{Guardrail, Level, Metadata};
 use quorate_data::change::TransactionTag;
-use quorate_data::paxos_state::{Answer, Commit, RequestKind, Stamping, Step};
+use quorate_data::paxos_state::{Answer, Commit, RequestKind, Step};
 use quorate_data::{DataReply, Mutation};
 use quorate_lwt::evaluate::{
     Change, ConditionCheck, Evaluated, Evaluation, EvaluationStep, READ_LIMIT, RoundReply,
     Snapshot, TransactionGate, TransactionWrites,
 };
+use quorate_lwt::steps::own_timestamp;
 use quorate_lwt::{RequestState, RoundError};
 use quorate_query::{Plan, RowPlan, Transaction};
 use quorate_transaction::limits::{READ_BYTES_MAX, check_written, horizon, record_bytes_max};
-use quorate_types::{ConsistencyLevel, Deadline, RequestError};
+use quorate_types::{ConsistencyLevel, Deadline, RequestError, WriteTimestamp};
 use std::sync::OnceLock;
 
 /// The reply to each request of a round, and the change to propose, if a proposal is needed.
@@ -147,14 +148,24 @@ impl<W: World> Rounds<W> {
         if rows.iter().flatten().map(DataReply::bytes).sum::<usize>() > READ_BYTES_MAX {
             return Err(RequestError::Invalid(READ_LIMIT.to_owned()));
         }
-        let mutations = self.with_context(item.queued, deadline, check.timestamp, |context| {
-            let mutations = transaction.evaluate(&rows, metadata, context)?;
-            if mutations.is_some() {
+        let stamping = item.queued.request.kind.stamping();
+        let lock_ballots = stamping.iter().flat_map(|stamping| &stamping.lock_ballots);
+        let timestamps: Vec<_> = lock_ballots
+            .map(|ballot| {
+                WriteTimestamp::saturating(
+                    own_timestamp(check.shared_timestamp, *ballot).cast_signed(),
+                )
+            })
+            .collect();
+        let mut mutations =
+            self.with_context(item.queued, deadline, check.timestamp, |context| {
+                let Some(mut mutations) = transaction.evaluate(&rows, metadata, context)? else {
+                    return Ok(Vec::new());
+                };
                 transaction.check_result(&rows, metadata, context)?;
-            }
-            Ok::<_, RequestError>(mutations)
-        })?;
-        let mut mutations = mutations.unwrap_or_default();
+                transaction.restamp(&mut mutations, &timestamps, &rows, metadata, context)?;
+                Ok::<_, RequestError>(mutations)
+            })?;
         // A plain write to one partition may be as large as on any table.
         let is_explicit = |plan: &Plan| matches!(plan.rows(), Some(RowPlan::Transaction(_)));
         let is_transaction = commit.attempt.is_some()
@@ -192,11 +203,7 @@ impl<W: World> Rounds<W> {
         let result = keeps_result
             .then(|| transaction.rows_for_result(&rows))
             .flatten();
-        let stamping = item.queued.request.kind.stamping();
         Ok(TransactionWrites {
-            lock_ballots: stamping.map_or_else(Vec::new, |stamping| {
-                lock_ballots(transaction, stamping, &mutations)
-            }),
             result: result.map(|rows| (commit.now, rows)),
             mutations,
         })
@@ -278,21 +285,6 @@ impl<W: World> Rounds<W> {
             Ok(Some(written))
         })
     }
-}
-
-/// Returns the ballot that has locked the partition of each mutation, or zero for the primary.
-fn lock_ballots(
-    transaction: &Transaction<'_>,
-    stamping: &Stamping,
-    mutations: &[Mutation],
-) -> Vec<u64> {
-    let ballot_of = |mutation: &Mutation| {
-        let mut locked = transaction.partitions().iter().zip(&stamping.lock_ballots);
-        let own =
-            locked.find(|(one, _)| (one.table.id, &one.key) == (mutation.table, &mutation.key));
-        own.map_or(0, |(_, ballot)| *ballot)
-    };
-    mutations.iter().map(ballot_of).collect()
 }
 
 /// Tells the consumers of change feeds which writes belong to one transaction.

@@ -78,6 +78,10 @@ fn undecided_proposal_is_kept_until_a_repair_decides_it() {
             "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS",
         );
         accepted_by_one(cluster, text, replicas[0], &replicas[1..]).await;
+        // The leader keeps trying for some seconds.
+        fill_disks(cluster, &replicas[1..], true);
+        cluster.sleep(Duration::from_mins(1)).await;
+        fill_disks(cluster, &replicas[1..], false);
         cluster.sleep(TWO_DAYS).await;
         assert_eq!(sweep(cluster, replicas[0]).await, 1);
         repair(cluster).await;
