@@ -86,8 +86,14 @@ fn every_error_of_a_write_states_its_outcome() -> anyhow::Result<()> {
                 (
                     "INSERT INTO shop.missing (k) VALUES (0)",
                     &[][..],
+                    "does not exist",
+                ),
+                (
+                    "INSERT INTO shop.missing (k) VALUES (0)",
+                    &[OUTCOME],
                     "[outcome=failed]",
                 ),
+                (overdraft, &[], "[outcome=failed]"),
                 ("SELECT * FROM shop.missing", &[], "does not exist"),
                 (overdraft, &[(KEY, &key[..])], "[outcome=failed]"),
                 // The replicas have rejected the key, and so all of its attempts.

@@ -1,4 +1,5 @@
-//! An idempotency key alone keeps a counter update from being counted twice, and costs no availability.
+//! An idempotency key alone keeps a counter update from being counted twice. A marked first attempt needs no
+//! more replicas than its level.
 
 use anyhow::ensure;
 use quorate_client::proto::{Consistency, Options};
@@ -69,8 +70,11 @@ fn unmarked_retry_after_a_crash_is_counted_once() -> anyhow::Result<()> {
         };
         node.execute_with(&add(0), Vec::new(), retry).await?;
         cluster.pause(3)?;
-        node.execute_with(&add(0), Vec::new(), with_new_key(Consistency::One))
-            .await?;
+        let first = Options {
+            operation_first: true,
+            ..with_new_key(Consistency::One)
+        };
+        node.execute_with(&add(0), Vec::new(), first).await?;
         cluster.resume(3)
     })
 }

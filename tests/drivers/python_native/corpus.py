@@ -112,8 +112,7 @@ def refusal(error):
     if isinstance(error, NoHostAvailable) and error.errors:
         error = next(iter(error.errors.values()))
     told = re.search(r'code=[0-9a-f]{4} \[.*?\] message="(.*)"', str(error), re.DOTALL)
-    # Cassandra has no outcome codes.
-    text = " ".join((told[1] if told else str(error)).split()).removesuffix(" [outcome=failed]")
+    text = " ".join((told[1] if told else str(error)).split())
     if re.match(r"line \d+:\d+ ", text):
         # How much of the statement is shown differs.
         return "a syntax error"

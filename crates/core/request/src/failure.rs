@@ -14,8 +14,8 @@ pub struct Failure {
     pub error: RequestError,
     /// The effect of the request, or `None` if it has not reached the executor.
     pub outcome: Option<RequestOutcome>,
-    /// Whether the request writes rows, or may do so.
-    pub is_write: bool,
+    /// Whether the message states the outcome even if that is `failed`.
+    pub states_failure: bool,
     /// Further sentences on the cause, for an error whose own message is fixed.
     pub explanation: Option<Box<str>>,
     /// The consistency receipt, if the client requested one.
@@ -27,9 +27,9 @@ pub struct Failure {
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
         Self {
+            states_failure: !error.blames_request(),
             error,
             outcome: None,
-            is_write: false,
             explanation: None,
             receipt: None,
             tracing_id: None,

@@ -241,6 +241,12 @@ impl RequestError {
         )
     }
 
+    /// Returns whether the error says that the request itself is wrong.
+    #[doc(hidden)]
+    pub const fn blames_request(&self) -> bool {
+        matches!(self, Self::Protocol(_) | Self::FunctionFailure { .. }) || self.code() >= 0x2000
+    }
+
     /// The native protocol's error code.
     pub const fn code(&self) -> u32 {
         match self {

@@ -386,6 +386,7 @@ impl Scenario {
                 | Self::HintPrecedesMode
                 | Self::TimeoutMeetsMode
                 | Self::ViewReplicaIsAway
+                | Self::CommitOutlastsDeletion
         );
         let plan = Plan {
             nodes: NODES + 1,

@@ -43,10 +43,6 @@ impl ErrorForm {
         } else {
             RequestOutcome::Failed
         });
-        let may_write = match failure.error {
-            RequestError::Syntax(_) | RequestError::Protocol(_) => false,
-            _ => failure.is_write || failure.outcome.is_none(),
-        };
         if self.asks_for_outcome {
             let message = format!(
                 "{}: {}",
@@ -54,7 +50,7 @@ impl ErrorForm {
                 failure.message_with(outcome)
             );
             body = RequestError::Invalid(message).into();
-        } else if may_write || outcome != RequestOutcome::Failed {
+        } else if failure.states_failure || outcome != RequestOutcome::Failed {
             body.message = failure.message_with(outcome);
         }
         Response::Error(body)

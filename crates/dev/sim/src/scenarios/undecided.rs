@@ -55,12 +55,14 @@ impl ScenarioRunner {
         self.query_each_key(0, DELETE, All).await?;
         self.sleep(grace + MOMENT).await;
         let network = self.0.network();
-        network.drop_if(|_, to, request| to == LAGGING_NODE && is_proposal(request));
-        network.hold_back(|_, request| matches!(request, PeerRequest::Hint { .. }));
+        network.drop_if(|_, to, request| {
+            to == LAGGING_NODE
+                && (is_proposal(request) || matches!(request, PeerRequest::Hint { .. }))
+        });
         self.repair(0).await?;
         self.sleep(2 * GRACE).await;
-        self.release()?;
-        self.sleep(MOMENT).await;
+        network.drop_if(|_, _, _| false);
+        self.sleep(GRACE).await;
         self.query_each_key(0, SELECT, All).await
     }
 }

@@ -81,6 +81,14 @@ impl RequestSummary<'_> {
         }
     }
 
+    fn runs_as_transaction(&self) -> bool {
+        let rows = self
+            .statement
+            .as_ref()
+            .and_then(|first| first.prepared.plan.rows());
+        rows.is_some_and(RowPlan::runs_as_transaction)
+    }
+
     fn only_reads(&self) -> bool {
         match self.plan().and_then(Plan::rows) {
             Some(RowPlan::Select(_)) => true,
@@ -224,7 +232,11 @@ impl<W: World> Executor<W> {
         let outcome = self.outcome(summary, options, &error);
         let failure = Failure {
             outcome: Some(outcome),
-            is_write: summary.is_write(),
+            // Programs compare the messages of invalid statements with Cassandra's, which has no keys or transactions.
+            states_failure: summary.is_write()
+                && (!error.blames_request()
+                    || options.operation.is_some()
+                    || summary.runs_as_transaction()),
             explanation: recording.explanation,
             ..error.into()
         };

@@ -107,6 +107,8 @@ impl FeedScript {
             self.published_ids(second).await?.is_empty(),
             "an old disk repeats a change",
         );
+        self.write(sequencer, All).await?;
+        wait_until_published(&self.cluster).await?;
         let expired = early.read(second, 2, false, 5 * MOMENT).await;
         self.require(
             matches!(expired, Err(FeedError::Expired { .. })),
