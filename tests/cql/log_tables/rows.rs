@@ -272,3 +272,54 @@ fn rows_in_log_order_give_the_table_and_have_the_timestamps_of_their_writes() ->
         Ok(())
     })
 }
+
+#[test]
+fn deletions_that_repeat_a_large_partition_are_read_in_bounded_memory() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let script = format!(
+            "CREATE TABLE ks.t (k int, c int, v text, PRIMARY KEY (k, c)) WITH {ONE_STREAM}"
+        );
+        let node = create_schema(cluster, 1, &script).await?;
+        let value = "x".repeat(200_000);
+        for c in 0..20 {
+            let insert = format!("INSERT INTO ks.t (k, c, v) VALUES (0, {c}, '{value}')");
+            execute(&node, &insert).await?;
+        }
+        let status = cluster.process_directory(1)?.join("status");
+        let peak_mib = || -> anyhow::Result<u64> {
+            let text = std::fs::read_to_string(&status)?;
+            let mut words = text.split_whitespace().skip_while(|word| *word != "VmHWM:");
+            Ok(words.nth(1).context("no VmHWM")?.parse::<u64>()? >> 10)
+        };
+        let before = peak_mib()?;
+        for timestamp in 1..=300 {
+            let delete = format!("DELETE FROM ks.t USING TIMESTAMP {timestamp} WHERE k = 0");
+            execute(&node, &delete).await?;
+        }
+        execute(&node, "INSERT INTO ks.t (k, c) VALUES (1, 99)").await?;
+        let check = async |order: &str, expected: &[String]| {
+            let query = format!("c FROM {LOG} WHERE {FIRST_STREAM} {order} LIMIT 50");
+            let rows = select(&node, &query).await?;
+            let actual: Vec<String> = rows.iter().map(|row| literal(row, "c")).collect();
+            ensure!(actual == expected, "{order}: {actual:?}");
+            Ok(())
+        };
+        // The partition's rows alternate with deletions, which have no clustering.
+        let rows = || (0..20_u8).map(|c| c.to_string());
+        let forward = rows().chain([String::new()]).cycle();
+        let backward = rows().rev().chain([String::new()]).cycle();
+        let forward: Vec<_> = forward.take(50).collect();
+        let backward: Vec<_> = std::iter::once("99".to_owned())
+            .chain(backward)
+            .take(50)
+            .collect();
+        until("the log ends with the last write", WITHIN, async || {
+            check(r#"ORDER BY "cdc$time" DESC"#, &backward).await
+        })
+        .await?;
+        check("", &forward).await?;
+        let growth = peak_mib()?.saturating_sub(before);
+        ensure!(growth < 128, "the peak memory grew by {growth} MiB");
+        Ok(())
+    })
+}

@@ -1,11 +1,13 @@
 //! Decodes the writes in a change feed under the current schema, with the masks that apply to the consumer. The cells of
 //! dropped columns are omitted.
 
+mod effects;
 mod history;
 mod log_rows;
 mod lookup;
 mod window;
 
+pub use effects::{Effect, PendingEffects};
 pub use history::{WriteHistory, WriteSummary};
 pub use log_rows::LogLayout;
 pub use lookup::{lacks, touched_slices};

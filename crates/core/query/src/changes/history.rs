@@ -18,6 +18,11 @@ use std::collections::BTreeMap;
 /// The memory of an entry beyond its bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
 
+/// Returns the memory of an entry.
+pub(super) fn bytes_of(entry: &Entry) -> usize {
+    ENTRY_OVERHEAD_BYTES + entry.suffix.len() + entry.fragment.len()
+}
+
 fn hash_of(key: &[u8]) -> u32 {
     Token::of_key(key).value() as u32
 }
@@ -147,7 +152,7 @@ impl WriteHistory {
         if newest >= partition.oldest {
             partition.newest = partition.newest.max(newest);
             for entry in &change.entries {
-                self.bytes += ENTRY_OVERHEAD_BYTES + entry.suffix.len() + entry.fragment.len();
+                self.bytes += bytes_of(entry);
                 // The copies keep the history from holding the whole segment.
                 partition.merge(Entry {
                     suffix: Bytes::copy_from_slice(&entry.suffix),

@@ -176,11 +176,20 @@ impl<'c> Window<'c> {
         limits.rows.min(limits.rows_per_partition) as usize
     }
 
+    /// Returns the size at which the reply ends.
+    pub const fn bytes_max(&self) -> usize {
+        self.command.limits.reply_bytes as usize
+    }
+
+    /// Returns the size of the rows that have been added.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Returns whether the reply has reached a limit.
     pub fn is_full(&self) -> bool {
         !self.entries.is_empty()
-            && (self.entries.len() >= self.rows_max()
-                || self.bytes >= self.command.limits.reply_bytes as usize)
+            && (self.entries.len() >= self.rows_max() || self.bytes >= self.bytes_max())
     }
 
     fn selects(&self, framed: &[u8]) -> bool {

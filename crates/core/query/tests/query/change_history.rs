@@ -7,7 +7,7 @@ use quorate_data::change::Change;
 use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
 use quorate_data::{Entry, Mutation, ReadCommand, ReadTarget, Row, partition};
-use quorate_query::changes::{ChangeDecoder, Values, WriteHistory, WriteSummary};
+use quorate_query::changes::{ChangeDecoder, PendingEffects, Values, WriteHistory, WriteSummary};
 use quorate_types::NowInSeconds;
 
 const NOW: NowInSeconds = NowInSeconds(0);
@@ -181,4 +181,27 @@ fn superseded_write_has_no_effect_and_a_repeated_one_keeps_its_own() {
             writes[0].entries.clone()
         ]
     );
+}
+
+#[test]
+fn only_the_newest_effects_that_fill_a_reply_are_kept() {
+    let mut db = database();
+    let change = change_of(&write_at(&mut db, UNCLUSTERED[4], 10));
+    let survivor = Entry {
+        suffix: header_suffix(),
+        fragment: vec![0; 10_000].into(),
+    };
+    let mut pending = PendingEffects::new(25_000);
+    for time in 0..100 {
+        pending.push(time, &change, change.entries.clone());
+    }
+    assert_eq!(pending.dropped_time(), None);
+    for time in 100..200 {
+        pending.push(time, &change, vec![survivor.clone()]);
+        assert!(pending.repeated_bytes() < 35_000);
+    }
+    assert_eq!(pending.dropped_time(), Some(196));
+    let kept = std::iter::from_fn(|| pending.pop()).map(|effect| effect.time);
+    assert_eq!(kept.collect::<Vec<_>>(), [199, 198, 197]);
+    assert_eq!(pending.repeated_bytes(), 0);
 }

@@ -11,7 +11,7 @@ use futures_util::future::select;
 use quorate_cluster::TableSchema;
 use quorate_data::{DataReply, ReadCommand};
 use quorate_feed::{FeedError, Head, Record, Segment};
-use quorate_query::changes::{ChangeDecoder, LogLayout, Window, WriteHistory};
+use quorate_query::changes::{ChangeDecoder, LogLayout, PendingEffects, Window, WriteHistory};
 use quorate_request::Reservation;
 use quorate_types::ConsistencyLevel::{LocalOne, Serial};
 use quorate_types::sync::lock;
@@ -27,6 +27,8 @@ const AHEAD_MAX: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A reply ends after segments of this size, so that decoding does not delay the thread's other requests.
 const DECODED_BYTES_MAX: usize = 256 << 10;
+/// The memory for each byte that a deletion repeats: the effect and its rows.
+const MEMORY_PER_REPEATED_BYTE: usize = 2;
 
 /// Reads a log table for one role.
 pub(crate) struct WindowReader<'a, W: World> {
@@ -101,7 +103,7 @@ impl<'a, W: World> WindowReader<'a, W> {
         let segments = self.read_segments(&window, segments, held).await?;
         let mut history = Box::pin(self.read_history(&window, &segments, held)).await?;
         for (segment, records) in &segments {
-            self.add_segment(&mut window, &mut history, segment, records)?;
+            self.add_segment(&mut window, &mut history, segment, records, held)?;
             if window.is_full() {
                 break;
             }
@@ -278,40 +280,62 @@ impl<'a, W: World> WindowReader<'a, W> {
         Ok(history)
     }
 
+    /// Adds the effects of a segment's changes, as far as they fit. `held` already has the memory of the changes.
     fn add_segment(
         &self,
         window: &mut Window<'_>,
         history: &mut WriteHistory,
         segment: &Segment,
         records: &[Record],
+        held: &mut Reservation,
     ) -> Result<(), RequestError> {
-        let mut effects = Vec::new();
+        let held_bytes = held.bytes();
+        let mut pending = PendingEffects::new(window.bytes_max());
         for Record { end, change, .. } in records {
             if end.time < window.times.start {
                 history.add(change)?;
             } else if end.time < window.times.end {
                 let now = NowInSeconds(u32::try_from(end.time / 1_000_000).unwrap_or(u32::MAX));
-                effects.push((
-                    end.time,
-                    &change.key,
-                    history.apply(change, self.log.base, now)?,
-                ));
+                pending.push(end.time, change, history.apply(change, self.log.base, now)?);
+                held.resize(
+                    held_bytes
+                        + window.bytes()
+                        + MEMORY_PER_REPEATED_BYTE * pending.repeated_bytes(),
+                )?;
+                if !window.is_reversed() {
+                    self.add_effects(window, &mut pending)?;
+                    if window.is_full() {
+                        return Ok(());
+                    }
+                }
             }
         }
-        if window.is_reversed() {
-            effects.reverse();
+        self.add_effects(window, &mut pending)?;
+        if window.is_full() {
+            return Ok(());
         }
-        for (time, key, entries) in effects {
-            window.add(&self.layout, time, &self.decoder.decode(key, &entries)?)?;
-            if window.is_full() {
-                return Ok(());
-            }
-        }
-        window.pass(match segment.start {
+        held.resize(held_bytes)?;
+        window.pass(match pending.dropped_time() {
             _ if !window.is_reversed() => segment.end.time,
-            start if start.offset == 0 => 0,
-            start => start.time + 1,
+            Some(time) => time + 1,
+            None if segment.start.offset == 0 => 0,
+            None => segment.start.time + 1,
         });
+        Ok(())
+    }
+
+    /// Adds effects from the newest, until the window is full.
+    fn add_effects(
+        &self,
+        window: &mut Window<'_>,
+        pending: &mut PendingEffects,
+    ) -> Result<(), RequestError> {
+        while !window.is_full()
+            && let Some(effect) = pending.pop()
+        {
+            let change = self.decoder.decode(&effect.key, &effect.entries)?;
+            window.add(&self.layout, effect.time, &change)?;
+        }
         Ok(())
     }
 
