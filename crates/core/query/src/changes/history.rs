@@ -13,7 +13,7 @@ use quorate_data::partition::RangeTombstones;
 use quorate_data::reconcile::{merge_fragments, merge_rows, newest_timestamp, oldest_timestamp};
 use quorate_data::{Cell, CellState, Entry, EntryKind, Row, Tombstone, spelling};
 use quorate_types::{NowInSeconds, RequestError, Token};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The memory of an entry beyond its bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
@@ -23,16 +23,32 @@ pub(super) fn bytes_of(entry: &Entry) -> usize {
     ENTRY_OVERHEAD_BYTES + entry.suffix.len() + entry.fragment.len()
 }
 
-fn hash_of(key: &[u8]) -> u32 {
-    Token::of_key(key).value() as u32
+/// Stand for a suffix in the hashes of a summary: any write to a partition, and a partition or range deletion.
+const ANY_WRITE: &[u8] = &[];
+const WIDE_DELETION: &[u8] = &[EntryKind::Header.byte()];
+
+fn hash_of(partition: Token, suffix: &[u8]) -> u32 {
+    (partition.value().rotate_left(32) ^ Token::of_key(suffix).value()) as u32
+}
+
+/// Returns whether an entry belongs to a partition or range deletion, which can conflict with any row.
+fn is_wide(entry: &Entry) -> bool {
+    matches!(
+        EntryKind::of_suffix(&entry.suffix),
+        Some(EntryKind::Header | EntryKind::RangeTombstone)
+    )
 }
 
 /// A corrupt fragment has no timestamps here, and fails when it is decoded.
+fn newest_of(fragment: &[u8]) -> i64 {
+    newest_timestamp(fragment).unwrap_or(i64::MIN)
+}
+
 fn newest_in(change: &Change) -> i64 {
     change
         .entries
         .iter()
-        .filter_map(|entry| newest_timestamp(&entry.fragment).ok())
+        .map(|entry| newest_of(&entry.fragment))
         .fold(i64::MIN, i64::max)
 }
 
@@ -48,7 +64,7 @@ fn oldest_in(change: &Change) -> i64 {
 #[derive(Debug)]
 pub struct WriteSummary {
     newest: i64,
-    /// The sorted hashes of their partition keys.
+    /// The sorted hashes of their rows, and of the markers for their partitions.
     hashes: Box<[u32]>,
 }
 
@@ -59,7 +75,15 @@ impl WriteSummary {
         let mut hashes = Vec::new();
         for change in changes {
             newest = newest.max(newest_in(change));
-            hashes.push(hash_of(&change.key));
+            let token = Token::of_key(&change.key);
+            hashes.push(hash_of(token, ANY_WRITE));
+            hashes.extend(change.entries.iter().map(|entry| {
+                if is_wide(entry) {
+                    hash_of(token, WIDE_DELETION)
+                } else {
+                    hash_of(token, &entry.suffix)
+                }
+            }));
         }
         hashes.sort_unstable();
         hashes.dedup();
@@ -85,11 +109,18 @@ pub struct WriteHistory {
 
 #[derive(Debug)]
 struct PartitionHistory {
-    hash: u32,
+    /// The suffixes of the rows in the changes that will be applied.
+    rows: BTreeSet<Bytes>,
+    /// Whether one of those changes has a partition or range deletion.
+    is_wide: bool,
+    /// A summary that has none of these hashes has no conflicting write.
+    hashes: Vec<u32>,
     /// The oldest timestamp of the changes that will be applied. Older writes cannot affect them.
     oldest: i64,
     /// The newest timestamp in `fragments`.
     newest: i64,
+    /// The newest timestamp of their partition and range deletions.
+    newest_wide: i64,
     /// The merged writes by suffix.
     fragments: BTreeMap<Bytes, Bytes>,
 }
@@ -97,20 +128,39 @@ struct PartitionHistory {
 impl WriteHistory {
     /// Starts an empty history for the changes that will be applied.
     pub fn new<'c>(changes: impl Iterator<Item = &'c Change>) -> Self {
-        let mut partitions = BTreeMap::new();
+        let mut partitions = BTreeMap::<Bytes, PartitionHistory>::new();
         let mut oldest = i64::MAX;
         for change in changes {
             let partition =
                 partitions
                     .entry(change.key.clone())
                     .or_insert_with(|| PartitionHistory {
-                        hash: hash_of(&change.key),
+                        rows: BTreeSet::new(),
+                        is_wide: false,
+                        hashes: Vec::new(),
                         oldest: i64::MAX,
                         newest: i64::MIN,
+                        newest_wide: i64::MIN,
                         fragments: BTreeMap::new(),
                     });
             partition.oldest = partition.oldest.min(oldest_in(change));
             oldest = oldest.min(partition.oldest);
+            for entry in &change.entries {
+                if is_wide(entry) {
+                    partition.is_wide = true;
+                } else {
+                    partition.rows.insert(entry.suffix.clone());
+                }
+            }
+        }
+        for (key, partition) in &mut partitions {
+            let token = Token::of_key(key);
+            partition.hashes = if partition.is_wide {
+                vec![hash_of(token, ANY_WRITE)]
+            } else {
+                let rows = partition.rows.iter().map(|suffix| hash_of(token, suffix));
+                rows.chain([hash_of(token, WIDE_DELETION)]).collect()
+            };
         }
         Self {
             partitions,
@@ -139,7 +189,10 @@ impl WriteHistory {
         summary.newest >= self.oldest
             && self.partitions.values().any(|partition| {
                 summary.newest >= partition.oldest
-                    && summary.hashes.binary_search(&partition.hash).is_ok()
+                    && partition
+                        .hashes
+                        .iter()
+                        .any(|hash| summary.hashes.binary_search(hash).is_ok())
             })
     }
 
@@ -148,10 +201,11 @@ impl WriteHistory {
         let Some(partition) = self.partitions.get_mut(&change.key) else {
             return Ok(());
         };
-        let newest = newest_in(change);
-        if newest >= partition.oldest {
-            partition.newest = partition.newest.max(newest);
-            for entry in &change.entries {
+        if newest_in(change) < partition.oldest {
+            return Ok(());
+        }
+        for entry in &change.entries {
+            if partition.is_wide || is_wide(entry) || partition.rows.contains(&entry.suffix) {
                 self.bytes += bytes_of(entry);
                 // The copies keep the history from holding the whole segment.
                 partition.merge(Entry {
@@ -174,8 +228,7 @@ impl WriteHistory {
         let Some(partition) = self.partitions.get_mut(&change.key) else {
             return Ok(change.entries.clone());
         };
-        let is_in_order = oldest_in(change) > partition.newest;
-        partition.newest = partition.newest.max(newest_in(change));
+        let is_in_order = oldest_in(change) > partition.newest_related(&change.entries);
         for entry in &change.entries {
             partition.merge(entry.clone())?;
         }
@@ -213,7 +266,25 @@ fn deletion_row(deletion: Option<Tombstone>) -> Row {
 }
 
 impl PartitionHistory {
+    /// Returns the newest timestamp of the writes that can conflict with some entries. Other writes must not count, because
+    /// their presence depends on the page size.
+    fn newest_related(&self, entries: &[Entry]) -> i64 {
+        if entries.iter().any(is_wide) {
+            return self.newest;
+        }
+        entries
+            .iter()
+            .filter_map(|entry| self.fragments.get(&entry.suffix))
+            .map(|fragment| newest_of(fragment))
+            .fold(self.newest_wide, i64::max)
+    }
+
     fn merge(&mut self, mut entry: Entry) -> Result<(), RequestError> {
+        let newest = newest_of(&entry.fragment);
+        self.newest = self.newest.max(newest);
+        if is_wide(&entry) {
+            self.newest_wide = self.newest_wide.max(newest);
+        }
         if let Some(earlier) = self.fragments.get(&entry.suffix) {
             let mut merged = Vec::new();
             merge_fragments(earlier, &entry.fragment, &mut merged).map_err(corrupt)?;

@@ -205,3 +205,46 @@ fn only_the_newest_effects_that_fill_a_reply_are_kept() {
     assert_eq!(kept.collect::<Vec<_>>(), [199, 198, 197]);
     assert_eq!(pending.repeated_bytes(), 0);
 }
+
+#[test]
+fn history_needs_only_writes_to_its_rows_and_deletions_that_can_cover_them() {
+    let mut db = database();
+    let [row, other_row, range, whole, other_partition] = [
+        CLUSTERED[0],
+        CLUSTERED[3],
+        CLUSTERED[10],
+        CLUSTERED[12],
+        "DELETE FROM t USING TIMESTAMP @ WHERE k = 1",
+    ]
+    .map(|statement| change_of(&write_at(&mut db, statement, 10)));
+    let earlier = [&row, &other_row, &range, &whole, &other_partition];
+    for (change, expected) in [
+        (&row, [true, false, true, true, false]),
+        (&range, [true, true, true, true, false]),
+        (&whole, [true, true, true, true, false]),
+    ] {
+        let history = WriteHistory::new(std::iter::once(change));
+        let needed = earlier.map(|other| history.needs(&WriteSummary::of(std::iter::once(other))));
+        assert_eq!(needed, expected, "{change:?}");
+    }
+}
+
+#[test]
+fn effect_does_not_depend_on_writes_to_other_rows() {
+    let mut db = database();
+    let other = change_of(&write_at(&mut db, CLUSTERED[3], 30));
+    // A merge would turn this row deletion into deletions of columns.
+    let mut write = write_at(&mut db, CLUSTERED[1], 20);
+    for entry in write_at(&mut db, CLUSTERED[9], 10).entries {
+        write.insert(entry.suffix, &Row::decode(&entry.fragment).unwrap());
+    }
+    let schema = db.metadata.table_by_id(write.table).unwrap();
+    let change = change_of(&write);
+    let mut shared = WriteHistory::new([&other, &change].into_iter());
+    shared.apply(&other, schema, NOW).unwrap();
+    let mut own = WriteHistory::new(std::iter::once(&change));
+    assert_eq!(
+        shared.apply(&change, schema, NOW).unwrap(),
+        own.apply(&change, schema, NOW).unwrap()
+    );
+}

@@ -1,7 +1,7 @@
 //! Finds the earlier changes of a stream that can supersede those that a log table is about to show.
 //!
-//! A node caches a summary of each segment, so that it reads an earlier one again only if that has a newer write to one
-//! of the partitions.
+//! A node caches a summary of each segment, so that it reads an earlier one again only if that has a write that can
+//! conflict with one of the rows.
 
 use super::heads::StreamId;
 use super::log::Log;
