@@ -68,6 +68,24 @@ fn fix_and_restart_refuse_to_undo_each_kind_of_newer_write() -> anyhow::Result<(
 }
 
 #[test]
+fn a_late_import_of_counters_does_not_excuse_writes_to_other_tables() -> anyhow::Result<()> {
+    with_pair(async |source, target| {
+        for write in [
+            "UPDATE ks.t SET v = 'new' WHERE k = 0 AND c = 0",
+            "DELETE FROM ks.t WHERE k = 0",
+        ] {
+            let importer = prepare(source, target).await?;
+            importer.run(&["--table=t"], 0).await?;
+            execute(target, write).await?;
+            importer.run(&["--table=n"], 0).await?;
+            expect_refusal(&importer, target, FIX).await?;
+            drop_keyspaces(source, target).await?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
 fn an_unfinished_copy_refuses_to_undo_newer_writes() -> anyhow::Result<()> {
     with_pair(async |source, target| {
         let importer = prepare(source, target).await?;

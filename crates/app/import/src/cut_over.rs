@@ -59,10 +59,12 @@ impl<'a> Guard<'a> {
             return Ok(None);
         }
         let started = cx.now().await?;
-        let states = tables.iter().filter_map(|table| self.state(table));
-        let newest_copied = states.map(|state| state.counts().newest).fold(0, i64::max);
         let rules = cx.rules(self.boundary.unwrap_or(started));
-        let check = &RefCell::new(CutOverCheck::new(rules, newest_copied, started));
+        let check = &RefCell::new(CutOverCheck::new(rules, started));
+        for table in tables {
+            let newest = self.newest_copied(table);
+            check.borrow_mut().add_copy(&Layout::new(table), newest);
+        }
         let mut scans = Vec::new();
         for (table, has_rows) in existing {
             let deletions = self.deletions(action, table, has_rows);
@@ -129,6 +131,10 @@ impl<'a> Guard<'a> {
         state.is_registered().then_some(state)
     }
 
+    fn newest_copied(&self, table: &SourceTable) -> i64 {
+        self.state(table).map_or(0, |state| state.counts().newest)
+    }
+
     fn is_unfinished(&self, table: &SourceTable) -> bool {
         self.state(table).is_some_and(|state| !state.prefers_target)
     }
@@ -189,6 +195,7 @@ impl<'a> Guard<'a> {
                 layout,
                 is_unfinished: self.is_unfinished(table),
                 deletions,
+                newest_copied: self.newest_copied(table),
             },
         })
     }
@@ -234,7 +241,7 @@ impl TableScan<'_> {
             let mut rows = decoder.rows(&page)?;
             rows.sort_by_cached_key(|row| Reverse(newest_write(row)));
             for row in rows.iter().take(LOOKUPS_PER_PAGE) {
-                let is_relevant = check.borrow().is_relevant(row);
+                let is_relevant = check.borrow().is_relevant(&self.table, row);
                 if is_relevant {
                     Box::pin(self.look_up(check, &row.key, Some(row))).await?;
                 }

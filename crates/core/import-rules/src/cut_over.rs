@@ -39,6 +39,8 @@ pub struct CheckedTable {
     pub is_unfinished: bool,
     /// The deletions to look for.
     pub deletions: Deletions,
+    /// The newest timestamp that an earlier copy gave to its data, or 0. Writes up to this time may be the copy's.
+    pub newest_copied: i64,
 }
 
 /// A row that seems to have been changed in the target after the source's last write.
@@ -57,7 +59,7 @@ pub struct Suspect {
 pub struct CutOverCheck {
     rules: Rules,
     started: i64,
-    /// The newest timestamp that an earlier copy has loaded. The source may have deleted that data since.
+    /// The newest timestamp that an earlier copy has loaded, except into counters. The source may have deleted that data since.
     newest_copied: i64,
     newest_in_source: i64,
     /// The newest write that only the target has.
@@ -70,15 +72,23 @@ pub struct CutOverCheck {
 
 impl CutOverCheck {
     /// Creates a check that begins at the time `started`.
-    pub const fn new(rules: Rules, newest_copied: i64, started: i64) -> Self {
+    pub const fn new(rules: Rules, started: i64) -> Self {
         Self {
             rules,
             started,
-            newest_copied,
+            newest_copied: 0,
             newest_in_source: UNKNOWN,
             newest_in_target: None,
             missing_counter: None,
             missing_untimed: None,
+        }
+    }
+
+    /// Adds the newest timestamp that an earlier copy gave to a table's data.
+    pub fn add_copy(&mut self, layout: &Layout, newest: i64) {
+        // A counter has the time of its load, which may follow the cut-over and says nothing about the source.
+        if !layout.is_counter() {
+            self.newest_copied = self.newest_copied.max(newest);
         }
     }
 
@@ -93,14 +103,14 @@ impl CutOverCheck {
     }
 
     /// Returns whether a row of the target is newer than all evidence so far.
-    pub fn is_relevant(&self, target: &LoadRow) -> bool {
-        !self.is_source_live() && newest_write(target) > self.threshold()
+    pub fn is_relevant(&self, table: &CheckedTable, target: &LoadRow) -> bool {
+        !self.is_source_live() && newest_write(target) > self.threshold(table)
     }
 
-    fn threshold(&self) -> i64 {
+    fn threshold(&self, table: &CheckedTable) -> i64 {
         let in_target = self.newest_in_target.as_ref();
         let in_target = in_target.map_or(UNKNOWN, |(time, _)| *time);
-        self.source_last().max(in_target)
+        self.source_last().max(in_target).max(table.newest_copied)
     }
 
     /// Adds the two versions of a row, which were read before `now`.
@@ -130,7 +140,7 @@ impl CutOverCheck {
             .filter_map(|mismatch| self.target_only_write(table, mismatch))
             .max();
         if let Some(time) = written
-            && time > self.threshold()
+            && time > self.threshold(table)
         {
             self.newest_in_target = Some((time, suspect()));
         }
@@ -269,13 +279,15 @@ mod tests {
             },
             is_unfinished: deletions == Deletions::Ignored,
             deletions,
+            newest_copied: 0,
         }
     }
 
     /// Returns whether pairs of a source row and a target row show a cut-over.
     fn is_cut_over(table: &CheckedTable, newest_copied: i64, rows: &[(&str, &str)]) -> bool {
         let in_target = table.layout.with_counter_times().for_target();
-        let mut check = CutOverCheck::new(RULES, newest_copied, STARTED);
+        let mut check = CutOverCheck::new(RULES, STARTED);
+        check.add_copy(&table.layout, newest_copied);
         for (source, target) in rows {
             let source = decoded(&table.layout, source);
             let target = decoded(&in_target, target);
@@ -304,6 +316,27 @@ mod tests {
             assert_eq!(is_cut_over(&table, 0, &rows), expected, "{rows:?}");
         }
         assert!(!is_cut_over(&table, 200, &[inserted]));
+    }
+
+    #[test]
+    fn the_load_time_of_counters_excuses_only_their_own_table() {
+        let counters = CheckedTable {
+            newest_copied: 500,
+            ..checked("counter", true, Deletions::Counters)
+        };
+        assert!(!is_cut_over(&counters, 500, &[("", "a|1|7|500|-")]));
+        assert!(is_cut_over(&counters, 500, &[("", "a|1|7|501|-")]));
+
+        let other = checked("int", true, Deletions::Counters);
+        let mut check = CutOverCheck::new(RULES, STARTED);
+        check.add_copy(&other.layout, 50);
+        check.add_copy(&counters.layout, 500);
+        let inserted = decoded(
+            &other.layout.with_counter_times().for_target(),
+            "a|1|7|200|-",
+        );
+        check.observe(&other, None, inserted.as_ref(), NOW);
+        assert_eq!((check.source_last(), check.suspects().len()), (50, 1));
     }
 
     #[test]
