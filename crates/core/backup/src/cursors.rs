@@ -19,6 +19,9 @@ pub struct PartCursors {
     /// The visits of earlier backups, oldest first. Each has read more replicas than any later one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     earlier: Vec<Visits>,
+    /// Whether the part and its patch have even the purgeable tombstones (**OV2**). Release 0.5.0 ignores and drops this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    all_tombstones: bool,
 }
 
 fn has_host(visits: &Visits, host: &Uuid) -> bool {
@@ -32,7 +35,20 @@ impl PartCursors {
             read_secs,
             visits,
             earlier: Vec::new(),
+            all_tombstones: false,
         }
+    }
+
+    /// Returns these cursors with a record of whether the part has even the purgeable tombstones.
+    #[must_use]
+    pub const fn with_all_tombstones(mut self, all_tombstones: bool) -> Self {
+        self.all_tombstones = all_tombstones;
+        self
+    }
+
+    /// Returns whether the part is known to have even the purgeable tombstones.
+    pub const fn has_all_tombstones(&self) -> bool {
+        self.all_tombstones
     }
 
     /// Returns the visits since which a backup from these replicas must read the changes, or `None` if it must read
@@ -50,9 +66,10 @@ impl PartCursors {
         None
     }
 
-    /// Returns the cursors of a backup that has read the changes since [`Self::visits_for`] its replicas.
+    /// Returns the cursors of a backup that has read the changes since [`Self::visits_for`] its replicas, with or
+    /// without all tombstones.
     #[must_use]
-    pub fn continued(&self, visits: Visits) -> Self {
+    pub fn continued(&self, visits: Visits, all_tombstones: bool) -> Self {
         let known = self.earlier.iter().chain([&self.visits]);
         let mut earlier: Vec<_> = known
             .filter(|old| old.len() > visits.len())
@@ -68,6 +85,7 @@ impl PartCursors {
             read_secs: self.read_secs,
             visits,
             earlier,
+            all_tombstones: self.all_tombstones && all_tombstones,
         }
     }
 }
@@ -90,7 +108,7 @@ mod tests {
     fn a_returning_replica_continues_from_the_last_backup_that_read_it() {
         let mut cursors = PartCursors::new(0, visits(&[1, 2, 3], 10, 11));
         for time in [20, 30] {
-            cursors = cursors.continued(visits(&[1, 2], time, time + 1));
+            cursors = cursors.continued(visits(&[1, 2], time, time + 1), false);
         }
         let since = |numbers: &[u128]| cursors.visits_for(&hosts(numbers)).map(<[_]>::to_vec);
         assert_eq!(since(&[1, 2]), Some(visits(&[1, 2], 30, 31)));
@@ -100,7 +118,19 @@ mod tests {
         );
         assert_eq!((since(&[1, 3]), since(&[1, 2, 4])), (None, None));
         let all = visits(&[1, 2, 3], 40, 41);
-        assert_eq!(cursors.continued(all.clone()), PartCursors::new(0, all));
+        assert_eq!(
+            cursors.continued(all.clone(), false),
+            PartCursors::new(0, all)
+        );
+    }
+
+    #[test]
+    fn a_part_has_all_tombstones_only_if_every_backup_of_it_has_read_them() {
+        for (first, second) in [(false, false), (false, true), (true, false), (true, true)] {
+            let cursors = PartCursors::new(0, Vec::new()).with_all_tombstones(first);
+            let continued = cursors.continued(Vec::new(), second);
+            assert_eq!(continued.has_all_tombstones(), first && second);
+        }
     }
 
     proptest! {
@@ -122,7 +152,7 @@ mod tests {
                     prop_assert!(read.iter().all(|host| stored[*host as usize] == row[*host as usize]));
                 }
                 let new = visits(&read, time, time);
-                cursors = if since.is_some() { cursors.continued(new) } else { PartCursors::new(0, new) };
+                cursors = if since.is_some() { cursors.continued(new, false) } else { PartCursors::new(0, new) };
             }
         }
     }

@@ -10,7 +10,8 @@
 //! * **OV1** A node serves the reads of a backup only after it has logged the start. A backup that reads the node
 //!   therefore has the effect of every earlier write in that log.
 //! * **OV2** A node purges no tombstone from the start to the end of a backup, and the backup reads all tombstones, even
-//!   the purgeable ones. It therefore has those that cover the later writes.
+//!   the purgeable ones. It therefore has those that cover the later writes. It continues only parts that were
+//!   read in the same way.
 
 use crate::{LogName, Manifest, REPLAY_MARGIN_SECS};
 use quorate_cluster::{Level, LogReplay, Metadata};

@@ -7,7 +7,7 @@ use crate::services::backup::{BackupError, RETRY_PAUSE, Worker};
 use crate::services::repair::session::incremental::Cursors;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
 use quorate_backup::{Manifest, Part, PartCursors, Patch, PatchBudget};
-use quorate_cluster::SavedTable;
+use quorate_cluster::{Level, SavedTable};
 use quorate_data::{DataReply, Position, ReadTarget, Slice};
 use quorate_engine::journal::Visit;
 use quorate_repair::is_full_pass_due;
@@ -32,6 +32,8 @@ struct Sources {
     /// Their cursors before the first page, unless they have none or the pages came from different replicas.
     before: Option<Cursors>,
     are_all: bool,
+    /// Whether the part may record that these pages have even the purgeable tombstones.
+    has_all_tombstones: bool,
 }
 
 impl<'j, W: World> RangeUpload<'j, W> {
@@ -58,7 +60,8 @@ impl<'j, W: World> RangeUpload<'j, W> {
                 continue;
             };
             let visits = writer.alongside(self.end(&sources)).await;
-            let cursors = visits.map(|visits| cursors.continued(visits));
+            let cursors =
+                visits.map(|visits| cursors.continued(visits, sources.has_all_tombstones));
             let changes = Some(changes).filter(|changes| !changes.is_empty());
             if !writer
                 .continue_part((table, old), changes, cursors, sources.are_all)
@@ -98,8 +101,21 @@ impl<'j, W: World> RangeUpload<'j, W> {
         let is_usable = self.task.snapshot_of(self.table).is_none()
             && self.range.intersection(range) == Some(range)
             && !old.chunks.is_empty()
+            && (cursors.has_all_tombstones() || !self.records_all_tombstones())
             && !is_full_pass_due(self.table.id, self.range, read_at, now);
         is_usable.then_some((range, cursors))
+    }
+
+    /// **OV2**: a tombstone that may be purged still covers the late writes that a replay applies.
+    fn reads_all_tombstones(&self) -> bool {
+        let metadata = self.worker.context().current_metadata();
+        metadata.backups.archive_in(self.task.repository).is_some()
+    }
+
+    /// Returns whether parts must have all tombstones and record that. Below the level, no part could be continued.
+    fn records_all_tombstones(&self) -> bool {
+        self.worker.context().current_metadata().level >= Level::PART_TOMBSTONES
+            && self.reads_all_tombstones()
     }
 
     /// Reads the rows that have changed since a part was stored. Returns `None` if they are unknown or too many.
@@ -180,7 +196,10 @@ impl<'j, W: World> RangeUpload<'j, W> {
             let bytes = page.bytes();
             let cursors = if page.stopped_at.is_none() || open.may_end_part(bytes) {
                 let visits = writer.alongside(self.end(&sources)).await;
-                visits.map(|visits| PartCursors::new(self.task.started_secs, visits))
+                visits.map(|visits| {
+                    PartCursors::new(self.task.started_secs, visits)
+                        .with_all_tombstones(sources.has_all_tombstones)
+                })
             } else {
                 None
             };
@@ -228,6 +247,7 @@ impl<'j, W: World> RangeUpload<'j, W> {
         let mut sources = Sources {
             before: None,
             are_all: true,
+            has_all_tombstones: self.records_all_tombstones(),
         };
         let bytes = self.worker.weight(self.table) - TABLE_WORK_MIN;
         if bytes >= self.worker.context().config.patched_table_bytes_min
@@ -278,10 +298,10 @@ impl<'j, W: World> RangeUpload<'j, W> {
         let mut command = session.command(target.clone());
         // This leaves out the hidden rows that hold the idempotency keys of counter updates.
         (command.slices, command.after) = (vec![Slice::everything()], after);
-        // OV2: a tombstone that may be purged still covers the late writes that a replay applies.
-        let metadata = self.worker.context().current_metadata();
-        if metadata.backups.archive_in(self.task.repository).is_some() {
+        if self.reads_all_tombstones() {
             command.purge_before_secs = 0;
+        } else {
+            sources.has_all_tombstones = false;
         }
         match Box::pin(session.read_merged(&command)).await {
             Err(failure) if failure.is_corruption() && replicas == 1 => {
