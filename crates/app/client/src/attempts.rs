@@ -8,7 +8,7 @@
 use crate::{ClientError, DetailedReceipt, Failure, Outcome, proto};
 use quorate_types::RequestError;
 
-/// What a node says about an attempt that has failed.
+/// A node's report on an attempt that has failed.
 #[derive(Debug)]
 pub(crate) struct AttemptReport {
     /// The name of the outcome.

@@ -10,8 +10,7 @@ use crate::test_support::{
 use crate::{Promises, RequestState};
 use quorate_data::field::Trailing;
 use quorate_data::key::row_suffix;
-use quorate_data::paxos_state::Stamping;
-use quorate_data::paxos_state::{Accepted, Commit};
+use quorate_data::paxos_state::{Accepted, Commit, Stamping};
 use quorate_data::read::live_rows;
 use quorate_data::{Row, Tombstone};
 use quorate_types::{Monotonic, NowInSeconds};
