@@ -15,6 +15,9 @@ use quorate_types::{Epoch, ProtocolBug, TableId, Token, TokenRange};
 use std::fmt;
 use uuid::Uuid;
 
+/// How far the ID of an adopted write may be after the start of its feed, in microseconds.
+const ADOPTED_LEAD_MAX_MICROS: u64 = 3_600_000_000;
+
 /// The identity of a change within its feed. Changes are published in the order of their IDs where possible.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChangeId {
@@ -340,10 +343,14 @@ impl FeedId {
             entry.put(&mut content);
             newest = newest_timestamp(&entry.fragment).unwrap_or(0).max(newest);
         }
-        // A future timestamp must not delay the publication.
-        let latest_micros = self.began_micros.unwrap_or(u64::MAX);
+        // The timestamp orders the write of a coordinator that learns of the feed late. One that is far ahead would keep its
+        // ID in the log until then.
+        let newest = newest.unsigned_abs();
+        let began = self
+            .began_micros
+            .filter(|began| newest > began.saturating_add(ADOPTED_LEAD_MAX_MICROS));
         let id = ChangeId {
-            micros: newest.unsigned_abs().min(latest_micros),
+            micros: began.unwrap_or(newest),
             unique: murmur3(&content) as u64,
         };
         self.stamp(mutation, id);

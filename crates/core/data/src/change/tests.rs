@@ -324,12 +324,12 @@ fn release_removes_exactly_its_ids_from_its_outbox() {
 }
 
 #[test]
-fn id_of_an_adopted_write_is_not_later_than_the_start_of_the_feed() {
+fn id_of_an_adopted_write_has_its_timestamp_unless_that_is_far_ahead() {
     let feed = FeedId {
         began_micros: Some(15),
         ..FEED
     };
-    for (timestamp, expected) in [(10, 10), (20, 15)] {
+    for (timestamp, expected) in [(10, 10), (20, 20), (1 << 40, 15)] {
         let adopted = edited(write(1, timestamp), |mutation| feed.adopt(mutation));
         assert!(adopted.change_ids().map(|id| id.micros).eq([expected]));
     }
