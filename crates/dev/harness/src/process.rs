@@ -7,6 +7,7 @@ use std::fmt::Write;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
 
 /// Resource limits of a process. `None` means unlimited.
 #[derive(Debug, Clone, Copy, Default)]
@@ -289,7 +290,33 @@ pub fn signal(process: u32, name: &str) -> anyhow::Result<()> {
         .status()
         .context("kill cannot be run")?;
     ensure!(status.success(), "kill -{name} failed");
+    if name == "STOP" {
+        wait_until_stopped(process)?;
+    }
     Ok(())
+}
+
+/// Waits until a process has handled SIGSTOP. All its threads keep running until one of them has, which takes long
+/// enough on a busy machine to answer further requests.
+fn wait_until_stopped(process: u32) -> anyhow::Result<()> {
+    let deadline = std::time::Instant::now() + Duration::from_mins(1);
+    loop {
+        let mut threads = std::fs::read_dir(format!("/proc/{process}/task"))?.flatten();
+        let has_stopped = threads.any(|thread| {
+            let status = std::fs::read_to_string(thread.path().join("status"));
+            status.is_ok_and(|status| {
+                status.contains("\nState:\tT") || status.contains("\nState:\tt")
+            })
+        });
+        if has_stopped {
+            return Ok(());
+        }
+        ensure!(
+            std::time::Instant::now() < deadline,
+            "process {process} did not stop"
+        );
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }
 
 /// Returns a command for the binary under test, without the test run's `QUORATE_*` environment variables.
