@@ -50,7 +50,10 @@ impl ErrorForm {
                 failure.message_with(outcome)
             );
             body = RequestError::Invalid(message).into();
-        } else if failure.states_failure || outcome != RequestOutcome::Failed {
+        } else if failure.states_failure
+            || outcome != RequestOutcome::Failed
+                && (self.is_retry || !failure.error.blames_request())
+        {
             body.message = failure.message_with(outcome);
         }
         Response::Error(body)

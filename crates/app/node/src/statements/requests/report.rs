@@ -234,7 +234,8 @@ impl<W: World> Executor<W> {
             outcome: Some(outcome),
             // Programs compare the messages of invalid statements with Cassandra's, which has no keys or transactions.
             states_failure: summary.is_write()
-                && (!error.blames_request()
+                && (outcome != RequestOutcome::Failed
+                    || !error.blames_request()
                     || options.operation.is_some()
                     || summary.runs_as_transaction()),
             explanation: recording.explanation,
