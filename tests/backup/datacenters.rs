@@ -1,9 +1,11 @@
-//! A backup while a datacenter is down.
+//! Backups and restores in a cluster with two datacenters.
 
 use crate::repository::TestRepository;
 use crate::shop::{self, admin, admin_fails, admin_field, cql, number};
 use anyhow::ensure;
+use quorate_client::proto::Consistency;
 use quorate_tests::with_cluster;
+use std::time::Duration;
 
 #[test]
 fn a_backup_from_the_surviving_datacenter_is_marked_and_restores() -> anyhow::Result<()> {
@@ -55,6 +57,30 @@ fn a_backup_from_the_surviving_datacenter_is_marked_and_restores() -> anyhow::Re
             "{restore}"
         );
         assert_eq!(number(cluster, "SELECT count(*) FROM copy.t").await?, 30);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_restore_ends_only_when_every_live_node_knows_its_tables() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    let setup = shop::setup(1).set(&repository.setting()).with_proxy(2);
+    with_cluster(setup.set("gossip_interval_ms=1000"), async |cluster| {
+        // This node holds no replica, so the restore has no step for it.
+        let east = cluster.add_with(&["--set", "datacenter=east"])?;
+        cluster.wait_until_ready().await?;
+        cql(
+            cluster,
+            "CREATE KEYSPACE k WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}",
+        )
+        .await?;
+        cql(cluster, "CREATE TABLE k.t (k int PRIMARY KEY)").await?;
+        admin(cluster, "backup init main").await?;
+        admin(cluster, "backup run main k").await?;
+        cluster.delay(east, Duration::from_millis(150))?;
+        admin(cluster, "restore main k --as copy").await?;
+        let (node, select) = (cluster.direct(east)?, "SELECT * FROM copy.t");
+        node.execute(select, Vec::new(), Consistency::One).await?;
         Ok(())
     })
 }

@@ -23,6 +23,7 @@ impl<W: World> AdminApi<W> {
     pub async fn get_job(&self, id: u64) -> Result<proto::Job, AdminError> {
         let metadata = self.node.current_metadata();
         if let Some(job) = metadata.backups.history.get(&Epoch(id)) {
+            self.node.metadata_service().wait_until_shared().await;
             let mut job = finished(Epoch(id), job);
             if let Some(warning) = self
                 .node

@@ -156,7 +156,11 @@ impl<W: World> Admin for AdminService<W> {
         request: Request<proto::MovementRequest>,
     ) -> Reply<proto::MovementResponse> {
         self.guard.admit_monitor("Movement", &request)?;
-        Ok(Response::new(self.api.movement()))
+        let movement = self.api.movement();
+        if movement.id == 0 {
+            self.node().metadata_service().wait_until_shared().await;
+        }
+        Ok(Response::new(movement))
     }
 
     async fn plan(&self, request: Request<proto::LayoutChange>) -> Reply<proto::PlanResponse> {

@@ -316,6 +316,13 @@ impl<W: World> MetadataService<W> {
         }
     }
 
+    /// Waits until the live nodes have this node's metadata. A reply that reports the end of background work must call
+    /// this, because the node that committed the entry may still be waiting for the others.
+    pub async fn wait_until_shared(&self) {
+        let deadline = Deadline(self.context.now().after(ROUND_TIMEOUT));
+        self.wait_until_known(self.context.epoch(), deadline).await;
+    }
+
     /// Waits until every live node has the epoch, so that a client sees the change on any node. A slow node
     /// delays this by at most one round timeout.
     async fn wait_until_known(&self, epoch: Epoch, deadline: Deadline) {
