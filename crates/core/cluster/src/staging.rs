@@ -1,7 +1,7 @@
 //! The placement of staging tables, and the replicas from which a snapshot or backup takes each range.
 
 use crate::placement::RingMembers;
-use crate::{Metadata, ReplicaSet, StagingTable, TableSchema, batches_table};
+use crate::{Metadata, ReplicaSet, StagingTable, TableSchema, TransactionalMode, batches_table};
 use quorate_types::{HostId, TableId, TokenRange};
 use std::sync::Arc;
 
@@ -59,6 +59,15 @@ impl Metadata {
             Arc::new(schema)
         });
         schemas.collect()
+    }
+
+    /// Returns whether a staging table with this ID will be transactional.
+    pub fn is_staging_transactional(&self, id: TableId) -> bool {
+        let restore = self.backups.restore();
+        let mut tables = restore.iter().flat_map(|(.., state)| &state.tables);
+        tables.any(|table| {
+            table.id == id && table.options.transactional_mode != TransactionalMode::Off
+        })
     }
 
     /// Returns whether a user table, a view or a staging table has this ID.

@@ -107,9 +107,10 @@ impl OpenProposal {
 
     /// Returns the mutation that replaces the proposal with an empty one in a restored table. That table has no
     /// watermark to show whether the snapshot lacks tombstones for the proposal's rows. Returns `None` if the proposal
-    /// has transaction state, because a restore must not split a transaction.
-    pub fn discard(&self, epoch: Epoch) -> Option<Mutation> {
-        if self.accepted.transactions.is_some() {
+    /// may be part of a transaction, which a restore must not split. Proposals keep their transaction state after the
+    /// table's mode is turned off, when ordinary deletions no longer supersede them.
+    pub fn discard(&self, epoch: Epoch, is_transactional: bool) -> Option<Mutation> {
+        if is_transactional && self.accepted.transactions.is_some() {
             return None;
         }
         let empty = Proposal {
@@ -195,7 +196,7 @@ mod tests {
     fn discarded_proposal_is_closed_without_its_rows() {
         let undecided = proposal(5, &[5]).undecided();
         let found = open(std::slice::from_ref(&undecided)).remove(0);
-        let discarded = found.discard(Epoch::NONE).unwrap();
+        let discarded = found.discard(Epoch::NONE, true).unwrap();
         assert_eq!(discarded.entries.len(), 1);
         assert_eq!(open(&[undecided, discarded]), []);
     }

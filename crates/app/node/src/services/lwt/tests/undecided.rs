@@ -210,21 +210,47 @@ fn repair_does_not_apply_a_proposal_that_the_watermark_has_passed() {
     });
 }
 
+async fn repair_as_a_restore_does(cluster: &TestCluster) {
+    let node = cluster.node(1);
+    let session = RepairSession {
+        comparer: node.comparer(),
+        table: cluster.table().id,
+        epoch: node.context().epoch(),
+        hosts: cluster.nodes().iter().map(Node::me).collect(),
+        read_only: Vec::new(),
+        trigger: RepairTrigger::Restore,
+    };
+    let mut left = Some(TokenRange::FULL);
+    Box::pin(session.repair(&mut left, None)).await.unwrap();
+}
+
 #[test]
 fn restore_discards_undecided_proposals() {
     with_table(3, async |cluster| {
         abandon_inserts(cluster, 1, Serial).await;
-        let node = cluster.node(1);
-        let session = RepairSession {
-            comparer: node.comparer(),
-            table: cluster.table().id,
-            epoch: node.context().epoch(),
-            hosts: cluster.nodes().iter().map(Node::me).collect(),
-            read_only: Vec::new(),
-            trigger: RepairTrigger::Restore,
-        };
-        let mut left = Some(TokenRange::FULL);
-        Box::pin(session.repair(&mut left, None)).await.unwrap();
+        repair_as_a_restore_does(cluster).await;
+        assert_eq!(values(cluster, 1, Serial).await, ["", ""]);
+    });
+}
+
+#[test]
+fn restore_discards_undecided_proposals_of_a_formerly_transactional_table() {
+    with_nodes(3, async |cluster| {
+        cluster.finalize();
+        for text in [
+            "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+            "CREATE TABLE ks.t (k int PRIMARY KEY, v int) WITH transactional_mode = 'full'",
+        ] {
+            cluster.publish(&cluster.changed(text));
+        }
+        for key in [1, 2] {
+            let text = format!("DELETE FROM ks.t WHERE k = {key}");
+            ask(cluster, 1, &text, All).await.unwrap();
+        }
+        let disable = "ALTER TABLE ks.t WITH transactional_mode = 'off'";
+        ask(cluster, 1, disable, All).await.unwrap();
+        abandon_inserts(cluster, 1, Serial).await;
+        repair_as_a_restore_does(cluster).await;
         assert_eq!(values(cluster, 1, Serial).await, ["", ""]);
     });
 }

@@ -149,8 +149,10 @@ impl<W: World> RepairSession<'_, W> {
         page: &PaxosPage,
         read_at: NowInSeconds,
     ) -> Result<(), PeerFailure> {
+        let metadata = self.comparer.context.current_metadata();
+        let is_transactional = metadata.is_staging_transactional(self.table);
         for proposal in page.open_proposals(self.table, self.epoch) {
-            let Some(empty) = proposal.discard(self.epoch) else {
+            let Some(empty) = proposal.discard(self.epoch, is_transactional) else {
                 continue;
             };
             let mut calls = Vec::new();
