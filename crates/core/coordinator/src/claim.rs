@@ -11,7 +11,7 @@ use quorate_types::{ConsistencyLevel, HostId, RequestError};
 pub const KEY_NEEDS_REPLICAS: &str = "The idempotency key needs these replicas to rule out an earlier attempt. A client \
     that flags its retries can avoid this by marking its first attempt (quorate-operation-first or operation_first).";
 
-/// What the client says about earlier attempts with the same key.
+/// The client's mark, which states whether the key has had earlier attempts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AttemptMark {
     /// There are none.
@@ -131,5 +131,77 @@ impl Claim {
     /// Returns the replicas that have granted the claim. Only they can count the attempt.
     pub fn into_granted(self) -> Vec<HostId> {
         self.granted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_cluster::{QuorumPolicy, Replica};
+    use std::sync::Arc;
+    use uuid::Uuid;
+
+    /// The pairs of answers that one replica can give to two attempts. It grants the key at most once.
+    const ANSWERS: [[Option<ClaimAnswer>; 2]; 12] = {
+        use ClaimAnswer::{Contested, Failed, Granted, RecordLost};
+        [
+            [Some(Granted), Some(Contested)],
+            [Some(Granted), Some(RecordLost)],
+            [Some(Granted), Some(Failed)],
+            [Some(Granted), None],
+            [Some(Contested), Some(Granted)],
+            [Some(RecordLost), Some(Granted)],
+            [Some(Failed), Some(Granted)],
+            [None, Some(Granted)],
+            [Some(RecordLost), Some(RecordLost)],
+            [Some(RecordLost), None],
+            [None, Some(RecordLost)],
+            [None, None],
+        ]
+    };
+
+    fn replicas(count: u32) -> ReplicaSet {
+        let replica = |number: u32| {
+            Arc::new(Replica {
+                host_id: HostId(Uuid::from_u128(number.into())),
+                datacenter: format!("dc{}", number % 2).into(),
+                rack: "r1".into(),
+                address: format!("127.0.0.{number}:7000").parse().unwrap(),
+            })
+        };
+        ReplicaSet {
+            natural: (0..count).map(replica).collect(),
+            next: None,
+            policy: QuorumPolicy::default(),
+        }
+    }
+
+    /// Returns whether an attempt wins if the replicas give the answers that the digits of `run` select.
+    fn wins(set: &ReplicaSet, attempt: usize, level: ConsistencyLevel, run: usize) -> bool {
+        let hosts: Vec<HostId> = set.natural.iter().map(|one| one.host_id).collect();
+        let datacenter = format!("dc{attempt}");
+        let mark = AttemptMark::Unmarked;
+        let mut claim = Claim::new(set, hosts.clone(), level, &datacenter, mark);
+        for (host, digit) in hosts.into_iter().zip(0..) {
+            if let Some(answer) = ANSWERS[run / ANSWERS.len().pow(digit) % ANSWERS.len()][attempt] {
+                claim.on_answer(host, answer);
+            }
+        }
+        claim.is_won(|_| true)
+    }
+
+    #[test]
+    fn two_unmarked_attempts_never_both_win() {
+        use ConsistencyLevel::{LocalQuorum, One, Quorum};
+        for count in 1..=4 {
+            let set = replicas(count);
+            for level in [One, LocalQuorum, Quorum] {
+                assert!(wins(&set, 0, level, 0));
+                for run in 0..ANSWERS.len().pow(count) {
+                    let both = wins(&set, 0, level, run) && wins(&set, 1, level, run);
+                    assert!(!both, "{count} replicas at {level}, run {run}");
+                }
+            }
+        }
     }
 }
