@@ -114,7 +114,7 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Returns what the client says about earlier attempts.
+    /// Returns the client's mark for this attempt.
     pub const fn mark(self) -> AttemptMark {
         match (self.is_repeated, self.is_first) {
             (true, _) => AttemptMark::Retry,
