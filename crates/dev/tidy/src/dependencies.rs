@@ -42,6 +42,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "quorate-engine",
         &["quorate-types", "quorate-data", "quorate-cluster"],
     ),
+    ("quorate-pace", &["quorate-types"]),
     ("quorate-paxos", &["quorate-types", "quorate-random"]),
     ("quorate-gossip", &["quorate-types", "quorate-random"]),
     (
@@ -60,6 +61,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "quorate-repair",
         &[
+            "quorate-pace",
             "quorate-types",
             "quorate-data",
             "quorate-cluster",
@@ -156,8 +158,15 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "quorate-backup-stores",
-        &["quorate-net", "quorate-backup-repository"],
+        &[
+            "quorate-types",
+            "quorate-pace",
+            "quorate-limiter",
+            "quorate-net",
+            "quorate-backup-repository",
+        ],
     ),
+    ("quorate-limiter", &["quorate-types", "quorate-pace"]),
     ("quorate-net", &["quorate-types"]),
     ("quorate-proto", &["quorate-types"]),
     ("quorate-internode", &["core/*", "quorate-net"]),
@@ -207,6 +216,8 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "quorate-shell",
         &[
+            "quorate-pace",
+            "quorate-limiter",
             "quorate-types",
             "quorate-value",
             "quorate-cql",
@@ -219,6 +230,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "quorate-admin",
         &[
+            "quorate-pace",
             "quorate-types",
             "quorate-diagnostics",
             "quorate-verify",
@@ -243,6 +255,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "quorate-import",
         &[
             "core/*",
+            "quorate-limiter",
             "quorate-cassandra",
             "quorate-backup-repository",
             "quorate-backup-stores",
