@@ -14,6 +14,7 @@ mod load;
 mod rerun;
 mod roles;
 mod schema;
+mod slow_cluster;
 mod sources;
 mod support;
 mod to_backup;

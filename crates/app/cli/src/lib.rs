@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod json;
+pub mod overload;
 pub mod table;
 pub mod terminal;
 pub mod units;

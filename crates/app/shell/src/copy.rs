@@ -25,6 +25,7 @@ mod load;
 mod open;
 mod options;
 mod outcome;
+mod pace;
 mod parquet;
 mod progress;
 mod reader;

@@ -8,6 +8,7 @@ use super::load::{Loader, WriteOrder, WriteResult};
 use super::open::warning;
 use super::options::CopyOptions;
 use super::outcome::Outcome;
+use super::pace::Pacer;
 use super::progress::Progress;
 use super::reader::{Event, Events, Reader};
 use super::rejects::{self, Rejects};
@@ -23,7 +24,7 @@ use quorate_client::{Client, RequestOptions};
 use std::io;
 use std::io::IsTerminal;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{JoinError, JoinSet};
@@ -119,8 +120,7 @@ impl Session {
             client: client.clone(),
             writes,
             options: self.load_options(),
-            attempts_max: options.attempts_max,
-            retries: AtomicU64::new(0),
+            pacer: Pacer::for_writes(&options, self.settings.request_timeout),
         };
         let outcome = load(
             Arc::new(loader),
@@ -242,7 +242,7 @@ impl Session {
     }
 }
 
-/// Writes the rows that the reader sends, with many concurrent requests.
+/// Writes the rows that the reader sends. Each group has a task, which waits for room in the pacer's window.
 async fn load(
     loader: Arc<Loader>,
     mut events: mpsc::Receiver<(Event, OwnedSemaphorePermit)>,
@@ -282,7 +282,7 @@ async fn load(
                 None => is_read = true,
             },
             _ = updates.tick() => {
-                outcome.retries = loader.retries.load(Ordering::Relaxed);
+                outcome.retries = loader.pacer.retries();
                 outcome.show_progress()?;
             }
             _ = checkpoints.tick(), if can_checkpoint => {
@@ -297,7 +297,7 @@ async fn load(
             events.close();
         }
     }
-    outcome.retries = loader.retries.load(Ordering::Relaxed);
+    outcome.retries = loader.pacer.retries();
     Ok(outcome)
 }
 

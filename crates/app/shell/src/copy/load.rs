@@ -7,13 +7,12 @@
 //! * **CL3** A request that may have been applied is retried only if it is idempotent or has an idempotency key.
 //! * **CL4** Rows with the same conflict key are written one after another, in the order of the file.
 
+use super::pace::{Failure, Pacer};
 use super::reader::ImportRow;
-use super::retry::{backoff, is_transient, was_not_applied};
+use super::retry::{is_transient, was_not_applied};
 use super::table::Writes;
-use crate::errors::describe;
 use quorate_client::{Batch, Client, ClientError, Operation, RequestOptions};
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
 
 /// The number of queues over which conflict keys are spread. Unrelated rows that share one only lose concurrency.
@@ -24,9 +23,7 @@ pub(super) struct Loader {
     pub(super) client: Client,
     pub(super) writes: Writes,
     pub(super) options: RequestOptions,
-    pub(super) attempts_max: u32,
-    /// The number of retried requests.
-    pub(super) retries: AtomicU64,
+    pub(super) pacer: Pacer,
 }
 
 /// The results of the rows of a group.
@@ -78,51 +75,42 @@ impl Loader {
         let mut result = WriteResult::default();
         match self.try_write(&rows).await {
             Ok(()) => result.written.extend(rows.iter().map(|row| row.index)),
-            Err(error) if rows.len() == 1 || is_transient(&error) => {
-                let reason = describe(&error);
-                result
-                    .failed
-                    .extend(rows.into_iter().map(|row| (row, reason.clone())));
-            }
             // Write the rows one by one to find the invalid ones (CL2).
-            Err(_) => {
+            Err(Failure::Request(error)) if rows.len() > 1 && !is_transient(&error) => {
                 for row in rows {
                     match self.try_write(std::slice::from_ref(&row)).await {
                         Ok(()) => result.written.push(row.index),
-                        Err(error) => result.failed.push((row, describe(&error))),
+                        Err(failure) => result.failed.push((row, failure.describe())),
                     }
                 }
+            }
+            Err(failure) => {
+                let reason = failure.describe();
+                result
+                    .failed
+                    .extend(rows.into_iter().map(|row| (row, reason.clone())));
             }
         }
         result
     }
 
-    async fn try_write(&self, rows: &[ImportRow]) -> Result<(), ClientError> {
+    async fn try_write(&self, rows: &[ImportRow]) -> Result<(), Failure> {
         // Without a key, an attempt with an unknown outcome could take effect after the next row of its queue.
         let has_key = rows.iter().any(|row| row.conflict_key.is_some());
         let options = RequestOptions {
             operation: has_key.then(Operation::new),
             ..self.options.clone()
         };
-        let mut attempt = 0;
-        loop {
-            let error = match self.request(rows, options.clone()).await {
-                Ok(()) => return Ok(()),
-                Err(error) => error,
-            };
-            attempt += 1;
-            let can_retry = if has_key || self.writes.get(false).statement.is_idempotent() {
-                is_transient(&error)
+        // CL3
+        let can_retry: fn(&ClientError) -> bool =
+            if has_key || self.writes.get(false).statement.is_idempotent() {
+                is_transient
             } else {
-                was_not_applied(&error)
+                was_not_applied
             };
-            if !can_retry || attempt >= self.attempts_max {
-                return Err(error);
-            }
-            self.retries.fetch_add(1, Ordering::Relaxed);
-            let seed = rows.first().map_or(0, |row| row.index + u64::from(attempt));
-            tokio::time::sleep(backoff(attempt, seed)).await;
-        }
+        let seed = rows.first().map_or(0, |row| row.index);
+        let request = |_| self.request(rows, options.clone());
+        self.pacer.send(1, seed, can_retry, request).await
     }
 
     async fn request(

@@ -1,7 +1,7 @@
 //! The retry policy of COPY.
 
 use quorate_client::{ClientError, RequestError};
-use std::time::Duration;
+use quorate_limiter::Outcome;
 
 /// Returns whether a failure is transient, so that an idempotent request should be retried.
 pub(super) fn is_transient(error: &ClientError) -> bool {
@@ -49,11 +49,13 @@ pub(super) const fn was_not_applied(error: &ClientError) -> bool {
     )
 }
 
-/// Returns the delay before a retry. `seed` adds jitter.
-pub(super) fn backoff(attempt: u32, seed: u64) -> Duration {
-    let base = 50_u64 << attempt.min(7);
-    let spread = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 56;
-    Duration::from_millis(base / 2 + base * spread / 256).min(Duration::from_secs(5))
+/// Returns what a request with this error, or with none, shows about the cluster's load.
+pub(super) fn outcome_of(error: Option<&ClientError>) -> Outcome {
+    match error {
+        Some(error) if quorate_cli::overload::is_overload(error) => Outcome::Overloaded,
+        Some(error) if is_transient(error) => Outcome::Failed,
+        Some(_) | None => Outcome::Replied,
+    }
 }
 
 #[cfg(test)]
@@ -76,15 +78,5 @@ mod tests {
         assert!(!is_transient(&ClientError::Closed));
         assert!(was_not_applied(&unavailable.into()));
         assert!(!was_not_applied(&ClientError::Timeout));
-    }
-
-    #[test]
-    fn backoff_grows_to_a_limit() {
-        for seed in 0..1_000 {
-            assert!(backoff(0, seed) >= Duration::from_millis(25));
-            assert!(backoff(0, seed) < Duration::from_millis(76));
-            assert!(backoff(40, seed) <= Duration::from_secs(5));
-            assert!(backoff(40, seed) >= Duration::from_secs(3));
-        }
     }
 }

@@ -5,15 +5,14 @@
 use super::encode::{Encoder, Page};
 use super::open::warning;
 use super::options::CopyOptions;
+use super::pace::{Failure, Pacer};
 use super::progress::{Point, Progress};
-use super::retry::{backoff, is_transient};
+use super::retry::is_transient;
 use super::{CopyCommand, qualified};
 use crate::errors::ShellError;
 use crate::format::escape_controls;
 use crate::session::Session;
-use quorate_client::{
-    Client, ClientError, ColumnKind, PreparedStatement, QueryResult, RequestOptions, Values,
-};
+use quorate_client::{Client, ColumnKind, PreparedStatement, QueryResult, RequestOptions, Values};
 use quorate_cql::quote_identifier;
 use std::fs::File;
 use std::io::{BufWriter, IsTerminal, Write};
@@ -103,18 +102,17 @@ impl Session {
             client: client.clone(),
             request: RequestOptions {
                 receipt: false,
-                page_size: Some(options.page_rows),
                 idempotent: Some(true),
                 coordinator: None,
                 ..self.request_options()
             },
             encoder: Encoder::new(statement.result_columns(), &options),
+            pacer: Pacer::for_pages(&options, self.settings.request_timeout),
             table,
             statement,
             options,
             ranges,
             next: AtomicU64::new(0),
-            retries: AtomicU64::new(0),
         };
         self.export(Arc::new(export), file).await
     }
@@ -166,7 +164,7 @@ impl Session {
                 }
                 WorkerMessage::Range => point.position += 1,
             }
-            point.retries = export.retries.load(Ordering::Relaxed);
+            point.retries = export.pacer.retries();
             progress.show(point)?;
         }
         while let Some(ended) = workers.join_next().await {
@@ -239,7 +237,7 @@ struct Export {
     ranges: Vec<(i64, i64)>,
     /// The index of the next unclaimed range.
     next: AtomicU64,
-    retries: AtomicU64,
+    pacer: Pacer,
 }
 
 impl Export {
@@ -283,33 +281,25 @@ impl Export {
         }
     }
 
-    /// Reads a page, and retries after transient failures.
+    /// Reads a page, and retries after transient failures. Pages are smaller while the cluster is slow.
     async fn page(
         &self,
         values: &Values,
         paging_state: Option<bytes::Bytes>,
         seed: u64,
-    ) -> Result<QueryResult, ClientError> {
-        let mut attempt = 0;
-        loop {
+    ) -> Result<QueryResult, Failure> {
+        let read = |rows| {
             let options = RequestOptions {
+                page_size: Some(rows),
                 paging_state: paging_state.clone(),
                 ..self.request.clone()
             };
-            let read = self
-                .client
-                .execute_prepared(&self.statement, values.clone(), options);
-            let error = match read.await {
-                Ok(page) => return Ok(page),
-                Err(error) => error,
-            };
-            attempt += 1;
-            if !is_transient(&error) || attempt >= self.options.attempts_max {
-                return Err(error);
-            }
-            self.retries.fetch_add(1, Ordering::Relaxed);
-            tokio::time::sleep(backoff(attempt, seed + u64::from(attempt))).await;
-        }
+            self.client
+                .execute_prepared(&self.statement, values.clone(), options)
+        };
+        self.pacer
+            .send(self.options.page_rows, seed, is_transient, read)
+            .await
     }
 
     fn failure(&self, cause: &str) -> ShellError {

@@ -1,0 +1,136 @@
+//! Sends the requests of COPY at the pace that the cluster sustains.
+
+use super::options::CopyOptions;
+use super::retry::outcome_of;
+use crate::errors::{ShellError, describe};
+use quorate_client::ClientError;
+use quorate_limiter::{Limiter, Limits, Stalled};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
+
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// A quarter of a node's default write timeout.
+const WRITE_LATENCY: Duration = Duration::from_millis(500);
+/// A quarter of a node's default timeout for range reads.
+const PAGE_LATENCY: Duration = Duration::from_millis(2_500);
+const FIRST_WRITES: u64 = 16;
+const PAGE_ROWS_MIN: u64 = 10;
+/// Queued requests outlast an outage of at least this length.
+const STALL_TIMEOUT_MIN: Duration = Duration::from_mins(1);
+
+/// The reason why a request has finally failed.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The error of its last attempt.
+    Request(ClientError),
+    /// It was never sent.
+    Stalled(Stalled),
+}
+
+impl Failure {
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::Request(error) => describe(error),
+            Self::Stalled(stalled) => format!("the request was not sent, because {stalled}"),
+        }
+    }
+}
+
+impl From<Failure> for ShellError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Request(error) => error.into(),
+            Failure::Stalled(_) => Self::Command(failure.describe()),
+        }
+    }
+}
+
+/// The window and the retries of one COPY.
+pub(super) struct Pacer {
+    limiter: Limiter,
+    attempts_max: u32,
+    retries: AtomicU64,
+}
+
+impl Pacer {
+    /// Returns the pacer of COPY FROM, whose window counts requests.
+    pub(super) fn for_writes(options: &CopyOptions, request_timeout: Duration) -> Self {
+        let limits = Limits {
+            min: 1,
+            initial: FIRST_WRITES,
+            max: options.requests_max() as u64,
+            target: WRITE_LATENCY.min(request_timeout / 4),
+            // By default, this is 1.5 s. A user whose nodes have a longer write timeout raises the shell's too.
+            target_max: request_timeout / 20 * 3,
+            growth_interval: WRITE_LATENCY,
+        };
+        Self::new(limits, options)
+    }
+
+    /// Returns the pacer of COPY TO, whose window counts rows.
+    pub(super) fn for_pages(options: &CopyOptions, request_timeout: Duration) -> Self {
+        let rows = u64::from(options.processes) * u64::from(options.page_rows);
+        let limits = Limits {
+            min: PAGE_ROWS_MIN,
+            initial: rows,
+            max: rows,
+            target: PAGE_LATENCY.min(request_timeout / 4),
+            target_max: request_timeout / 2,
+            growth_interval: PAGE_LATENCY,
+        };
+        Self::new(limits, options)
+    }
+
+    fn new(limits: Limits, options: &CopyOptions) -> Self {
+        let stall_timeout = STALL_TIMEOUT_MIN.max(BACKOFF_MAX * options.attempts_max);
+        Self {
+            limiter: Limiter::new(limits, stall_timeout),
+            attempts_max: options.attempts_max,
+            retries: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the number of retried requests.
+    pub(super) fn retries(&self) -> u64 {
+        self.retries.load(Ordering::Relaxed)
+    }
+
+    /// Sends a request, and repeats it after the errors that `can_retry` accepts. `request` is given its share of the
+    /// window, which is at most `amount_max`. `seed` spreads the retries of different requests.
+    pub(super) async fn send<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        amount_max: u32,
+        seed: u64,
+        can_retry: fn(&ClientError) -> bool,
+        request: impl Fn(u32) -> F,
+    ) -> Result<T, Failure> {
+        let started_at = Instant::now();
+        let mut last_error = None;
+        let mut attempts = 0;
+        loop {
+            let amount = self.limiter.size().min(amount_max.into());
+            let permit = match self.limiter.acquire(amount, started_at).await {
+                Ok(permit) => permit,
+                // An earlier attempt may have been applied, and only its error says so.
+                Err(stalled) => {
+                    return Err(last_error.map_or(Failure::Stalled(stalled), Failure::Request));
+                }
+            };
+            let result = request(amount as u32).await;
+            permit.finish(outcome_of(result.as_ref().err()));
+            let error = match result {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            attempts += 1;
+            if !can_retry(&error) || attempts >= self.attempts_max {
+                return Err(Failure::Request(error));
+            }
+            last_error = Some(error);
+            self.retries.fetch_add(1, Ordering::Relaxed);
+            let delay = quorate_pace::backoff(attempts, seed + u64::from(attempts), BACKOFF_MAX);
+            tokio::time::sleep(delay).await;
+        }
+    }
+}
