@@ -5,6 +5,7 @@ use crate::progress::Progress;
 use crate::rejects::Rejects;
 use crate::retry::{Backoff, Retryable};
 use crate::throttle::Throttle;
+use crate::windows::Windows;
 use anyhow::Context as _;
 use quorate_cassandra::Session;
 use quorate_import_rules::Rules;
@@ -20,6 +21,7 @@ pub(crate) struct Context {
     pub(crate) progress: Rc<Progress>,
     pub(crate) rejects: Rejects,
     pub(crate) throttle: Throttle,
+    pub(crate) windows: Windows,
     pub(crate) concurrency: usize,
     pub(crate) page_size: u32,
     pub(crate) row_markers: bool,
@@ -37,6 +39,7 @@ impl Context {
             rejects: Rejects::new(&copy.checkpoint, copy.max_rejected, progress.clone()),
             progress,
             throttle: Throttle::new(copy.rate),
+            windows: Windows::new(copy.concurrency, copy.retry_for()),
             concurrency: copy.concurrency.into(),
             page_size: copy.page_size,
             row_markers: !copy.no_row_markers,

@@ -28,6 +28,7 @@ mod throttle;
 mod to_backup;
 mod to_cluster;
 mod verify;
+mod windows;
 
 pub use args::ImportArgs;
 use futures_util::future::LocalBoxFuture;

@@ -1,13 +1,13 @@
 //! Sends rows to Quorate with the `Load` call, in requests of bounded size.
 
+use crate::context::Context;
+use crate::retry::outcome_of;
+use crate::windows::REQUEST_ROWS;
+use anyhow::Context as _;
 use proto::load_cell::{Element, ExpectedCounter};
-use quorate_client::{
-    Client, ClientError, ConsistencyLevel, REQUEST_BYTES_MAX, RequestError, proto,
-};
+use quorate_client::{Client, ConsistencyLevel, REQUEST_BYTES_MAX, proto};
 use quorate_query::{LoadCell, LoadElement, LoadRow, RejectedRow};
 
-/// The number of rows in a full request. A node compiles a request without a pause, so larger ones delay its clients.
-const REQUEST_ROWS: usize = 512;
 /// The size of a full request, by [`LoadRow::bytes`]. A larger row is divided between its cells.
 const REQUEST_BYTES: usize = 2 << 20;
 /// The size of the largest cell that is sent. The rest of a request is for the key and the column names.
@@ -31,17 +31,18 @@ struct Piece<'a> {
 }
 
 impl LoadTarget {
-    /// Writes the rows, and returns those that were rejected, in order. After an error, the call can be repeated.
+    /// Writes the rows with retries, and returns those that were rejected, in order.
     pub(crate) async fn load(
         &self,
+        cx: &Context,
         client: &Client,
         rows: &[LoadRow],
-    ) -> Result<Vec<RejectedRow>, ClientError> {
+    ) -> anyhow::Result<Vec<RejectedRow>> {
         let (mut pieces, mut rejected) = pieces(rows);
         // The target judges each piece separately, so it could store one part of a row and reject another.
         for of_row in pieces.chunk_by(|piece, next| piece.index == next.index) {
             if of_row.len() > 1 {
-                rejected.extend(self.send(client, of_row, true).await?);
+                rejected.extend(self.send(cx, client, of_row, true).await?);
             }
         }
         pieces.retain(|piece| {
@@ -49,20 +50,31 @@ impl LoadTarget {
                 .iter()
                 .all(|rejection| rejection.row != piece.index)
         });
-        rejected.extend(self.send(client, &pieces, false).await?);
+        rejected.extend(self.send(cx, client, &pieces, false).await?);
         rejected.sort_by_key(|rejection| rejection.row);
         rejected.dedup_by_key(|rejection| rejection.row);
         Ok(rejected)
     }
 
+    /// Sends the pieces in requests that fit the window. A failed request is divided again before it is repeated.
     async fn send(
         &self,
+        cx: &Context,
         client: &Client,
-        pieces: &[Piece<'_>],
+        mut unsent: &[Piece<'_>],
         dry_run: bool,
-    ) -> Result<Vec<RejectedRow>, ClientError> {
+    ) -> anyhow::Result<Vec<RejectedRow>> {
+        let action = format!("writing {}.{} to Quorate", self.keyspace, self.table);
+        let window = &cx.windows.target_writes;
+        let mut backoff = cx.backoff();
         let mut rejected = Vec::new();
-        for pieces in chunks(pieces, REQUEST_ROWS, |piece| piece.bytes) {
+        while !unsent.is_empty() {
+            let rows_max = REQUEST_ROWS.min(window.size() as usize);
+            let (pieces, rest) = split_chunk(unsent, rows_max, |piece| piece.bytes);
+            // Large rows count as several, so that every full request has the same weight.
+            let bytes: usize = pieces.iter().map(|piece| piece.bytes).sum();
+            let weight = (bytes / (REQUEST_BYTES / REQUEST_ROWS)).clamp(pieces.len(), REQUEST_ROWS);
+            let permit = backoff.admit(&action, window, weight).await?;
             let request = proto::LoadRequest {
                 keyspace: self.keyspace.clone(),
                 table: self.table.clone(),
@@ -72,16 +84,27 @@ impl LoadTarget {
                 timeout_micros: 0,
                 dry_run,
             };
-            for rejection in client.load(request).await?.rejected {
-                let piece = pieces.get(rejection.row as usize).ok_or_else(|| {
-                    RequestError::Protocol("the node rejected a row that was not sent".to_owned())
-                })?;
+            let result = Box::pin(client.load(request)).await;
+            permit.finish(outcome_of(&result));
+            let response = match result {
+                Ok(response) => response,
+                Err(error) => {
+                    backoff.wait(&action, error).await?;
+                    continue;
+                }
+            };
+            for rejection in response.rejected {
+                let piece = pieces
+                    .get(rejection.row as usize)
+                    .context("the target rejected a row that was not sent")?;
                 rejected.push(RejectedRow {
                     row: piece.index,
                     reason: rejection.reason,
                     counter_changed: rejection.counter_changed,
                 });
             }
+            unsent = rest;
+            backoff = cx.backoff();
         }
         Ok(rejected)
     }
@@ -130,16 +153,21 @@ fn pieces(rows: &[LoadRow]) -> (Vec<Piece<'_>>, Vec<RejectedRow>) {
 fn chunks<T>(mut items: &[T], count_max: usize, bytes_of: impl Fn(&T) -> usize) -> Vec<&[T]> {
     let mut chunks = Vec::new();
     while !items.is_empty() {
-        let mut bytes = 0;
-        let fitting = items.iter().take(count_max).take_while(|item| {
-            bytes += bytes_of(item);
-            bytes <= REQUEST_BYTES
-        });
-        let (chunk, rest) = items.split_at(fitting.count().max(1));
+        let (chunk, rest) = split_chunk(items, count_max, &bytes_of);
         chunks.push(chunk);
         items = rest;
     }
     chunks
+}
+
+/// Returns the first of the [`chunks`] of some items, and the other items.
+fn split_chunk<T>(items: &[T], count_max: usize, bytes_of: impl Fn(&T) -> usize) -> (&[T], &[T]) {
+    let mut bytes = 0;
+    let fitting = items.iter().take(count_max).take_while(|item| {
+        bytes += bytes_of(item);
+        bytes <= REQUEST_BYTES
+    });
+    items.split_at(fitting.count().max(1))
 }
 
 fn row_message(piece: &Piece<'_>) -> proto::LoadRow {

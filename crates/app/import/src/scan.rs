@@ -1,6 +1,7 @@
 //! Reads the token ranges of a source table in parallel, with retries, a rate limit and bounded memory.
 
 use crate::context::Context;
+use crate::retry::outcome_of;
 use crate::schema::ensure_unchanged;
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use quorate_cassandra::{Error, ErrorKind, Page, PageRequest, Statement};
 use quorate_import_rules::Layout;
 use quorate_import_rules::scan::{RangeCursor, ScanLimits, split_ring};
 use quorate_import_rules::schema::SourceTable;
+use quorate_limiter::Outcome;
 use quorate_types::TokenRange;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -39,8 +41,6 @@ pub(crate) struct Scanner<'a> {
     /// The statements that read slices of a partition, by their text.
     slice_statements: RefCell<BTreeMap<String, Rc<Statement>>>,
     limits: Cell<ScanLimits>,
-    /// One permit per concurrent reader. After timeouts, each request takes several.
-    requests: Semaphore,
     /// The single permit to hold a row larger than [`RESPONSE_BYTES_MAX`]. A range keeps it until it requests its next
     /// page or ends.
     large_row: Arc<Semaphore>,
@@ -76,7 +76,6 @@ impl<'a> Scanner<'a> {
             statement: Rc::new(explain_schema_change(cx, table, statement).await?),
             slice_statements: RefCell::default(),
             limits: Cell::new(ScanLimits::new(cx.page_size, page_bytes as usize)),
-            requests: Semaphore::new(cx.concurrency),
             large_row: Arc::new(Semaphore::new(1)),
             large_row_holder: RefCell::new(None),
             expects_large_row: Cell::new(false),
@@ -193,22 +192,27 @@ impl<'a> Scanner<'a> {
             request.page_size = 1;
             self.fit_response(range, &mut request).await?;
         }
+        let action = format!(
+            "reading token range {range} of {} from the source",
+            self.table.schema.full_name()
+        );
         let mut backoff = self.cx.backoff();
         loop {
             let next = cursor.request(&self.layout);
             let statement = self.statement_for(next.query).await?;
             request.values = next.values;
             request.paging_state = next.paging_state;
-            let permits = self
-                .limits
-                .get()
-                .slowdown_factor()
-                .min(self.cx.concurrency as u32);
-            let permits = self.requests.acquire_many(permits).await?;
+            let permit = backoff
+                .admit(&action, &self.cx.windows.source_reads, 1)
+                .await?;
             let (used, started) = (self.limits.get(), Instant::now());
             request.page_size = request.page_size.clamp(1, used.page_rows());
             let result = self.cx.source.page(&statement, &request).await;
-            drop(permits);
+            permit.finish(match &result {
+                // The source has answered, and the failure says nothing about its load.
+                Err(error) if error.kind == ErrorKind::ReadFailure => Outcome::Replied,
+                result => outcome_of(result),
+            });
             match result {
                 Ok(page) => {
                     let bytes = page.bytes + page.rows.len() * page.columns.len() * VALUE_OVERHEAD;
@@ -247,10 +251,6 @@ impl<'a> Scanner<'a> {
                         // Tombstones can also make the search for a single row too slow.
                         cursor.narrow();
                     }
-                    let action = format!(
-                        "reading token range {range} of {} from the source",
-                        self.table.schema.full_name()
-                    );
                     match backoff.wait(&action, error).await {
                         Err(error) if is_aborted => {
                             return Err(error.context(self.describe_unreadable(cursor).await));

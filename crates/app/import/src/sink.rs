@@ -3,6 +3,7 @@
 use crate::context::Context;
 use crate::load::LoadTarget;
 use crate::target::TargetRows;
+use crate::windows::READS_PER_PAGE;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, ClientError, RequestError};
 use quorate_import_rules::schema::SourceTable;
@@ -10,9 +11,6 @@ use quorate_import_rules::{Layout, Rules, recopy};
 use quorate_query::{LoadRow, RejectedRow};
 use quorate_types::TokenRange;
 use std::cell::Cell;
-
-/// The number of rows of one page that are read from the target at once.
-const READS_PER_PAGE: usize = 16;
 
 /// A destination for the rows of one table. Ranges arrive concurrently, and the pages of each range in order.
 pub(crate) trait Sink {
@@ -55,13 +53,7 @@ impl<'a> ClusterSink<'a> {
 
     /// Loads rows with retries, and returns those that the cluster rejected.
     pub(crate) async fn load(&self, rows: &[LoadRow]) -> anyhow::Result<Vec<RejectedRow>> {
-        let action = format!(
-            "writing {}.{} to Quorate",
-            self.target.keyspace, self.target.table
-        );
-        self.cx
-            .retry(&action, || self.target.load(self.client, rows))
-            .await
+        Box::pin(self.target.load(self.cx, self.client, rows)).await
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reads rows from the target, in the form in which the source returns them.
 
 use crate::context::Context;
+use crate::retry::outcome_of;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use quorate_client::{Client, PreparedStatement, RequestOptions, Row, Value};
@@ -45,20 +46,31 @@ impl<'a> TargetQuery<'a> {
     pub(crate) async fn page(
         &self,
         values: Vec<Value>,
-        rows: u32,
+        mut rows: u32,
         paging_state: Option<Bytes>,
     ) -> Result<RawPage> {
-        let rows = std::cell::Cell::new(rows);
-        let read = || {
+        let action = "reading from the target";
+        let mut backoff = self.cx.backoff();
+        let page = loop {
             let options = RequestOptions {
-                page_size: Some(rows.replace(rows.get().div_ceil(2))),
+                page_size: Some(rows),
                 paging_state: paging_state.clone(),
                 ..RequestOptions::default()
             };
-            self.client
-                .execute_prepared(&self.statement, values.clone(), options)
+            let permit = backoff
+                .admit(action, &self.cx.windows.target_reads, 1)
+                .await?;
+            let read = self
+                .client
+                .execute_prepared(&self.statement, values.clone(), options);
+            let result = Box::pin(read).await;
+            permit.finish(outcome_of(&result));
+            match result {
+                Ok(page) => break page,
+                Err(error) => backoff.wait(action, error).await?,
+            }
+            rows = rows.div_ceil(2);
         };
-        let page = self.cx.retry("reading from the target", read).await?;
         Ok((
             page.rows.iter().map(encode_row).collect::<Result<_>>()?,
             page.paging_state,

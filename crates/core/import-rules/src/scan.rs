@@ -276,7 +276,7 @@ pub struct ScanLimits {
     page_bytes: usize,
     /// The number of rows that is expected to fit in `page_bytes`.
     rows: u32,
-    /// The number of times that the page size and the concurrency are halved because of timeouts.
+    /// The number of times that the page size is halved because of timeouts.
     slowdown: u32,
     successes: u32,
 }
@@ -298,11 +298,6 @@ impl ScanLimits {
         (self.rows >> self.slowdown).max(1)
     }
 
-    /// Returns the factor by which the concurrency is reduced.
-    pub const fn slowdown_factor(self) -> u32 {
-        1 << self.slowdown
-    }
-
     /// Adapts to a page that was read.
     #[must_use]
     pub fn after_page(mut self, rows: usize, bytes: usize) -> Self {
@@ -320,10 +315,10 @@ impl ScanLimits {
         self
     }
 
-    /// Halves the page size and the concurrency after a timeout.
+    /// Halves the page size after a timeout.
     #[must_use]
     pub fn after_timeout(mut self, used: Self) -> Self {
-        // Beyond this, both are already one.
+        // Beyond this, a page already has one row.
         let most = used.rows.max(256).ilog2();
         self.slowdown = self.slowdown.max((used.slowdown + 1).min(most));
         self.rows = self.rows.min(used.rows);
@@ -402,7 +397,7 @@ mod tests {
 
     #[test]
     fn concurrent_timeouts_halve_the_limits_once_and_successes_restore_them() {
-        let sizes = |limits: ScanLimits| (limits.page_rows(), limits.slowdown_factor());
+        let sizes = |limits: ScanLimits| (limits.page_rows(), 1_u32 << limits.slowdown);
         let first = ScanLimits::new(100, 1_000_000);
         assert_eq!(
             sizes(first.after_timeout(first).after_timeout(first)),

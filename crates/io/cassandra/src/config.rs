@@ -19,7 +19,7 @@ pub struct Config {
     pub tls: Option<Tls>,
     /// The consistency level of prepared statements.
     pub consistency: ConsistencyLevel,
-    /// The time limit of each request.
+    /// The time for which a request may receive nothing.
     pub timeout: Duration,
     /// The time for which a request is retried after a transient error.
     pub retry_for: Duration,

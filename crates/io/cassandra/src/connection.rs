@@ -142,20 +142,24 @@ impl Connection {
         encode_request(Version::V4, 0, &frame, None, &mut encoded)
             .map_err(|error| Error::new(ErrorKind::Invalid, error.to_string()))?;
         self.is_reusable = false;
-        let response = within(self.timeout, async {
+        let mut header = [0; HEADER_BYTES];
+        within(self.timeout, async {
             self.stream.write_all(&encoded).await?;
             self.stream.flush().await?;
-            self.read_response(bytes_max).await
+            Ok(self.stream.read_exact(&mut header).await?)
         })
         .await?;
+        let response = self.read_body(Header::decode(&header), bytes_max).await?;
         self.is_reusable = true;
         Ok(response)
     }
 
-    async fn read_response(&mut self, bytes_max: u32) -> Result<(Response, usize), Error> {
-        let mut header = [0; HEADER_BYTES];
-        self.stream.read_exact(&mut header).await?;
-        let header = Header::decode(&header);
+    /// The timeout applies to each read, so a large response can take as long as a slow link needs.
+    async fn read_body(
+        &mut self,
+        header: Header,
+        bytes_max: u32,
+    ) -> Result<(Response, usize), Error> {
         // A node that lacks version 4 reports this in a version of its own.
         let version =
             Version::from_byte(header.version).filter(|_| header.is_response && header.stream == 0);
@@ -172,7 +176,10 @@ impl Connection {
         }
         let mut body = BytesMut::with_capacity(bytes).limit(bytes);
         while body.has_remaining_mut() {
-            if self.stream.read_buf(&mut body).await? == 0 {
+            let read = within(self.timeout, async {
+                Ok(self.stream.read_buf(&mut body).await?)
+            });
+            if read.await? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }
         }

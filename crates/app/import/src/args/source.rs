@@ -67,7 +67,7 @@ pub(crate) struct SourceArgs {
     #[arg(long, default_value = "LOCAL_QUORUM", value_parser = scan_level, value_name = "LEVEL")]
     from_consistency: ConsistencyLevel,
 
-    /// The time limit of each request to the source
+    /// How long a request to the source may receive nothing
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..), value_name = "SECONDS")]
     from_timeout: u32,
 
