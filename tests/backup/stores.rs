@@ -5,6 +5,7 @@ use crate::shop::{self, admin, cql, number};
 use anyhow::ensure;
 use quorate_harness::bucket::{Bucket, write_credentials};
 use quorate_tests::{Cluster, Setup, paths_below, until, with_cluster};
+use std::fmt::Write as _;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
@@ -113,6 +114,48 @@ fn back_up_and_verify(bucket: &Bucket) -> anyhow::Result<()> {
         admin(cluster, "backup init main --no-encryption").await?;
         admin(cluster, "backup run main").await?;
         admin(cluster, "backup verify main").await.map(drop)
+    })
+}
+
+/// Returns 24 KiB of random bytes in hexadecimal, which no compression shortens.
+fn noise(rng: &mut u64) -> anyhow::Result<String> {
+    let mut text = String::new();
+    for _ in 0..3 << 10 {
+        *rng ^= *rng << 13;
+        *rng ^= *rng >> 7;
+        *rng ^= *rng << 17;
+        write!(text, "{rng:016x}")?;
+    }
+    Ok(text)
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_backup_and_a_restore_over_a_slow_link_repeat_no_transfer() -> anyhow::Result<()> {
+    const ROWS: i64 = 300;
+    let bucket = Bucket::start()?;
+    with_cluster(setup(1, &bucket), async |cluster| {
+        create(cluster, 0, 0).await?;
+        cql(cluster, "CREATE TABLE k.t (k int PRIMARY KEY, v blob)").await?;
+        let mut rng = 1;
+        for key in 0..ROWS {
+            let value = noise(&mut rng)?;
+            cql(
+                cluster,
+                &format!("INSERT INTO k.t (k, v) VALUES ({key}, 0x{value})"),
+            )
+            .await?;
+        }
+        admin(cluster, "backup init main --no-encryption").await?;
+        // A chunk that shares this link with the others takes over a minute.
+        bucket.state().bytes_per_second = Some(80 << 10);
+        for command in ["backup run main", "restore main k --as copy"] {
+            admin(cluster, command).await?;
+            let log = cluster.log(1)?;
+            ensure!(!log.contains("the request timed out"), "{command}: {log}");
+        }
+        assert_eq!(number(cluster, "SELECT count(*) FROM copy.t").await?, ROWS);
+        Ok(())
     })
 }
 

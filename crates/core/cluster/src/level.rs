@@ -56,6 +56,8 @@ impl Level {
     pub(crate) const BACKUP_RETRIES: Self = Self(6);
     /// The first level at which the commit log archive shows exactly which writes precede a backup.
     pub const BACKUP_STARTS: Self = Self(6);
+    /// The first level at which a node reports that it is uploading a part of its commit log.
+    pub const ARCHIVE_UPLOADS: Self = Self(6);
     /// The first level at which a part of a backup records that it has even the purgeable tombstones.
     pub const PART_TOMBSTONES: Self = Self(6);
     /// The first level at which a node stores the device-mapper UUID of its volume.

@@ -1,5 +1,5 @@
 //! An S3 bucket in memory, on the loopback interface. It counts requests, and can delay or refuse them. It checks no
-//! signatures.
+//! signatures, and can have a slow link.
 
 use anyhow::Context;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tempfile::NamedTempFile;
 
 /// Returns the error code with which a request is refused. The status is 400.
@@ -39,7 +39,14 @@ pub struct State {
     pub round_trips: usize,
     /// The number of requests that are waiting.
     pub in_flight: usize,
+    /// The rate of the link that the bodies of all requests and responses share, if it is limited.
+    pub bytes_per_second: Option<u32>,
+    /// The time at which the link has carried all the bytes that are waiting for it.
+    link_free_at: Option<Instant>,
 }
+
+/// The bytes that a connection sends before the next one has its turn on the link.
+const PIECE_BYTES: usize = 16 << 10;
 
 /// An HTTP request.
 pub struct Request {
@@ -118,11 +125,25 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Waits until the link has carried a piece of a body.
+fn cross_link(state: &Mutex<State>, bytes: usize) {
+    let mut state = lock(state);
+    let Some(rate) = state.bytes_per_second else {
+        return;
+    };
+    let now = Instant::now();
+    let start = state.link_free_at.map_or(now, |free_at| free_at.max(now));
+    let end = start + Duration::from_secs(bytes as u64) / rate;
+    state.link_free_at = Some(end);
+    drop(state);
+    thread::sleep(end - now);
+}
+
 fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> anyhow::Result<()> {
     stream.set_nodelay(true)?;
     let mut input = BufReader::new(stream);
     loop {
-        let request = read_request(&mut input)?;
+        let request = read_request(&mut input, state)?;
         let (delay, round_trip) = lock(state).admit(&request);
         thread::sleep(delay);
         let (mut status, body) = lock(state).answer(&request, round_trip)?;
@@ -140,12 +161,18 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> anyhow::Result<()> {
         );
         stream.write_all(head.as_bytes())?;
         if request.method != "HEAD" {
-            stream.write_all(body)?;
+            for piece in body.chunks(PIECE_BYTES) {
+                cross_link(state, piece.len());
+                stream.write_all(piece)?;
+            }
         }
     }
 }
 
-fn read_request(input: &mut BufReader<&TcpStream>) -> anyhow::Result<Request> {
+fn read_request(
+    input: &mut BufReader<&TcpStream>,
+    state: &Mutex<State>,
+) -> anyhow::Result<Request> {
     let mut lines = input.by_ref().lines();
     let first = lines.next().context("the connection is closed")??;
     let (method, target) = first.split_once(" /b").context("unknown bucket")?;
@@ -162,7 +189,10 @@ fn read_request(input: &mut BufReader<&TcpStream>) -> anyhow::Result<Request> {
             .get("content-length")
             .map_or(Ok(0), |length| length.parse())?
     ];
-    input.read_exact(&mut body)?;
+    for piece in body.chunks_mut(PIECE_BYTES) {
+        input.read_exact(piece)?;
+        cross_link(state, piece.len());
+    }
     Ok(Request {
         method: method.to_owned(),
         key: target

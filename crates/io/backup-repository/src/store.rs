@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Mutex;
 
-/// The result of a request to a store. The stores of a real node send the request before this is polled.
+/// The result of a request to a store. The stores of a real node queue the request before this is polled, and may
+/// withdraw it if this is dropped.
 pub type StoreResult<T> = BoxFuture<'static, Result<T, StoreError>>;
 
 /// A set of named objects. Writes are atomic and durable.

@@ -1,22 +1,21 @@
-//! Implements [`Store`] with an `ObjectStore`: adds timeouts and classifies errors.
+//! Implements [`Store`] with an `ObjectStore`: paces requests and classifies errors.
 
 use crate::directory::Root;
 use crate::error::{SettingsError, describe, invalid};
+use crate::link::{Link, Progress};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode};
+use quorate_limiter::{Outcome, Stalled};
 use quorate_repository::{Runtime, Store, StoreError, StoreResult};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::Instant;
 
-/// The timeout of a request, to which the time for its bytes at the slowest accepted rate is added.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 /// The maximum number of threads for files, compression and encryption.
 const BLOCKING_THREADS_MAX: usize = 16;
 /// The nice value of those threads, relative to the node's. It equals that of compactions.
@@ -82,10 +81,18 @@ pub(crate) struct Adapter {
     open: Opener,
     /// The directory, unless the store is remote.
     root: Option<Arc<Root>>,
+    link: Arc<Link>,
 }
 
-/// The failure of a request: the store's error, or `None` for a timeout.
-type Failure = Option<Error>;
+/// The window for which a request waits.
+#[derive(Clone, Copy)]
+enum Traffic {
+    /// An upload of this many bytes.
+    Upload(usize),
+    Download,
+    /// A request that transfers no object, and does not wait.
+    Control,
+}
 
 impl Adapter {
     pub(crate) fn local(threads: Threads, root: PathBuf, open: Opener) -> Self {
@@ -93,6 +100,7 @@ impl Adapter {
             threads,
             open,
             root: Some(Arc::new(Root::new(root))),
+            link: Arc::new(Link::new()),
         }
     }
 
@@ -102,36 +110,76 @@ impl Adapter {
             threads,
             open: Arc::new(move || Ok(store.clone())),
             root: None,
+            link: Arc::new(Link::new()),
         }
     }
 
     fn request<T, F>(
         &self,
         name: &str,
+        traffic: Traffic,
         send: impl FnOnce(Arc<dyn ObjectStore>, Path) -> F + Send + 'static,
     ) -> StoreResult<T>
     where
         T: Send + 'static,
-        F: Future<Output = Result<T, Failure>> + Send,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        let (adapter, open, path) = (self.clone(), self.open.clone(), Path::from(name));
-        let task = self.threads.0.spawn(async move {
-            let store = within(0, tokio::task::spawn_blocking(move || open()))
-                .await?
-                .map_err(Error::from)??;
+        let adapter = self.clone();
+        let open = self.open.clone();
+        let path = Path::from(name);
+        let request = async move {
+            let store = tokio::task::spawn_blocking(move || open()).await??;
             send(store, path).await
-        });
+        };
+        let (caller, abandoned) = oneshot::channel();
+        let task = self
+            .threads
+            .0
+            .spawn(adapter.run(traffic, abandoned, request.boxed()));
         Box::pin(async move {
-            let result = task.await.unwrap_or_else(|panic| Err(Some(panic.into())));
-            result.map_err(|failure| adapter.classify(failure))
+            let result = task.await;
+            drop(caller);
+            result.map_err(|panic| StoreError::Refused(panic.to_string()))?
         })
     }
 
-    fn classify(&self, failure: Failure) -> StoreError {
-        let Some(error) = failure else {
-            return StoreError::Unavailable("the request timed out".to_owned());
+    /// Runs a request when its window has room. `abandoned` closes when nothing waits for the result.
+    async fn run<T>(
+        self,
+        traffic: Traffic,
+        abandoned: oneshot::Receiver<()>,
+        request: BoxFuture<'static, Result<T, Error>>,
+    ) -> Result<T, StoreError> {
+        let window = match traffic {
+            Traffic::Upload(bytes) => Some((&self.link.uploads, bytes as u64)),
+            Traffic::Download => Some((&self.link.downloads, 1)),
+            Traffic::Control => None,
         };
-        let text = describe(&error);
+        let permit = match window {
+            None => None,
+            Some((limiter, amount)) => tokio::select! {
+                // The queue of a cancelled job would otherwise occupy a slow link for minutes.
+                _ = abandoned => return Err(StoreError::Unavailable("the request was cancelled".to_owned())),
+                permit = limiter.acquire(amount, Instant::now()) => Some(permit.map_err(unavailable)?),
+            },
+        };
+        let result = match self.link.watch(request).await {
+            Some(result) => result.map_err(|error| self.classify(&error)),
+            None => Err(StoreError::Unavailable(
+                "the request timed out without progress".to_owned(),
+            )),
+        };
+        if let Some(permit) = permit {
+            permit.finish(match &result {
+                Err(StoreError::Unavailable(_)) => Outcome::Overloaded,
+                Ok(_) | Err(_) => Outcome::Replied,
+            });
+        }
+        result
+    }
+
+    fn classify(&self, error: &Error) -> StoreError {
+        let text = describe(error);
         // The crate exposes the status of a response only as text.
         let status = text
             .split_once("status code: ")
@@ -192,97 +240,84 @@ fn rejects_range(error: &Error) -> bool {
     .any(|sign| text.contains(sign))
 }
 
-async fn within<T>(bytes: u64, request: impl Future<Output = T>) -> Result<T, Failure> {
-    let timeout = REQUEST_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
-    tokio::time::timeout(timeout, request)
-        .await
-        .map_err(|_| None)
+fn unavailable(stalled: Stalled) -> StoreError {
+    StoreError::Unavailable(stalled.to_string())
 }
 
-async fn put_file(
-    root: Arc<Root>,
-    path: &Path,
-    bytes: Bytes,
-    replaces: bool,
-) -> Result<(), Failure> {
+async fn put_file(root: Arc<Root>, path: &Path, bytes: Bytes, replaces: bool) -> Result<(), Error> {
     let name = path.to_string();
-    let size = bytes.len() as u64;
     let write = tokio::task::spawn_blocking(move || {
         root.write(&name, &bytes, replaces)
             .map_err(|error| format!("cannot write in {}: {error}", root.path.display()))
     });
-    let result = within(size, write).await?.map_err(Error::from)?;
-    result.map_err(|error| {
-        Some(Error::Generic {
-            store: "directory",
-            source: error.into(),
-        })
+    write.await?.map_err(|error| Error::Generic {
+        store: "directory",
+        source: error.into(),
     })
 }
 
 impl Store for Adapter {
     fn put(&self, name: &str, bytes: Bytes) -> StoreResult<()> {
         let root = self.root.clone();
-        self.request(name, |store, path| async move {
+        let traffic = Traffic::Upload(bytes.len());
+        self.request(name, traffic, |store, path| async move {
             if let Some(root) = root {
                 return put_file(root, &path, bytes, true).await;
             }
-            within(bytes.len() as u64, store.put(&path, bytes.into())).await??;
-            Ok(())
+            store.put(&path, bytes.into()).await.map(drop)
         })
     }
 
     fn put_if_absent(&self, name: &str, bytes: Bytes) -> StoreResult<()> {
         let root = self.root.clone();
-        self.request(name, |store, path| async move {
+        let traffic = Traffic::Upload(bytes.len());
+        self.request(name, traffic, |store, path| async move {
             if let Some(root) = root {
                 return put_file(root, &path, bytes, false).await;
             }
-            match within(
-                bytes.len() as u64,
-                store.put_opts(&path, bytes.into(), PutMode::Create.into()),
-            )
-            .await?
+            match store
+                .put_opts(&path, bytes.into(), PutMode::Create.into())
+                .await
             {
                 // S3 also reports a conflict with a concurrent write, which may yet fail.
-                Err(Error::AlreadyExists { .. }) => match within(0, store.head(&path)).await? {
-                    Err(Error::NotFound { .. }) => Err(Some(Error::Generic {
+                Err(Error::AlreadyExists { .. }) => match store.head(&path).await {
+                    Err(Error::NotFound { .. }) => Err(Error::Generic {
                         store: "store",
                         source: format!("a concurrent write of {path} has not finished").into(),
-                    })),
-                    found => Ok(found.map(drop)?),
+                    }),
+                    found => found.map(drop),
                 },
-                created => Ok(created.map(drop)?),
+                created => created.map(drop),
             }
         })
     }
 
     fn get(&self, name: &str) -> StoreResult<Bytes> {
         let root = self.root.clone();
-        self.request(name, |store, path| async move {
-            let response = within(0, store.get(&path)).await??;
+        self.request(name, Traffic::Download, |store, path| async move {
+            let response = store.get(&path).await?;
             if let Some(root) = root {
                 root.found(path.as_ref());
+                // A file is read with one call, which shows no progress.
+                Progress::current().on_backlog(response.meta.size);
             }
-            Ok(within(response.meta.size, response.bytes()).await??)
+            response.bytes().await
         })
     }
 
     fn size(&self, name: &str) -> StoreResult<u64> {
-        self.request(name, |store, path| async move {
+        self.request(name, Traffic::Control, |store, path| async move {
             // HEAD also succeeds for an archived object.
             let first_byte = GetOptions {
                 range: Some((0..1).into()),
                 ..GetOptions::default()
             };
-            match within(0, store.get_opts(&path, first_byte)).await? {
-                Err(error) if rejects_range(&error) => {
-                    Ok(within(0, store.head(&path)).await??.size)
-                }
+            match store.get_opts(&path, first_byte).await {
+                Err(error) if rejects_range(&error) => Ok(store.head(&path).await?.size),
                 response => {
                     let response = response?;
                     let size = response.meta.size;
-                    within(0, response.bytes()).await??;
+                    response.bytes().await?;
                     Ok(size)
                 }
             }
@@ -290,20 +325,22 @@ impl Store for Adapter {
     }
 
     fn list(&self, directory: &str) -> StoreResult<Vec<String>> {
-        self.request(directory, |store, path| async move {
+        self.request(directory, Traffic::Control, |store, path| async move {
+            let progress = Progress::current();
             let (mut objects, mut names) = (store.list(Some(&path)), Vec::new());
-            while let Some(object) = within(0, objects.next()).await? {
+            while let Some(object) = objects.next().await {
                 names.push(object?.location.into());
+                progress.advance();
             }
             Ok(names)
         })
     }
 
     fn delete(&self, name: &str) -> StoreResult<()> {
-        self.request(name, |store, path| async move {
-            match within(0, store.delete(&path)).await? {
+        self.request(name, Traffic::Control, |store, path| async move {
+            match store.delete(&path).await {
                 Err(Error::NotFound { .. }) => Ok(()),
-                deleted => Ok(deleted?),
+                deleted => deleted,
             }
         })
     }

@@ -4,6 +4,7 @@
 //! responses to their error code, because servers repeat key IDs, signatures and session tokens in them.
 
 use crate::error::{SettingsError, invalid, read};
+use crate::transport::Transport;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
@@ -154,6 +155,6 @@ pub(crate) fn transport(authority: Option<&Path>) -> Result<HttpClient, Settings
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
         .build()
-        .map(HttpClient::new)
+        .map(|client| HttpClient::new(Transport(client)))
         .map_err(invalid)
 }

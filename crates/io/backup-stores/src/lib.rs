@@ -8,11 +8,13 @@ mod credentials;
 mod directory;
 mod error;
 mod http;
+mod link;
 mod renewal;
 mod s3;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod transport;
 
 pub use error::SettingsError;
 pub use settings::RepositorySettings;

@@ -10,6 +10,7 @@ use quorate_repository::{Store, StoreError, StoreResult};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 
 type Connect = Box<dyn Fn() -> Result<Arc<dyn Store>, SettingsError> + Send + Sync>;
 
@@ -72,7 +73,7 @@ impl RenewingStore {
     ) -> StoreResult<T> {
         let source = self.source.clone();
         let name = name.to_owned();
-        let task = self.threads.0.spawn(async move {
+        let request = async move {
             let store = source.client.lock().await.store.clone();
             let result = send(&*store, &name).await;
             if matches!(result, Ok(_) | Err(StoreError::NotFound)) {
@@ -82,10 +83,16 @@ impl RenewingStore {
                 Ok(renewed) if !Arc::ptr_eq(&renewed, &store) => send(&*renewed, &name).await,
                 _ => result,
             }
-        });
-        Box::pin(async {
-            task.await
-                .map_err(|panic| StoreError::Refused(panic.to_string()))?
+        };
+        // Dropping the set aborts its task, so that a request that is still queued is not sent.
+        let mut task = JoinSet::new();
+        task.spawn_on(request, self.threads.0.handle());
+        Box::pin(async move {
+            match task.join_next().await {
+                Some(Ok(result)) => result,
+                Some(Err(panic)) => Err(StoreError::Refused(panic.to_string())),
+                None => unreachable!("the set has one task"),
+            }
         })
     }
 }

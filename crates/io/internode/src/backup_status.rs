@@ -15,6 +15,8 @@ pub struct BackupStatus {
     pub archived_secs: Option<u32>,
     /// The reason why archiving cannot proceed, or empty.
     pub archive_obstacle: String,
+    /// Whether an upload of the commit log is in progress and has not failed.
+    pub is_archiving: bool,
 }
 
 /// The progress of one node's share of a job.

@@ -27,6 +27,7 @@ pub(super) fn to_proto(status: BackupStatus) -> proto::BackupStatus {
         exports: exports.collect(),
         archived_secs: status.archived_secs,
         archive_obstacle: status.archive_obstacle,
+        is_archiving: status.is_archiving,
         jobs: jobs.collect(),
     }
 }
@@ -44,6 +45,7 @@ pub(super) fn from_proto(message: proto::BackupStatus) -> Result<BackupStatus, M
     let mut status = BackupStatus {
         archived_secs: message.archived_secs,
         archive_obstacle: message.archive_obstacle,
+        is_archiving: message.is_archiving,
         jobs: jobs.collect(),
         ..BackupStatus::default()
     };

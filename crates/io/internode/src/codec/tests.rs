@@ -291,6 +291,7 @@ fn plain_replies() -> Vec<PeerReply> {
         PeerReply::BackupStatus(Box::new(crate::BackupStatus {
             archived_secs: Some(9),
             archive_obstacle: "slow".to_owned(),
+            is_archiving: true,
             snapshots: [(Epoch(7), [(TableId(Uuid::from_u128(3)), 9)].into())].into(),
             jobs: vec![crate::JobProgress {
                 job: Epoch(8),

@@ -21,8 +21,8 @@ use quorate_types::sync::lock;
 use quorate_types::{Epoch, Monotonic, TableId};
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// An object is uploaded when it spans this much time or this much of the log.
@@ -32,7 +32,7 @@ const OBJECT_BYTES: usize = 8 << 20;
 /// The interval at which the log is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The longest wait for a requested upload.
+/// The longest wait for a requested upload within one call.
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The state of this node's archive.
@@ -51,6 +51,15 @@ pub(crate) struct ArchiveState {
     /// The time up to which the log should be uploaded without delay.
     wanted_secs: u32,
     pub(super) obstacle: String,
+    /// Alive during the first attempt of an upload. Unlike a flag, it also ends if the archiver is cancelled.
+    upload: Weak<()>,
+}
+
+impl ArchiveState {
+    /// Returns whether an upload is in progress and has not failed. The store fails one that stalls.
+    pub(super) fn is_uploading(&self) -> bool {
+        self.upload.strong_count() > 0
+    }
 }
 
 /// The reason why the archive cannot continue where it ended.
@@ -354,7 +363,10 @@ impl<W: World> Archiver<'_, W> {
     async fn upload(&mut self, object: &mut LogBuilder) -> Result<(), Gap> {
         self.check(object)?;
         let (name, content) = object.finish();
+        let upload = Arc::new(());
+        lock(&self.service.archive).upload = Arc::downgrade(&upload);
         while let Err(error) = self.store(&name, content.clone()).await {
+            lock(&self.service.archive).upload = Weak::new();
             self.wait(&error).await;
         }
         let mut state = lock(&self.service.archive);

@@ -4,7 +4,7 @@ use super::archive::FLUSH_TIMEOUT;
 use super::{BackupError, BackupService};
 use crate::World;
 use futures_util::future::join_all;
-use quorate_cluster::{Job, Metadata, RestoreStep, Snapshot, SnapshotCause, Task};
+use quorate_cluster::{Job, Level, Metadata, RestoreStep, Snapshot, SnapshotCause, Task};
 use quorate_engine::Engine;
 use quorate_internode::{BackupStatus, PeerReply, PeerRequest};
 use quorate_types::sync::lock;
@@ -114,6 +114,8 @@ impl<W: World> BackupService<W> {
         let now = self.context.now();
         BackupStatus {
             archived_secs: archive.archived_secs,
+            is_archiving: archive.is_uploading()
+                && self.context.current_metadata().level >= Level::ARCHIVE_UPLOADS,
             archive_obstacle: archive.obstacle,
             snapshots,
             jobs: lock(&self.running)
@@ -133,7 +135,16 @@ impl<W: World> BackupService<W> {
         until_secs: u32,
     ) -> NodeReports {
         let timeout = STATUS_TIMEOUT + FLUSH_TIMEOUT * u32::from(until_secs > 0);
-        self.ask_nodes_within(metadata, until_secs, timeout).await
+        loop {
+            let reports = self.ask_nodes_within(metadata, until_secs, timeout).await;
+            // On a slow link, an upload outlasts many calls.
+            let is_behind = |status: &BackupStatus| {
+                status.is_archiving && status.archived_secs < Some(until_secs)
+            };
+            if until_secs == 0 || !reports.0.values().flatten().any(is_behind) {
+                return reports;
+            }
+        }
     }
 
     async fn ask_nodes_within(
