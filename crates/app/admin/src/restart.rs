@@ -5,11 +5,16 @@ use crate::report::Report;
 use crate::rpc::Service;
 use quorate_cli::terminal;
 use quorate_client::{Access, proto};
+use quorate_pace::StallDeadline;
+use quorate_types::Monotonic;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tonic::Status;
 
-/// The maximum wait for a node to become ready.
+/// The longest wait for a starting node to reach its next stage.
 const READY_TIMEOUT: Duration = Duration::from_mins(5);
+/// The number of stages that count, in case their descriptions keep changing.
+const STAGES_MAX: usize = 32;
 /// The delay that lets drivers reconnect to a restarted node before the next one stops. gocql waits for
 /// 11 s.
 const DRIVER_RECONNECT_DELAY: Duration = Duration::from_secs(12);
@@ -87,7 +92,9 @@ fn unhealthy_node(nodes: &[proto::status_response::Node]) -> Option<String> {
 
 /// Waits until a node is ready and sees all nodes as healthy, so that another node may be stopped.
 async fn wait_until_ready(member: &Member, host: &str, access: &Access) -> Result<Service, Status> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
+    let mut deadline = StallDeadline::new(Monotonic::default(), READY_TIMEOUT);
+    let mut stages = BTreeSet::new();
     loop {
         let why = match check_ready(member, host, access).await {
             Ok((node, None)) => return Ok(node),
@@ -96,7 +103,12 @@ async fn wait_until_ready(member: &Member, host: &str, access: &Access) -> Resul
                 "no response ({error}); check that its supervisor (such as systemd or Kubernetes) restarts it"
             ),
         };
-        if begun.elapsed() >= READY_TIMEOUT {
+        let now = Monotonic::default().after(started_at.elapsed());
+        // Only a new stage is progress, because a node that keeps crashing repeats the same ones.
+        if stages.len() < STAGES_MAX && stages.insert(why.clone()) {
+            deadline.on_progress(now);
+        }
+        if deadline.has_passed(now) {
             let message = format!(
                 "{} is not ready: {why}. No other node was restarted",
                 member.address
