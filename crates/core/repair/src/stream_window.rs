@@ -2,10 +2,11 @@
 //!
 //! A *lane* streams or repairs one range, with one request at a time. With near replicas, a few lanes with small pages
 //! keep a disk busy. With distant ones, the work in flight grows until replies take a small multiple of the round trip.
-//! It shrinks when they take longer, so it respects a source's throttle and causes no timeouts on a slow link.
+//! It shrinks when they take longer, so it respects a source's throttle.
 
 use crate::PageLimits;
 use quorate_cluster::Replica;
+use quorate_pace::{Limits, Window};
 use quorate_types::{Token, TokenRange, murmur3_h1};
 use std::time::Duration;
 
@@ -106,29 +107,41 @@ impl SourceRank {
 #[derive(Debug, Clone, Copy)]
 pub struct StreamWindow {
     round_trip: Duration,
-    bytes: usize,
-    bytes_max: usize,
+    window: Window,
 }
 
 impl StreamWindow {
-    /// The window for near sources, which never grows.
-    pub const NEAR: Self = Self {
-        round_trip: Duration::ZERO,
-        bytes: WINDOW_BYTES_MIN,
-        bytes_max: WINDOW_BYTES_MIN,
-    };
+    /// Returns the window for near sources, which never grows.
+    pub fn near() -> Self {
+        Self::with_limits(Duration::ZERO, WINDOW_BYTES_MIN, WINDOW_BYTES_MIN)
+    }
 
     /// Returns the first window for sources at this distance.
     pub fn new(round_trip: Duration, bytes_max: usize) -> Self {
         if round_trip < DISTANT_ROUND_TRIP {
-            return Self::NEAR;
+            return Self::near();
         }
-        let bytes_max = bytes_max.max(WINDOW_BYTES_MIN);
-        Self {
-            round_trip: round_trip.min(ROUND_TRIP_MAX),
-            bytes: FIRST_WINDOW_BYTES.min(bytes_max),
-            bytes_max,
-        }
+        Self::with_limits(
+            round_trip.min(ROUND_TRIP_MAX),
+            FIRST_WINDOW_BYTES,
+            bytes_max.max(WINDOW_BYTES_MIN),
+        )
+    }
+
+    fn with_limits(round_trip: Duration, first_bytes: usize, bytes_max: usize) -> Self {
+        let window = Window::new(Limits {
+            min: WINDOW_BYTES_MIN as u64,
+            initial: first_bytes as u64,
+            max: bytes_max as u64,
+            target: 2 * round_trip,
+            target_max: 2 * round_trip,
+            growth_interval: Duration::ZERO,
+        });
+        Self { round_trip, window }
+    }
+
+    const fn bytes(&self) -> usize {
+        self.window.size() as usize
     }
 
     /// Returns the page size for each of `lanes`.
@@ -138,25 +151,19 @@ impl StreamWindow {
         } else {
             DISTANT_PAGE_BYTES_MAX
         };
-        (self.bytes / lanes.max(1)).min(limit) as u32
+        (self.bytes() / lanes.max(1)).min(limit) as u32
     }
 
     /// Adjusts the window after a page that was requested under the window `used`.
     pub fn on_page(&mut self, used: Self, took: Duration, is_full: bool) {
-        let factor = 2.0
-            * self
-                .round_trip
-                .div_duration_f64(took.max(self.round_trip).max(DISTANT_ROUND_TRIP));
         // The short page at the end of a range does not show that a larger one would arrive in time.
-        if is_full || factor < 1.0 {
-            self.bytes =
-                ((used.bytes as f64 * factor) as usize).clamp(WINDOW_BYTES_MIN, self.bytes_max);
-        }
+        let amount = if is_full { used.window.size() } else { 0 };
+        self.window.on_reply(&used.window, amount, took);
     }
 
     /// Returns to the smallest window after a failed read.
     pub const fn on_failure(&mut self) {
-        self.bytes = WINDOW_BYTES_MIN;
+        self.window.resize(0.0);
     }
 }
 
@@ -172,11 +179,11 @@ pub struct RepairWindow {
 impl RepairWindow {
     /// Returns the first window for replicas of which the farthest has this round trip.
     pub fn new(round_trip: Duration, bytes_max: usize) -> Self {
-        let window = StreamWindow {
-            round_trip: round_trip.clamp(REPAIR_ROUND_TRIP_MIN, ROUND_TRIP_MAX),
-            bytes: FIRST_REPAIR_WINDOW_BYTES,
-            bytes_max: bytes_max.max(FIRST_REPAIR_WINDOW_BYTES),
-        };
+        let window = StreamWindow::with_limits(
+            round_trip.clamp(REPAIR_ROUND_TRIP_MIN, ROUND_TRIP_MAX),
+            FIRST_REPAIR_WINDOW_BYTES,
+            bytes_max.max(FIRST_REPAIR_WINDOW_BYTES),
+        );
         Self {
             distant: (round_trip >= DISTANT_ROUND_TRIP).then_some(window),
             ..Self::default()
@@ -197,7 +204,8 @@ impl RepairWindow {
         let load = self.load + Self::weight(range_bytes);
         let has_room = self.lanes < LANES_MIN
             || self.distant.is_some_and(|window| {
-                load <= window.bytes_max.min(ROUND_TRIPS_PER_REPAIR * window.bytes)
+                let bytes_max = window.window.limits().max as usize;
+                load <= bytes_max.min(ROUND_TRIPS_PER_REPAIR * window.bytes())
             });
         if has_room {
             self.lanes += 1;
@@ -231,9 +239,8 @@ impl RepairWindow {
         window.on_page(before, took, is_full);
         // Small tables have no full pages, so one slow reply would otherwise limit their lanes for the whole step.
         if !is_full && took < 2 * window.round_trip {
-            window.bytes = window
-                .bytes
-                .max(FIRST_REPAIR_WINDOW_BYTES.min(2 * before.bytes));
+            let regained = FIRST_REPAIR_WINDOW_BYTES.min(2 * before.bytes());
+            window.window.resize(window.bytes().max(regained) as f64);
         }
     }
 
@@ -258,7 +265,7 @@ mod tests {
         let mut in_flight_mib = |mib_per_second: f64| {
             for _ in 0..10 {
                 let took =
-                    Duration::from_secs_f64(window.bytes as f64 / 1_048_576.0 / mib_per_second);
+                    Duration::from_secs_f64(window.bytes() as f64 / 1_048_576.0 / mib_per_second);
                 window.on_page(window, took, true);
             }
             (16 * window.page_bytes(16)) >> 20

@@ -19,6 +19,7 @@ use quorate_coordinator::{HeldHints, HintShare, is_past_gc_grace};
 use quorate_data::Mutation;
 use quorate_engine::{Engine, EngineError, Hint};
 use quorate_gossip::ApplicationState;
+use quorate_pace::Window;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, FailureReason, HostId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +70,8 @@ pub(crate) struct HintDispatcher<W: World> {
     /// The targets for which a delivery task is running.
     served: Mutex<BTreeSet<HostId>>,
     held: Mutex<BTreeMap<HostId, HeldHints>>,
+    /// The bytes of a group for each target. They fall below this node's share if the target or its link is slow.
+    windows: Mutex<BTreeMap<HostId, Window>>,
 }
 
 impl<W: World> HintDispatcher<W> {
@@ -85,6 +88,7 @@ impl<W: World> HintDispatcher<W> {
             writer: writer.clone(),
             served: Mutex::default(),
             held: Mutex::default(),
+            windows: Mutex::default(),
         })
     }
 
@@ -232,14 +236,9 @@ impl<W: World> HintDispatcher<W> {
         let mut first_failure = None;
         let mut unsent = live.as_slice();
         while !unsent.is_empty() {
-            let (group, rest) =
-                unsent.split_at(share.group_len(unsent.iter().map(|hint| hint.mutation.len())));
+            let (group, rest) = unsent.split_at(self.group_len(target, unsent, share));
             unsent = rest;
-            let sends: Vec<_> = group
-                .iter()
-                .map(|hint| self.deliver_hint(target, hint))
-                .collect();
-            let results = join_all(sends).await;
+            let results = self.deliver_group(target, group).await;
             let mut is_stuck = false;
             let is_any_accepted = results.iter().any(Result::is_ok);
             for (hint, result) in group.iter().zip(results) {
@@ -271,6 +270,54 @@ impl<W: World> HintDispatcher<W> {
         // The unsent hints come first next time, in case the failed ones always time out.
         outcome.left = [unsent, outcome.left.as_slice()].concat();
         outcome
+    }
+
+    fn window_of(&self, target: HostId) -> Window {
+        let timeout = self.context.config.write_timeout;
+        *lock(&self.windows)
+            .entry(target)
+            .or_insert_with(|| Window::for_pages(u32::MAX.into(), timeout))
+    }
+
+    /// Returns how many of these hints fit this node's share and the target's window. The first always does.
+    fn group_len(&self, target: HostId, hints: &[Hint], share: HintShare) -> usize {
+        let window = self.window_of(target);
+        let mut bytes = 0;
+        let sizes = hints.iter().map(|hint| hint.mutation.len());
+        share.group_len(sizes.take_while(|size| {
+            let has_room = window.admits(bytes, *size as u64);
+            bytes += *size as u64;
+            has_room
+        }))
+    }
+
+    /// Sends hints at once, and adapts the target's window to their latency.
+    async fn deliver_group(&self, target: HostId, group: &[Hint]) -> Vec<Result<(), Undelivered>> {
+        let bytes = bytes_of(group);
+        let window = self.window_of(target);
+        let is_full = 2 * bytes >= window.size();
+        let sends: Vec<_> = group
+            .iter()
+            .map(|hint| self.deliver_hint(target, hint))
+            .collect();
+        let sent_at = self.context.now();
+        let results = join_all(sends).await;
+        let took = self.context.now().since(sent_at);
+        let has_timed_out = results.iter().any(|result| {
+            matches!(result, Err(Undelivered::Failed(failure)) if failure.reason == FailureReason::Timeout)
+        });
+        if let Some(current) = lock(&self.windows).get_mut(&target) {
+            if has_timed_out {
+                current.on_overload(&window.at_most(bytes));
+            } else if results.iter().any(Result::is_ok) {
+                current.on_reply(
+                    &window.at_most(bytes),
+                    if is_full { bytes } else { 0 },
+                    took,
+                );
+            }
+        }
+        results
     }
 
     async fn deliver_hint(&self, target: HostId, hint: &Hint) -> Result<(), Undelivered> {

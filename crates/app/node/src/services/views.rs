@@ -32,8 +32,9 @@ use crate::coordinator::write_path::Writer;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use quorate_cluster::{Metadata, TableSchema};
+use quorate_pace::Window;
 use quorate_types::{ConsistencyLevel, Token};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use tokio::sync::Semaphore;
 
 /// Returns the level that waits for every existing replica. `ALL` would wait for the replication factor,
@@ -61,6 +62,8 @@ pub(crate) struct ViewService<W: World> {
     reader: Arc<Reader<W>>,
     /// One permit for each task that deletes the stale view entries found by a read.
     cleaners: Semaphore,
+    /// The bytes of the pages that scans read.
+    page_window: Mutex<Window>,
 }
 
 impl<W: World> ViewService<W> {
@@ -78,6 +81,10 @@ impl<W: World> ViewService<W> {
             writer: writer.clone(),
             reader: reader.clone(),
             cleaners: Semaphore::new(CLEANERS_MAX),
+            page_window: Mutex::new(Window::for_pages(
+                build::PAGE_BYTES.into(),
+                context.config.range_timeout,
+            )),
         })
     }
 }

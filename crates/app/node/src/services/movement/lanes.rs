@@ -8,6 +8,7 @@ use crate::World;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Metadata, MovementStep, TableSchema};
+use quorate_pace::PagePace;
 use quorate_repair::stream_window::{
     DISTANT_ROUND_TRIP, LANES_MIN, RepairWindow, StreamWindow, lanes_max, pieces_of,
     short_lanes_max,
@@ -30,6 +31,8 @@ type RangeSet = BTreeSet<(TableId, TokenRange)>;
 pub(super) struct Lanes {
     /// The window for each datacenter whose distance is known.
     pub(super) windows: Mutex<BTreeMap<Arc<str>, StreamWindow>>,
+    /// The pace of each source, which takes over if a link is too slow even for the smallest window.
+    pub(super) paces: Mutex<BTreeMap<HostId, PagePace>>,
     /// The number of lanes. It never rises while pages are in flight, so they never exceed the largest window.
     pub(super) count: AtomicUsize,
 }
@@ -62,6 +65,7 @@ impl<W: World> MovementService<W> {
             .collect();
         let lanes = &Lanes {
             windows: Mutex::new(windows),
+            paces: Mutex::default(),
             count: AtomicUsize::new(count),
         };
         if is_distant && ranges.len() > MANY_RANGES_PER_LANE * count {

@@ -6,20 +6,24 @@ use super::error::MovementError;
 use super::lanes::Lanes;
 use crate::World;
 use crate::context::is_paused;
+use crate::context::peer_calls::PeerFailure;
 use crate::replica::storage_error::StorageError;
 use quorate_cluster::{MovementStep, Replica, TableSchema};
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
+use quorate_pace::PagePace;
 use quorate_repair::stream_window::{SourceRank, StreamWindow};
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, Epoch, TableId, TokenRange};
+use quorate_types::{Deadline, Epoch, FailureReason, HostId, TableId, TokenRange};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// The timeout for reading one page from a source.
+/// The first timeout for reading one page from a source.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The smallest page. A page has at least one row, whatever its size.
+const PAGE_BYTES_MIN: u64 = 1 << 10;
 
 impl<W: World> MovementService<W> {
     /// Streams a range from any of its replicas, retrying as often as necessary.
@@ -225,13 +229,10 @@ impl<W: World> MovementService<W> {
             let used = lock(&lanes.windows)
                 .get(&source.datacenter)
                 .copied()
-                .unwrap_or(StreamWindow::NEAR);
-            command.limits.reply_bytes = used.page_bytes(lanes.count.load(Ordering::Relaxed));
+                .unwrap_or_else(StreamWindow::near);
             let sent_at = context.now();
-            let deadline = Deadline(sent_at.after(PAGE_TIMEOUT));
             let read = self
-                .replica
-                .read_from(source.host_id, &command, deadline)
+                .read_paced(lanes, source.host_id, used, &mut command)
                 .await;
             if let Some(window) = lock(&lanes.windows).get_mut(&source.datacenter) {
                 match &read {
@@ -251,5 +252,37 @@ impl<W: World> MovementService<W> {
             }
         }
         Err(failed)
+    }
+
+    /// Reads a page of the size that the window and the source's pace allow.
+    async fn read_paced(
+        &self,
+        lanes: &Lanes,
+        source: HostId,
+        window: StreamWindow,
+        command: &mut ReadCommand,
+    ) -> Result<DataReply, PeerFailure> {
+        let context = &self.context;
+        let count = lanes.count.load(Ordering::Relaxed).max(1);
+        let used = lock(&lanes.paces)
+            .entry(source)
+            .or_insert_with(|| PagePace::new(u64::MAX, PAGE_TIMEOUT))
+            .at_most(u64::from(window.page_bytes(count)) * count as u64);
+        command.limits.reply_bytes = (used.bytes() / count as u64).max(PAGE_BYTES_MIN) as u32;
+        let sent_at = context.now();
+        let deadline = Deadline(sent_at.after(used.timeout()));
+        let read = self.replica.read_from(source, command, deadline).await;
+        let took = context.now().since(sent_at);
+        let is_responsive = context.is_peer_up(source) && !context.silence.contains(source);
+        if let Some(pace) = lock(&lanes.paces).get_mut(&source) {
+            match &read {
+                Ok(page) => pace.on_page(&used, took, page.stopped_at.is_some()),
+                Err(failure) if failure.reason == FailureReason::Timeout => {
+                    pace.on_timeout(&used, is_responsive);
+                }
+                Err(_) => {}
+            }
+        }
+        read
     }
 }

@@ -31,6 +31,7 @@ use proposals::WatermarkGoal;
 use quorate_data::read::merge_replies;
 use quorate_data::{DataReply, Entry, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_internode::{PeerReply, PeerRequest, RangeCommand};
+use quorate_pace::Window;
 use quorate_repair::stream_window::RepairWindow;
 use quorate_repair::{
     PAGE_TIMEOUT, PageAction, PageDigest, PageLimits, PaxosPage, PaxosPager, RowPager,
@@ -322,10 +323,16 @@ impl<W: World> RepairSession<'_, W> {
         let mut repaired = 0;
         loop {
             command.now = self.comparer.context.clock.expiry_time();
-            command.limits.reply_bytes = pager.bytes();
+            let page_window = lock(&self.comparer.page_window).at_most(pager.bytes().into());
+            command.limits.reply_bytes = page_window.size() as u32;
+            let on_failure = |failure: &PeerFailure| {
+                if failure.reason == FailureReason::Timeout {
+                    lock(&self.comparer.page_window).on_overload(&page_window);
+                }
+            };
             let window = self.window();
             let sent_at = self.comparer.context.now();
-            let (digests, own) = self.digests(&command).await?;
+            let (digests, own) = self.digests(&command).await.inspect_err(on_failure)?;
             let compared_at = self.comparer.context.now();
             if let Some(used) = window {
                 let is_full = digests.iter().any(|(_, stopped_at)| stopped_at.is_some());
@@ -336,11 +343,15 @@ impl<W: World> RepairSession<'_, W> {
                 PageAction::Advance(stopped_at) => stopped_at,
                 PageAction::Retry => continue,
                 PageAction::Merge => {
-                    let (lacking, stopped_at) = self.repair_page(&command, &digests).await?;
+                    let merged = self.repair_page(&command, &digests).await;
+                    let (lacking, stopped_at) = merged.inspect_err(on_failure)?;
                     repaired += lacking;
                     stopped_at
                 }
             };
+            let took = self.comparer.context.now().since(sent_at);
+            let full_bytes = stopped_at.as_ref().map_or(0, |_| page_window.size());
+            lock(&self.comparer.page_window).on_reply(&page_window, full_bytes, took);
             match self.trigger {
                 RepairTrigger::Background => {
                     let pause =
@@ -450,6 +461,8 @@ pub(crate) struct RangeComparer<W: World> {
     progress_tracker: Arc<ProgressTracker<W>>,
     /// The window of the current post-streaming repair.
     pub(crate) window: Mutex<RepairWindow>,
+    /// The largest page of rows of any session. It shrinks if pages come close to their timeout.
+    page_window: Mutex<Window>,
 }
 
 impl<W: World> RangeComparer<W> {
@@ -463,6 +476,7 @@ impl<W: World> RangeComparer<W> {
             replica: replica.clone(),
             progress_tracker: progress_tracker.clone(),
             window: Mutex::default(),
+            page_window: Mutex::new(Window::for_pages(u32::MAX.into(), PAGE_TIMEOUT)),
         })
     }
 

@@ -22,6 +22,7 @@ use quorate_data::read::live_rows;
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget, Slice};
 use quorate_engine::ReadOrigin;
 use quorate_query::view::{RowKey, ViewMapping};
+use quorate_types::sync::lock;
 use quorate_types::{
     Deadline, Epoch, HostId, NowInSeconds, RequestError, TableId, Token, TokenRange,
 };
@@ -35,7 +36,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The interval at which the progress of a build is committed.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum size of a page in bytes.
-const PAGE_BYTES: u32 = 1 << 20;
+pub(super) const PAGE_BYTES: u32 = 1 << 20;
 
 /// The exact position of a build, which its node keeps in memory across interruptions.
 #[derive(Debug, Default)]
@@ -245,7 +246,15 @@ impl<W: World> ViewService<W> {
         }
         let command = self.page_command(table, range, after);
         let request = self.read_of_all(metadata, table);
-        Ok(self.reader.read(&request, command).await?.0)
+        let used = *lock(&self.page_window);
+        let read = self.reader.read(&request, command).await;
+        let took = self.context.now().since(request.started);
+        match &read {
+            Ok(_) => lock(&self.page_window).on_reply(&used, used.size(), took),
+            Err(RequestError::ReadTimeout { .. }) => lock(&self.page_window).on_overload(&used),
+            Err(_) => {}
+        }
+        Ok(read?.0)
     }
 
     fn page_command(
@@ -261,6 +270,7 @@ impl<W: World> ViewService<W> {
             ..ReadCommand::all_of((table.id, table.epoch), target, now, PAGE_BYTES)
         };
         command.limits.rows = ENTRIES_AT_ONCE as u32;
+        command.limits.reply_bytes = lock(&self.page_window).size() as u32;
         command
     }
 
