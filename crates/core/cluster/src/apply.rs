@@ -91,6 +91,7 @@ impl Metadata {
         next.snapshot_removed_rows(self, &change);
         next.follow_placement();
         next.follow_queue();
+        next.follow_catch_up();
         next.note_new_tables(self, &change);
         let undrained = next.follow_transactions(self);
         if requires_drain && !undrained.is_empty() {
@@ -105,6 +106,7 @@ impl Metadata {
             Change::Nodes => return Ok((next.rebuilt(), change)),
             Change::Backups
             | Change::JobStarted(_)
+            | Change::CaughtUp
             | Change::Settings
             | Change::Drain(_)
             | Change::Feeds => {
@@ -156,6 +158,7 @@ impl Metadata {
             Transformation::Backup(change) => self.change_backups(change),
             Transformation::Feed(change) => self.change_feeds(change),
             Transformation::Drain(change) => self.change_drains(change),
+            Transformation::CaughtUp { host, tables } => Ok(self.note_caught_up(*host, tables)),
             Transformation::ChangeSetting { name, value } => {
                 self.change_setting(name, value.as_ref())
             }

@@ -25,6 +25,7 @@ impl Metadata {
         catalog.movement = None;
         catalog.queue = crate::MovementQueue::default();
         catalog.feeds = crate::FeedMetadata::default();
+        catalog.catch_up = crate::CatchUp::default();
         catalog.waiting.clear();
         catalog.truncating.clear();
         catalog.transactions = crate::TransactionMetadata {

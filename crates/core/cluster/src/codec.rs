@@ -10,6 +10,7 @@
 //! * **MC2** A decoded state satisfies the state's invariants: IDs are unique and keys are complete.
 
 mod backups;
+mod catch_up;
 mod consistency;
 mod feeds;
 mod indexes;
@@ -215,6 +216,7 @@ impl Transformation {
             Self::Feed(FeedChange::RaiseIdWatermarks { .. }) => Level::FEED_TIMES,
             Self::Feed(_) => Level::FEEDS,
             Self::Dated { undated, .. } => undated.0.level().max(Level::FEED_TIMES),
+            Self::CaughtUp { .. } => Level::CATCH_UP,
             Self::Drain(_) => Level::TRANSACTIONS,
             Self::ChangeSetting { .. } => Level::LIVE_SETTINGS,
             Self::Schema(

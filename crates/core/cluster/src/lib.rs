@@ -15,6 +15,7 @@ mod authorization;
 mod backup;
 mod backup_source;
 mod catalog;
+mod catch_up;
 mod codec;
 mod constraint;
 mod describe;
@@ -59,6 +60,7 @@ pub use backup::{
 };
 pub use backup_source::{BackupSource, LostRange};
 pub use catalog::RestoreOptions;
+pub use catch_up::{Behind, BehindReason, CatchUp};
 pub use codec::CorruptMetadata;
 pub use constraint::{Comparison, Constraint, Subject};
 pub use describe::{

@@ -67,6 +67,8 @@ pub struct Metadata {
     pub feeds: crate::FeedMetadata,
     /// The schema changes that wait for a range movement.
     pub queue: crate::MovementQueue,
+    /// The replicas that are behind on a table.
+    pub catch_up: crate::CatchUp,
     derived: Arc<Derived>,
 }
 
@@ -134,6 +136,7 @@ impl PartialEq for Metadata {
             && self.transactions == other.transactions
             && self.feeds == other.feeds
             && self.queue == other.queue
+            && self.catch_up == other.catch_up
     }
 }
 
@@ -162,6 +165,7 @@ impl Metadata {
             transactions: crate::TransactionMetadata::default(),
             feeds: crate::FeedMetadata::default(),
             queue: crate::MovementQueue::default(),
+            catch_up: crate::CatchUp::default(),
             derived: Arc::default(),
         }
     }

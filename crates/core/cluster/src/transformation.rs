@@ -30,6 +30,13 @@ pub enum Transformation {
     Drain(DrainChange),
     /// A record about change feeds.
     Feed(crate::FeedChange),
+    /// Reports that a node has caught up on tables on which it was behind.
+    CaughtUp {
+        /// The node.
+        host: HostId,
+        /// Each table, with the [`Behind::epoch`](crate::Behind::epoch) of the record from which the node worked.
+        tables: BTreeMap<TableId, Epoch>,
+    },
     /// Sets or resets a live setting for the whole cluster.
     ChangeSetting {
         /// The name of the setting.
@@ -531,6 +538,8 @@ pub enum Change {
     Drain(Epoch),
     /// A record about change feeds was added.
     Feeds,
+    /// A node is no longer behind on some tables.
+    CaughtUp,
     /// A keyspace, by name.
     KeyspaceCreated(String),
     /// A keyspace's replication or durability, by name.

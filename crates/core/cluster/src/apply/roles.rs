@@ -293,6 +293,7 @@ impl Metadata {
                 | Change::TruncateCancelled(_)
                 | Change::ViewBuilt
                 | Change::Backups
+                | Change::CaughtUp
                 | Change::Settings
                 | Change::Drain(_)
                 | Change::Feeds

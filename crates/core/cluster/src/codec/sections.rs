@@ -21,6 +21,7 @@ tagged_fields!(Metadata, "section" {
     5 => transactions,
     6 => feeds,
     7 => queue,
+    8 => catch_up,
 });
 
 /// Writes the optional sections.

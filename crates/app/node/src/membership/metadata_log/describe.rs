@@ -81,9 +81,8 @@ fn event_kind(request: Option<&Transformation>, change: &Change) -> Option<&'sta
             | Change::TruncatePrepared(_)
             | Change::TruncateCancelled(_),
         ) => None,
-        (Some(Transformation::Nodes(_) | Transformation::Movement(_)), _) | (_, Change::Nodes) => {
-            Some("topology")
-        }
+        (Some(Transformation::Nodes(_) | Transformation::Movement(_)), _)
+        | (_, Change::Nodes | Change::CaughtUp) => Some("topology"),
         (_, Change::Roles) => Some("role"),
         (_, Change::Settings) => Some("setting"),
         _ => Some("schema"),
@@ -133,6 +132,9 @@ fn describe(request: Option<&Transformation>, change: &Change) -> String {
                 (None, _) => format!("reset {name}"),
             }
         }
+        Some(Transformation::CaughtUp { host, .. }) => {
+            format!("node {host} caught up on tables on which it was behind")
+        }
         Some(Transformation::Drain(drain)) => match drain {
             DrainChange::Start { .. } => "paused transactions before a change of their tables",
             DrainChange::Advance { .. } => "continued a pause of transactions",
@@ -174,6 +176,7 @@ fn describe_change(change: &Change, table: &str) -> String {
         Change::Nodes => "changed the cluster's nodes".to_owned(),
         Change::Roles => "changed roles or permissions".to_owned(),
         Change::Settings => "changed a setting".to_owned(),
+        Change::CaughtUp => "recorded that a node has caught up".to_owned(),
         Change::Feeds => "updated the change feeds".to_owned(),
         Change::Drain(_) => "paused or resumed transactions".to_owned(),
         Change::KeyspaceCreated(name) => format!("created keyspace {name}"),

@@ -204,6 +204,7 @@ fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarge
         | Change::TruncatePrepared(_)
         | Change::TruncateCancelled(_)
         | Change::Backups
+        | Change::CaughtUp
         | Change::Settings
         | Change::Drain(_)
         | Change::Feeds

@@ -1,0 +1,306 @@
+//! The records of replicas that are *behind* on a table, because a majority finished some work without them
+//! (`docs/decisions/0085-catching-up.md`).
+//!
+//! A replica that is behind accepts writes to the table, but answers no read of it. It repairs its ranges against the
+//! replicas that are up to date, does the work of each [`BehindReason`], and then removes its record.
+//!
+//! | Task | Call |
+//! |---|---|
+//! | Decide whether work can finish without some nodes | [`Metadata::check_majority`], or [`ReplicaSet::has_majority`] for one range |
+//! | Finish it without them, in the apply function of any entry | `Metadata::leave_behind` |
+//! | Ask whether a node may serve a table | [`CatchUp::is_behind`] |
+//! | List a node's work | [`CatchUp::of_node`] |
+//! | Remove a record | Commit [`Transformation::CaughtUp`](crate::Transformation::CaughtUp) with [`Behind::epoch`] |
+//!
+//! # Invariants
+//!
+//! * **CU1** An entry leaves a node behind only if a majority of the replicas of each of its ranges stays up to date.
+//! * **CU2** A node removes a record only by naming its epoch, so work that it missed in the meantime is not forgotten.
+//! * **CU3** Every record names an existing table and a node that has not left.
+
+use crate::{Access, Change, Level, Metadata, NodeState, Refused, ReplicaSet};
+use quorate_types::{Epoch, HostId, TableId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The replicas that are behind.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct CatchUp {
+    /// The records by table and node. No inner map is empty.
+    pub tables: BTreeMap<TableId, BTreeMap<HostId, Behind>>,
+}
+
+/// The record that one node is behind on one table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Behind {
+    /// The epoch of the last entry that left the node behind.
+    pub epoch: Epoch,
+    /// All work that the node has missed.
+    pub reasons: BTreeSet<BehindReason>,
+}
+
+/// Work that a majority finished without a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BehindReason {
+    /// A restore published the table.
+    Restore,
+    /// The table is a view, and some of it was built.
+    ViewBuild,
+    /// The table's `transactional_mode` or `consistency` option changed.
+    ModeChange,
+}
+
+impl BehindReason {
+    /// Returns the name that operators see.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Restore => "restore",
+            Self::ViewBuild => "view build",
+            Self::ModeChange => "option change",
+        }
+    }
+}
+
+impl CatchUp {
+    /// Returns whether no node is behind on any table.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.tables.is_empty()
+    }
+
+    /// Returns the record of a node for a table.
+    #[inline]
+    pub fn record(&self, table: TableId, host: HostId) -> Option<&Behind> {
+        self.tables.get(&table)?.get(&host)
+    }
+
+    /// Returns whether a node must not serve a table.
+    #[inline]
+    pub fn is_behind(&self, table: TableId, host: HostId) -> bool {
+        self.record(table, host).is_some()
+    }
+
+    /// Returns the tables on which a node is behind.
+    pub fn of_node(&self, host: HostId) -> impl Iterator<Item = (TableId, &Behind)> {
+        let tables = self.tables.iter();
+        tables.filter_map(move |(table, hosts)| Some((*table, hosts.get(&host)?)))
+    }
+
+    /// Keeps only the records that satisfy `is_kept`.
+    fn retain(&mut self, is_kept: impl Fn(TableId, HostId) -> bool) {
+        self.tables.retain(|table, hosts| {
+            hosts.retain(|host, _| is_kept(*table, *host));
+            !hosts.is_empty()
+        });
+    }
+}
+
+impl ReplicaSet {
+    /// Returns whether the replicas that satisfy `has` are a majority of the current replicas, and of the pending ones
+    /// if reads use those. This is true of a range without replicas.
+    pub fn has_majority(&self, has: impl Fn(HostId) -> bool) -> bool {
+        self.sides(Access::Read).all(|side| {
+            let (having, all) = side.count(None, &has);
+            all == 0 || having > all / 2
+        })
+    }
+}
+
+impl Metadata {
+    /// Checks that each range of a table that an `absent` node replicates keeps a majority of replicas that are neither
+    /// absent nor behind (**CU1**).
+    ///
+    /// # Errors
+    /// The replicas that are absent or behind in the ranges that lack a majority.
+    pub fn check_majority(
+        &self,
+        table: TableId,
+        absent: &BTreeSet<HostId>,
+    ) -> Result<(), BTreeSet<HostId>> {
+        let has = |host| !absent.contains(&host) && !self.catch_up.is_behind(table, host);
+        let mut needed = BTreeSet::new();
+        for (_, replicas) in self.ranges_by_id(table) {
+            let hosts = || replicas.all().map(|replica| replica.host_id);
+            if hosts().any(|host| absent.contains(&host)) && !replicas.has_majority(has) {
+                needed.extend(hosts().filter(|host| !has(*host)));
+            }
+        }
+        if needed.is_empty() {
+            Ok(())
+        } else {
+            Err(needed)
+        }
+    }
+
+    /// Records that the `absent` nodes have missed work on a table, as of the entry that is being applied. Nodes that
+    /// are not replicas of the table get no record. The table must be known to [`Self::table_by_id`], so an entry that
+    /// creates it calls [`Self::rebuilt`] first. The entry must not return [`Change::None`].
+    ///
+    /// It changes nothing if it fails, which it does before [`Level::CATCH_UP`] and without a majority (**CU1**).
+    pub(crate) fn leave_behind(
+        &mut self,
+        table: TableId,
+        absent: &BTreeSet<HostId>,
+        reason: BehindReason,
+    ) -> Result<(), Refused> {
+        if absent.is_empty() {
+            return Ok(());
+        }
+        self.require_level(Level::CATCH_UP, "Continuing without a node")?;
+        if let Err(needed) = self.check_majority(table, absent) {
+            return Err(self.lacks_majority(reason, &needed));
+        }
+        let ranges = self.ranges_by_id(table);
+        let is_replica = |host: &&HostId| ranges.iter().any(|(_, set)| set.contains(**host));
+        for host in absent.iter().filter(is_replica) {
+            let hosts = self.catch_up.tables.entry(table).or_default();
+            let mut reasons = hosts
+                .remove(host)
+                .map_or_else(BTreeSet::new, |old| old.reasons);
+            reasons.insert(reason);
+            let epoch = self.epoch;
+            hosts.insert(*host, Behind { epoch, reasons });
+        }
+        Ok(())
+    }
+
+    /// Returns the error for work that cannot finish without some of the `needed` nodes.
+    pub fn lacks_majority(&self, reason: BehindReason, needed: &BTreeSet<HostId>) -> Refused {
+        let name = |host: &HostId| match self.nodes.get(host) {
+            Some(node) => format!("{} ({host})", node.internode),
+            None => host.to_string(),
+        };
+        let names: Vec<String> = needed.iter().map(name).collect();
+        Refused::Invalid(format!(
+            "the {} needs a majority of the replicas of every token range, but these nodes are down or still catching up: {}; \
+             start them, or replace or remove those that are lost, and try again",
+            reason.name(),
+            names.join(", ")
+        ))
+    }
+
+    /// Removes the records of a node that still have the given epochs (**CU2**).
+    pub(crate) fn note_caught_up(
+        &mut self,
+        host: HostId,
+        tables: &BTreeMap<TableId, Epoch>,
+    ) -> Change {
+        let done: BTreeSet<TableId> = self
+            .catch_up
+            .of_node(host)
+            .filter(|(table, behind)| tables.get(table) == Some(&behind.epoch))
+            .map(|(table, _)| table)
+            .collect();
+        if done.is_empty() {
+            return Change::None;
+        }
+        self.catch_up
+            .retain(|table, other| other != host || !done.contains(&table));
+        Change::CaughtUp
+    }
+
+    /// Removes the records of dropped tables and of nodes that have left (**CU3**).
+    pub(crate) fn follow_catch_up(&mut self) {
+        if self.catch_up.is_empty() {
+            return;
+        }
+        // The derived data may still be that of the previous epoch.
+        let keyspaces = self.keyspaces.values();
+        let tables = keyspaces.flat_map(|keyspace| keyspace.tables.values());
+        let tables: BTreeSet<TableId> = tables.map(|table| table.id).collect();
+        let nodes = &self.nodes;
+        self.catch_up.retain(|table, host| {
+            let node = nodes.get(&host);
+            tables.contains(&table) && node.is_some_and(|node| node.state != NodeState::Left)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{applied, cluster, create_keyspace, create_table, definition, table};
+    use crate::{SchemaChange, Transformation};
+    use uuid::Uuid;
+
+    fn host(number: u128) -> HostId {
+        HostId(Uuid::from_u128(number))
+    }
+
+    /// Three nodes, each of which replicates all of `k.t`.
+    fn three_replicas() -> (Metadata, TableId) {
+        let mut metadata = cluster("c", &[("dc1", "r1"); 3]);
+        metadata.level = Level::NEWEST;
+        let replication = [("class", "SimpleStrategy"), ("replication_factor", "3")];
+        let metadata = applied(&metadata.rebuilt(), &create_keyspace("k", &replication)).unwrap();
+        let create = create_table(definition("t", "a int", "a", ""));
+        let metadata = applied(&metadata, &create).unwrap();
+        let id = table(&metadata, "t").id;
+        (metadata, id)
+    }
+
+    #[test]
+    fn majority_stays_up_to_date() {
+        let (mut metadata, id) = three_replicas();
+        let (second, third) = ([host(2)].into(), [host(3)].into());
+        metadata
+            .leave_behind(id, &third, BehindReason::Restore)
+            .unwrap();
+        assert!(metadata.catch_up.is_behind(id, host(3)));
+        assert_eq!(metadata.check_majority(id, &third), Ok(()));
+        assert_eq!(
+            metadata.check_majority(id, &second),
+            Err([host(2), host(3)].into())
+        );
+        let refused = metadata.leave_behind(id, &second, BehindReason::ModeChange);
+        assert!(refused.unwrap_err().to_string().contains("10.0.0.2"), "CU1");
+        assert!(!metadata.catch_up.is_behind(id, host(2)));
+        assert_eq!(Metadata::decode(&metadata.encode()).unwrap(), metadata);
+    }
+
+    #[test]
+    fn only_the_latest_epoch_removes_a_record() {
+        let (mut metadata, id) = three_replicas();
+        let third = [host(3)].into();
+        let caught_up = |epoch| Transformation::CaughtUp {
+            host: host(3),
+            tables: [(id, epoch)].into(),
+        };
+        let first = metadata.epoch;
+        metadata
+            .leave_behind(id, &third, BehindReason::Restore)
+            .unwrap();
+        metadata.epoch = first.next();
+        metadata
+            .leave_behind(id, &third, BehindReason::ModeChange)
+            .unwrap();
+        assert_eq!(
+            metadata.catch_up.record(id, host(3)).unwrap().reasons.len(),
+            2
+        );
+        assert_eq!(
+            metadata.apply(&caught_up(first)).unwrap().1,
+            Change::None,
+            "CU2"
+        );
+        let entry = caught_up(metadata.epoch);
+        assert_eq!(Transformation::decode(&entry.encode()).unwrap(), entry);
+        assert!(applied(&metadata, &entry).unwrap().catch_up.is_empty());
+    }
+
+    #[test]
+    fn records_vanish_with_their_table() {
+        let (mut metadata, id) = three_replicas();
+        metadata
+            .leave_behind(id, &[host(3)].into(), BehindReason::ViewBuild)
+            .unwrap();
+        let drop = Transformation::Schema(SchemaChange::DropTable {
+            keyspace: "k".to_owned(),
+            table: "t".to_owned(),
+            if_exists: false,
+        });
+        assert!(
+            applied(&metadata, &drop).unwrap().catch_up.is_empty(),
+            "CU3"
+        );
+    }
+}

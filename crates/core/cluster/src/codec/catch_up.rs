@@ -1,0 +1,29 @@
+//! The encoding of the records of replicas that are behind.
+
+use super::wire::{Coded, Reader, Writer, coded_struct};
+use super::{CorruptMetadata, corrupt};
+use crate::{Behind, BehindReason, CatchUp};
+
+coded_struct!(CatchUp { tables });
+
+coded_struct!(Behind { epoch, reasons });
+
+impl Coded for BehindReason {
+    fn write(&self, out: &mut Writer) {
+        let code: u8 = match self {
+            Self::Restore => 1,
+            Self::ViewBuild => 2,
+            Self::ModeChange => 3,
+        };
+        code.write(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+        match u8::read(reader)? {
+            1 => Ok(Self::Restore),
+            2 => Ok(Self::ViewBuild),
+            3 => Ok(Self::ModeChange),
+            code => corrupt(format!("unknown reason {code} for being behind")),
+        }
+    }
+}
