@@ -18,9 +18,11 @@ mod rebuild;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::AttemptError;
+use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::replica::batch_record::{batch_record, batch_tombstone, has_write, read_batch};
+use crate::replica::open_batches::BECAME_TRANSACTIONAL;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -112,13 +114,25 @@ impl<W: World> Writer<W> {
             {
                 return Err(too_late);
             }
-            let planned = match self.plan_writes(&request, mutations) {
+            let is_transactional = mutations.iter().any(|mutation| {
+                let table = request.metadata.table_by_id(mutation.table);
+                table.is_some_and(|table| table.is_transactional()) && !mutation.has_paxos_state()
+            });
+            let planned = match self.plan_writes_again(&request, mutations) {
                 Ok(planned) => planned,
                 Err(gone @ RequestError::Invalid(_)) => return Err(gone),
                 // Mutations were already sent, so the error must not claim that nothing was written.
                 Err(_) => return Err(too_late),
             };
+            if is_transactional {
+                // No log takes the batch now (BL4), but its first copy stays logged until it has been replayed.
+                return Box::pin(self.write_all(&request, planned)).await;
+            }
             written = match self.write_logged_as_planned(&request, planned).await {
+                // The logs have refused this copy because of a new mode, which this node has then fetched.
+                Err(AttemptError::Failed(RequestError::Overloaded(_))) => {
+                    Err(AttemptError::StalePlan(self.context.me(), too_late))
+                }
                 Err(AttemptError::Failed(RequestError::Unavailable { .. })) => {
                     return Err(too_late);
                 }
@@ -197,14 +211,16 @@ impl<W: World> Writer<W> {
         self.refuse_oversized(request, &record)?;
         request.recorder.may_take_effect(); // OC1
         let (mut stored, mut failed) = (Vec::new(), Vec::new());
+        // The logs that know a table of the batch to be transactional.
+        let mut refused = Vec::new();
         let mut contacted = Vec::new();
         let mut sends = FuturesUnordered::new();
         loop {
             for host in replicas.iter().copied() {
                 if !contacted.contains(&host) {
                     contacted.push(host);
-                    let sent = self.send_batch(host, &record, request.deadline);
-                    sends.push(sent.map(move |is_stored| (host, is_stored)));
+                    let sent = self.try_send_batch(host, &record, request.deadline);
+                    sends.push(sent.map(move |outcome| (host, outcome)));
                 }
             }
             while replicas
@@ -212,7 +228,7 @@ impl<W: World> Writer<W> {
                 .any(|host| !stored.contains(host) && !failed.contains(host))
             {
                 let can_bypass = || self.can_bypass_silent_log(request, &replicas, &failed);
-                let Some(Some((host, is_stored))) = self
+                let Some(Some((host, outcome))) = self
                     .context
                     .silence
                     .unless(pin!(sends.next()), can_bypass)
@@ -220,18 +236,32 @@ impl<W: World> Writer<W> {
                 else {
                     break;
                 };
-                let answer = if is_stored {
-                    stored.push(host);
-                    "logged the batch"
-                } else {
+                let answer = if let Err(failure) = outcome {
+                    if failure.message.contains(BECAME_TRANSACTIONAL) {
+                        refused.push(host);
+                    }
                     failed.push(host);
                     "failed to log the batch"
+                } else {
+                    stored.push(host);
+                    "logged the batch"
                 };
                 self.record_wait(request, "batch log", host, answer);
             }
             let received = replicas.iter().filter(|host| stored.contains(host)).count();
-            if received == replicas.len() {
+            // After a refusal no further log would take the batch, and one that has it will replay it in any case.
+            if received == replicas.len() || !refused.is_empty() && !stored.is_empty() {
                 return Ok(contacted);
+            }
+            if let Some(host) = refused.first()
+                && refused.len() == contacted.len()
+            {
+                if *host != self.context.me() {
+                    Box::pin(self.metadata_service.catch_up_with(*host)).await;
+                }
+                return Err(RequestError::Overloaded(format!(
+                    "{BECAME_TRANSACTIONAL}; retry"
+                )));
             }
             let timeout = RequestError::WriteTimeout {
                 level: if replicas.len() == 2 {
@@ -282,13 +312,22 @@ impl<W: World> Writer<W> {
         stored: &EncodedMutation,
         deadline: Deadline,
     ) -> bool {
+        self.try_send_batch(host, stored, deadline).await.is_ok()
+    }
+
+    async fn try_send_batch(
+        &self,
+        host: HostId,
+        stored: &EncodedMutation,
+        deadline: Deadline,
+    ) -> Result<(), PeerFailure> {
         if host == self.context.me() {
-            return self.replica.apply_here(stored.clone()).await.is_ok();
+            return Ok(self.replica.apply_here(stored.clone()).await?);
         }
         self.context
             .ask_peer(host, PeerRequest::Mutate(stored.bytes().clone()), deadline)
             .await
-            .is_ok()
+            .map(drop)
     }
 
     async fn remove_batch(&self, hosts: Vec<HostId>, tombstone: Mutation) {

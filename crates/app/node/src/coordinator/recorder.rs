@@ -284,6 +284,17 @@ impl Recorder {
         self.raise(Effect::Applied);
     }
 
+    /// Forgets the reports of a run that had no effect, before the request runs again.
+    pub(crate) fn restart(&self) {
+        if let Some(state) = &self.0 {
+            state.effect.store(Effect::None as u8, Relaxed);
+        }
+        self.update(|recording| {
+            recording.explanation = None;
+            recording.failed_part = None;
+        });
+    }
+
     #[inline]
     fn raise(&self, effect: Effect) {
         if let Some(state) = &self.0 {

@@ -94,13 +94,28 @@ pub(crate) struct PlannedWrite {
     kind: WriteKind,
 }
 
-/// Returns the error for a request that was planned under another transactional mode. Drivers retry it.
+/// Returns the error for a request that was planned under another transactional mode, and has written nothing. The
+/// executor plans such a statement again.
 #[cold]
 pub(crate) fn mode_has_changed(table: &TableSchema) -> RequestError {
     RequestError::Overloaded(format!(
         "the transactional_mode of table {} changed during the request; retry",
         table.full_name()
     ))
+}
+
+/// Rejects a new plain write to a transactional table, which would bypass the locks.
+#[inline]
+fn check_mode(metadata: &Metadata, mutation: &Mutation) -> Result<(), RequestError> {
+    if !metadata.transactions.is_used {
+        return Ok(());
+    }
+    match metadata.table_by_id(mutation.table) {
+        Some(table) if table.is_transactional() && !mutation.has_paxos_state() => {
+            Err(mode_has_changed(table))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Coordinates writes, including logged batches and the view entries that a write requires.
@@ -188,6 +203,21 @@ impl<W: World> Writer<W> {
         request: &WriteRequest,
         mutations: Vec<Mutation>,
     ) -> Result<Vec<PlannedWrite>, RequestError> {
+        for mutation in &mutations {
+            check_mode(&request.metadata, mutation)?;
+        }
+        self.plan_writes_again(request, mutations)
+    }
+
+    /// Plans mutations that have been sent before, even if their table has become transactional since.
+    ///
+    /// A replica may already have them, so running the statement as a transaction could apply it twice. They bypass
+    /// no lock, because transactions cannot use the table until every earlier write has ended (**TD3**).
+    pub(super) fn plan_writes_again(
+        &self,
+        request: &WriteRequest,
+        mutations: Vec<Mutation>,
+    ) -> Result<Vec<PlannedWrite>, RequestError> {
         let created_millis = self.context.clock.write_millis();
         let epoch = request.metadata.epoch;
         mutations
@@ -195,7 +225,7 @@ impl<W: World> Writer<W> {
             .map(|mutation| Mutation { epoch, ..mutation })
             .map(|mut mutation| {
                 change_entries::stamp(&self.context, &request.metadata, &mut mutation);
-                self.plan_write(request, mutation.into(), created_millis)
+                self.plan_as(WriteKind::New, request, mutation.into(), created_millis)
             })
             .collect()
     }
@@ -251,7 +281,7 @@ impl<W: World> Writer<W> {
                 }
                 Err(_) => return Err(timeout_error),
             }
-            let planned = self.plan_writes(&request, mutations);
+            let planned = self.plan_writes_again(&request, mutations);
             let planned =
                 planned.and_then(|mut planned| planned.pop().ok_or_else(|| timeout_error.clone()));
             let planned = match planned {
@@ -383,6 +413,7 @@ impl<W: World> Writer<W> {
         mutation: EncodedMutation,
         created_millis: u64,
     ) -> Result<PlannedWrite, RequestError> {
+        check_mode(&request.metadata, &mutation)?;
         self.plan_as(WriteKind::New, request, mutation, created_millis)
     }
 
@@ -401,10 +432,6 @@ impl<W: World> Writer<W> {
             .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
         let requirement = match kind {
             WriteKind::Late => Requirement::Delivery,
-            // The mode was enabled after the statement was planned, and the write would bypass the locks.
-            _ if table.is_transactional() && !mutation.has_paxos_state() => {
-                return Err(mode_has_changed(table));
-            }
             _ if table.view.is_some() => Requirement::of_round(request.level),
             _ => Requirement::Level(request.level),
         };

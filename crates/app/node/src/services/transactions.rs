@@ -287,7 +287,9 @@ impl<W: World> Run<'_, W> {
             let table = metadata
                 .table_by_id(member.instance.table)
                 .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
-            if !table.is_transactional() {
+            // A single partition takes no lock, so its leader can still settle an earlier attempt.
+            let settles_doubt = members.len() == 1 && coordinator.has_doubt();
+            if !table.is_transactional() && !settles_doubt {
                 return Err(mode_has_changed(table));
             }
             if members.len() > 1 {

@@ -111,7 +111,7 @@ impl<W: World> AccessControl<W> {
 
     /// Checks that the logged-in role may execute the plan. Without authentication, everything is allowed. A
     /// dropped role is rejected on existing connections too, even if a new role has its name.
-    fn authorize_login(
+    pub(crate) fn authorize_login(
         &self,
         metadata: &Metadata,
         login: Option<&Login>,

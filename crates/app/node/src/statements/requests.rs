@@ -12,7 +12,8 @@
 //!
 //! `admission.rs` limits the requests in progress, `prepare.rs` plans statements, and `observe.rs` describes slow ones.
 //! `context.rs` provides the context for binding plans, and `calls.rs` runs user-defined functions. `load.rs` executes
-//! bulk loads. Replicas are chosen in the coordinator layer (`write_path.rs` and `read_path.rs`).
+//! bulk loads, and `rerun.rs` repeats a request after a change of mode. Replicas are chosen in the coordinator layer
+//! (`write_path.rs` and `read_path.rs`).
 
 mod admission;
 mod calls;
@@ -29,6 +30,7 @@ mod observe;
 mod prepare;
 mod report;
 mod request_ids;
+mod rerun;
 mod select;
 mod snapshot_check;
 mod transaction;
@@ -65,7 +67,7 @@ use quorate_engine::ReadOrigin;
 use quorate_gossip::ApplicationState;
 use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
-    Batch, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome, PreparedStatement,
+    Batch, BatchKind, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome, PreparedStatement,
     Reservation, Response, ResultColumns, Statement, check_marker_digest,
 };
 use quorate_types::{
@@ -215,7 +217,13 @@ impl<W: World> Executor<W> {
             None
         };
         let names = execute.names.as_deref();
-        let mut response = self.run(&request, cached, &execute.values, names).await?;
+        let values = execute.values.as_slice();
+        let mut response = match self.run(&request, cached, values, names).await {
+            Ok(response) => response,
+            Err(error) => {
+                Box::pin(rerun::statement(self, &mut request, cached, values, names, error)).await?
+            }
+        };
         // The result columns of an LWT are known only with its result.
         if is_prepared && !is_conditional(plan) {
             response.columns = Some(ResultColumns {
@@ -269,45 +277,64 @@ impl<W: World> Executor<W> {
             batch.options.marker_digest,
             prepared.iter().map(|(cached, _)| &cached.prepared),
         )?;
-        let statements = prepared.iter().map(|(cached, values)| {
-            let plan = cached.prepared.modification()?;
-            Ok::<_, RequestError>((plan, *values))
-        });
-        let statements = statements.collect::<Result<Vec<_>, _>>()?;
-        summary.table = statements.first().map(|(plan, _)| plan.table().id);
-        let is_conditional = statements.iter().any(|(plan, _)| plan.is_conditional());
-        if is_conditional
-            || statements
-                .iter()
-                .any(|(plan, _)| plan.table().is_transactional())
-        {
-            let given: Vec<_> = prepared
-                .iter()
-                .map(|(cached, values)| (Arc::clone(cached), *values, None))
-                .collect();
-            let mut response = if is_conditional {
-                summary.operation = Operation::Conditional;
-                Box::pin(self.run_conditional(&request, &given, true)).await?
-            } else {
-                Box::pin(run_transaction(self, &request, &given)).await?
+        loop {
+            let error = match run_statements(self, &request, batch.kind, &prepared, summary).await {
+                Ok(mut response) => {
+                    response.session_token = request.session.token();
+                    return Ok(response);
+                }
+                Err(error) => error,
             };
-            response.session_token = request.session.token();
-            return Ok(response);
+            rerun::restart(self, &mut request, error)?;
+            for (cached, _) in &mut prepared {
+                *cached = rerun::plan_again(self, &request, cached)?;
+            }
         }
-        let reads = self.with_context(&request, &[], None, |context| {
-            quorate_query::batch_reads(&statements, context)
-        })?;
-        let found = self.find(&request, reads).await?;
-        let mut tables = statements.iter().map(|(plan, _)| plan.table());
-        let has_counters = tables.any(|table| table.is_counter());
-        let bound = self.with_context(&request, &[], None, |context| {
-            self.timestamp_counter_deletions(context, has_counters);
-            quorate_query::batch(batch.kind, &statements, context, &found)
-        })?;
-        let mut response = self.write_bound(&request, bound).await?;
-        response.session_token = request.session.token();
-        Ok(response)
     }
+}
+
+/// Runs the planned statements of a protocol-level batch.
+async fn run_statements<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    kind: BatchKind,
+    prepared: &[(Arc<CachedStatement>, &[BoundValue])],
+    summary: &mut RequestSummary<'_>,
+) -> Result<Response, RequestError> {
+    let statements = prepared.iter().map(|(cached, values)| {
+        let plan = cached.prepared.modification()?;
+        Ok::<_, RequestError>((plan, *values))
+    });
+    let statements = statements.collect::<Result<Vec<_>, _>>()?;
+    summary.table = statements.first().map(|(plan, _)| plan.table().id);
+    let is_conditional = statements.iter().any(|(plan, _)| plan.is_conditional());
+    if is_conditional
+        || statements
+            .iter()
+            .any(|(plan, _)| plan.table().is_transactional())
+    {
+        let given: Vec<_> = prepared
+            .iter()
+            .map(|(cached, values)| (Arc::clone(cached), *values, None))
+            .collect();
+        return if is_conditional {
+            summary.operation = Operation::Conditional;
+            Box::pin(executor.run_conditional(request, &given, true)).await
+        } else {
+            Box::pin(run_transaction(executor, request, &given)).await
+        };
+    }
+    let reads = executor.with_context(request, &[], None, |context| {
+        quorate_query::batch_reads(&statements, context)
+    })?;
+    let found = executor.find(request, reads).await?;
+    let mut tables = statements.iter().map(|(plan, _)| plan.table());
+    let has_counters = tables.any(|table| table.is_counter());
+    let bound = executor.with_context(request, &[], None, |context| {
+        executor.timestamp_counter_deletions(context, has_counters);
+        quorate_query::batch(kind, &statements, context, &found)
+    })?;
+    executor.write_bound(request, bound).await
 }
 
 /// The methods behind the node's `Frontend` implementation.

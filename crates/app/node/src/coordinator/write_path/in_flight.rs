@@ -81,6 +81,8 @@ struct Progress {
     superseded: Option<Superseded>,
     /// Present if the reply times of this write are still to be recorded as a sample.
     sample: Option<SampleTicket>,
+    /// Whether a replica has rejected the plan, so that the caller sends the mutation again.
+    is_planned_again: bool,
 }
 
 impl<W: World> InFlightWrite<W> {
@@ -116,6 +118,7 @@ impl<W: World> InFlightWrite<W> {
                 waker: None,
                 superseded: None,
                 sample,
+                is_planned_again: false,
             }),
         });
         // Barriers look for pending writes in this table, so the write must be in it before it is sent.
@@ -156,6 +159,7 @@ impl<W: World> InFlightWrite<W> {
         let context = &self.writer.context;
         let ends = |effect: &mut Effect| matches!(effect, Effect::Answer(_) | Effect::PlanAgain(_));
         for effect in effects.extract_if(.., ends) {
+            progress.is_planned_again |= matches!(effect, Effect::PlanAgain(_));
             let machine = &progress.machine;
             if effect == Effect::Answer(Ok(())) && !matches!(self.kind, WriteKind::Late) {
                 context.metrics.wrote(machine.coverage());
@@ -411,9 +415,12 @@ impl<W: World> InFlightWrite<W> {
 
 impl<W: World> InProgress for InFlightWrite<W> {
     fn is_pending_for(&self, host: HostId) -> bool {
-        let machine = &self.lock().machine;
-        machine.is_outstanding(host)
-            && !(ProtocolBug::PendingEndsAtAnswer.is_injected() && machine.is_answered())
+        let progress = self.lock();
+        let machine = &progress.machine;
+        // The caller keeps this attempt until the next one is answered, so no barrier passes between them (TD3).
+        progress.is_planned_again
+            || machine.is_outstanding(host)
+                && !(ProtocolBug::PendingEndsAtAnswer.is_injected() && machine.is_answered())
     }
 
     fn check_deadline(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool {

@@ -78,7 +78,7 @@ impl<W: World> Executor<W> {
         })
     }
 
-    fn planning_account(&self, share: Option<&Share>, started: Monotonic) -> Box<dyn Account> {
+    pub(super) fn planning_account(&self, share: Option<&Share>, started: Monotonic) -> Box<dyn Account> {
         let error = RequestError::Invalid(format!(
             "Planning the statement timed out after {PLANNING_TIMEOUT:?}"
         ));

@@ -1,0 +1,88 @@
+//! Runs a request again if a change of `transactional_mode` has made it fail without any effect.
+//!
+//! The mode decides whether a statement runs as a transaction, so the statement must be planned again from its text.
+//! A write that may have reached a replica never comes here: the coordinator sends the same mutation again.
+
+use super::{Executor, Request};
+use crate::World;
+use crate::coordinator::recorder::Effect;
+use crate::services::prepared::CachedStatement;
+use quorate_query::{BoundValue, Budget, Plan, prepare_within};
+use quorate_request::Response;
+use quorate_types::RequestError;
+use std::sync::Arc;
+
+/// Gives the request the current metadata if a mode has changed and `error` proves that nothing was written.
+/// Otherwise returns the error.
+pub(super) fn restart<W: World>(
+    executor: &Executor<W>,
+    request: &mut Request<'_>,
+    error: RequestError,
+) -> Result<(), RequestError> {
+    let metadata = executor.context.current_metadata();
+    let has_no_effect = matches!(error, RequestError::Overloaded(_))
+        || request.recorder.effect() == Effect::Rejected;
+    if !has_no_effect || metadata.transactions.periods == request.metadata.transactions.periods {
+        return Err(error);
+    }
+    executor.context.metrics.replanned();
+    request.recorder.restart();
+    request.metadata = metadata;
+    Ok(())
+}
+
+/// Plans and authorizes a statement under the request's metadata.
+pub(super) fn plan_again<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    cached: &CachedStatement,
+) -> Result<Arc<CachedStatement>, RequestError> {
+    let (metadata, options) = (&request.metadata, request.options);
+    let open = || executor.planning_account(options.share.as_ref(), request.started);
+    let budget = Budget::new(&open);
+    let prepared = prepare_within(&cached.text, metadata, cached.keyspace.as_deref(), &budget);
+    request.keep(budget);
+    let prepared = prepared?;
+    if prepared.markers != cached.prepared.markers
+        || prepared.result_metadata_id != cached.prepared.result_metadata_id
+    {
+        // The values and the expected result belong to the first plan.
+        return Err(RequestError::Overloaded(
+            "a table was altered during the request; retry".to_owned(),
+        ));
+    }
+    executor
+        .access
+        .authorize_login(metadata, options.login.as_ref(), &prepared)?;
+    Ok(Arc::new(CachedStatement {
+        prepared,
+        text: cached.text.clone(),
+        schema_epoch: metadata.schema_epoch,
+        keyspace: cached.keyspace.clone(),
+        have_columns_changed: false,
+        is_outdated: false,
+        is_kept: false,
+    }))
+}
+
+/// Runs a statement that has failed with `error` again, once for each change of a mode.
+pub(super) async fn statement<W: World>(
+    executor: &Executor<W>,
+    request: &mut Request<'_>,
+    cached: &CachedStatement,
+    values: &[BoundValue],
+    names: Option<&[String]>,
+    mut error: RequestError,
+) -> Result<Response, RequestError> {
+    if !matches!(cached.prepared.plan, Plan::Rows(_)) {
+        return Err(error);
+    }
+    loop {
+        restart(executor, request, error)?;
+        let planned = plan_again(executor, request, cached)?;
+        error = match executor.run(request, &planned, values, names).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+    }
+}
