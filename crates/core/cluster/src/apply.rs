@@ -91,6 +91,7 @@ impl Metadata {
         next.snapshot_removed_rows(self, &change);
         next.follow_placement();
         next.follow_queue();
+        next.follow_absences();
         next.follow_catch_up();
         next.note_new_tables(self, &change);
         let undrained = next.follow_transactions(self);

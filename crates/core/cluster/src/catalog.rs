@@ -26,6 +26,7 @@ impl Metadata {
         catalog.queue = crate::MovementQueue::default();
         catalog.feeds = crate::FeedMetadata::default();
         catalog.catch_up = crate::CatchUp::default();
+        catalog.absences = crate::Absences::default();
         catalog.waiting.clear();
         catalog.truncating.clear();
         catalog.transactions = crate::TransactionMetadata {

@@ -47,6 +47,8 @@ pub enum BehindReason {
     ViewBuild,
     /// The table's `transactional_mode` or `consistency` option changed.
     ModeChange,
+    /// A range movement gave the node ranges of the table.
+    RangeMovement,
 }
 
 impl BehindReason {
@@ -56,6 +58,7 @@ impl BehindReason {
             Self::Restore => "restore",
             Self::ViewBuild => "view build",
             Self::ModeChange => "option change",
+            Self::RangeMovement => "range movement",
         }
     }
 }

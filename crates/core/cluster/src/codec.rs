@@ -9,6 +9,7 @@
 //! * **MC1** Decoding never panics, and never allocates for a count that the input does not back.
 //! * **MC2** A decoded state satisfies the state's invariants: IDs are unique and keys are complete.
 
+mod absences;
 mod backups;
 mod catch_up;
 mod consistency;
@@ -208,6 +209,9 @@ impl Transformation {
                 | MovementChange::StartQueued { .. }
                 | MovementChange::CancelQueued { .. },
             ) => Level::MOVEMENT_QUEUE,
+            Self::Movement(MovementChange::Excuse { .. } | MovementChange::HandedOver { .. }) => {
+                Level::ABSENCES
+            }
             Self::View(_) => Level::VIEWS,
             Self::Backup(BackupChange::BeginTimeline { .. } | BackupChange::CloseGap { .. }) => {
                 Level::TIMELINES

@@ -76,9 +76,10 @@ pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;
 pub use metadata::{Metadata, Missing};
 pub use movement::{
-    Access, Assignment, LayoutChange, LayoutEpochs, LivenessView, MissingParticipants, Movement,
-    MovementPlan, MovementQueue, MovementStep, NodePlan, NodePosition, PendingJoin, PlanError,
-    PlannedChange, Planner, PolicyShortfall, QueueBackoff, QueuedChange, SILENCE, Takeovers,
+    AbsenceWatch, Absences, Access, Assignment, LayoutChange, LayoutEpochs, LivenessView,
+    MissedRanges, MissingParticipants, Movement, MovementPlan, MovementQueue, MovementStep,
+    NodePlan, NodePosition, PendingJoin, PlanError, PlannedChange, Planner, PolicyShortfall,
+    QueueBackoff, QueuedChange, SILENCE, Takeovers,
 };
 pub use node::{Node, NodeState};
 pub use options::{

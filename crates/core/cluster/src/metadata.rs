@@ -69,6 +69,8 @@ pub struct Metadata {
     pub queue: crate::MovementQueue,
     /// The replicas that are behind on a table.
     pub catch_up: crate::CatchUp,
+    /// The nodes that range movements have gone on without.
+    pub absences: crate::Absences,
     derived: Arc<Derived>,
 }
 
@@ -137,6 +139,7 @@ impl PartialEq for Metadata {
             && self.feeds == other.feeds
             && self.queue == other.queue
             && self.catch_up == other.catch_up
+            && self.absences == other.absences
     }
 }
 
@@ -166,6 +169,7 @@ impl Metadata {
             feeds: crate::FeedMetadata::default(),
             queue: crate::MovementQueue::default(),
             catch_up: crate::CatchUp::default(),
+            absences: crate::Absences::default(),
             derived: Arc::default(),
         }
     }

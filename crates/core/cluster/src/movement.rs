@@ -15,8 +15,8 @@
 //! together with the keyspaces' new replication strategies and the tables' new quorum policies.
 //!
 //! The submodules hold the decisions that depend on liveness, which each node makes from its own [`LivenessView`]:
-//! whether a change may start ([`Planner`]), which replicas it needs, and who takes over for a node that is down
-//! ([`Takeovers`]).
+//! whether a change may start ([`Planner`]), which replicas it needs, which it goes on without ([`AbsenceWatch`]), and
+//! who takes over for a node that is down ([`Takeovers`]).
 //!
 //! # Invariants
 //!
@@ -24,7 +24,9 @@
 //!   so a movement can be aborted at any moment.
 //! * **MV2** A node that knows that a step has begun serves no request that was planned before that step.
 
+mod absence;
 mod estimate;
+mod excusal;
 mod liveness;
 mod participants;
 mod plan_error;
@@ -35,7 +37,9 @@ mod takeover;
 #[cfg(test)]
 mod tests;
 
+pub use absence::{Absences, MissedRanges};
 pub use estimate::{MovementPlan, NodePlan};
+pub use excusal::AbsenceWatch;
 pub use liveness::{LivenessView, SILENCE};
 pub use participants::{MissingParticipants, PolicyShortfall};
 pub use plan_error::PlanError;

@@ -10,7 +10,7 @@ impl Metadata {
     #[inline]
     pub fn can_purge_by_age(&self, table: &TableSchema) -> bool {
         // A dropped keyspace does not count as having single replicas.
-        self.movement.is_none() && self.has_single_replicas(&table.keyspace)
+        self.movement.is_none() && self.has_single_replicas(&table.keyspace) && !self.absences.is_owed(table.id) // AB1
             || is_system_keyspace(&table.keyspace)
     }
 

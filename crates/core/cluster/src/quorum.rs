@@ -10,7 +10,7 @@
 //!
 //! * **QP1** In each scope, every read quorum intersects every write quorum.
 //! * **QP2** Every acknowledged write is on replicas that satisfy the table's current `min_write_level`, even if it is
-//!   older than that setting.
+//!   older than that setting, unless a node still owes a handover of its range.
 
 use crate::{
     Access, Keyspace, Metadata, PendingReplicas, Replica, ReplicaSet, TableConsistency, TableSchema,
@@ -35,6 +35,9 @@ pub struct QuorumPolicy {
     pub spans_datacenters: bool,
     /// Whether a write quorum is at least a majority, so that view entries are as durable as the LWT that wrote them.
     pub is_view: bool,
+    /// A node that owes a handover of the range, and so may have the only copy of a write (**AB3**). If there are
+    /// several, it is one that is not a replica.
+    pub debtor: Option<HostId>,
 }
 
 const fn majority(replicas: usize) -> usize {
@@ -239,8 +242,19 @@ impl ReplicaSet {
     /// Returns whether a read of the replicas includes every write that was acknowledged at ONE or above (**QP2**).
     /// Without a minimum write level, this takes all replicas.
     pub fn intersects_allowed_writes(&self, has: impl Fn(HostId) -> bool) -> bool {
+        if let Some(debtor) = self.policy.debtor
+            && !(has(debtor) && self.natural.iter().all(|replica| has(replica.host_id)))
+        {
+            return false; // AB3
+        }
         self.sides(Access::Read)
             .all(|side| side.intersects_allowed_writes(&has))
+    }
+
+    /// Returns a node that is no longer a replica, but may have the only copy of a write (**AB3**).
+    #[inline]
+    pub fn outside_debtor(&self) -> Option<HostId> {
+        self.policy.debtor.filter(|host| !self.is_natural(*host))
     }
 
     /// Returns whether a write that is known only to be on a majority of a scope, as a chosen LWT is, counts as a
@@ -309,6 +323,10 @@ impl Metadata {
         if table.options.consistency.has_policy() || self.movement.is_some() {
             self.attach_policy(keyspace, table, &mut set);
         }
+        if !self.absences.handovers.is_empty() {
+            let debtors = self.absences.debtors(table.id, self.range_at(token));
+            set.policy.debtor = debtors.min_by_key(|host| set.is_natural(*host));
+        }
         set
     }
 
@@ -350,7 +368,11 @@ impl Metadata {
         let (mut seen, mut tables) = (Vec::new(), Vec::new());
         for table in keyspace.tables.values() {
             let set = self.table_replicas(keyspace, table, Token::MAX);
-            let policies = (set.policy, set.next.map(|next| next.policy));
+            let current = QuorumPolicy {
+                debtor: None,
+                ..set.policy
+            };
+            let policies = (current, set.next.map(|next| next.policy));
             if !seen.contains(&policies) {
                 seen.push(policies);
                 tables.push(table);

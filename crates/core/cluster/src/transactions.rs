@@ -16,7 +16,8 @@
 //!
 //! * **TD1** No lock or commit record of a table is chosen when an entry that needs its drain is applied.
 //! * **TD2** No request that was planned before a table's drain, or before such an entry, is served after it.
-//! * **TD3** `BEGIN TRANSACTION` is refused until a movement has run from start to end without plain writes.
+//! * **TD3** `BEGIN TRANSACTION` is refused until a movement has run from start to end without plain writes. Only
+//!   those that an excused node holds, or that are hinted for it, can arrive later.
 
 use crate::{Metadata, TableSchema, TransactionalMode};
 use quorate_types::{Epoch, HostId, TableId};
@@ -140,8 +141,8 @@ impl Metadata {
         self.transactions.enabling.get(&table).copied()
     }
 
-    /// Returns the table whose mode the current movement enables. That movement needs every node, because any node may
-    /// hold hints or logged batches for the table.
+    /// Returns the table whose mode the current movement enables. That movement needs or excuses every node, because any
+    /// node may hold hints or logged batches for the table.
     pub fn table_gaining_mode(&self) -> Option<&TableSchema> {
         let mut pending = self.transactions.enabling.keys();
         let id = pending.find(|id| self.has_policy_movement(**id))?;

@@ -197,6 +197,22 @@ pub enum MovementChange {
         /// The changes.
         changes: Vec<crate::QueuedChange>,
     },
+    /// Lets a movement go on without a node that is down.
+    Excuse {
+        /// The movement's ID.
+        movement: Epoch,
+        /// The node.
+        host: HostId,
+        /// The proposer's time, in microseconds since 1970.
+        micros: i64,
+    },
+    /// Reports that a node has handed over the ranges that it owed.
+    HandedOver {
+        /// The node.
+        host: HostId,
+        /// The ID of the last movement that the report covers.
+        through: Epoch,
+    },
 }
 
 /// A schema change requested by a statement.

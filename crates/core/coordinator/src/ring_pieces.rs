@@ -57,6 +57,7 @@ impl Iterator for RingPieces<'_> {
         });
         let (first_end, replicas) = parts.next()?;
         let is_on_every_node = metadata.movement.is_none()
+            && !metadata.absences.is_owed(table.id)
             && metadata
                 .present_nodes()
                 .nth(replicas.natural.len())
@@ -65,7 +66,9 @@ impl Iterator for RingPieces<'_> {
             return Some((unread, replicas));
         }
         let end = parts
-            .take_while(|(_, next)| same_hosts(&replicas, next))
+            .take_while(|(_, next)| {
+                same_hosts(&replicas, next) && replicas.policy.debtor == next.policy.debtor
+            })
             .last()
             .map_or(first_end, |(end, _)| end);
         self.unread = TokenRange::new(end.value(), unread.end());

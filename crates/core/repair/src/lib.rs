@@ -14,6 +14,7 @@
 
 mod baseline;
 mod bisection;
+pub mod ceiling;
 mod checkpoints;
 mod deliveries;
 mod handover;

@@ -92,8 +92,9 @@ impl RangeRepair {
         SessionPlan {
             hosts,
             read_only,
-            // A watermark must cover all future replicas, so a moving range gets none (**PF2**).
-            advances_watermark: is_complete && set.next.is_none(),
+            // A watermark must cover all future replicas, so a moving range gets none (**PF2**). It must
+            // also cover the rows that a node has yet to hand over (**AB1**).
+            advances_watermark: is_complete && set.next.is_none() && set.policy.debtor.is_none(),
         }
     }
 

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// How long a peer is treated as down after it refused a connection.
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
-/// How long a range movement waits for a node that is down. If the node is losing ranges, data that only it
-/// has is then lost. If it is gaining ranges, the movement is aborted.
+/// How long a range movement waits for a node that it cannot go on without, before it is aborted. Below format level
+/// 6, a node that only loses ranges is given up instead, with the data that only it has.
 pub(crate) const DOWN_NODE_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Liveness of the peers, read on every request.

@@ -511,12 +511,25 @@ impl<W: World> BatchReplayer<W> {
     /// Returns whether this node's log has no write to a table that has been transactional since `movement` began.
     ///
     /// No such write can be added (**BL4**), so the calls of one movement share one scan, and a call that is cancelled
-    /// keeps its progress.
+    /// keeps its progress. If the movement has excused a node, the hints for all others must be delivered too.
     pub(crate) async fn has_replayed(
         &self,
         table: TableId,
         movement: Epoch,
     ) -> Result<bool, BatchLogError> {
+        let metadata = self.context.current_metadata();
+        let absences = &metadata.absences;
+        if !absences.excused.is_empty()
+            && self
+                .context
+                .engine()
+                .hint_summary()
+                .into_iter()
+                .any(|backlog| backlog.hints > 0 && !absences.is_excused(backlog.target))
+        {
+            self.writer.hint_store.hints().dispatch_soon();
+            return Ok(false);
+        }
         let mut search = self.search.lock().await;
         if search
             .subject

@@ -92,8 +92,7 @@ impl<W: World> HintDispatcher<W> {
     pub(crate) async fn dispatch_hints(self: Arc<Self>) {
         while !self.context.requests.is_stopping() {
             for (target, count) in self.refresh_backlogs() {
-                let is_due =
-                    self.context.is_peer_up(target) || self.context.cluster.has_left(target);
+                let is_due = self.context.is_peer_up(target) || self.is_bypassed(target);
                 if is_due && lock(&self.served).insert(target) {
                     self.context
                         .jobs()
@@ -112,6 +111,11 @@ impl<W: World> HintDispatcher<W> {
             let requested = Box::pin(self.hint_store.hints().dispatch_requested());
             futures_util::future::select(wait, requested).await;
         }
+    }
+
+    /// Returns whether the hints for a target go to the other replicas instead.
+    fn is_bypassed(&self, target: HostId) -> bool {
+        self.context.cluster.has_left(target) || self.hint_store.has_given_up(target)
     }
 
     /// Reads the engine's backlog and returns the targets that have one, with the number of hints.
@@ -154,7 +158,7 @@ impl<W: World> HintDispatcher<W> {
             let share = self.share_of(target);
             let started_at = context.now();
             let PageOutcome { left, held } = self.deliver_page(target, page, share).await;
-            let is_gone = !context.is_peer_up(target) && !context.cluster.has_left(target);
+            let is_gone = !context.is_peer_up(target) && !self.is_bypassed(target);
             // A movement applies this node's hints for itself (DV1), so they must not change places meanwhile.
             let may_be_diverted =
                 target == context.me() && context.current_metadata().movement.is_some();
@@ -304,7 +308,7 @@ impl<W: World> HintDispatcher<W> {
         let partition = Mutation::peek(&hint.mutation).ok();
         let replicas = partition.and_then(|(table, _, token)| metadata.replicas_in(table, token));
         match replicas {
-            _ if self.context.cluster.has_left(target) => Ok(HintRoute::ToOthers),
+            _ if self.is_bypassed(target) => Ok(HintRoute::ToOthers),
             _ if partition.is_some_and(|(table, ..)| self.context.is_rebuilding(target, table)) => {
                 Err(Undelivered::TableRebuilds)
             }

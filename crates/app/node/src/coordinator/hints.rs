@@ -19,6 +19,8 @@ use tokio::sync::Notify;
 
 /// The pause before retrying when the engine's hint queue is full.
 const STORE_RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// How long a node that has left the cluster keeps its hints for a node that is down.
+const DEPARTURE_WAIT: Duration = Duration::from_secs(30);
 
 /// The data needed to store a hint for a replica that misses a write.
 #[derive(Debug, Clone)]
@@ -132,7 +134,8 @@ impl<W: World> HintStore<W> {
     ) -> impl Future<Output = Input> + Send + 'static {
         let service = self.clone();
         async move {
-            if let Err(refusal) = service.may_hint(target) {
+            let refusal = service.may_hint(target).err();
+            if refusal.is_some() || service.has_given_up(target) {
                 tracing::debug!(%target, ?refusal, "not storing a hint for this replica");
                 service.context.metrics.hints(HintOutcome::Refused, 1);
                 service
@@ -189,6 +192,15 @@ impl<W: World> HintStore<W> {
                 }
             }
         }
+    }
+
+    /// Returns whether this node has left the cluster, and no longer waits for a node that is down. The hints for that
+    /// node go to the other replicas, which record that it needs a repair.
+    pub(super) fn has_given_up(&self, target: HostId) -> bool {
+        let context = &self.context;
+        context.cluster.has_left(context.me())
+            && target != context.me()
+            && context.liveness.down_for(target, context.now()) > DEPARTURE_WAIT
     }
 
     fn may_hint(&self, target: HostId) -> Result<(), HintRefusal> {

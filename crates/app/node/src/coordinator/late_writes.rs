@@ -7,15 +7,41 @@ use crate::coordinator::write_path::Writer;
 use crate::replica::proposal_cutoff::trim_decided;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use quorate_cluster::Access;
+use quorate_cluster::{Access, Metadata};
 use quorate_coordinator::is_past_gc_grace;
-use quorate_data::EncodedMutation;
+use quorate_data::{EncodedMutation, Mutation};
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_internode::PeerRequest;
+use quorate_repair::ceiling::{lower_to_ceiling, newest_after};
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, TokenRange};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
+
+/// A timestamp that leads the creation of its write by less is not in the future.
+const LEAD_MAX_MILLIS: u64 = 1_000;
+
+/// Lowers the future timestamps of a plain write that the start of a table's `transactional_mode` did not wait for.
+/// They would override the transactions since then.
+fn lower_future_timestamps(
+    metadata: &Metadata,
+    mutation: EncodedMutation,
+    created_millis: u64,
+) -> Result<EncodedMutation, PeerFailure> {
+    let Some(ceiling) = metadata.ceiling_for(mutation.table, mutation.epoch) else {
+        return Ok(mutation);
+    };
+    let usual_max = created_millis
+        .saturating_add(LEAD_MAX_MILLIS)
+        .saturating_mul(1_000);
+    let usual_max = i64::try_from(usual_max).unwrap_or(i64::MAX).max(ceiling);
+    if mutation.has_paxos_state() || newest_after(&mutation.entries, usual_max).is_none() {
+        return Ok(mutation);
+    }
+    let mut lowered = Mutation::clone(&mutation);
+    lower_to_ceiling(&mut lowered.entries, ceiling).map_err(PeerFailure::corrupt)?;
+    Ok(lowered.into())
+}
 
 impl<W: World> Writer<W> {
     /// Sends a late write to a replica, as planned at an epoch. The replica checks whether it is too old.
@@ -123,6 +149,7 @@ impl<W: World> Writer<W> {
         }
         // A commit is as recent as its round, but the rows that it re-proposes can be much older.
         let mutation = trim_decided(&self.replica, mutation);
+        let mutation = lower_future_timestamps(&metadata, mutation, created_millis)?;
         let now_millis = self.context.clock.unix_millis();
         let mutation =
             super::change_entries::update_late(&metadata, mutation, created_millis, now_millis);

@@ -123,7 +123,7 @@ pub(crate) struct Writer<W: World> {
     pub(super) context: Arc<NodeContext<W>>,
     pub(super) metadata_service: Arc<MetadataService<W>>,
     pub(super) replica: Arc<LocalReplica<W>>,
-    hint_store: Arc<HintStore<W>>,
+    pub(super) hint_store: Arc<HintStore<W>>,
 }
 
 impl<W: World> Writer<W> {

@@ -705,7 +705,8 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Fetches the missing entries from a peer.
-    async fn catch_up_with(self: &Arc<Self>, from: HostId) {
+    /// Fetches the entries that `from` has beyond this node's.
+    pub(crate) async fn catch_up_with(self: &Arc<Self>, from: HostId) {
         let service = self.clone();
         self.context
             .on_own_task(async move { fetch::fetch_missing(&service, from).await })

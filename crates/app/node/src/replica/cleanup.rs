@@ -57,6 +57,7 @@ impl<W: World> LocalReplica<W> {
             self.acceptor.ranges_have_moved(self).await?;
             self.record_participation().await;
         }
+        clear_missed_gains(self, metadata).await?;
         let Some(movement) = &metadata.movement else {
             return Ok(());
         };
@@ -65,9 +66,11 @@ impl<W: World> LocalReplica<W> {
             return Ok(());
         }
         self.acceptor.ranges_are_moving(self, metadata).await?;
-        let gained = metadata.ranges_gained_by(self.context.me());
+        let me = self.context.me();
+        let gained = metadata.ranges_gained_by(me);
         if !gained.is_empty() {
-            self.clear(gained).await?;
+            self.clear(metadata.absences.ranges_to_clear(me, movement.id, gained))
+                .await?;
             self.counter_listener.ranges_cleared(&self.context.world);
             self.begin_diversion(metadata);
         }
@@ -93,6 +96,27 @@ impl<W: World> LocalReplica<W> {
         });
         try_join_all(cleared).await.map(drop)
     }
+}
+
+/// Deletes the old data in the ranges that this node gained in movements of which it has seen no step (**MO1**).
+async fn clear_missed_gains<W: World>(
+    replica: &Arc<LocalReplica<W>>,
+    metadata: &Metadata,
+) -> Result<(), StorageError> {
+    let (context, absences) = (&replica.context, &metadata.absences);
+    if absences.gains.is_empty() {
+        return Ok(());
+    }
+    let mut cleared = CleanupState::load(&context.world)?;
+    for (movement, gained) in absences.missed_gains(context.me(), cleared.gained_for) {
+        replica.acceptor.ranges_have_moved(replica).await?;
+        let ranges = absences.ranges_to_clear(context.me(), movement, gained);
+        replica.clear(ranges).await?;
+        replica.counter_listener.ranges_cleared(&context.world);
+        cleared.gained_for = movement;
+        cleared.persist(&context.world).await?;
+    }
+    Ok(())
 }
 
 impl<W: World> MetadataListener for Arc<LocalReplica<W>> {

@@ -11,6 +11,7 @@ mod delivery;
 mod distance;
 mod error;
 mod guard;
+mod handover;
 mod lanes;
 mod layout;
 mod liveness;
@@ -273,6 +274,14 @@ impl<W: World> MovementService<W> {
             self.metadata_service.catch_up().await;
         }
         upkeep::confirm_handover(&self.feeds).await;
+        while let Err(error) = handover::hand_over(self).await {
+            let message = format!(
+                "this node has left the ring and has yet to hand over its rows; do not stop it yet: {error}"
+            );
+            self.context.log_wait(&mut last_logged, message);
+            self.context.world.sleep(RETRY_PAUSE).await;
+            self.metadata_service.catch_up().await;
+        }
         self.departure_tracker.record_retired().await;
         tracing::info!(
             "this node has left the cluster: it can be stopped, and its data directory deleted"
@@ -442,8 +451,9 @@ impl<W: World> MovementService<W> {
         CleanupState::load(&self.context.world).is_ok_and(|cleared| cleared.lost_since == layout)
     }
 
-    /// Deletes the data of ranges that this node no longer replicates, to free disk space.
+    /// Hands over the ranges that this node owes, and deletes those that it no longer replicates, to free disk space.
     async fn clean_up_lost_ranges(self: &Arc<Self>) -> Result<(), MovementError> {
+        handover::hand_over(self).await?;
         if self.has_cleaned_up() {
             return Ok(());
         }
@@ -452,7 +462,11 @@ impl<W: World> MovementService<W> {
             // Holding the log delays any movement in which this node regains a range.
             let _state = service.metadata_service.log().lock().await;
             let metadata = service.context.current_metadata();
-            if metadata.movement.is_some() {
+            let absences = &metadata.absences;
+            // AB2. The caller returns here after every change of the metadata.
+            if metadata.movement.is_some()
+                || absences.last_missed_by(service.context.me()).is_some()
+            {
                 return Ok(());
             }
             let lost = metadata.ranges_not_on(service.context.me());

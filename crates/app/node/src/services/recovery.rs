@@ -20,6 +20,8 @@ mod source_check;
 mod sources;
 mod watermark;
 
+pub(crate) use watermark::discard_if_outdated;
+
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::fence::Cause;

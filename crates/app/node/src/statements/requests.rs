@@ -67,8 +67,8 @@ use quorate_engine::ReadOrigin;
 use quorate_gossip::ApplicationState;
 use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
-    Batch, BatchKind, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome, PreparedStatement,
-    Reservation, Response, ResultColumns, Statement, check_marker_digest,
+    Batch, BatchKind, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome,
+    PreparedStatement, Reservation, Response, ResultColumns, Statement, check_marker_digest,
 };
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
@@ -221,7 +221,15 @@ impl<W: World> Executor<W> {
         let mut response = match self.run(&request, cached, values, names).await {
             Ok(response) => response,
             Err(error) => {
-                Box::pin(rerun::statement(self, &mut request, cached, values, names, error)).await?
+                Box::pin(rerun::statement(
+                    self,
+                    &mut request,
+                    cached,
+                    values,
+                    names,
+                    error,
+                ))
+                .await?
             }
         };
         // The result columns of an LWT are known only with its result.

@@ -4,7 +4,7 @@ use super::first_names;
 use crate::allocation::{NUM_TOKENS_MAX, allocate_tokens};
 use crate::movement::Movement;
 use crate::{
-    Change, Keyspace, Metadata, MovementChange, MovementStep, Node, NodePosition, NodeState,
+    Change, Keyspace, Level, Metadata, MovementChange, MovementStep, Node, NodePosition, NodeState,
     Refused, ReplicaSet, ReplicationStrategy,
 };
 use quorate_types::{Epoch, HostId};
@@ -36,7 +36,7 @@ impl Metadata {
                 movement,
                 step,
                 host,
-            } => Ok(self.report(*movement, *step, *host)),
+            } => self.report(*movement, *step, *host),
             MovementChange::Pause {
                 movement,
                 is_paused,
@@ -45,6 +45,18 @@ impl Metadata {
             MovementChange::Postpone { movement } => self.postpone(*movement),
             MovementChange::StartQueued { change } => self.start_queued(change),
             MovementChange::CancelQueued { changes } => Ok(self.cancel_queued(changes)),
+            MovementChange::Excuse {
+                movement,
+                host,
+                micros,
+            } => self.excuse(*movement, *host, *micros),
+            MovementChange::HandedOver { host, through } => {
+                Ok(if self.absences.remove(*host, *through) {
+                    Change::Nodes
+                } else {
+                    Change::None
+                })
+            }
         }
     }
 
@@ -57,6 +69,9 @@ impl Metadata {
     ) -> Result<Change, Refused> {
         self.check_no_movement()?;
         let mut leaving = leaving.clone();
+        if self.waive_handovers(&mut leaving, &mut dead) && leaving.is_empty() {
+            return Ok(Change::Nodes);
+        }
         // A node that is still waiting to join has no ranges to hand over.
         let cancelled_joins =
             leaving.extract_if(.., |host_id| self.waiting.remove(host_id).is_some());
@@ -125,6 +140,26 @@ impl Metadata {
             ..Movement::default()
         })?;
         Ok(Change::Nodes)
+    }
+
+    /// Gives up the handovers of the dead nodes that have already left, and takes those nodes out of both sets. Returns
+    /// whether there were any.
+    fn waive_handovers(
+        &mut self,
+        leaving: &mut BTreeSet<HostId>,
+        dead: &mut BTreeSet<HostId>,
+    ) -> bool {
+        let count = dead.len();
+        dead.retain(|host| {
+            let node = self.nodes.get(host);
+            let is_waived = node.is_some_and(|node| node.state == NodeState::Left)
+                && self.absences.remove(*host, self.epoch);
+            if is_waived {
+                leaving.remove(host);
+            }
+            !is_waived
+        });
+        dead.len() < count
     }
 
     /// Rejects a topology change that was planned before replica placement last changed.
@@ -200,8 +235,7 @@ impl Metadata {
                 return Err(no_replica_left(&keyspace.name));
             }
         }
-        self.assign_participants();
-        Ok(())
+        self.assign_participants()
     }
 
     fn set_movement(&mut self, wanted: Movement) {
@@ -217,20 +251,20 @@ impl Metadata {
     }
 
     /// Computes the nodes that have work in the current step, and advances if there are none.
-    fn assign_participants(&mut self) {
+    fn assign_participants(&mut self) -> Result<(), Refused> {
         let participants = self.participants();
         if let Some(movement) = &mut self.movement {
             movement.waits_for = participants;
         }
-        self.advance_if_step_done();
+        self.advance_if_step_done()
     }
 
-    fn advance_if_step_done(&mut self) {
+    fn advance_if_step_done(&mut self) -> Result<(), Refused> {
         let Some(movement) = &mut self.movement else {
-            return;
+            return Ok(());
         };
         if !movement.waits_for.is_empty() {
-            return;
+            return Ok(());
         }
         self.layout.changed = self.epoch;
         match movement.step {
@@ -238,16 +272,18 @@ impl Metadata {
                 movement.step = MovementStep::Settling;
                 self.layout.reads = self.epoch;
                 *self = self.clone().rebuilt();
-                self.assign_participants();
+                self.assign_participants()
             }
             MovementStep::Settling => self.finish(),
         }
     }
 
-    fn finish(&mut self) {
+    /// Ends the movement. It is refused while an excused node would have no majority to catch up from.
+    fn finish(&mut self) -> Result<(), Refused> {
+        let behind = self.record_absences();
         self.nodes = self.pending_nodes();
         let Some(movement) = self.movement.take() else {
-            return;
+            return Ok(());
         };
         if !movement.replication.is_empty() {
             self.schema_epoch = self.epoch;
@@ -265,25 +301,59 @@ impl Metadata {
             }
         }
         self.choose_metadata_replicas();
+        if !behind.is_empty() {
+            *self = self.clone().rebuilt();
+        }
+        for ((table, reason), hosts) in &behind {
+            self.leave_behind(*table, hosts, *reason)?;
+        }
         if repeats {
+            // The excused nodes remain so.
             self.set_movement(Movement {
                 consistency: movement.consistency,
                 is_paused: movement.is_paused,
                 ..Movement::default()
             });
-            self.assign_participants();
+            self.assign_participants()?;
         }
+        Ok(())
+    }
+
+    /// Lets a movement go on without `host`. Ignores duplicates and entries for another movement.
+    fn excuse(&mut self, id: Epoch, host: HostId, micros: i64) -> Result<Change, Refused> {
+        self.require_level(Level::ABSENCES, "A range movement without a node")?;
+        let is_current = self
+            .movement
+            .as_ref()
+            .is_some_and(|movement| movement.id == id);
+        if !is_current || self.absences.is_excused(host) {
+            return Ok(Change::None);
+        }
+        if !self.can_excuse(host, &|_| true) {
+            return refused(format!(
+                "range movement {id} cannot go on without node {host}"
+            ));
+        }
+        self.absences.excused.insert(host, micros);
+        // Another node takes over its part of the repair.
+        if let Some(movement) = &mut self.movement
+            && movement.step == MovementStep::Copying
+        {
+            movement.waits_for.remove(&host);
+        }
+        self.advance_if_step_done()?;
+        Ok(Change::Nodes)
     }
 
     /// Records that `host` has finished a step. Ignores duplicates and reports for another movement or step.
-    fn report(&mut self, id: Epoch, step: MovementStep, host: HostId) -> Change {
+    fn report(&mut self, id: Epoch, step: MovementStep, host: HostId) -> Result<Change, Refused> {
         let movement = self.movement.as_mut();
         let movement = movement.filter(|movement| (movement.id, movement.step) == (id, step));
         if !movement.is_some_and(|movement| movement.waits_for.remove(&host)) {
-            return Change::None;
+            return Ok(Change::None);
         }
-        self.advance_if_step_done();
-        Change::Nodes
+        self.advance_if_step_done()?;
+        Ok(Change::Nodes)
     }
 
     fn pause(&mut self, id: Epoch, is_paused: bool) -> Change {

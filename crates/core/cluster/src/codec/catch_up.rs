@@ -14,6 +14,7 @@ impl Coded for BehindReason {
             Self::Restore => 1,
             Self::ViewBuild => 2,
             Self::ModeChange => 3,
+            Self::RangeMovement => 4,
         };
         code.write(out);
     }
@@ -23,6 +24,7 @@ impl Coded for BehindReason {
             1 => Ok(Self::Restore),
             2 => Ok(Self::ViewBuild),
             3 => Ok(Self::ModeChange),
+            4 => Ok(Self::RangeMovement),
             code => corrupt(format!("unknown reason {code} for being behind")),
         }
     }

@@ -22,6 +22,7 @@ tagged_fields!(Metadata, "section" {
     6 => feeds,
     7 => queue,
     8 => catch_up,
+    9 => absences,
 });
 
 /// Writes the optional sections.

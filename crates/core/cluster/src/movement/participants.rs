@@ -2,9 +2,9 @@
 
 use super::{LivenessView, PlanError};
 use crate::quorum::Side;
-use crate::{Access, Metadata, Replica, ReplicaSet};
+use crate::{Access, Level, Metadata, Replica, ReplicaSet};
 use quorate_types::{ConsistencyLevel, HostId, ProtocolBug};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,6 +70,52 @@ impl Metadata {
         None
     }
 
+    /// Returns a replica that is down, and that the current quorum policy does not let a movement go on without.
+    ///
+    /// A replica that does not know of the movement can still answer reads under that policy, and too few others would
+    /// miss writes that the policy has acknowledged. Neither can be made up for when the replica returns.
+    pub(super) fn needed_by_current_policy<'s>(
+        &self,
+        set: &'s ReplicaSet,
+        is_up: impl Fn(HostId) -> bool,
+    ) -> Option<&'s Arc<Replica>> {
+        if ProtocolBug::MajoritiesForQuorums.is_injected() {
+            return None;
+        }
+        let side = set.current_side();
+        side.datacenters().chain([None]).find_map(|datacenter| {
+            let (alive, all) = side.count(datacenter, &is_up);
+            let is_local = datacenter.is_some();
+            let for_minimum = match side.policy.min_write_level {
+                Some(ConsistencyLevel::All) => all,
+                Some(ConsistencyLevel::Two) if !is_local => all.saturating_sub(1).max(2),
+                Some(ConsistencyLevel::Three) if !is_local => all.saturating_sub(2).max(3),
+                _ => 0,
+            };
+            let for_quorums = side.policy.read_quorum.map_or(0, |_| {
+                let read_size = side.policy.read_size(all, is_local);
+                read_size.max(side.policy.write_size(all, is_local))
+            });
+            if alive >= for_minimum.max(for_quorums).min(all) {
+                return None;
+            }
+            side.within(datacenter)
+                .find(|replica| !is_up(replica.host_id) && !self.is_declared_dead(replica.host_id))
+        })
+    }
+
+    /// Returns a replica that is down, and that the current or the pending policy needs although some are excused.
+    fn needed_by_policy<'s>(
+        &self,
+        set: &'s ReplicaSet,
+        is_up: &impl Fn(HostId) -> bool,
+        is_excused: &impl Fn(HostId) -> bool,
+    ) -> Option<&'s Arc<Replica>> {
+        self.policy_shortfall(set, |host| is_up(host) || is_excused(host))
+            .map(|shortfall| shortfall.missing)
+            .or_else(|| self.needed_by_current_policy(set, is_up))
+    }
+
     /// Returns whether the current movement treats a node as dead.
     pub fn is_declared_dead(&self, host: HostId) -> bool {
         let movement = self.movement.as_ref();
@@ -101,13 +147,21 @@ impl Metadata {
         None
     }
 
-    /// Checks that the nodes that the current movement needs are up.
+    /// Checks that the nodes that the current movement needs are up. It does not need those that it can excuse.
     pub fn check_participants_are_up(
         &self,
         is_up: impl Fn(HostId) -> bool,
     ) -> Result<(), PlanError> {
+        let excusable: BTreeSet<HostId> = self
+            .present_nodes()
+            .map(|node| node.host_id)
+            .filter(|host| !is_up(*host) && self.can_excuse(*host, &is_up))
+            .collect();
+        let is_excused = |host| excusable.contains(&host) || self.absences.is_excused(host);
         if self.table_gaining_mode().is_some()
-            && let Some(node) = self.present_nodes().find(|node| !is_up(node.host_id))
+            && let Some(node) = self
+                .present_nodes()
+                .find(|node| !is_up(node.host_id) && !is_excused(node.host_id))
         {
             let address = node.internode.clone();
             return Err(PlanError::PolicyNeedsNode { address });
@@ -116,13 +170,14 @@ impl Metadata {
             |one: &&Arc<Replica>| !is_up(one.host_id) && !self.is_declared_dead(one.host_id);
         for keyspace in self.keyspaces.values() {
             for set in self.moving_sets(keyspace) {
-                // All gaining and losing replicas are needed, and a majority of the rest.
-                let missing = set.gaining().chain(set.losing()).find(is_missing);
+                let missing = set
+                    .gaining()
+                    .chain(set.losing())
+                    .find(|replica| is_missing(replica) && !is_excused(replica.host_id));
                 let lacks_majority = self.datacenter_without_majority(&set, &is_up).is_some();
                 let missing =
                     missing.or_else(|| set.all().filter(|_| lacks_majority).find(is_missing));
-                let missing =
-                    missing.or_else(|| Some(self.policy_shortfall(&set, &is_up)?.missing));
+                let missing = missing.or_else(|| self.needed_by_policy(&set, &is_up, &is_excused));
                 let Some(address) = missing.map(|one| one.address.clone()) else {
                     continue;
                 };
@@ -141,8 +196,10 @@ impl Metadata {
     }
 
     /// Returns the replicas for the post-streaming repair of a range. They must include a majority of both the
-    /// current and the pending replicas in each datacenter, every gaining replica, and every losing replica that is
-    /// not dead and has been down for no longer than `down_timeout`. A quorum policy may require more.
+    /// current and the pending replicas in each datacenter, and every gaining or losing replica that is neither excused
+    /// nor dead. A quorum policy may require more.
+    ///
+    /// Before [`Level::ABSENCES`], a losing replica is given up once it has been down for `down_timeout`.
     pub fn repair_participants(
         &self,
         set: &ReplicaSet,
@@ -153,14 +210,17 @@ impl Metadata {
         if let Some(datacenter) = self.datacenter_without_majority(set, is_up) {
             return Err(MissingParticipants::Majority(Arc::clone(datacenter)));
         }
-        if let Some(shortfall) = self.policy_shortfall(set, is_up) {
-            return Err(MissingParticipants::Node(shortfall.missing.host_id));
+        let is_excused = |host| self.absences.is_excused(host);
+        if let Some(needed) = self.needed_by_policy(set, &is_up, &is_excused) {
+            return Err(MissingParticipants::Node(needed.host_id));
         }
-        let is_given_up =
-            |host| liveness.down_for(host) > down_timeout || self.is_declared_dead(host);
+        let is_given_up = |host| {
+            self.is_declared_dead(host)
+                || self.level < Level::ABSENCES && liveness.down_for(host) > down_timeout
+        };
         let losing = set.losing().filter(|one| !is_given_up(one.host_id));
         let mut needed = set.gaining().chain(losing);
-        if let Some(needed) = needed.find(|one| !is_up(one.host_id)) {
+        if let Some(needed) = needed.find(|one| !is_up(one.host_id) && !is_excused(one.host_id)) {
             return Err(MissingParticipants::Node(needed.host_id));
         }
         let all = set.all().map(|one| one.host_id);

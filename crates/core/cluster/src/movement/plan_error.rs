@@ -63,7 +63,7 @@ pub enum PlanError {
     },
     /// The repair for a new quorum policy needs a node that is down.
     #[error(
-        "cannot change min_write_level or read_quorum, or enable transactional_mode, while node {address} is down, because the table must be repaired first: start the node, or remove or replace it"
+        "cannot change min_write_level or read_quorum, or enable transactional_mode, while node {address} is down, because the table must be repaired first, and the other replicas are too few for that: start the node, or remove or replace it"
     )]
     PolicyNeedsNode {
         /// The node's address.

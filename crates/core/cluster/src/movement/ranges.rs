@@ -1,9 +1,35 @@
 //! The ranges that a node streams, repairs or deletes in a range movement.
 
 use crate::{Metadata, MovementStep, ReplicaSet, TableSchema};
-use quorate_types::{HostId, TableId, TokenRange};
+use quorate_types::{HostId, TableId, Token, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Appends a range, and merges it with the last one if they are adjacent.
+pub(super) fn add_range(ranges: &mut Vec<TokenRange>, range: TokenRange) {
+    match ranges.last_mut() {
+        Some(last) if last.end().value() == range.start() => {
+            *last = TokenRange::new(last.start(), range.end()).unwrap_or(range);
+        }
+        _ => ranges.push(range),
+    }
+}
+
+/// Returns the parts of `ranges` outside `removed`, which must be in the order of the ring.
+pub(super) fn without(ranges: &[TokenRange], removed: &[TokenRange]) -> Vec<TokenRange> {
+    let mut left = Vec::new();
+    for range in ranges {
+        let mut start = range.start();
+        for gap in removed.iter().filter_map(|gap| gap.intersection(*range)) {
+            if start < gap.start() {
+                left.extend(TokenRange::new(start, Token::new(gap.start())));
+            }
+            start = gap.end().value();
+        }
+        left.extend(TokenRange::new(start, range.end()));
+    }
+    left
+}
 
 impl Metadata {
     /// Returns the ranges that `host` streams or repairs in a step, in the order of processing. Each range has a
@@ -57,14 +83,8 @@ impl Metadata {
         for keyspace in of_keyspace {
             let mut wanted: Vec<TokenRange> = Vec::new();
             for (range, replicas) in self.replica_ranges(keyspace) {
-                if !is_wanted(&replicas) {
-                    continue;
-                }
-                match wanted.last_mut() {
-                    Some(last) if last.end().value() == range.start() => {
-                        *last = TokenRange::new(last.start(), range.end()).unwrap_or(range);
-                    }
-                    _ => wanted.push(range),
+                if is_wanted(&replicas) {
+                    add_range(&mut wanted, range);
                 }
             }
             if !wanted.is_empty() {

@@ -159,6 +159,7 @@ impl TableConsistency {
             read_quorum: self.read_quorum,
             spans_datacenters: self.has_policy() && datacenter_factors(strategy).count() > 1,
             is_view: false,
+            debtor: None,
         }
     }
 

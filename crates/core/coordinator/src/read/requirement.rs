@@ -127,6 +127,7 @@ impl Requirement {
 
     fn are_all(&self, hosts: &[HostId]) -> bool {
         let mut all = self.replicas.all().map(|replica| replica.host_id);
-        all.all(|host| hosts.contains(&host) || !self.replicas.asks(host, Access::Read))
+        self.replicas.outside_debtor().is_none()
+            && all.all(|host| hosts.contains(&host) || !self.replicas.asks(host, Access::Read))
     }
 }

@@ -6,12 +6,13 @@
 use super::in_flight::{InFlightRead, LocalRead, poll_local};
 use super::{ReadAnswer, ReadAttemptError, ReadRequest, Reader};
 use crate::World;
+use crate::context::NodeContext;
 use crate::coordinator::sampling;
 use quorate_cluster::{Keyspace, ReadRepair, ReplicaSet};
 use quorate_coordinator::read::{Input, Read, ReadPlan, Requirement};
 use quorate_coordinator::{Coverage, DigestVerdict};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
-use quorate_types::RequestError;
+use quorate_types::{ConsistencyLevel, HostId, RequestError};
 use std::iter::once;
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,6 +25,32 @@ struct PlannedRead {
     uses_fenced: bool,
     /// The time from the start of the request until the plan was made.
     planned_after: Duration,
+}
+
+/// Returns the error for a read at `ALL` that could miss a write which only a former replica has (**AB3**).
+#[cold]
+fn awaits_handover<W: World>(
+    context: &NodeContext<W>,
+    request: &ReadRequest,
+    replicas: &ReplicaSet,
+    debtor: HostId,
+) -> RequestError {
+    request.recorder.explain(&format!(
+        "Node {} has yet to hand over this range, which moved while it was absent. Start the node, remove it with \
+         `quorate admin remove {debtor}`, or read at a lower level.",
+        context.cluster.named(debtor)
+    ));
+    let is_up = context.liveness_check();
+    let alive = replicas
+        .natural
+        .iter()
+        .filter(|replica| is_up(replica.host_id));
+    RequestError::Unavailable {
+        level: ConsistencyLevel::All,
+        required: replicas.natural.len() as u32 + 1,
+        alive: alive.count() as u32,
+        datacenter: None,
+    }
 }
 
 impl<W: World> Reader<W> {
@@ -83,6 +110,11 @@ impl<W: World> Reader<W> {
                 replicas,
                 command.target.tokens(),
             )?));
+        }
+        if level == ConsistencyLevel::All
+            && let Some(debtor) = replicas.outside_debtor()
+        {
+            return Err(awaits_handover(&self.context, request, replicas, debtor));
         }
         let is_up = self.context.liveness_for(command.table);
         let mut uses_fenced = false;

@@ -315,6 +315,12 @@ fn describe_movement(change: &MovementChange) -> String {
             format!("started a queued change of {}", change.option())
         }
         MovementChange::CancelQueued { .. } => "cancelled the queued schema changes".to_owned(),
+        MovementChange::Excuse { movement, host, .. } => {
+            format!("let range movement {movement} go on without node {host}")
+        }
+        MovementChange::HandedOver { host, .. } => {
+            format!("node {host} handed over the ranges that moved while it was absent")
+        }
     }
 }
 

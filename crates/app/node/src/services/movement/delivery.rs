@@ -30,6 +30,10 @@ pub(super) async fn wait_for_earlier_writes<W: World>(
     wait_for_batch_logs(service, movement, table).await?;
     let (step, started_at) = ((movement, MovementStep::Settling), context.now());
     while let Some((metadata, _)) = service.moving(step, table, TokenRange::FULL)? {
+        if !metadata.absences.excused.is_empty() {
+            // An absent node holds back every delivery watermark, so each node now answers for its own hints.
+            return wait_for_batch_logs(service, movement, table).await;
+        }
         let deadline = Deadline(context.now().after(RETRY_PAUSE));
         let undelivered = service
             .verifier
@@ -51,7 +55,7 @@ pub(super) async fn wait_for_earlier_writes<W: World>(
     Ok(())
 }
 
-/// Waits until every node knows the table's mode, and has no logged batch that writes to it.
+/// Waits until every node that is not excused knows the table's mode, and has no logged batch that writes to it.
 async fn wait_for_batch_logs<W: World>(
     service: &MovementService<W>,
     movement: Epoch,
@@ -63,7 +67,9 @@ async fn wait_for_batch_logs<W: World>(
     let step = (movement, MovementStep::Settling);
     let started_at = context.now();
     for host in hosts {
-        while service.moving(step, table, TokenRange::FULL)?.is_some() {
+        while let Some((metadata, _)) = service.moving(step, table, TokenRange::FULL)?
+            && !metadata.absences.is_excused(host)
+        {
             let name = context.cluster.named(host);
             let error = if context.is_peer_up(host) {
                 match has_replayed(service, host, table.id, movement).await {

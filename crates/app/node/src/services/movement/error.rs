@@ -5,7 +5,7 @@ use crate::replica::storage_error::StorageError;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The reason why streaming, post-streaming repair or cleanup cannot proceed.
+/// The reason why streaming, post-streaming repair, a handover or cleanup cannot proceed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum MovementError {
     #[error("the range movement has advanced or ended without this node")]
@@ -24,6 +24,10 @@ pub(super) enum MovementError {
         "waiting for node {name}, whose disk is stalled; repair the disk, or stop the node to continue without it"
     )]
     DiskStalled { name: String },
+    #[error("the handover of earlier ranges waits for the current range movement")]
+    HandoverInterrupted,
+    #[error("this node must catch up on the table first")]
+    NotCaughtUp,
     #[error("{}", .0.message)]
     Replica(PeerFailure),
     #[error(transparent)]

@@ -1,12 +1,13 @@
-//! Aborts range movements that reduce availability, and replaces metadata replicas that are down, so that the metadata
-//! log survives a second failure.
+//! Lets range movements go on without nodes that are down, and aborts those that reduce availability. Also replaces
+//! metadata replicas that are down, so that the metadata log survives a second failure.
 
 use super::{MovementService, RETRY_PAUSE, liveness};
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use quorate_cluster::{
-    Level, Metadata, MovementChange, MovementStep, QueueBackoff, ReplicaSet, Transformation,
+    AbsenceWatch, Level, Metadata, MovementChange, MovementStep, QueueBackoff, ReplicaSet,
+    Transformation,
 };
 use quorate_coordinator::write::WritePlan;
 use quorate_types::{ConsistencyLevel, HostId};
@@ -22,6 +23,7 @@ impl<W: World> MovementService<W> {
         let mut harmed_since = None;
         let mut backoff = QueueBackoff::default();
         let mut ready_since = None;
+        let mut absences = AbsenceWatch::default();
         loop {
             self.context.world.sleep(RETRY_PAUSE).await;
             let metadata = self.context.current_metadata();
@@ -35,6 +37,7 @@ impl<W: World> MovementService<W> {
             {
                 tracing::warn!(%error, "failed to replace a metadata replica that is down; will retry");
             }
+            excuse_absent_node(&self, &metadata, &mut absences).await;
             if backoff.poll(&metadata, self.context.now()) {
                 self.start_queued(&metadata, &mut ready_since).await;
             } else {
@@ -79,6 +82,42 @@ impl<W: World> MovementService<W> {
     }
 }
 
+/// Lets the current movement go on without a node that is down, if a majority can finish it.
+async fn excuse_absent_node<W: World>(
+    service: &MovementService<W>,
+    metadata: &Metadata,
+    absences: &mut AbsenceWatch,
+) {
+    let context = &service.context;
+    if metadata.level < Level::ABSENCES {
+        return;
+    }
+    let absent = absences.poll(
+        metadata,
+        context.me(),
+        &service.stalls.view(context),
+        context.now(),
+    );
+    let Some((host, movement)) = absent.zip(metadata.movement.as_ref()) else {
+        return;
+    };
+    let excuse = Transformation::Movement(MovementChange::Excuse {
+        movement: movement.id,
+        host,
+        micros: context.clock.unix_micros(),
+    });
+    let node = context.cluster.named(host);
+    match service.metadata_service.commit(excuse).await {
+        Ok(_) => tracing::info!(
+            node,
+            "the range movement goes on without a node that is down"
+        ),
+        Err(error) => {
+            tracing::warn!(%error, node, "failed to let the range movement go on without a node; will retry");
+        }
+    }
+}
+
 /// Returns whether the movement makes writes unavailable that would otherwise succeed, or cannot finish
 /// because nodes have been down for long.
 pub(super) fn is_harmed_by_movement<W: World>(
@@ -93,9 +132,7 @@ pub(super) fn is_harmed_by_movement<W: World>(
         let liveness = &context.liveness;
         !is_up(host) && liveness.down_for(host, context.now()) > DOWN_NODE_TIMEOUT
     };
-    if metadata.table_gaining_mode().is_some()
-        && metadata.present_nodes().any(|node| is_gone(node.host_id))
-    {
+    if is_stuck(metadata, is_gone) {
         return true;
     }
     let here = &context.identity().datacenter;
@@ -113,22 +150,37 @@ pub(super) fn is_harmed_by_movement<W: World>(
                 next: None,
                 ..set.clone()
             };
-            let is_harmed = levels.any(|(level, here)| {
+            levels.any(|(level, here)| {
                 // In a datacenter that is being abandoned, the level is unavailable whichever nodes
                 // are up. The operator asked for that.
                 let strategy = &keyspace.replication;
                 WritePlan::new(level, strategy, &set, here, |_| true).is_ok()
                     && is_available(&current_only, level, here)
                     && !is_available(&set, level, here)
-            });
-            is_harmed
-                || set.gaining().any(|one| is_gone(one.host_id))
-                || metadata
-                    .datacenter_without_majority(&set, |host| !is_gone(host))
-                    .is_some()
-                || metadata
-                    .policy_shortfall(&set, |host| !is_gone(host))
-                    .is_some()
+            })
         })
     })
+}
+
+/// Returns whether the movement cannot finish without the nodes that are gone.
+fn is_stuck(metadata: &Metadata, is_gone: impl Fn(HostId) -> bool) -> bool {
+    let remains = |host| !is_gone(host);
+    if metadata.level >= Level::ABSENCES {
+        return metadata.check_participants_are_up(remains).is_err();
+    }
+    // A node that only loses ranges is given up instead.
+    let lacks_replicas = |set: ReplicaSet| {
+        set.gaining().any(|replica| is_gone(replica.host_id))
+            || metadata
+                .datacenter_without_majority(&set, remains)
+                .is_some()
+            || metadata.policy_shortfall(&set, remains).is_some()
+    };
+    metadata.table_gaining_mode().is_some()
+        && metadata.present_nodes().any(|node| is_gone(node.host_id))
+        || metadata
+            .keyspaces
+            .values()
+            .flat_map(|keyspace| metadata.moving_sets(keyspace))
+            .any(lacks_replicas)
 }

@@ -44,7 +44,8 @@ impl Stalls {
             if is_stalled {
                 stalled.push(host);
             }
-            // The node may have the only copy of a write, so only the operator can give it up, by stopping it.
+            // The node may have the only copy of a write, so only the operator can give it up, by stopping it. From
+            // `Level::ABSENCES`, it is excused instead.
             if is_stalled && !is_running && (has_shut_down || detector.has_exited(host)) {
                 stopped.entry(host).or_insert_with(|| context.now());
             } else {

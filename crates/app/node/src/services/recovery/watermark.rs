@@ -13,7 +13,7 @@ use quorate_data::{
 use quorate_engine::ReadOrigin;
 use quorate_internode::RangeCommand;
 use quorate_repair::{ReplicaState, WatermarkReport};
-use quorate_types::{HostId, NowInSeconds, TokenRange};
+use quorate_types::{FailureReason, HostId, NowInSeconds, TokenRange};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -76,6 +76,31 @@ pub(super) async fn adopt<W: World>(
             let name = comparer.context.cluster.named(host);
             return Err(RecoveryError::SourceOutdated { name, part: range });
         }
+    }
+    Ok(range)
+}
+
+/// Returns the first part of a range that this node has lost, after emptying it as [`adopt`] does. A data directory
+/// that is an old copy would otherwise hand over rows whose tombstones are purged.
+pub(crate) async fn discard_if_outdated<W: World>(
+    session: &RepairSession<'_, W>,
+    range: TokenRange,
+) -> Result<TokenRange, PeerFailure> {
+    let replica = session.comparer.replica();
+    let (range, states) = uniform_part(session, range).await?;
+    let own = replica.newest_watermark(session.table, range);
+    let newest = session
+        .hosts
+        .iter()
+        .zip(states)
+        .max_by_key(|(_, state)| state.watermark.purge_before_secs);
+    if let Some((keeper, state)) = newest
+        && state.watermark.purge_before_secs > own.purge_before_secs
+    {
+        send_recent_writes(session, range, *keeper, state.watermark).await?;
+        let ranges = BTreeMap::from([(session.table, vec![range])]);
+        let cleared = replica.clear(ranges).await;
+        cleared.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))?;
     }
     Ok(range)
 }

@@ -16,6 +16,7 @@ mod corruption;
 pub(crate) mod incremental;
 mod merged_page;
 pub(crate) mod proposals;
+pub(crate) mod unseen;
 mod watermarks;
 
 use crate::World;
@@ -70,6 +71,8 @@ pub(crate) enum RepairTrigger {
     PostStreaming,
     /// The repair of a staging table in a restore.
     Restore,
+    /// The handover of a range by a node that missed a range movement.
+    Handover,
 }
 
 /// The size and duration of the local read of a page.
@@ -124,7 +127,7 @@ impl<W: World> RepairSession<'_, W> {
         };
         if matches!(
             self.trigger,
-            RepairTrigger::PostStreaming | RepairTrigger::Restore
+            RepairTrigger::PostStreaming | RepairTrigger::Restore | RepairTrigger::Handover
         ) && let Err(failure) = self.confirm(&baseline, range, RangeCommand::GetState).await
         {
             // CM2
@@ -347,7 +350,7 @@ impl<W: World> RepairSession<'_, W> {
                         throttle_pause(own.took + self.comparer.context.now().since(compared_at));
                     self.comparer.context.world.sleep(pause).await;
                 }
-                RepairTrigger::Requested | RepairTrigger::Restore => {}
+                RepairTrigger::Requested | RepairTrigger::Restore | RepairTrigger::Handover => {}
                 RepairTrigger::PostStreaming => {
                     let page = [&command.after, &stopped_at];
                     self.comparer

@@ -78,7 +78,11 @@ impl<W: World> Executor<W> {
         })
     }
 
-    pub(super) fn planning_account(&self, share: Option<&Share>, started: Monotonic) -> Box<dyn Account> {
+    pub(super) fn planning_account(
+        &self,
+        share: Option<&Share>,
+        started: Monotonic,
+    ) -> Box<dyn Account> {
         let error = RequestError::Invalid(format!(
             "Planning the statement timed out after {PLANNING_TIMEOUT:?}"
         ));

@@ -5,7 +5,6 @@
 
 use super::{Executor, Request};
 use crate::World;
-use crate::coordinator::recorder::Effect;
 use crate::services::prepared::CachedStatement;
 use quorate_query::{BoundValue, Budget, Plan, prepare_within};
 use quorate_request::Response;
@@ -20,8 +19,14 @@ pub(super) fn restart<W: World>(
     error: RequestError,
 ) -> Result<(), RequestError> {
     let metadata = executor.context.current_metadata();
-    let has_no_effect = matches!(error, RequestError::Overloaded(_))
-        || request.recorder.effect() == Effect::Rejected;
+    let has_no_effect = matches!(
+        error,
+        RequestError::Overloaded(_)
+            | RequestError::ConditionalTimeout {
+                is_applied: false,
+                ..
+            }
+    );
     if !has_no_effect || metadata.transactions.periods == request.metadata.transactions.periods {
         return Err(error);
     }
