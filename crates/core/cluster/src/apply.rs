@@ -28,6 +28,7 @@ mod metadata_replicas;
 mod movement_queue;
 mod movements;
 mod nodes;
+mod restore_majority;
 mod restore_schema;
 mod restore_steps;
 mod roles;

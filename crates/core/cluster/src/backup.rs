@@ -7,7 +7,8 @@
 //! # Invariants
 //!
 //! * **BK1** A staging table is in no keyspace, so no statement, repair, tombstone GC or range movement sees it.
-//! * **BK2** A restore is published only if every node has finished every step under the current replica placement.
+//! * **BK2** A restore is published only if every node has finished every step under the current replica placement,
+//!   except for nodes that are then [behind](crate::CatchUp) on its tables.
 //! * **BK3** A backup reads the tables that are transactional at its start from one snapshot, which is kept until the
 //!   job ends.
 
@@ -381,6 +382,15 @@ pub enum BackupChange {
     RestartRestore {
         /// The attempt to abandon.
         attempt: Epoch,
+    },
+    /// Lets the restore proceed without some nodes, which will be behind on its tables.
+    LeaveOut {
+        /// [`RestoreState::attempt`].
+        attempt: Epoch,
+        /// The nodes that have failed. Others that were left out take part again if the restore needs them.
+        absent: BTreeSet<HostId>,
+        /// The current time.
+        now_secs: u32,
     },
     /// Begins a timeline.
     BeginTimeline {

@@ -17,6 +17,8 @@
 //! * **CU1** An entry leaves a node behind only if a majority of the replicas of each of its ranges stays up to date.
 //! * **CU2** A node removes a record only by naming its epoch, so work that it missed in the meantime is not forgotten.
 //! * **CU3** Every record names an existing table and a node that has not left.
+//! * **CU4** While a table has a [`LatePart`], the snapshot is kept and none of the table's tombstones is purged. A
+//!   TRUNCATE removes the part. Its rows are therefore not lost, and cannot return after a deletion.
 
 use crate::{Access, Change, Level, Metadata, NodeState, Refused, ReplicaSet};
 use quorate_types::{Epoch, HostId, TableId};
@@ -27,6 +29,23 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct CatchUp {
     /// The records by table and node. No inner map is empty.
     pub tables: BTreeMap<TableId, BTreeMap<HostId, Behind>>,
+    /// The nodes without which the current attempt of the restore proceeds. They will be behind on its tables.
+    pub left_out: BTreeSet<HostId>,
+    /// The restored tables to which the nodes that were left out have yet to add their own part of a snapshot.
+    pub late_parts: BTreeMap<TableId, LatePart>,
+}
+
+/// The origin of the rows that a node adds to a table whose restore from a snapshot it has missed (**CU4**).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LatePart {
+    /// The epoch of the snapshot.
+    pub snapshot: Epoch,
+    /// The ID of the table in the snapshot.
+    pub source: TableId,
+    /// The hidden table into which the node imports its export.
+    pub copy: TableId,
+    /// The epoch at which the restore published the table.
+    pub published: Epoch,
 }
 
 /// The record that one node is behind on one table.
@@ -60,6 +79,20 @@ impl BehindReason {
     }
 }
 
+impl Behind {
+    /// Returns whether the node `me` catches up on a range by a repair with `sources`, which must be up to date.
+    pub fn can_catch_up(&self, replicas: &ReplicaSet, me: HostId, sources: &[HostId]) -> bool {
+        let is_alone = replicas.natural.iter().all(|replica| replica.host_id == me);
+        // Each replica that is up to date has all restored rows. Other work must also reach a majority from this node.
+        let is_restore = self
+            .reasons
+            .iter()
+            .all(|reason| *reason == BehindReason::Restore);
+        let has_majority = || replicas.has_majority(|host| host == me || sources.contains(&host));
+        is_alone || !sources.is_empty() && (is_restore || has_majority())
+    }
+}
+
 impl CatchUp {
     /// Returns whether no node is behind on any table.
     #[inline]
@@ -83,6 +116,24 @@ impl CatchUp {
     pub fn of_node(&self, host: HostId) -> impl Iterator<Item = (TableId, &Behind)> {
         let tables = self.tables.iter();
         tables.filter_map(move |(table, hosts)| Some((*table, hosts.get(&host)?)))
+    }
+
+    /// Returns whether a node has yet to load its part of a snapshot (**CU4**).
+    pub fn needs_snapshot(&self, snapshot: Epoch) -> bool {
+        self.late_parts
+            .values()
+            .any(|part| part.snapshot == snapshot)
+    }
+
+    /// Adds a record, or renews it. The caller has checked **CU1**.
+    pub(crate) fn add(&mut self, table: TableId, host: HostId, epoch: Epoch, reason: BehindReason) {
+        let hosts = self.tables.entry(table).or_default();
+        let behind = hosts.entry(host).or_insert_with(|| Behind {
+            epoch,
+            reasons: BTreeSet::new(),
+        });
+        behind.epoch = epoch;
+        behind.reasons.insert(reason);
     }
 
     /// Keeps only the records that satisfy `is_kept`.
@@ -152,30 +203,28 @@ impl Metadata {
         let ranges = self.ranges_by_id(table);
         let is_replica = |host: &&HostId| ranges.iter().any(|(_, set)| set.contains(**host));
         for host in absent.iter().filter(is_replica) {
-            let hosts = self.catch_up.tables.entry(table).or_default();
-            let mut reasons = hosts
-                .remove(host)
-                .map_or_else(BTreeSet::new, |old| old.reasons);
-            reasons.insert(reason);
-            let epoch = self.epoch;
-            hosts.insert(*host, Behind { epoch, reasons });
+            self.catch_up.add(table, *host, self.epoch, reason);
         }
         Ok(())
     }
 
     /// Returns the error for work that cannot finish without some of the `needed` nodes.
     pub fn lacks_majority(&self, reason: BehindReason, needed: &BTreeSet<HostId>) -> Refused {
-        let name = |host: &HostId| match self.nodes.get(host) {
-            Some(node) => format!("{} ({host})", node.internode),
-            None => host.to_string(),
-        };
-        let names: Vec<String> = needed.iter().map(name).collect();
         Refused::Invalid(format!(
             "the {} needs a majority of the replicas of every token range, but these nodes are down or still catching up: {}; \
              start them, or replace or remove those that are lost, and try again",
             reason.name(),
-            names.join(", ")
+            self.addresses_of(needed)
         ))
+    }
+
+    /// Lists the addresses and IDs of nodes for a message.
+    pub(crate) fn addresses_of(&self, hosts: &BTreeSet<HostId>) -> String {
+        let name = |host: &HostId| match self.nodes.get(host) {
+            Some(node) => format!("{} ({host})", node.internode),
+            None => host.to_string(),
+        };
+        hosts.iter().map(name).collect::<Vec<_>>().join(", ")
     }
 
     /// Removes the records of a node that still have the given epochs (**CU2**).
@@ -198,19 +247,31 @@ impl Metadata {
         Change::CaughtUp
     }
 
-    /// Removes the records of dropped tables and of nodes that have left (**CU3**).
+    /// Removes the records of dropped tables and of nodes that have left (**CU3**), and the parts that nobody may load.
     pub(crate) fn follow_catch_up(&mut self) {
-        if self.catch_up.is_empty() {
+        if self.backups.restore().is_none() {
+            self.catch_up.left_out.clear();
+        }
+        if self.catch_up.is_empty() && self.catch_up.late_parts.is_empty() {
             return;
         }
         // The derived data may still be that of the previous epoch.
         let keyspaces = self.keyspaces.values();
         let tables = keyspaces.flat_map(|keyspace| keyspace.tables.values());
-        let tables: BTreeSet<TableId> = tables.map(|table| table.id).collect();
+        let truncated: BTreeMap<TableId, Epoch> =
+            tables.map(|table| (table.id, table.truncated)).collect();
         let nodes = &self.nodes;
         self.catch_up.retain(|table, host| {
             let node = nodes.get(&host);
-            tables.contains(&table) && node.is_some_and(|node| node.state != NodeState::Left)
+            truncated.contains_key(&table) && node.is_some_and(|node| node.state != NodeState::Left)
+        });
+        let records = &self.catch_up.tables;
+        self.catch_up.late_parts.retain(|table, part| {
+            let mut records = records.get(table).into_iter().flat_map(BTreeMap::values);
+            records.any(|behind| behind.reasons.contains(&BehindReason::Restore))
+                && truncated
+                    .get(table)
+                    .is_some_and(|epoch| *epoch <= part.published)
         });
     }
 }

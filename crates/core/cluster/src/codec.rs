@@ -212,11 +212,11 @@ impl Transformation {
             Self::Backup(BackupChange::BeginTimeline { .. } | BackupChange::CloseGap { .. }) => {
                 Level::TIMELINES
             }
+            Self::CaughtUp { .. } | Self::Backup(BackupChange::LeaveOut { .. }) => Level::CATCH_UP,
             Self::Backup(_) => Level::BACKUPS,
             Self::Feed(FeedChange::RaiseIdWatermarks { .. }) => Level::FEED_TIMES,
             Self::Feed(_) => Level::FEEDS,
             Self::Dated { undated, .. } => undated.0.level().max(Level::FEED_TIMES),
-            Self::CaughtUp { .. } => Level::CATCH_UP,
             Self::Drain(_) => Level::TRANSACTIONS,
             Self::ChangeSetting { .. } => Level::LIVE_SETTINGS,
             Self::Schema(

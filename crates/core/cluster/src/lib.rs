@@ -60,7 +60,7 @@ pub use backup::{
 };
 pub use backup_source::{BackupSource, LostRange};
 pub use catalog::RestoreOptions;
-pub use catch_up::{Behind, BehindReason, CatchUp};
+pub use catch_up::{Behind, BehindReason, CatchUp, LatePart};
 pub use codec::CorruptMetadata;
 pub use constraint::{Comparison, Constraint, Subject};
 pub use describe::{

@@ -240,6 +240,7 @@ impl Metadata {
             .flat_map(|snapshot| &snapshot.tables);
         next.epoch == self.epoch.next()
             && next.layout == self.layout
+            && next.catch_up.tables.get(&table) == self.catch_up.tables.get(&table)
             && next.truncating.get(&table) == self.truncating.get(&table)
             && next.transactions.drain_step(table) == self.transactions.drain_step(table)
             && !next.transactions.is_fenced(table, self.epoch)

@@ -1,4 +1,5 @@
-//! The hidden tables through which a backup reads its snapshot (**BK3**). Like staging tables, they are in no keyspace.
+//! The hidden tables through which a backup reads its snapshot (**BK3**), and a node its late part of a restore
+//! (**CU4**). Like staging tables, they are in no keyspace.
 
 use crate::{Metadata, TableSchema, batches_table};
 use quorate_types::{Epoch, TableId};
@@ -20,6 +21,12 @@ pub struct SnapshotCopy {
 }
 
 impl SnapshotCopy {
+    /// Returns the IDs for the copies that the entry with this epoch creates.
+    pub(crate) fn ids(epoch: Epoch) -> impl Iterator<Item = TableId> {
+        let first = (ID_PREFIX << 96) | (u128::from(epoch.0) << 32);
+        (first..).map(|id| TableId(Uuid::from_u128(id)))
+    }
+
     /// Returns whether an ID has the form of a copy's ID. `CREATE TABLE` can give such an ID to a user table too.
     #[inline]
     pub const fn may_have_id(id: TableId) -> bool {
@@ -33,21 +40,26 @@ impl Metadata {
         let Some(snapshot) = self.backups.snapshot_of_job(job) else {
             return Vec::new();
         };
-        let first_id = (ID_PREFIX << 96) | (u128::from(job.0) << 32);
-        let copies = snapshot.tables.iter().zip(first_id..);
+        let copies = snapshot.tables.iter().zip(SnapshotCopy::ids(job));
         copies
             .map(|(table, id)| SnapshotCopy {
-                id: TableId(Uuid::from_u128(id)),
+                id,
                 job,
                 source: table.id,
             })
             .collect()
     }
 
-    /// Returns the schemas with which the engine stores the copies of all jobs. Their columns are placeholders.
+    /// Returns the schemas with which the engine stores the copies of all jobs and late parts. Their columns are placeholders.
     pub fn snapshot_copy_schemas(&self) -> Vec<Arc<TableSchema>> {
         let jobs = self.backups.jobs_with_snapshots();
-        let schemas = jobs.flat_map(|job| self.snapshot_copies(job)).map(|copy| {
+        let late = self.catch_up.late_parts.values().map(|part| SnapshotCopy {
+            id: part.copy,
+            job: part.published,
+            source: part.source,
+        });
+        let copies = jobs.flat_map(|job| self.snapshot_copies(job)).chain(late);
+        let schemas = copies.map(|copy| {
             let mut schema = Arc::unwrap_or_clone(batches_table());
             schema.id = copy.id;
             schema.name = format!("backup_{}_{}", copy.job, copy.source.0.simple());

@@ -58,6 +58,11 @@ impl Metadata {
                 Ok(Change::Backups)
             }
             BackupChange::RestartRestore { .. } => Ok(Change::None),
+            BackupChange::LeaveOut {
+                attempt,
+                absent,
+                now_secs,
+            } => self.leave_out(*attempt, absent, *now_secs),
             BackupChange::BeginTimeline { timeline } => self.begin_timeline(*timeline),
             BackupChange::CloseGap { job } => self.close_gap(job),
             BackupChange::SetArchive {

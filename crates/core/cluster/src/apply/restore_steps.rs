@@ -5,7 +5,8 @@
 //!   from a snapshot:  Loading ──▶ Repairing ──▶ Cleaning ───▶ published
 //! ```
 //!
-//! A step ends when every node has reported it. A change of replica placement starts the restore over (**BK2**).
+//! A step ends when every node has reported it or has been left out (`restore_majority.rs`). A change of replica
+//! placement starts the restore over (**BK2**).
 
 use super::invalid;
 use crate::{
@@ -66,7 +67,7 @@ impl Metadata {
         }
     }
 
-    fn owners(&self) -> BTreeSet<HostId> {
+    pub(super) fn owners(&self) -> BTreeSet<HostId> {
         let owners = self.nodes.values().filter(|node| node.state.owns_ranges());
         owners.map(|node| node.host_id).collect()
     }
@@ -103,7 +104,7 @@ impl Metadata {
         owners
     }
 
-    fn set_restore_state(&mut self, job: Epoch, new: RestoreState) {
+    pub(super) fn set_restore_state(&mut self, job: Epoch, new: RestoreState) {
         if let Some(job) = self.backups.jobs.get_mut(&job)
             && let Task::Restore { state, .. } = &mut Arc::make_mut(job).task
         {
@@ -143,6 +144,7 @@ impl Metadata {
             ..RestoreState::default()
         };
         self.set_restore_state(job, state);
+        self.catch_up.left_out.clear();
     }
 
     pub(super) fn report_restore(&mut self, report: &RestoreReport) -> Change {
@@ -163,18 +165,24 @@ impl Metadata {
         {
             table.missing_on.insert(report.host);
         }
+        self.advance_restore(job, &plan, state, report.now_secs)
+    }
+
+    /// Stores the state, or ends its step if that waits for no more nodes.
+    pub(super) fn advance_restore(
+        &mut self,
+        job: Epoch,
+        plan: &RestorePlan,
+        state: RestoreState,
+        now_secs: u32,
+    ) -> Change {
         if !state.waits_for.is_empty() {
             self.set_restore_state(job, state);
             return Change::Backups;
         }
-        let ended = self.end_restore_step(job, &plan, state, report.now_secs);
+        let ended = self.end_restore_step(job, plan, state, now_secs);
         ended.unwrap_or_else(|refused| {
-            self.finish_job(
-                job,
-                JobOutcome::Failed,
-                &refused.to_string(),
-                report.now_secs,
-            )
+            self.finish_job(job, JobOutcome::Failed, &refused.to_string(), now_secs)
         })
     }
 
@@ -201,12 +209,14 @@ impl Metadata {
                     self.snapshot_catalog(*epoch)?
                         .check_covers(&state.tables, has)?;
                 }
+                // Only now is it known which nodes lack their exports.
+                self.check_restore_without(plan, &state.tables, &self.catch_up.left_out)?;
                 RestoreStep::Repairing
             }
             (_, RestoreStep::Repairing) => RestoreStep::Cleaning,
             _ => return self.publish_restore(job, plan, &state, now_secs),
         };
-        state.waits_for = self.owners();
+        state.waits_for = &self.owners() - &self.catch_up.left_out;
         self.set_restore_state(job, state);
         Ok(Change::Backups)
     }
@@ -279,9 +289,16 @@ impl Metadata {
                     .to_owned(),
             );
         }
+        if !self.catch_up.left_out.is_empty() {
+            notes.push(format!(
+                "nodes that were left out, and will catch up by themselves: {}",
+                self.addresses_of(&self.catch_up.left_out)
+            ));
+        }
         let message = notes.join("; ");
         published.finish_job(job, JobOutcome::Succeeded, &message, now_secs);
         published.publish_catalog(plan, &catalog, state.attempt)?;
+        published.record_left_out(plan, state)?;
         *self = published;
         Ok(Change::Restored)
     }

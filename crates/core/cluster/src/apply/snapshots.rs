@@ -144,7 +144,9 @@ impl Metadata {
             .snapshots
             .range(..self.epoch)
             .filter(|(epoch, snapshot)| {
-                snapshot.cause != SnapshotCause::Manual && !self.backups.is_in_use(**epoch)
+                snapshot.cause != SnapshotCause::Manual
+                    && !self.backups.is_in_use(**epoch)
+                    && !self.catch_up.needs_snapshot(**epoch)
             })
             .map(|(epoch, snapshot)| {
                 let table = snapshot.tables.first();
@@ -182,6 +184,11 @@ impl Metadata {
             }
             if self.backups.is_in_use(*epoch) {
                 return invalid("a restore is reading this snapshot; wait for it, or cancel it");
+            }
+            if self.catch_up.needs_snapshot(*epoch) {
+                return invalid(
+                    "a node that missed a restore has yet to load its part of this snapshot; start, replace or remove the nodes that `quorate admin status` shows as behind",
+                );
             }
             if Arc::make_mut(&mut self.backups.snapshots)
                 .remove(epoch)

@@ -168,4 +168,5 @@ coded_enum!(BackupChange, "backup change" {
     62 => BeginTimeline { timeline },
     63 => CloseGap { job },
     64 => SetCoverage { repository, is_lacking },
+    88 => LeaveOut { attempt, absent, now_secs },
 });

@@ -2,9 +2,20 @@
 
 use super::wire::{Coded, Reader, Writer, coded_struct};
 use super::{CorruptMetadata, corrupt};
-use crate::{Behind, BehindReason, CatchUp};
+use crate::{Behind, BehindReason, CatchUp, LatePart};
 
-coded_struct!(CatchUp { tables });
+coded_struct!(CatchUp {
+    tables,
+    left_out,
+    late_parts
+});
+
+coded_struct!(LatePart {
+    snapshot,
+    source,
+    copy,
+    published
+});
 
 coded_struct!(Behind { epoch, reasons });
 

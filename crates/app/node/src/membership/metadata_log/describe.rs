@@ -238,6 +238,9 @@ fn describe_backup(change: &BackupChange) -> String {
         BackupChange::RestartRestore { .. } => {
             "restarted the restore because a node lost data".to_owned()
         }
+        BackupChange::LeaveOut { absent, .. } => {
+            format!("continued the restore without nodes {}", list(absent))
+        }
         BackupChange::BeginTimeline { timeline } => {
             format!("began backup timeline {}", timeline.id)
         }

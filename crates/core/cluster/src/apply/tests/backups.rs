@@ -617,3 +617,70 @@ fn restore_that_spans_finalize_keeps_its_catalog_and_options() {
     assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
     assert_eq!(testing::table(&cluster.0, "t").options, saved);
 }
+
+/// Drops `k.t`, starts to undrop it, and returns the snapshot's epoch.
+fn begin_undrop(cluster: &mut Cluster) -> Epoch {
+    cluster.drop_table("t");
+    let snapshot = cluster.0.epoch;
+    cluster.undrop(&options("k.t", None)).unwrap();
+    snapshot
+}
+
+/// Leaves out the nodes with these numbers as a node would, and returns whether the restore can do without them.
+fn leave_out(cluster: &mut Cluster, down: &[u32]) -> bool {
+    let is_down = |host| {
+        down.iter()
+            .any(|number| current_node(*number).host_id == host)
+    };
+    let Some(absent) = cluster.0.nodes_to_leave_out(is_down) else {
+        return false;
+    };
+    let attempt = cluster.0.backups.restore_attempt().unwrap();
+    let change = BackupChange::LeaveOut {
+        attempt,
+        absent,
+        now_secs: 1,
+    };
+    cluster.change(change) == Ok(Change::Backups)
+}
+
+#[test]
+fn restore_leaves_out_a_minority_and_takes_it_back_if_another_node_fails() {
+    let mut cluster = Cluster::new();
+    begin_undrop(&mut cluster);
+    assert!(!leave_out(&mut cluster, &[2, 3]));
+    assert!(leave_out(&mut cluster, &[3]));
+    assert!(!leave_out(&mut cluster, &[3]));
+    assert!(!leave_out(&mut cluster, &[2, 3]));
+    assert!(leave_out(&mut cluster, &[2]));
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    let (id, catch_up) = (testing::table(&cluster.0, "t").id, &cluster.0.catch_up);
+    let behind = [1, 2, 3].map(|number| catch_up.is_behind(id, current_node(number).host_id));
+    assert_eq!(behind, [false, true, false]);
+    assert!(catch_up.left_out.is_empty());
+}
+
+#[test]
+fn late_part_keeps_its_snapshot_until_it_is_loaded_or_truncated() {
+    for truncates in [false, true] {
+        let mut cluster = Cluster::new();
+        let epochs = BTreeSet::from([begin_undrop(&mut cluster)]);
+        assert!(leave_out(&mut cluster, &[3]));
+        assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+        let drop = BackupChange::DropSnapshots { epochs };
+        assert!(cluster.change(drop.clone()).is_err(), "CU4");
+        assert_eq!(cluster.0.snapshot_copy_schemas().len(), 1);
+        let end = if truncates {
+            cluster.truncation()
+        } else {
+            let tables = [(testing::table(&cluster.0, "t").id, cluster.0.epoch)].into();
+            Transformation::CaughtUp {
+                host: current_node(3).host_id,
+                tables,
+            }
+        };
+        cluster.apply(&end);
+        assert!(cluster.0.snapshot_copy_schemas().is_empty());
+        assert_eq!(cluster.change(drop), Ok(Change::Backups));
+    }
+}

@@ -1,0 +1,189 @@
+//! Lets a restore proceed without the nodes that are down or make no progress, and leaves them behind on its tables.
+//!
+//! A restore from a backup simply stops waiting, because whatever such a node has loaded is a part of the restored rows.
+//! A restore from a snapshot starts over, which empties that node's staging tables. They may hold locks, or rows of
+//! ranges that it did not own.
+
+use super::invalid;
+use crate::{
+    BehindReason, Change, LatePart, Level, Metadata, Refused, RestorePlan, RestoreSource,
+    RestoreState, RestoreStep, SnapshotCopy, StagingTable,
+};
+use quorate_types::{Epoch, HostId};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Metadata {
+    /// Checks that a restore can be published without the `absent` nodes.
+    pub fn check_restore_without(
+        &self,
+        plan: &RestorePlan,
+        tables: &[StagingTable],
+        absent: &BTreeSet<HostId>,
+    ) -> Result<(), Refused> {
+        if absent.is_empty() {
+            return Ok(());
+        }
+        let (mut keyspaces, mut needed) = (BTreeSet::new(), BTreeSet::new());
+        for table in tables
+            .iter()
+            .filter(|table| keyspaces.insert(&table.keyspace))
+        {
+            for (_, replicas) in self.staging_ranges(table) {
+                if !replicas.has_majority(|host| !absent.contains(&host)) {
+                    needed.extend(
+                        absent
+                            .iter()
+                            .copied()
+                            .filter(|host| replicas.contains(*host)),
+                    );
+                }
+            }
+        }
+        if !needed.is_empty() {
+            return Err(self.lacks_majority(BehindReason::Restore, &needed));
+        }
+        let RestoreSource::Snapshot {
+            epoch,
+            allows_partial: false,
+        } = plan.source
+        else {
+            return Ok(());
+        };
+        // A read at QUORUM must find every write at QUORUM as soon as the tables are published.
+        let (catalog, present) = (self.snapshot_catalog(epoch)?, &self.owners() - absent);
+        for table in tables {
+            let has = |host| present.contains(&host) && !table.missing_on.contains(&host);
+            for (_, replicas) in catalog.ranges_by_id(table.source) {
+                if !replicas.intersects_global_quorums(has) {
+                    needed.extend(
+                        absent
+                            .iter()
+                            .copied()
+                            .filter(|host| replicas.contains(*host)),
+                    );
+                }
+            }
+        }
+        if needed.is_empty() {
+            return Ok(());
+        }
+        invalid(format!(
+            "too few replicas that have the snapshot are up; start {}, or use --allow-partial to restore the other rows \
+             now and theirs when they return",
+            self.addresses_of(&needed)
+        ))
+    }
+
+    /// Returns all nodes that `has_failed`, if the running restore needs one of them now and can do without them.
+    pub fn nodes_to_leave_out(
+        &self,
+        has_failed: impl Fn(HostId) -> bool,
+    ) -> Option<BTreeSet<HostId>> {
+        let (_, plan, state) = self.backups.restore()?;
+        let left_out = &self.catch_up.left_out;
+        // The repair of a snapshot also reads the nodes that have reported.
+        let mut failed = if matches!(plan.source, RestoreSource::Snapshot { .. })
+            && state.step < RestoreStep::Cleaning
+        {
+            &self.owners() - left_out
+        } else {
+            state.waits_for.clone()
+        };
+        failed.retain(|host| has_failed(*host) || left_out.contains(host));
+        if failed.is_empty() || self.level < Level::CATCH_UP {
+            return None;
+        }
+        failed.extend(left_out.iter().filter(|host| has_failed(**host)));
+        self.check_restore_without(plan, &state.tables, &failed)
+            .is_ok()
+            .then_some(failed)
+    }
+
+    pub(super) fn leave_out(
+        &mut self,
+        attempt: Epoch,
+        absent: &BTreeSet<HostId>,
+        now_secs: u32,
+    ) -> Result<Change, Refused> {
+        self.require_level(Level::CATCH_UP, "A restore without some nodes")?;
+        let Some((_, plan, state)) = self.backups.restore() else {
+            return Ok(Change::None);
+        };
+        let left_out = &self.catch_up.left_out;
+        let is_known = absent.is_subset(left_out) && absent.is_disjoint(&state.waits_for);
+        if attempt != state.attempt || self.movement.is_some() || is_known {
+            return Ok(Change::None);
+        }
+        // Nodes that have returned are taken back only if necessary, because the restore then starts over.
+        let suffices = |absent: &BTreeSet<HostId>| {
+            self.check_restore_without(plan, &state.tables, absent)
+                .is_ok()
+        };
+        let Some(absent) = [absent | left_out, absent.clone()]
+            .into_iter()
+            .find(suffices)
+        else {
+            // A report has shown since that another node lacks the snapshot.
+            return Ok(Change::None);
+        };
+        if matches!(plan.source, RestoreSource::Snapshot { .. }) || !absent.is_superset(left_out) {
+            self.restart_restore();
+        }
+        let Some((job, plan, state)) = self.backups.restore() else {
+            return Ok(Change::None);
+        };
+        let (plan, mut state) = (plan.clone(), state.clone());
+        state.waits_for.retain(|host| !absent.contains(host));
+        self.catch_up.left_out = absent;
+        Ok(self.advance_restore(job, &plan, state, now_secs))
+    }
+
+    /// Records, in the entry that publishes a restore, that the nodes that it has left out are behind.
+    pub(super) fn record_left_out(
+        &mut self,
+        plan: &RestorePlan,
+        state: &RestoreState,
+    ) -> Result<(), Refused> {
+        let absent = std::mem::take(&mut self.catch_up.left_out);
+        if absent.is_empty() {
+            return Ok(());
+        }
+        let snapshot = match plan.source {
+            RestoreSource::Snapshot { epoch, .. } => Some((epoch, self.snapshot_catalog(epoch)?)),
+            RestoreSource::Backup { .. } | RestoreSource::Backups { .. } => None,
+        };
+        let mut placements = BTreeMap::new();
+        for (table, copy) in state.tables.iter().zip(SnapshotCopy::ids(self.epoch)) {
+            let current = placements
+                .entry(&table.keyspace)
+                .or_insert_with(|| self.staging_ranges(table));
+            let mut former = Vec::new();
+            // A transactional table has no acknowledged write that a majority lacks.
+            if let Some((epoch, catalog)) = &snapshot
+                && catalog
+                    .table_by_id(table.source)
+                    .is_some_and(|schema| !schema.is_transactional())
+            {
+                former = catalog.ranges_by_id(table.source);
+                let part = LatePart {
+                    snapshot: *epoch,
+                    source: table.source,
+                    copy,
+                    published: self.epoch,
+                };
+                self.catch_up.late_parts.insert(table.id, part);
+            }
+            for host in &absent {
+                if current
+                    .iter()
+                    .chain(&former)
+                    .any(|(_, set)| set.contains(*host))
+                {
+                    self.catch_up
+                        .add(table.id, *host, self.epoch, BehindReason::Restore);
+                }
+            }
+        }
+        Ok(())
+    }
+}
