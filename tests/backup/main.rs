@@ -7,6 +7,7 @@ mod choice;
 mod damage;
 mod datacenters;
 mod large_schema;
+mod majority;
 mod model;
 mod point_in_time;
 mod purged_tombstones;

@@ -158,6 +158,17 @@ pub(crate) async fn contents(
     Ok(rows)
 }
 
+/// Waits until every node knows that no node is behind on a table.
+pub(crate) async fn wait_until_caught_up(cluster: &mut Cluster) -> anyhow::Result<()> {
+    until("no node is behind", WITHIN, async || {
+        let status = cluster.admin(1, &["status"]).await?;
+        ensure!(!status.contains("is behind"), "{status}");
+        Ok(())
+    })
+    .await?;
+    cluster.wait_until_ready().await
+}
+
 /// Returns the number that a query selects.
 pub(crate) async fn number(cluster: &Cluster, select: &str) -> anyhow::Result<i64> {
     let rows = cql(cluster, select).await?;

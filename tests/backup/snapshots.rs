@@ -36,36 +36,26 @@ fn a_dropped_keyspace_returns_after_a_node_has_joined_and_another_has_left() -> 
 }
 
 #[test]
-fn a_restore_waits_for_a_node_that_missed_the_rows_and_the_drop() -> anyhow::Result<()> {
+fn an_undrop_does_not_wait_for_a_node_that_missed_the_rows_and_the_drop() -> anyhow::Result<()> {
     with_cluster(shop::setup(3), async |cluster| {
         shop::create(cluster, 3).await?;
         cluster.kill(3)?;
         cluster.wait_until_ready().await?;
         shop::fill(cluster).await?;
         cql(cluster, "DROP TABLE shop.hits").await?;
-        let cancelled = admin_field(cluster, "undrop shop.hits --detach", "/job").await?;
-        admin(cluster, &format!("job cancel {cancelled}")).await?;
-        let job = admin_field(cluster, "undrop shop.hits --detach", "/job").await?;
-        ensure!(
-            admin(cluster, "job list")
-                .await?
-                .to_string()
-                .contains("which is down")
-        );
-        fails_with(
-            cql(cluster, "SELECT * FROM shop.hits").await,
-            "does not exist",
-        )?;
+        admin(cluster, "undrop shop.hits").await?;
+        let status = cluster.admin(1, &["status"]).await?;
+        ensure!(status.contains("is behind"), "{status}");
 
         cluster.kill_all()?;
         (1..=3).try_for_each(|number| cluster.start(number))?;
         cluster.wait_until_ready().await?;
-        admin(cluster, &format!("job wait {job}")).await?;
         let alone = cluster
             .direct(3)?
             .read_all_pages("SELECT * FROM shop.hits", One, 100)
             .await?;
         assert_eq!(alone.len(), 7);
+        shop::wait_until_caught_up(cluster).await?;
         assert_eq!(
             number(cluster, "SELECT sum(n) FROM shop.hits").await?,
             (0..ITEMS as i64).sum::<i64>()

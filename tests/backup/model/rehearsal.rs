@@ -266,6 +266,7 @@ impl Run<'_> {
         self.cluster.wait_until_ready().await?;
         self.admin(&format!("job wait {}", field(&report, "job")))
             .await?;
+        crate::shop::wait_until_caught_up(self.cluster).await?;
         Ok(report)
     }
 

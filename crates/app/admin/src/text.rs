@@ -368,6 +368,9 @@ fn explain(condition: &str) -> &str {
         "corrupt_file" => {
             "has a corrupt table file: it rebuilds the damaged rows once enough other replicas are up; a table with one replica needs a restore"
         }
+        "behind" => {
+            "is behind: it missed a restore, a view's build or an option change, and serves no reads of those tables until it has caught up"
+        }
         "clock_behind" => "has a clock that is behind the cluster: its tombstone GC is paused",
         "clock_ahead" => "has a clock that is ahead of the cluster: its tombstone GC is paused",
         other => other,

@@ -29,6 +29,7 @@ pub(crate) mod watermarks;
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::fence::behind;
 use crate::context::peer_calls::PeerFailure;
 use crate::metrics::Dropped;
 use acceptor::Acceptor;
@@ -216,12 +217,15 @@ impl<W: World> LocalReplica<W> {
         let plan = (command.table, command.epoch);
         let admitted = self.admit_planned(Access::Read, plan, range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
+        // Only the reads of clients limit the number of tombstones.
+        let is_for_client = command.limits.tombstones != u32::MAX;
+        if is_for_client {
+            behind::check(&self.context, plan)?;
+        }
         let sample = match command.target {
             ReadTarget::Partition(_) => self.begin_load_sample(),
             _ => None,
         };
-        // Only the reads of clients limit the number of tombstones.
-        let is_for_client = command.limits.tombstones != u32::MAX;
         let reply = self
             .context
             .engine()

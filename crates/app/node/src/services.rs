@@ -1,8 +1,9 @@
 //! Features built on reads and writes: LWTs, counters, views, repair, range movement, recovery,
-//! backups, tombstone GC, barriers, verification and diagnostics.
+//! catching up, backups, tombstone GC, barriers, verification and diagnostics.
 
 pub(crate) mod backup;
 pub(crate) mod barriers;
+pub(crate) mod catch_up;
 pub(crate) mod counters;
 pub(crate) mod feed;
 pub(crate) mod lwt;

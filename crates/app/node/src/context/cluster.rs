@@ -8,7 +8,7 @@ use quorate_data::Mutation;
 use quorate_gossip::{ApplicationState, EndpointState, Generation, Gossip, Verdict};
 use quorate_internode::Destination;
 use quorate_types::sync::lock;
-use quorate_types::{Endpoint, Epoch, HostId};
+use quorate_types::{Endpoint, Epoch, HostId, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -53,6 +53,12 @@ impl ClusterView {
     #[inline]
     pub(crate) fn with_metadata<R>(&self, read: impl FnOnce(&Metadata) -> R) -> R {
         self.metadata.with(|metadata| read(metadata))
+    }
+
+    /// Returns whether a node is [behind](quorate_cluster::CatchUp) on a table, and so must not serve it.
+    #[inline]
+    pub(crate) fn is_behind(&self, host: HostId, table: TableId) -> bool {
+        self.with_metadata(|metadata| metadata.catch_up.is_behind(table, host))
     }
 
     #[inline]

@@ -33,17 +33,20 @@ pub enum Condition {
     ClockAhead,
     /// Its clock is far behind its peers', so it purges nothing.
     ClockBehind,
+    /// It has missed work on a table, and serves no reads of that table until it has caught up.
+    Behind,
 }
 
 impl Condition {
     /// All conditions.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Fenced,
         Self::Forked,
         Self::DiskStalled,
         Self::CorruptFile,
         Self::ClockAhead,
         Self::ClockBehind,
+        Self::Behind,
     ];
 
     /// Returns the name used in gossip, metrics and the admin API.
@@ -55,6 +58,7 @@ impl Condition {
             Self::CorruptFile => "corrupt_file",
             Self::ClockAhead => "clock_ahead",
             Self::ClockBehind => "clock_behind",
+            Self::Behind => "behind",
         }
     }
 
@@ -119,7 +123,8 @@ impl<W: World> Health<W> {
     }
 
     pub(crate) fn has_condition(&self, host: HostId, condition: Condition) -> bool {
-        if host != self.cluster.me() {
+        // The metadata shows whether a node is behind even while it is down.
+        if host != self.cluster.me() && condition != Condition::Behind {
             return self
                 .cluster
                 .gossip()
@@ -135,6 +140,9 @@ impl<W: World> Health<W> {
             }
             Condition::ClockAhead => self.clock.fault() == Some(ClockFault::Ahead),
             Condition::ClockBehind => self.clock.fault() == Some(ClockFault::Behind),
+            Condition::Behind => self
+                .cluster
+                .with_metadata(|metadata| metadata.catch_up.of_node(host).next().is_some()),
         }
     }
 

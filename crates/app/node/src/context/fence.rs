@@ -4,7 +4,7 @@
 //! `services/recovery.rs` repairs it and lifts the fence.
 //!
 //! The fence of a rebuild covers only one table (`tables.rs`). `blocked.rs` has the rules for a recovery that waits for
-//! lost data.
+//! lost data, and `behind.rs` those for a replica that has lost nothing, but has missed work on a table.
 //!
 //! # Invariants
 //!
@@ -13,9 +13,12 @@
 //! * **FN2** After a restart, a node answers a peer's reads and Paxos rounds only once it has checked its
 //!   [`Lineage`] against the progress that this peer remembers.
 
+pub(crate) mod behind;
 mod blocked;
 pub(crate) mod clones;
 mod tables;
+
+pub(crate) use tables::write_liveness;
 
 use super::NodeContext;
 use crate::World;

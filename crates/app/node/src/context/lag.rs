@@ -51,6 +51,8 @@ struct LagState {
     is_saved: bool,
     /// Whether the fence was raised when the state was locked.
     is_fenced: bool,
+    /// The tables on which this node was behind then.
+    behind: Vec<TableId>,
     /// The number of fences of the whole node for which gaps were opened.
     node_fences: u64,
     suspensions: SuspendDetector,
@@ -62,7 +64,7 @@ impl LagState {
         self.tracker
             .lag(table, None, now)
             .lag
-            .filter(|_| !self.is_fenced)
+            .filter(|_| !self.is_fenced && self.behind.binary_search(&table).is_err())
     }
 }
 
@@ -80,6 +82,7 @@ impl<W: World> Lag<W> {
             hints: BTreeMap::new(),
             is_saved: false,
             is_fenced: false,
+            behind: Vec::new(),
             node_fences: 0,
             suspensions: SuspendDetector::default(),
         }));
@@ -123,6 +126,10 @@ impl<W: World> Lag<W> {
         }
         let run = self.run();
         state.is_fenced = self.fence.is_raised();
+        state.behind = self.cluster.with_metadata(|metadata| {
+            let records = metadata.catch_up.of_node(self.cluster.me());
+            records.map(|(table, _)| table).collect()
+        });
         if !state.is_fenced && run != state.tracker.run() {
             let node_fences = self.fence.node_fences();
             if std::mem::replace(&mut state.node_fences, node_fences) == node_fences {
@@ -167,7 +174,7 @@ impl<W: World> Lag<W> {
     /// Returns this replica's lag in a range. It applies to the rows that are read afterwards.
     pub(crate) fn replica_lag(&self, table: TableId, range: TokenRange) -> ReplicaLag {
         let (state, now) = self.state();
-        if state.is_fenced {
+        if state.is_fenced || state.behind.binary_search(&table).is_ok() {
             return ReplicaLag {
                 lag: None,
                 held_back_by: Some(self.cluster.me()),

@@ -14,6 +14,7 @@ pub(crate) use votes::ProposalVotes;
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::fence::write_liveness;
 use crate::context::in_progress::AttemptError;
 use crate::coordinator::change_entries;
 use crate::coordinator::hints::{
@@ -469,7 +470,10 @@ impl<W: World> Writer<W> {
             Requirement::Quorum => (ConsistencyLevel::Quorum, replicas.without_minimum()),
             Requirement::Delivery => (ConsistencyLevel::Any, replicas.without_minimum()),
         };
-        let (strategy, is_up) = (&keyspace.replication, self.context.liveness_for(table.id));
+        let (strategy, is_up) = (
+            &keyspace.replication,
+            write_liveness(&self.context, table.id),
+        );
         if table.is_transactional() && needs_quorum_too(level) {
             if has_no_local_replica(level, strategy, datacenter) {
                 return WritePlan::new(

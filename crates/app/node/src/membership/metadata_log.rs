@@ -171,6 +171,9 @@ pub(crate) struct MetadataLog {
     upcoming: ArcSwapOption<Metadata>,
     /// Notified when a new epoch is upcoming or published, or when fetching one has failed.
     pub(crate) moved: Notify,
+    /// Held for reading while a restore changes a staging table, and for writing while a node that the restore has left
+    /// out publishes that table (**RS3**).
+    pub(crate) staging: tokio::sync::RwLock<()>,
 }
 
 impl MetadataLog {
@@ -310,6 +313,7 @@ fn read_files(
         fetching: AtomicBool::new(false),
         upcoming: ArcSwapOption::empty(),
         moved: Notify::new(),
+        staging: tokio::sync::RwLock::default(),
     };
     Ok((metadata, log))
 }
@@ -729,6 +733,12 @@ impl<W: World> MetadataService<W> {
             .eq(known.backups.snapshots.keys());
         let restarts_restore =
             metadata.backups.restore_attempt() != known.backups.restore_attempt();
+        let me = self.context.me();
+        let _staging = if restarts_restore && metadata.catch_up.of_node(me).next().is_some() {
+            Some(self.log.staging.write().await)
+        } else {
+            None
+        };
         if changes_snapshots || restarts_restore || metadata.schema_epoch != known.schema_epoch {
             self.log.upcoming.store(Some(Arc::new(metadata.clone())));
             self.log.moved.notify_waiters();
@@ -751,15 +761,20 @@ impl<W: World> MetadataService<W> {
                 {
                     snapshot.tables.clear();
                 }
+                snapshot.tables.retain(|(table, _)| {
+                    !known.catch_up.is_behind(*table, me)
+                        && !metadata.catch_up.is_behind(*table, me)
+                });
             }
             self.context.engine().set_snapshots(snapshots).await;
         }
         // A new attempt of a restore truncates its staging tables.
         let has_truncated = metadata.truncated() > known.truncated() || restarts_restore;
-        let changes_copies = !metadata
-            .backups
-            .jobs_with_snapshots()
-            .eq(known.backups.jobs_with_snapshots());
+        let changes_copies = metadata.catch_up.late_parts != known.catch_up.late_parts
+            || !metadata
+                .backups
+                .jobs_with_snapshots()
+                .eq(known.backups.jobs_with_snapshots());
         if metadata.schema_epoch != known.schema_epoch || has_truncated || changes_copies {
             self.context.metrics.keep_tables_of(&metadata);
             while !self.apply_schema_to_engine(&metadata).await {

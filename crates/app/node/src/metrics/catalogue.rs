@@ -99,7 +99,7 @@ catalogue! {
         LEVEL: Gauge "quorate_level" ["of"] "Format level (version of the disk and wire formats) of the cluster and of this build. They differ until an upgrade is finalized.";
         NODE_STATE: Gauge "quorate_node_state" ["state"] "1 for this node's membership state: Joining, Normal, Leaving or Left.";
         READY: Gauge "quorate_ready" [] "1 if /ready returns 200: this node is serving, and the next node may be restarted.";
-        CONDITION: Gauge "quorate_condition" ["condition"] "1 while this node has the condition: fenced, disk_stalled, corrupt_file, clock_ahead or clock_behind.";
+        CONDITION: Gauge "quorate_condition" ["condition"] "1 while this node has the condition: fenced, disk_stalled, corrupt_file, behind, clock_ahead or clock_behind.";
         PEERS: Gauge "quorate_peers" ["state"] "Number of other nodes that this node sees as up or down.";
         WITHOUT_QUORUM: Gauge "quorate_ranges_without_quorum" ["keyspace"] "Token ranges that are unavailable at LOCAL_QUORUM in this datacenter because too many replicas are down.";
         AT_RISK: Gauge "quorate_ranges_at_risk" ["keyspace"] "Token ranges with three or more replicas in this datacenter that lose LOCAL_QUORUM if one more node fails.";

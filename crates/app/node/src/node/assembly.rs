@@ -25,6 +25,7 @@ use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
 use crate::services::backup::BackupService;
 use crate::services::barriers::BarrierService;
+use crate::services::catch_up::CatchUpService;
 use crate::services::counters::{CounterService, Counters};
 use crate::services::feed::FeedService;
 use crate::services::lwt::LwtService;
@@ -95,6 +96,7 @@ pub(super) struct DataServices<W: World> {
     pub(super) tombstone_gc: Arc<TombstoneGc<W>>,
     pub(super) movements: Arc<MovementService<W>>,
     pub(super) recovery: Arc<RecoveryService<W>>,
+    pub(super) catch_up: Arc<CatchUpService<W>>,
     pub(super) backups: Arc<BackupService<W>>,
     pub(super) barriers: Arc<BarrierService<W>>,
 }
@@ -210,6 +212,7 @@ impl<W: World> Services<W> {
             tombstone_gc: data.tombstone_gc.clone(),
             movements: data.movements.clone(),
             recovery: data.recovery.clone(),
+            catch_up: data.catch_up.clone(),
             access: access.clone(),
             executor: executor.clone(),
             admin: admin.clone(),
@@ -358,6 +361,7 @@ impl<W: World> DataServices<W> {
             &comparer,
         );
         Self {
+            catch_up: CatchUpService::new(context, &base.metadata_service, &comparer),
             backups: BackupService::new(context, &base.metadata_service, &comparer),
             barriers,
             verifier,

@@ -3,6 +3,7 @@
 use crate::World;
 use crate::admin::consistency::answer_samples;
 use crate::admin::reports::ReportService;
+use crate::context::fence::behind;
 use crate::context::history::History;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::silence::wait_for_disk;
@@ -126,6 +127,7 @@ impl<W: World> PeerHandler<W> {
             self.metadata_service
                 .wait_for_plan_epoch(from, epoch, None)
                 .await?;
+            behind::check_for_peer(&self.context, from, (table, epoch))?;
             self.replica
                 .state_of_range((table, epoch), range, command)
                 .await
@@ -159,6 +161,7 @@ impl<W: World> PeerHandler<W> {
         self.metadata_service
             .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
             .await?;
+        behind::check(&self.context, (command.table, command.epoch))?;
         let read = || {
             self.replica
                 .read_with_lag(ReadOrigin::peer(from), command.clone())
@@ -195,6 +198,7 @@ impl<W: World> PeerHandler<W> {
         self.metadata_service
             .wait_for_plan_epoch(from, command.epoch, table)
             .await?;
+        behind::check_for_peer(&self.context, from, (command.table, command.epoch))?;
         let reply = if is_long(&command) {
             let read = || {
                 self.replica

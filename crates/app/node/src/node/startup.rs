@@ -29,6 +29,7 @@ use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
 use crate::services::backup::BackupService;
 use crate::services::barriers::BarrierService;
+use crate::services::catch_up::CatchUpService;
 use crate::services::counters::{CounterService, Counters};
 use crate::services::feed::sequencer::Sequencer;
 use crate::services::feed::{FeedService, id_watermark, upkeep};
@@ -161,6 +162,7 @@ pub(crate) struct Startup<W: World> {
     pub(super) tombstone_gc: Arc<TombstoneGc<W>>,
     pub(super) movements: Arc<MovementService<W>>,
     pub(super) recovery: Arc<RecoveryService<W>>,
+    pub(super) catch_up: Arc<CatchUpService<W>>,
     pub(super) access: Arc<AccessControl<W>>,
     pub(super) executor: Arc<Executor<W>>,
     pub(super) admin: Arc<Admin<W>>,
@@ -331,6 +333,7 @@ impl<W: World> Startup<W> {
             transactions,
             TransactionService::follow_markers,
         );
+        jobs.spawn("catch-up", &self.catch_up, CatchUpService::run);
         jobs.spawn("feed sequencer", &self.feeds, Sequencer::run);
         jobs.spawn("feed outboxes", &self.feeds, upkeep::watch_outboxes);
         let mut heartbeats = HeartbeatWatch::new(context.now());

@@ -19,6 +19,7 @@ mod stored;
 use super::LocalReplica;
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::fence::behind;
 use crate::replica::admission::AdmittedPlan;
 use crate::replica::proposal_cutoff::trim_decided;
 use bytes::Bytes;
@@ -542,7 +543,7 @@ pub(crate) fn cluster_micros<W: World>(context: &NodeContext<W>) -> u64 {
     u64::try_from(context.clock.expiry_micros()).unwrap_or(0)
 }
 
-/// Checks that this node is not fenced and that the round's plan is valid under the current layout.
+/// Checks that this node is neither fenced nor behind, and that the round's plan is valid under the current layout.
 fn admit<W: World>(
     replica: &LocalReplica<W>,
     instance: &PaxosInstance,
@@ -550,6 +551,11 @@ fn admit<W: World>(
 ) -> Result<AdmittedPlan, Refusal> {
     if replica.context.fence.covers(instance.table) {
         return Err(Refusal::Failed("this replica is fenced".to_owned())); // FN1
+    }
+    match behind::check(&replica.context, (instance.table, epoch)) {
+        Err(failure) if failure.is_stale => return Err(Refusal::Stale(replica.context.me())),
+        Err(failure) => return Err(Refusal::Failed(failure.message)),
+        Ok(()) => {}
     }
     let range = || TokenRange::only(Token::of_key(&instance.key));
     let admitted = replica.admit_planned(Access::Write, (instance.table, epoch), range);

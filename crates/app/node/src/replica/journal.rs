@@ -101,6 +101,7 @@ impl<W: World> Journals<W> {
         let context = &self.context;
         let corrupt = context.engine().corrupt_tables();
         tables.retain(|table| !corrupt.contains(table) && !context.fence.covers(*table));
+        tables.retain(|table| !context.cluster.is_behind(context.me(), *table));
         // Take the lag first, so that the cursor follows every write that the lag accounts for.
         let mut lags = BTreeMap::new();
         for table in &tables {

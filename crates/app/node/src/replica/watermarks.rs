@@ -93,6 +93,9 @@ impl<W: World> LocalReplica<W> {
         table: &TableSchema,
         range: TokenRange,
     ) -> u32 {
+        if metadata.catch_up.late_parts.contains_key(&table.id) {
+            return 0; // CU4
+        }
         let now = self.context.clock.now_in_seconds();
         let by_age = metadata.purge_by_age(table, now);
         by_age.unwrap_or_else(|| {

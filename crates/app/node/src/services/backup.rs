@@ -81,6 +81,7 @@ struct Worker<W: World> {
     service: Arc<BackupService<W>>,
     id: Epoch,
     progress: Arc<Progress>,
+    stalls: Arc<Mutex<restore::StallWatch>>,
 }
 
 impl<W: World> BackupService<W> {
@@ -114,6 +115,7 @@ impl<W: World> BackupService<W> {
                         service: self.clone(),
                         id,
                         progress: progress.clone(),
+                        stalls: Arc::default(),
                     };
                     context.jobs().spawn("backup job", &worker, Worker::run);
                     progress

@@ -485,10 +485,14 @@ fn leaders<'p, W: World>(
         .metadata
         .replicas_in(planned.mutation.table, planned.mutation.token());
     let can_lead = |replica: &&Arc<Replica>| {
-        // A pending replica does not have all shards yet.
+        // A replica that is pending or behind does not have all shards yet.
         let has_shards = replicas
             .as_ref()
-            .is_some_and(|set| set.is_natural(replica.host_id));
+            .is_some_and(|set| set.is_natural(replica.host_id))
+            && !request
+                .metadata
+                .catch_up
+                .is_behind(planned.mutation.table, replica.host_id);
         has_shards && admitted.is_none_or(|hosts| hosts.contains(&replica.host_id))
     };
     let mut leaders: Vec<&Arc<Replica>> = planned.plan.contacts.iter().filter(can_lead).collect();

@@ -22,6 +22,7 @@ pub(crate) mod window;
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::fence::write_liveness;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::read_path::{Freshness, ReadRequest, Reader};
@@ -221,7 +222,7 @@ impl<W: World> FeedService<W> {
         };
         let mut replies = FuturesUnordered::new();
         for replica in replicas.all() {
-            if self.context.liveness_for(mutation.table)(replica.host_id) {
+            if write_liveness(&self.context, mutation.table)(replica.host_id) {
                 replies.push(send(replica.host_id));
             }
         }

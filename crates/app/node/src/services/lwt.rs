@@ -197,8 +197,7 @@ impl<W: World> LwtService<W> {
 
     /// Returns whether no fault is known that would delay a replica's part in a round.
     fn is_healthy(&self, host: HostId, instance: &PaxosInstance) -> bool {
-        self.context.is_peer_up(host)
-            && !self.context.is_rebuilding(host, instance.table)
+        self.context.liveness_for(instance.table)(host)
             && !self.context.health.is_impaired(host)
             && !self.context.silence.contains(host)
     }

@@ -73,6 +73,13 @@ fn conditions(node: &NodeReport, findings: &mut Findings) {
             .warning("fenced", &node.address, message)
             .fix(advice, SHOW_LOG);
     }
+    if has_condition(node, "behind") {
+        let message = "The node missed a restore, a view's build or an option change, and serves no reads of those tables until it has caught up.";
+        let advice = "It catches up by itself while enough other replicas are up. Its log names the tables and what it waits for:";
+        findings
+            .warning("behind", &node.address, message)
+            .fix(advice, SHOW_LOG);
+    }
     if has_condition(node, "corrupt_file") {
         let message = "A table file is corrupt, and the table has not been rebuilt yet.";
         let advice = "The node rebuilds the table from its other replicas, so start any that are down. If it has none, restore it from a backup. The log names the table and what the rebuild waits for:";

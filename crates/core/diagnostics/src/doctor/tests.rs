@@ -74,6 +74,7 @@ disk_space         /nodes/0/data_bytes=80000000000
 disk_stalled       /nodes/0/conditions=["disk_stalled"]
 forked             /nodes/0/conditions=["forked"]
 fenced             /nodes/0/conditions=["fenced"]
+behind             /nodes/0/conditions=["behind"]
 corrupt_file       /nodes/0/conditions=["corrupt_file"]
 clock_skew         /nodes/0/conditions=["clock_ahead"] /nodes/0/clock_offset_ms=60000
 clock_skew         /nodes/0/clock_offset_ms=-700

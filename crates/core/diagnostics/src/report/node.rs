@@ -30,7 +30,7 @@ pub struct NodeReport {
     pub hint_window_secs: Option<u64>,
     /// The membership state, such as `Joining`, `Normal` or `Leaving`.
     pub state: String,
-    /// Any of `fenced`, `forked`, `disk_stalled`, `corrupt_file`, `clock_ahead`, `clock_behind` and `silent`.
+    /// Any of `fenced`, `forked`, `disk_stalled`, `corrupt_file`, `behind`, `clock_ahead`, `clock_behind` and `silent`.
     pub conditions: Vec<String>,
     /// Whether the node rejects writes for lack of disk space.
     pub disk_full: bool,

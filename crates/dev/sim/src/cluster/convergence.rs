@@ -58,6 +58,9 @@ pub(crate) fn check_converged(cluster: &Cluster) -> Result<(), String> {
         if let Some(movement) = &metadata.movement {
             return Err(format!("ranges move: {movement:?}"));
         }
+        if !metadata.catch_up.is_empty() {
+            return Err(format!("replicas are behind: {:?}", metadata.catch_up));
+        }
         if !metadata.queue.is_empty() {
             return Err(format!("changes are queued: {:?}", metadata.queue));
         }

@@ -214,7 +214,7 @@ impl Operator {
     }
 
     async fn start_restore(&mut self, admin: Admin<'_>, source: Source) -> Result<(), String> {
-        // A restore waits for every node, and a node that loses its disk neither returns nor is removed.
+        // A restore may need any node for its majorities, and a node that loses its disk neither returns nor is removed.
         if matches!(
             self.cluster.plan().disaster,
             Some(Disaster::LostDisk { .. })

@@ -161,6 +161,16 @@ impl Fence {
     }
 }
 
+/// Like [`NodeContext::liveness_for`], for writes, which a replica accepts even while it is behind.
+#[inline]
+pub(crate) fn write_liveness<W: World>(
+    context: &NodeContext<W>,
+    table: TableId,
+) -> impl Fn(HostId) -> bool {
+    let is_up = context.liveness_check();
+    move |host| is_up(host) && !context.is_rebuilding(host, table)
+}
+
 impl<W: World> NodeContext<W> {
     /// Returns whether a node has fenced this table to rebuild it.
     #[inline]
@@ -178,11 +188,11 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// Like [`Self::liveness_check`], for the requests to one table.
+    /// Like [`Self::liveness_check`], for the requests that read one table or vote on it.
     #[inline]
     pub(crate) fn liveness_for(&self, table: TableId) -> impl Fn(HostId) -> bool {
-        let is_up = self.liveness_check();
-        move |host| is_up(host) && !self.is_rebuilding(host, table)
+        let is_up = write_liveness(self, table);
+        move |host| is_up(host) && !self.cluster.is_behind(host, table)
     }
 
     /// Returns whether a node may have a corrupt file in this table.

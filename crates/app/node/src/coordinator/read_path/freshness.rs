@@ -271,6 +271,7 @@ impl<W: World> Reader<W> {
                 && !context.silence.contains(me)
                 && !context.health.is_read_last(me)
                 && !context.fence.covers(table)
+                && !context.cluster.is_behind(me, table)
             {
                 // This node will be the first choice, so the other estimates are not needed.
                 return Ok(requirement);

@@ -2,6 +2,7 @@
 
 use super::{InFlightWrite, WriteRequest, Writer};
 use crate::World;
+use crate::context::fence::write_liveness;
 use crate::context::in_progress::AttemptError;
 use crate::coordinator::recorder::{any_unsynced, unplanned_receipt};
 use quorate_cluster::{Access, Metadata, Replica, ReplicaSet};
@@ -112,7 +113,7 @@ impl<W: World> Writer<W> {
                 request.metadata.epoch,
                 request.level,
                 &replicas,
-                self.context.liveness_for(partition.0),
+                write_liveness(&self.context, partition.0),
             )
         }
     }

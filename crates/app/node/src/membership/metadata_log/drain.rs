@@ -308,7 +308,9 @@ pub(crate) fn is_drained<W: World>(
     let is_clear = context.markers.are_clear(tables) || ProtocolBug::SkipDrain.is_injected();
     is_clear
         && context.peek().layout.changed == layout
-        && !tables.iter().any(|table| context.fence.covers(*table))
+        && !tables.iter().any(|table| {
+            context.fence.covers(*table) || context.cluster.is_behind(context.me(), *table)
+        })
 }
 
 async fn cancel<W: World>(service: &Arc<MetadataService<W>>, drain: Epoch) {

@@ -150,7 +150,7 @@ impl<W: World> Startup<W> {
                     && !keyspace
                         .tables
                         .values()
-                        .any(|table| self.context.is_rebuilding(host, table.id))
+                        .any(|table| !self.context.liveness_for(table.id)(host))
             };
             let tables = metadata.tables_by_policy(keyspace).into_iter();
             tables

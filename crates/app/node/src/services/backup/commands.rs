@@ -5,6 +5,7 @@ use super::point_in_time::time;
 use super::sources::{Planner, Provenance, ResolvedSource, partial_warning, unreplaced_warning};
 use super::{BackupError, BackupService};
 use crate::World;
+use crate::context::NodeContext;
 use crate::context::world::random_bytes;
 use quorate_backup::Retention;
 use quorate_cluster::{
@@ -329,6 +330,7 @@ impl<W: World> BackupService<W> {
         if !matches!(found.source, RestoreSource::Snapshot { .. }) {
             self.check_disk_space(&metadata, &tables)?;
         }
+        check_nodes_are_up(&self.context, &started)?;
         let job = if request.is_dry_run {
             None
         } else {
@@ -511,6 +513,20 @@ impl<W: World> BackupService<W> {
             _ => Err(BackupError::Interrupted),
         }
     }
+}
+
+/// Rejects the restore that has just `started` if it could not be published without the nodes that are down.
+fn check_nodes_are_up<W: World>(
+    context: &NodeContext<W>,
+    started: &Metadata,
+) -> Result<(), BackupError> {
+    let restore = started.backups.restore();
+    let Some((_, plan, state)) = restore.filter(|_| started.level >= Level::CATCH_UP) else {
+        return Ok(());
+    };
+    let mut down = state.waits_for.clone();
+    down.retain(|host| !context.is_peer_up(*host));
+    Ok(started.check_restore_without(plan, &state.tables, &down)?)
 }
 
 pub(super) fn parse_retention(text: &str) -> Result<Retention, BackupError> {

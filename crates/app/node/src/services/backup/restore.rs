@@ -5,12 +5,16 @@
 //! * **RS1** A node records a step as finished before it reports it, and never repeats it. A second import would undo
 //!   the repairs of the next step, or even replace a published table.
 //! * **RS2** A node that has reported work of which it has no record starts the restore over.
+//! * **RS3** A node that the restore has left out changes no staging table after it has learned of the publication. The
+//!   table then has indexes, and writes that the node has acknowledged.
 
+mod absence;
 mod checkpoint;
 mod from_backup;
 mod from_log;
 mod from_snapshot;
 
+pub(super) use absence::StallWatch;
 pub(crate) use checkpoint::invalidate_restore_checkpoint;
 
 use super::{BackupError, Worker};
@@ -20,6 +24,7 @@ use quorate_cluster::{
     BackupChange, BackupSource, Metadata, RestorePlan, RestoreReport, RestoreSource, RestoreState,
     RestoreStep,
 };
+use quorate_engine::EngineError;
 use std::collections::BTreeMap;
 
 /// One step of a restore on this node.
@@ -41,7 +46,14 @@ impl<W: World> Worker<W> {
         let (world, me) = (&self.context().world, self.context().me());
         if metadata.movement.is_some()
             || !metadata.restoring_nodes(plan, &state.tables).contains(&me)
+            || metadata.catch_up.left_out.contains(&me)
         {
+            return Ok(());
+        }
+        // A node that restarts while the others still load a backup resumes its work, and need not be left out.
+        let is_due =
+            matches!(plan.source, RestoreSource::Snapshot { .. }) || !state.waits_for.contains(&me);
+        if is_due && Box::pin(absence::leave_out_failed(self, metadata, state)).await? {
             return Ok(());
         }
         let _guard = self.service.restore_lock.lock().await;
@@ -85,6 +97,20 @@ impl<W: World> Worker<W> {
 }
 
 impl<W: World> Step<'_, W> {
+    /// Changes a staging table, unless the attempt has ended (**RS3**). `change` must not begin before it is polled.
+    async fn while_staging(
+        &self,
+        change: impl Future<Output = Result<(), EngineError>>,
+    ) -> Result<(), BackupError> {
+        let service = &self.worker.service;
+        let _staging = service.metadata_service.log().staging.read().await;
+        if service.context.current_metadata().backups.restore_attempt() != Some(self.state.attempt)
+        {
+            return Err(BackupError::Interrupted);
+        }
+        Ok(change.await?)
+    }
+
     /// Loads each backup as a restore of only its tables.
     async fn load_backups(
         &mut self,

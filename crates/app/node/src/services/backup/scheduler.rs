@@ -92,7 +92,9 @@ impl<W: World> BackupService<W> {
             self.drop_skipped_snapshots().await?;
             self.commit(BackupChange::DateSnapshots { times }).await?;
         }
-        let epochs = context.current_metadata().backups.expired_snapshots(now.0);
+        let metadata = context.current_metadata();
+        let mut epochs = metadata.backups.expired_snapshots(now.0);
+        epochs.retain(|epoch| !metadata.catch_up.needs_snapshot(*epoch));
         if !epochs.is_empty() {
             self.commit(BackupChange::DropSnapshots { epochs }).await?;
         }

@@ -321,7 +321,10 @@ async fn count<W: World>(
     let replicas = context
         .current_metadata()
         .replicas_in(*table, Token::of_key(key));
-    if !replicas.is_some_and(|set| set.is_natural(context.me())) || context.fence.covers(*table) {
+    if !replicas.is_some_and(|set| set.is_natural(context.me()))
+        || context.fence.covers(*table)
+        || context.cluster.is_behind(context.me(), *table)
+    {
         let refused = || IncrementResult::Refused(Refusal::NotReplica);
         return Ok(requests.iter().map(|_| refused()).collect());
     }

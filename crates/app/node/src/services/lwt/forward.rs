@@ -259,8 +259,7 @@ impl<'a, W: World> LwtCall<'a, W> {
             let leader = match redirect.take() {
                 // The leader that redirects may reach a node that this one cannot.
                 Some(leader)
-                    if lwt.context.is_peer_up(leader)
-                        && !lwt.context.is_rebuilding(leader, request.instance.table)
+                    if lwt.context.liveness_for(request.instance.table)(leader)
                         && !lwt.context.silence.contains(leader) =>
                 {
                     Some(leader)

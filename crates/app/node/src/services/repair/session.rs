@@ -20,6 +20,7 @@ mod watermarks;
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::fence::behind;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::LocalReplica;
 use crate::services::movement_progress::ProgressTracker;
@@ -70,6 +71,8 @@ pub(crate) enum RepairTrigger {
     PostStreaming,
     /// The repair of a staging table in a restore.
     Restore,
+    /// The repair by which this node catches up on a table on which it is behind.
+    CatchUp,
 }
 
 /// The size and duration of the local read of a page.
@@ -109,6 +112,13 @@ impl<W: World> RepairSession<'_, W> {
                 "the table is being rebuilt",
             ));
         }
+        if !matches!(
+            self.trigger,
+            RepairTrigger::Requested | RepairTrigger::CatchUp
+        ) && self.hosts.contains(&me)
+        {
+            behind::check(&self.comparer.context, (self.table, self.epoch))?;
+        }
         let baseline = self.exchange_watermarks(range).await?;
         let has_journals = shortcut.is_some();
         let is_unchanged = !has_journals
@@ -124,7 +134,7 @@ impl<W: World> RepairSession<'_, W> {
         };
         if matches!(
             self.trigger,
-            RepairTrigger::PostStreaming | RepairTrigger::Restore
+            RepairTrigger::PostStreaming | RepairTrigger::Restore | RepairTrigger::CatchUp
         ) && let Err(failure) = self.confirm(&baseline, range, RangeCommand::GetState).await
         {
             // CM2
@@ -347,7 +357,7 @@ impl<W: World> RepairSession<'_, W> {
                         throttle_pause(own.took + self.comparer.context.now().since(compared_at));
                     self.comparer.context.world.sleep(pause).await;
                 }
-                RepairTrigger::Requested | RepairTrigger::Restore => {}
+                RepairTrigger::Requested | RepairTrigger::Restore | RepairTrigger::CatchUp => {}
                 RepairTrigger::PostStreaming => {
                     let page = [&command.after, &stopped_at];
                     self.comparer

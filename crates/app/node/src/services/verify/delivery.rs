@@ -108,6 +108,7 @@ impl<W: World> Verifier<W> {
                 corrupt.retain(|host| {
                     self.context.is_corrupt(*host, table.id)
                         || self.context.is_rebuilding(*host, table.id)
+                        || metadata.catch_up.is_behind(table.id, *host)
                 });
                 let ranges = metadata.ranges_of(table).into_iter().map(|(range, set)| {
                     let obstacles = set.natural.iter().filter_map(|replica| {

@@ -136,7 +136,8 @@ impl<W: World> Step<'_, W> {
             let (previous, reached) = (filled.take(), checkpoint.clone());
             let finish = async {
                 if let Some(ingestion) = previous {
-                    Ingestion::finish(ingestion).await?;
+                    step.while_staging(async move { Ingestion::finish(ingestion).await })
+                        .await?;
                     reached.persist(&worker.context().world).await?;
                     worker.progress.clear_obstacle();
                 }
@@ -163,7 +164,8 @@ impl<W: World> Step<'_, W> {
                             .expect("every download is started in order")
                     };
                     let (partitions, expired) = worker.interruptible(Some(attempt), next).await?;
-                    prefetched.alongside(ingestion.add(partitions)).await?;
+                    let added = step.while_staging(async { ingestion.add(partitions).await });
+                    prefetched.alongside(added).await?;
                     bytes += download.chunk.bytes;
                     checkpoint.items_done += 1;
                     checkpoint.expired_cells += expired;

@@ -124,7 +124,7 @@ impl<W: World> Step<'_, W> {
                         pieces.extend(split.into_iter().map(Into::into));
                     }
                 }
-                replica.apply_all(pieces).await?;
+                self.while_staging(replica.apply_all(pieces)).await?;
                 let bytes: u64 = group.iter().map(|(_, bytes)| bytes.len() as u64).sum();
                 worker.progress.advance(0, bytes);
                 unsynced_bytes += bytes;

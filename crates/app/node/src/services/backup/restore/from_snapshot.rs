@@ -41,7 +41,8 @@ impl<W: World> Step<'_, W> {
             let is_imported = match imported.await {
                 Err(error @ (EngineError::Corrupt { .. } | EngineError::Io(_))) => {
                     tracing::warn!(table = table.name, %error, "failed to import a snapshot; using those of the other replicas");
-                    context.engine().discard(table.id).await?;
+                    self.while_staging(async { context.engine().discard(table.id).await })
+                        .await?;
                     false
                 }
                 imported => imported?,
@@ -59,7 +60,7 @@ impl<W: World> Step<'_, W> {
         Ok(())
     }
 
-    /// Repairs the ranges of which this node is the first replica. Former replicas are only read.
+    /// Repairs the ranges of which this node is the first replica that takes part. Former replicas are only read.
     pub(super) async fn repair_from_former_replicas(
         &mut self,
         snapshot: Epoch,
@@ -69,13 +70,7 @@ impl<W: World> Step<'_, W> {
         let mut work = Vec::new();
         for table in &self.state.tables {
             let mut pieces = self.pieces(&catalog, table);
-            pieces.retain(|piece| {
-                piece
-                    .current
-                    .natural
-                    .first()
-                    .is_some_and(|first| first.host_id == context.me())
-            });
+            pieces.retain(|piece| self.present(&piece.current).first() == Some(&context.me()));
             work.extend(pieces.into_iter().map(|piece| (table, piece)));
         }
         progress.begin(
@@ -103,11 +98,16 @@ impl<W: World> Step<'_, W> {
         Ok(())
     }
 
+    /// Returns the replicas that the restore has not left out.
+    fn present(&self, set: &ReplicaSet) -> Vec<HostId> {
+        let hosts = set.natural.iter().map(|replica| replica.host_id);
+        hosts
+            .filter(|host| !self.metadata.catch_up.left_out.contains(host))
+            .collect()
+    }
+
     async fn repair(&self, table: &StagingTable, piece: &Piece) -> Result<(), BackupError> {
-        let hosts_of = |set: &ReplicaSet| -> Vec<HostId> {
-            set.natural.iter().map(|replica| replica.host_id).collect()
-        };
-        let mut read_only = hosts_of(&piece.former);
+        let mut read_only = self.present(&piece.former);
         read_only.retain(|host| {
             !piece.current.is_natural(*host)
                 && !table.missing_on.contains(host)
@@ -117,7 +117,7 @@ impl<W: World> Step<'_, W> {
             comparer: &self.worker.service.comparer,
             table: table.id,
             epoch: self.metadata.epoch,
-            hosts: [hosts_of(&piece.current), read_only.clone()].concat(),
+            hosts: [self.present(&piece.current), read_only.clone()].concat(),
             read_only,
             trigger: RepairTrigger::Restore,
         };
@@ -194,13 +194,15 @@ impl<W: World> Step<'_, W> {
         catalog: &Metadata,
         table: &StagingTable,
         is_cleared: impl Fn(&Piece) -> bool,
-    ) -> Result<(), EngineError> {
+    ) -> Result<(), BackupError> {
         let pieces = self.pieces(catalog, table).into_iter().filter(is_cleared);
         let ranges: Vec<TokenRange> = pieces.map(|piece| piece.range).collect();
         if ranges.is_empty() {
             return Ok(());
         }
-        self.worker.context().engine().clear(table.id, ranges).await
+        let context = self.worker.context();
+        self.while_staging(async { context.engine().clear(table.id, ranges).await })
+            .await
     }
 
     /// Divides the ring at the tokens of both the snapshot's ring and the current one.

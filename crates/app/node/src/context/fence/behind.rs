@@ -1,0 +1,46 @@
+//! Refuses the requests that a replica must not answer while it is [behind](quorate_cluster::CatchUp) on a table.
+//!
+//! Callers check after they have reached the epoch of the request. A replica with old metadata therefore learns of its
+//! record before it answers a coordinator that knows the work which it has missed.
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::peer_calls::PeerFailure;
+use quorate_types::{Epoch, FailureReason, HostId, TableId};
+
+/// Fails if this node is behind on the table of a request that was planned at `epoch`.
+#[inline]
+pub(crate) fn check<W: World>(
+    context: &NodeContext<W>,
+    (table, epoch): (TableId, Epoch),
+) -> Result<(), PeerFailure> {
+    let me = context.me();
+    let since = context
+        .cluster
+        .with_metadata(|metadata| Some(metadata.catch_up.record(table, me)?.epoch));
+    match since {
+        None => Ok(()),
+        // The coordinator fetches the record, and plans again without this node.
+        Some(since) if epoch < since => Err(PeerFailure::stale()),
+        Some(_) => Err(PeerFailure::new(
+            FailureReason::NodeDown,
+            "the replica is still catching up on the table",
+        )),
+    }
+}
+
+/// Like [`check`], but answers a peer that recovers from a fence. This node may have the only other copy of a write,
+/// and the recovery also reads a replica that is up to date, because it intersects every majority.
+#[inline]
+pub(crate) fn check_for_peer<W: World>(
+    context: &NodeContext<W>,
+    from: HostId,
+    planned: (TableId, Epoch),
+) -> Result<(), PeerFailure> {
+    match check(context, planned) {
+        Err(_) if context.health.is_fenced(from) || context.is_rebuilding(from, planned.0) => {
+            Ok(())
+        }
+        checked => checked,
+    }
+}

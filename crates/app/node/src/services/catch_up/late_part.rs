@@ -1,0 +1,136 @@
+//! Adds this node's part of a snapshot to a table that was restored without it. The part may have the only copy of a row.
+//!
+//! The rows are written as repair data, so newer writes and deletions win (**CU4**), and a TRUNCATE rejects them.
+
+use super::waiting_for;
+use crate::World;
+use crate::context::fence::write_liveness;
+use crate::context::peer_calls::PeerFailure;
+use crate::services::repair::session::RangeComparer;
+use futures_util::future::try_join_all;
+use quorate_cluster::{LatePart, Metadata};
+use quorate_data::{Mutation, ReadCommand, ReadTarget};
+use quorate_engine::{Engine, EngineError};
+use quorate_repair::PAGE_TIMEOUT;
+use quorate_types::{Deadline, HostId, TableId, TokenRange};
+
+/// The limits of a page, whose partitions are written concurrently.
+const PAGE_BYTES: u32 = 256 << 10;
+const PAGE_ROWS: u32 = 256;
+
+/// Loads the part, if the table has one.
+pub(super) async fn load<W: World>(
+    comparer: &RangeComparer<W>,
+    table: TableId,
+) -> Result<(), PeerFailure> {
+    let context = &comparer.context;
+    let metadata = context.current_metadata();
+    let Some(part) = metadata.catch_up.late_parts.get(&table).copied() else {
+        return Ok(());
+    };
+    let catalog = metadata
+        .snapshot_catalog(part.snapshot)
+        .map_err(PeerFailure::corrupt)?;
+    let imported =
+        context
+            .engine()
+            .import_snapshot(part.snapshot, part.source, (part.copy, part.published));
+    match imported.await {
+        Ok(true) => {}
+        Ok(false) => return Ok(()),
+        Err(error @ (EngineError::Corrupt { .. } | EngineError::Io(_))) => {
+            warn_unreadable(table, &error);
+            return Ok(());
+        }
+        Err(error) => return Err(error.into()),
+    }
+    // Rows in other ranges may be leftovers whose tombstones have been purged.
+    let mut ranges = Vec::new();
+    for (range, former) in catalog.ranges_by_id(part.source) {
+        if former.is_natural(context.me()) {
+            ranges.extend(metadata.parts_of(range));
+        }
+    }
+    for range in ranges {
+        copy_range(comparer, table, part, range).await?;
+    }
+    Ok(comparer.replica().sync_log().await?)
+}
+
+fn warn_unreadable(table: TableId, error: &EngineError) {
+    tracing::warn!(%table, %error, "failed to read this node's part of a restored snapshot; rows that no other replica had are lost");
+}
+
+/// Returns the nodes to which the rows of a range are written.
+fn recipients<W: World>(
+    comparer: &RangeComparer<W>,
+    metadata: &Metadata,
+    table: TableId,
+    range: TokenRange,
+) -> Result<Vec<HostId>, PeerFailure> {
+    let context = &comparer.context;
+    let Some(set) = metadata.replicas_in(table, range.end()) else {
+        return Ok(Vec::new());
+    };
+    if set.is_natural(context.me()) && set.next.is_none() {
+        return Ok(vec![context.me()]);
+    }
+    let hosts = set.all().map(|replica| replica.host_id);
+    let (up, down): (Vec<HostId>, Vec<HostId>) =
+        hosts.partition(|host| write_liveness(context, table)(*host));
+    if set.has_majority(|host| up.contains(&host)) {
+        Ok(up)
+    } else {
+        Err(waiting_for(context, &down))
+    }
+}
+
+async fn copy_range<W: World>(
+    comparer: &RangeComparer<W>,
+    table: TableId,
+    part: LatePart,
+    range: TokenRange,
+) -> Result<(), PeerFailure> {
+    let context = &comparer.context;
+    let target = ReadTarget::Range(range);
+    let mut command = ReadCommand::all_of(
+        (part.copy, part.published),
+        target,
+        context.clock.expiry_time(),
+        PAGE_BYTES,
+    );
+    (command.purge_before_secs, command.limits.rows) = (0, PAGE_ROWS);
+    loop {
+        // The rows are planned at an epoch that has the part, so any later TRUNCATE rejects them.
+        let metadata = context.current_metadata();
+        if !metadata.catch_up.late_parts.contains_key(&table) {
+            return Ok(());
+        }
+        let hosts = recipients(comparer, &metadata, table, range)?;
+        let read_at = context.clock.expiry_time();
+        let page = match context.engine().read(command.clone()).await {
+            Err(error @ EngineError::Corrupt { .. }) => {
+                warn_unreadable(table, &error);
+                return Ok(());
+            }
+            page => page?,
+        };
+        let deadline = Deadline(context.now().after(PAGE_TIMEOUT));
+        let mut writes = Vec::new();
+        for partition in page.partitions {
+            let rows = Mutation::of_copy(table, metadata.epoch, partition);
+            for host in &hosts {
+                writes.push(
+                    comparer
+                        .replica()
+                        .send_repair(*host, rows.clone(), read_at, deadline),
+                );
+            }
+        }
+        try_join_all(writes).await?;
+        command.after = page.stopped_at;
+        if command.after.is_none() {
+            return Ok(());
+        }
+    }
+}
