@@ -1,8 +1,8 @@
 //! Logged batches: all mutations of a batch are eventually applied, even if the coordinator dies.
 //!
-//! The whole batch is first written to the batch log of up to two other nodes. Its mutations are sent only when that is
-//! durable. A node replays any batch that remains in its log for too long. As with hints, timestamps are preserved, and
-//! each replica checks whether a mutation is too old.
+//! The whole batch is first written to the batch log of up to two other nodes, or to the coordinator's if no other node
+//! answers. Its mutations are sent only when that is durable. A node replays any batch that remains in its log for too
+//! long. As with hints, timestamps are preserved, and each replica checks whether a mutation is too old.
 //!
 //! # Invariants
 //!
@@ -179,9 +179,8 @@ impl<W: World> Writer<W> {
             context.is_peer_up(host) && !context.health.is_impaired(host) && !failed.contains(&host)
         };
         let is_silent = |host| context.silence.contains(host);
-        batch_log_replicas(me, others, request.level, is_up, is_silent, || {
-            context.world.random()
-        })
+        let random = || context.world.random();
+        Ok(batch_log_replicas(me, others, is_up, is_silent, random))
     }
 
     /// Stores a batch on its batch log replicas, and returns all nodes that may now hold it.
@@ -243,11 +242,11 @@ impl<W: World> Writer<W> {
                 block_for: replicas.len() as u32,
                 write_type: WriteType::BatchLog,
             };
-            // The coordinator's own log is the last resort, so it has no replacement.
-            let can_retry = !request.deadline.has_passed(self.context.now())
-                && !failed.contains(&self.context.me());
-            let Some(Ok(others)) = can_retry.then(|| self.batch_log_replicas(request, &failed))
-            else {
+            let has_time = !request.deadline.has_passed(self.context.now());
+            let others = has_time.then(|| self.batch_log_replicas(request, &failed));
+            let is_untried =
+                |others: &Vec<HostId>| !others.iter().any(|host| failed.contains(host));
+            let Some(others) = others.and_then(Result::ok).filter(is_untried) else {
                 request
                     .recorder
                     .failed(|| self.batch_log_receipt(request, &stored, &failed));

@@ -86,13 +86,20 @@ impl<W: World> Writer<W> {
         metadata: &Arc<Metadata>,
         late: &Mutation,
     ) -> Result<(), PeerFailure> {
-        let written = self.write_entries_for(metadata, late, late.epoch, ConsistencyLevel::Quorum);
+        let write = |level| self.write_entries_for(metadata, late, late.epoch, level);
+        let written = match write(ConsistencyLevel::Quorum).await {
+            // No client waits for a plain hint, and it must not hold up later ones while a datacenter is down.
+            Err(RequestError::Unavailable { .. }) if !late.has_paxos_state() => {
+                write(ConsistencyLevel::One).await
+            }
+            written => written,
+        };
         let failed = |error: RequestError| {
             let message =
                 format!("failed to write the materialized view entries for the mutation: {error}");
             PeerFailure::new(FailureReason::Unknown, &message)
         };
-        written.await.map_err(failed)
+        written.map_err(failed)
     }
 
     /// Writes the view entries for rows that an LWT round is about to propose, because from then on any round

@@ -177,6 +177,7 @@ fn batch_log_replica_that_fails_before_it_is_marked_down_is_replaced() {
 
         // Without any copy in a batch log, no mutation is sent.
         cluster.node(2).engine().set_faults(failing());
+        cluster.node(1).engine().set_faults(failing());
         let applied = cluster.node(1).engine().applied();
         let error = cluster
             .execute(1, &batch, ConsistencyLevel::One)
@@ -215,7 +216,7 @@ fn batch_goes_to_the_only_working_batch_log() {
             run(ConsistencyLevel::One).await.unwrap();
         }
 
-        // Only at ANY is the coordinator's own log enough.
+        // The coordinator's own log is the last resort.
         fail(4);
         run(ConsistencyLevel::Any).await.unwrap();
         fail(1);
@@ -230,6 +231,24 @@ fn batch_goes_to_the_only_working_batch_log() {
             ),
             "{error}"
         );
+    });
+}
+
+#[test]
+fn batch_at_one_uses_the_coordinators_log_if_no_other_node_is_up() {
+    with_nodes(2, async |cluster| {
+        let (table, node) = (cluster.create_table(2, WEEK), cluster.node(1));
+        cluster.set_up(2, false);
+        node.engine().set_faults(no_hints());
+        cluster
+            .execute(1, &twenty_rows(""), ConsistencyLevel::One)
+            .await
+            .unwrap();
+        cluster.sleep(MINUTE).await;
+        assert_eq!(kept_by(&node).await, 1);
+        cluster.set_up(2, true);
+        node.batch_replayer().replay_once().await.unwrap();
+        assert_eq!(cluster.node(2).engine().count(table.id), 20);
     });
 }
 
