@@ -115,6 +115,13 @@ impl SilenceDetector {
             .is_some_and(|answered| self.round - answered < SILENT_PROBES)
     }
 
+    /// Returns whether a node has been silent for longer than a busy one would be.
+    pub fn is_hung(&self, host: HostId) -> bool {
+        self.nodes
+            .get(&host)
+            .is_some_and(|probes| probes.unanswered() >= HUNG_PROBES)
+    }
+
     /// Records that a node has refused a connection, so its process has ended.
     pub fn on_refusal(&mut self, host: HostId) {
         self.nodes.entry(host).or_default().has_exited = true;

@@ -79,6 +79,12 @@ impl Silence {
         !self.is_empty() && self.hosts.load().contains(&host)
     }
 
+    /// Returns whether a node has been silent for so long that background work should continue without it. Gossip may
+    /// never mark it down, because its heartbeats can still arrive through other nodes.
+    pub(crate) fn is_hung(&self, host: HostId) -> bool {
+        self.contains(host) && self.detector().is_hung(host)
+    }
+
     /// Notes a call to a peer, so that it is probed.
     #[inline]
     pub(super) fn note_call(&self, host: HostId, request: &PeerRequest) {

@@ -150,7 +150,7 @@ impl<W: World> BackupService<W> {
             .values()
             .filter(|node| node.state.owns_ranges());
         owners
-            .find(|node| is_up(node.host_id))
+            .find(|node| is_up(node.host_id) && !context.silence.is_hung(node.host_id))
             .is_some_and(|node| node.host_id == context.me())
     }
 

@@ -201,9 +201,9 @@ impl<W: World> RepairService<W> {
             let Some((part, set)) = first_part(&metadata, table.id, left) else {
                 break;
             };
-            let plan = repair.plan_session(&set, self.context.liveness_for(table.id), |host| {
-                self.context.health.is_full(host)
-            });
+            let is_up = self.context.liveness_for(table.id);
+            let answers = |host| is_up(host) && !self.context.silence.is_hung(host);
+            let plan = repair.plan_session(&set, answers, |host| self.context.health.is_full(host));
             let watermark = plan.advances_watermark.then(|| WatermarkGoal {
                 grace_secs: self.replica.grace_secs(table),
                 decider: self.decider.as_ref(),

@@ -291,7 +291,7 @@ impl<W: World> Worker<W> {
         stats.bytes_on_disk + stats.memtable_bytes + TABLE_WORK_MIN
     }
 
-    /// Returns the replicas to read. Those with a corrupt file are left out if the others suffice.
+    /// Returns the replicas to read. Those that hang or have a corrupt file are left out if the others suffice.
     fn sources(
         &self,
         task: &BackupTask<'_>,
@@ -317,12 +317,19 @@ impl<W: World> Worker<W> {
             .iter()
             .map(|replica| replica.host_id)
             .partition(|host| is_up(*host));
-        let intact = live
+        let intact: Vec<HostId> = live
             .iter()
             .copied()
             .filter(|host| !context.is_corrupt(*host, table.id))
             .collect();
-        let sufficient = [intact, live].into_iter().find(|hosts| {
+        let answering = |hosts: &[HostId]| -> Vec<HostId> {
+            let hosts = hosts.iter().copied();
+            hosts
+                .filter(|host| !context.silence.is_hung(*host))
+                .collect()
+        };
+        let choices = [answering(&intact), answering(&live), intact, live];
+        let sufficient = choices.into_iter().find(|hosts| {
             replicas.intersects_local_quorums(task.datacenters, |host| hosts.contains(&host))
         });
         sufficient.ok_or_else(|| {
