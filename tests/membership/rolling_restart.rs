@@ -81,6 +81,24 @@ fn admin_rolling_restart_restarts_every_node() -> anyhow::Result<()> {
     })
 }
 
+#[test]
+#[ignore = "release tier: process"]
+fn admin_commands_do_not_take_away_the_last_majority() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        cluster.kill(3)?;
+        cluster.wait_until_ready().await?;
+        let down = cluster.internode_address(3)?;
+        for verb in ["drain", "restart", "leave"] {
+            let refused = cluster.admin(2, &[verb]).await;
+            let refused = format!("{refused:?}");
+            ensure!(refused.contains("the metadata log"), "{verb}: {refused}");
+            ensure!(refused.contains(&down), "{verb}: {refused}");
+        }
+        cluster.admin(2, &["drain", "--force"]).await?;
+        Ok(())
+    })
+}
+
 /// Every request must succeed within the default timeouts.
 #[cfg(test)]
 mod real_time {

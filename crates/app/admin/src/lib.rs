@@ -194,15 +194,24 @@ pub enum Verb {
         tables: Option<Tables>,
     },
     /// Stop serving requests and flush the memtables, so that the node can be stopped
-    Drain,
+    ///
+    /// The command refuses if other nodes are down and a quorum depends on this one.
+    Drain {
+        /// Drain the node even if requests will fail, for example to stop the whole cluster
+        #[arg(long)]
+        force: bool,
+    },
     /// Restart the node and wait until it is ready
     ///
     /// The node exits, and its supervisor (such as systemd or Kubernetes) must start it again. The
-    /// command refuses to begin while any node is down or unhealthy.
+    /// command refuses if other nodes are down and a quorum depends on this one.
     Restart {
-        /// Restart every node in the cluster, one at a time
+        /// Restart every running node in the cluster, one at a time
         #[arg(long)]
         rolling: bool,
+        /// Restart the node even if requests will fail
+        #[arg(long, conflicts_with = "rolling")]
+        force: bool,
     },
     /// Complete an upgrade by switching to the new formats; you cannot roll back afterwards
     Finalize,
@@ -305,8 +314,8 @@ impl Verb {
             Self::TableStats { .. }
                 | Self::Flush { .. }
                 | Self::Compact { .. }
-                | Self::Drain
-                | Self::Restart { rolling: false }
+                | Self::Drain { .. }
+                | Self::Restart { rolling: false, .. }
                 | Self::ListPendingHints
                 | Self::Repair { why: true, .. }
                 | Self::Leave
@@ -499,8 +508,11 @@ async fn run_general(args: AdminArgs, access: Access) -> anyhow::Result<ExitCode
             ref host_ids,
             corrupt_rows,
         } => data_loss::accept(&mut service, &args.host, &access, host_ids, corrupt_rows).await,
-        Verb::Restart { rolling } => {
-            restart::restart(&mut service, &args.host, &access, rolling).await
+        Verb::Restart { rolling: true, .. } => {
+            restart::restart_all(&mut service, &args.host, &access).await
+        }
+        Verb::Restart { force, .. } => {
+            restart::restart(&mut service, &args.host, &access, force).await
         }
         _ => match args.verb.named_node() {
             Some((name, if_member)) => {

@@ -1,4 +1,5 @@
-//! Single-node and rolling restarts. Each node exits on request, and its supervisor starts it again.
+//! Drains and restarts nodes, unless that would take away a quorum. For a restart, each node exits on request, and its
+//! supervisor starts it again.
 
 use crate::member::Member;
 use crate::report::Report;
@@ -16,56 +17,131 @@ const DRIVER_RECONNECT_DELAY: Duration = Duration::from_secs(12);
 /// The interval between readiness checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Restarts the connected node or, if `is_rolling`, every node of the cluster in turn.
+/// Finds the reason to keep waiting in a node's status.
+type Obstacle = fn(&proto::StatusResponse) -> Option<String>;
+
+/// Drains the connected node.
+pub(crate) async fn drain(service: &mut Service, is_forced: bool) -> Result<Report, Status> {
+    if !is_forced {
+        let status = service.status(proto::StatusRequest::default()).await?;
+        let obstacle = status.into_inner().stop_obstacle;
+        if let Some(why) = obstacle.filter(|why| !why.is_empty()) {
+            return Err(refusal(&why, "drained", "use --force"));
+        }
+    }
+    service.drain(proto::DrainRequest {}).await?;
+    Ok(Report::Drained { drained: true })
+}
+
+/// Restarts the connected node.
 pub(crate) async fn restart(
     service: &mut Service,
     host: &str,
     access: &Access,
-    is_rolling: bool,
+    is_forced: bool,
 ) -> Result<Report, Status> {
     let status = service.status(proto::StatusRequest::default()).await?;
-    let nodes = &status.get_ref().nodes;
-    if let Some(why) = unhealthy_node(nodes) {
-        return Err(Status::failed_precondition(format!(
-            "{why}, so requests could fail if another node stops. Nothing was restarted"
-        )));
+    if let Some(why) = stop_obstacle(status.get_ref()).filter(|_| !is_forced) {
+        return Err(refusal(&why, "restarted", "use --force"));
     }
-    let members = if is_rolling {
-        nodes.iter().map(Member::of).collect()
-    } else {
-        vec![Member::connected(host, &status)]
-    };
+    let member = Member::connected(host, &status);
+    let node = connect(&member, host, access).await?;
+    restart_member(node, &member, host, access, (1, 1)).await?;
+    Ok(Report::Restarted {
+        restarted: vec![member.address],
+    })
+}
+
+/// Restarts every running node of the cluster in turn.
+pub(crate) async fn restart_all(
+    service: &mut Service,
+    host: &str,
+    access: &Access,
+) -> Result<Report, Status> {
+    let refuse = |why: String| refusal(&why, "restarted", "restart each node with --force");
+    let status = service.status(proto::StatusRequest::default()).await?;
+    let status = status.into_inner();
+    if let Some(why) = rolling_obstacle(&status) {
+        return Err(refuse(why));
+    }
+    let running = status.nodes.iter().filter(|node| node.up);
+    let members: Vec<Member> = running.map(Member::of).collect();
     for member in &members {
-        member.connect(host, access).await.map_err(|error| {
-            Status::failed_precondition(format!(
-                "cannot reach {}: {error}. Nothing was restarted",
-                member.address
-            ))
-        })?;
+        let mut node = connect(member, host, access).await?;
+        let own = node.status(proto::StatusRequest::default()).await?;
+        if let Some(why) = stop_obstacle(own.get_ref()) {
+            return Err(refuse(why));
+        }
+    }
+    for node in status.nodes.iter().filter(|node| !node.up) {
+        terminal::note(&format!("{} is down, and is not restarted", node.address));
     }
     for (number, member) in (1..).zip(&members) {
         if number > 1 {
             tokio::time::sleep(DRIVER_RECONNECT_DELAY).await;
         }
-        let begun = Instant::now();
-        let mut node = wait_until_ready(member, host, access).await?;
-        node.restart(proto::RestartRequest {}).await?;
-        wait_until_ready(member, host, access).await?;
-        terminal::note(&format!(
-            "{} is ready again after {} s ({number} of {})",
-            member.address,
-            begun.elapsed().as_secs(),
-            members.len()
-        ));
+        let node = wait_until_ready(member, host, access, rolling_obstacle).await?;
+        restart_member(node, member, host, access, (number, members.len())).await?;
     }
     Ok(Report::Restarted {
         restarted: members.into_iter().map(|member| member.address).collect(),
     })
 }
 
+async fn connect(member: &Member, host: &str, access: &Access) -> Result<Service, Status> {
+    member.connect(host, access).await.map_err(|error| {
+        Status::failed_precondition(format!(
+            "cannot reach {}: {error}. Nothing was restarted",
+            member.address
+        ))
+    })
+}
+
+/// Restarts one of `count` nodes, and waits until it is ready.
+async fn restart_member(
+    mut node: Service,
+    member: &Member,
+    host: &str,
+    access: &Access,
+    (number, count): (usize, usize),
+) -> Result<(), Status> {
+    let begun = Instant::now();
+    node.restart(proto::RestartRequest {}).await?;
+    drop(node);
+    wait_until_ready(member, host, access, |_| None).await?;
+    terminal::note(&format!(
+        "{} is ready again after {} s ({number} of {count})",
+        member.address,
+        begun.elapsed().as_secs(),
+    ));
+    Ok(())
+}
+
+fn refusal(why: &str, action: &str, alternative: &str) -> Status {
+    Status::failed_precondition(format!(
+        "{why}. Requests could fail if another node stops, so nothing was {action}. \
+         Bring those nodes back first, or {alternative}"
+    ))
+}
+
+/// Returns the reason why the node that sent `status` must not stop now, if there is one.
+fn stop_obstacle(status: &proto::StatusResponse) -> Option<String> {
+    match &status.stop_obstacle {
+        Some(why) => (!why.is_empty()).then(|| why.clone()),
+        // An older release cannot tell which quorums depend on it.
+        None => unhealthy_node(status.nodes.iter()),
+    }
+}
+
+/// Like [`stop_obstacle`], but also reports a running node that is unhealthy, because it may not become ready again.
+fn rolling_obstacle(status: &proto::StatusResponse) -> Option<String> {
+    unhealthy_node(status.nodes.iter().filter(|node| node.up)).or_else(|| stop_obstacle(status))
+}
+
 /// Describes the first node that is down, unhealthy or not in the Normal state, if there is one.
-fn unhealthy_node(nodes: &[proto::status_response::Node]) -> Option<String> {
-    let mut nodes = nodes.iter();
+fn unhealthy_node<'a>(
+    mut nodes: impl Iterator<Item = &'a proto::status_response::Node>,
+) -> Option<String> {
     let unhealthy_node = nodes.find(|node| {
         !node.up
             || !node.ready
@@ -85,11 +161,16 @@ fn unhealthy_node(nodes: &[proto::status_response::Node]) -> Option<String> {
     Some(format!("{} is {what}", unhealthy_node.address))
 }
 
-/// Waits until a node is ready and sees all nodes as healthy, so that another node may be stopped.
-async fn wait_until_ready(member: &Member, host: &str, access: &Access) -> Result<Service, Status> {
+/// Waits until a node is ready, and `obstacle` finds nothing in its status.
+async fn wait_until_ready(
+    member: &Member,
+    host: &str,
+    access: &Access,
+    obstacle: Obstacle,
+) -> Result<Service, Status> {
     let begun = Instant::now();
     loop {
-        let why = match check_ready(member, host, access).await {
+        let why = match check_ready(member, host, access, obstacle).await {
             Ok((node, None)) => return Ok(node),
             Ok((_, Some(why))) => why,
             Err(error) => format!(
@@ -112,11 +193,12 @@ async fn check_ready(
     member: &Member,
     host: &str,
     access: &Access,
+    obstacle: Obstacle,
 ) -> anyhow::Result<(Service, Option<String>)> {
     let mut node = member.connect(host, access).await?;
     let status = node.status(proto::StatusRequest::default()).await;
     let status = status.map_err(|status| anyhow::anyhow!(access.reason_of(&status)))?;
     let status = status.into_inner();
-    let not_ready = Some(status.not_ready).filter(|why| !why.is_empty());
-    Ok((node, not_ready.or_else(|| unhealthy_node(&status.nodes))))
+    let not_ready = Some(status.not_ready.clone()).filter(|why| !why.is_empty());
+    Ok((node, not_ready.or_else(|| obstacle(&status))))
 }

@@ -413,10 +413,7 @@ pub(crate) async fn execute(
             Report::compacted(service.compact(request).await?.get_ref())
         }
         Verb::Finalize => finalize(service).await?,
-        Verb::Drain => {
-            service.drain(proto::DrainRequest {}).await?;
-            Report::Drained { drained: true }
-        }
+        Verb::Drain { force } => crate::restart::drain(service, force).await?,
         Verb::Restart { .. }
         | Verb::AcceptDataLoss { .. }
         | Verb::Backup(_)

@@ -29,7 +29,7 @@ fn command_names_match_nodetool() {
     assert_eq!(verb("ring"), Verb::Ring);
     assert_eq!(verb("describecluster"), Verb::DescribeCluster);
     assert_eq!(verb("gossipinfo"), Verb::GossipInfo);
-    assert_eq!(verb("drain"), Verb::Drain);
+    assert_eq!(verb("drain"), Verb::Drain { force: false });
     assert_eq!(verb("listpendinghints"), Verb::ListPendingHints);
     assert_eq!(verb("flush"), Verb::Flush { tables: None });
     let one = Some(Tables {
@@ -130,6 +130,7 @@ impl Admin for Node {
             not_ready: String::new(),
             level: 2,
             build_level: 2,
+            stop_obstacle: None,
         }))
     }
 

@@ -2,14 +2,14 @@
 
 use crate::hosts::id_bytes;
 use crate::{AdminApi, AdminError};
-use quorate_cluster::{Level, create_keyspace_cql};
+use quorate_cluster::{Level, Metadata, create_keyspace_cql};
 use quorate_diagnostics::SILENT;
 use quorate_gossip::ApplicationState;
-use quorate_node::{NodeStatus, World};
+use quorate_node::{Condition, NodeStatus, World};
 use quorate_proto::v1 as proto;
 use quorate_request::Frontend;
 use quorate_types::{HostId, Token, TokenRange};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl<W: World> AdminApi<W> {
     /// Returns every member, up or down, with its share of `keyspace`, or of the ring if that name is empty.
@@ -37,7 +37,29 @@ impl<W: World> AdminApi<W> {
                 .unwrap_or_default(),
             level: metadata.level.0.into(),
             build_level: Level::NEWEST.0.into(),
+            stop_obstacle: Some(self.stop_obstacle(&metadata)),
         })
+    }
+
+    /// Returns the reason why stopping this node would take away a quorum, or an empty text.
+    fn stop_obstacle(&self, metadata: &Metadata) -> String {
+        let hosts = metadata.present_nodes().map(|node| node.host_id);
+        let available: BTreeSet<HostId> = hosts
+            .filter(|host| self.answers(*host) && self.node.is_ready(*host))
+            .filter(|host| !self.node.is_full(*host))
+            .filter(|host| {
+                !self
+                    .node
+                    .conditions_of(*host)
+                    .contains(&Condition::DiskStalled)
+            })
+            .collect();
+        let me = self.node.identity().host_id;
+        let checked = metadata.check_stop(me, |host| available.contains(&host));
+        checked
+            .err()
+            .map(|loss| loss.to_string())
+            .unwrap_or_default()
     }
 
     fn status_node(&self, status: NodeStatus) -> proto::status_response::Node {

@@ -26,6 +26,7 @@ mod history;
 mod index;
 mod legacy;
 mod level;
+mod majority_loss;
 mod metadata;
 mod movement;
 mod node;
@@ -74,6 +75,7 @@ pub use history::{Ancestry, History, HistoryMark, PeerClaim, PeerHistories, REST
 pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;
+pub use majority_loss::MajorityLoss;
 pub use metadata::{Metadata, Missing};
 pub use movement::{
     Access, Assignment, LayoutChange, LayoutEpochs, LivenessView, MissingParticipants, Movement,

@@ -28,6 +28,14 @@ impl Metadata {
         self.exchange_one_for_spread();
     }
 
+    /// Returns the metadata replicas that the cluster would have after the `leaving` nodes have left.
+    pub(crate) fn metadata_replicas_without(&self, leaving: &BTreeSet<HostId>) -> BTreeSet<HostId> {
+        let mut next = self.clone();
+        next.nodes.retain(|host, _| !leaving.contains(host));
+        next.choose_metadata_replicas();
+        next.metadata_replicas
+    }
+
     fn add_up_to(&mut self, wanted: usize, lost: &BTreeSet<HostId>) {
         while self.metadata_replicas.len() < wanted {
             let Some(added) = self.best_addition(lost) else {

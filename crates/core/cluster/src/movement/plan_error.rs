@@ -30,6 +30,9 @@ pub enum PlanError {
          without losing data. If it has just failed, retry in 30 seconds"
     )]
     NodeAlive(HostId),
+    /// A decommission would leave the metadata log without a live majority.
+    #[error("cannot decommission the node: {0}. Start, replace or remove them first")]
+    MajorityLoss(#[from] crate::MajorityLoss),
     /// A change of rack would have no effect.
     #[error("node {host} is already in rack {rack}, or is not in this cluster")]
     RackUnchanged {

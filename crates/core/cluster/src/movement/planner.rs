@@ -134,6 +134,8 @@ impl<L: LivenessView> Planner<'_, L> {
         let dead = if are_dead {
             hosts.clone()
         } else {
+            self.metadata
+                .check_metadata_majority_without(hosts, |host| self.is_up(host))?;
             BTreeSet::new()
         };
         Ok(self.start(self.metadata, hosts.clone(), dead))
