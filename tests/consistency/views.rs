@@ -33,7 +33,7 @@ async fn count(node: &Direct, rest: &str, level: Consistency) -> anyhow::Result<
 }
 
 #[test]
-fn view_build_survives_crashes_and_reads_fail_until_it_completes() -> anyhow::Result<()> {
+fn view_is_built_with_a_node_down_and_survives_crashes() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let node = cluster.direct(1)?;
         for cql in SCHEMA {
@@ -46,8 +46,8 @@ fn view_build_survives_crashes_and_reads_fail_until_it_completes() -> anyhow::Re
         set(&node, "open", 300..320).await?;
         run(&node, VIEW).await?;
         set(&node, "paid", 0..50).await?;
-        let refused = count(&node, "", Consistency::Quorum).await.unwrap_err();
-        ensure!(refused.to_string().contains("being built"), "{refused}");
+        let all = async || count(&node, "", Consistency::Quorum).await;
+        ensure!(until("a majority builds the view", TIMEOUT, all).await? == 320);
 
         cluster.kill_all()?;
         for number in 1..=3 {
@@ -63,6 +63,71 @@ fn view_build_survives_crashes_and_reads_fail_until_it_completes() -> anyhow::Re
             let built = "SELECT view_name FROM system.built_views";
             ensure!(node.read_all_pages(built, Consistency::One, 9).await?.len() == 1);
         }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn rows_of_a_replica_that_missed_the_view_build_appear_when_it_returns() -> anyhow::Result<()> {
+    let setup = Setup::nodes(3)
+        .set("hinted_handoff=false")
+        .set("repair_interval_ms=0");
+    with_cluster(setup, async |cluster| {
+        let node = cluster.direct(3)?;
+        for cql in SCHEMA {
+            run(&node, cql).await?;
+        }
+        set(&node, "open", 0..20).await?;
+        for number in [1, 2] {
+            cluster.stop(number).await?;
+        }
+        let values = vec![text("alone"), integer(99)];
+        node.execute(SET, values, Consistency::One).await?;
+        cluster.stop(3).await?;
+        for number in [1, 2] {
+            cluster.start(number)?;
+        }
+        cluster.wait_until_ready().await?;
+
+        let node = cluster.direct(1)?;
+        let create = VIEW.replace("VIEW", "VIEW IF NOT EXISTS");
+        // After a restart of all running nodes, the metadata log waits a minute for the third.
+        until("the view is created", 2 * TIMEOUT, async || {
+            run(&node, &create).await
+        })
+        .await?;
+        let all = async || count(&node, "", Consistency::Quorum).await;
+        ensure!(until("the view is built", TIMEOUT, all).await? == 20);
+        run(&node, "DELETE FROM shop.orders WHERE id = 0").await?;
+
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        let node = cluster.direct(3)?;
+        let open = count(&node, "WHERE status = 'open'", Consistency::Quorum).await?;
+        ensure!(open == 19, "{open} open");
+        let alone = async || count(&node, "WHERE status = 'alone'", Consistency::All).await;
+        ensure!(until("node 3 has caught up", TIMEOUT, alone).await? == 1);
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn write_at_one_to_a_table_with_a_view_needs_no_second_node() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(2), async |cluster| {
+        let node = cluster.direct(1)?;
+        let [keyspace, table] = SCHEMA;
+        for cql in [keyspace.replace('3', "2").as_str(), table, VIEW] {
+            run(&node, cql).await?;
+        }
+        let all = async || count(&node, "", Consistency::All).await;
+        until("the view is built", TIMEOUT, all).await?;
+        cluster.stop(2).await?;
+        cluster.wait_until_ready().await?;
+        let values = vec![text("open"), integer(1)];
+        node.execute(SET, values, Consistency::One).await?;
+        ensure!(count(&node, "", Consistency::One).await? == 1);
         Ok(())
     })
 }

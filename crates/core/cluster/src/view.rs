@@ -14,9 +14,9 @@
 use crate::{Metadata, Property, TableSchema};
 use bytes::Bytes;
 use quorate_data::ColumnId;
-use quorate_types::{Epoch, TableId, Token, TokenRange};
+use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The definition that makes a table a materialized view.
@@ -129,6 +129,17 @@ pub enum ViewChange {
         created: Epoch,
         /// Base rows up to this token have their view entries.
         through: Token,
+    },
+    /// Like [`Self::Built`], for a build that left out a minority of the replicas. They must catch up.
+    BuiltWithout {
+        /// The view's ID.
+        view: TableId,
+        /// See [`View::created`].
+        created: Epoch,
+        /// The rows of the other replicas up to this token have their view entries.
+        through: Token,
+        /// The nodes that were neither read nor written.
+        absent: BTreeSet<HostId>,
     },
 }
 

@@ -9,16 +9,19 @@
 //!   LWT                       the entries are written at a quorum, then the row is proposed
 //!   planned before the view   rejected as stale and planned again; for a late write (hint, replay),
 //!                             the replica writes the entries first
-//!   stored before the view    the build writes the entries
+//!   stored before the view    the build writes the entries; a replica that it left out does so itself
 //! ```
 //!
 //! # Invariants
 //!
 //! * **VN1** However a row reaches a base replica, its entries are written, are in a batch log, or will be written by
-//!   the build.
+//!   the build or by that replica's catch-up.
 //! * **VN2** A write is acknowledged only when its entries are acknowledged at its consistency level.
+//! * **VN3** A view is read only at levels that the base table can meet without the replicas that the build left out.
 
+mod backfill;
 mod build;
+mod catch_up;
 mod clean;
 mod read;
 mod repair;

@@ -3,10 +3,11 @@
 use super::consistency::check_inherited;
 use super::invalid;
 use crate::{
-    Change, Column, ColumnDefinition, ColumnKind, Level, Metadata, Property, Refused, TableChange,
-    TableConsistency, TableDefinition, TableSchema, View, ViewChange, ViewDefinition, ViewTest,
+    BehindReason, Change, Column, ColumnDefinition, ColumnKind, Level, Metadata, Property, Refused,
+    TableChange, TableConsistency, TableDefinition, TableSchema, View, ViewChange, ViewDefinition,
+    ViewTest,
 };
-use quorate_types::{Epoch, TableId, Token};
+use quorate_types::{Epoch, HostId, TableId, Token};
 use quorate_value::CqlType;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,7 +55,13 @@ impl Metadata {
                 view,
                 created,
                 through,
-            } => Ok(self.record_build_progress(*view, *created, *through)),
+            } => self.record_build_progress(*view, *created, *through, &BTreeSet::new()),
+            ViewChange::BuiltWithout {
+                view,
+                created,
+                through,
+                absent,
+            } => self.record_build_progress(*view, *created, *through, absent),
         }
     }
 
@@ -183,18 +190,25 @@ impl Metadata {
     }
 
     /// Records the progress of a view build. Two nodes may build concurrently, so the furthest progress wins.
-    fn record_build_progress(&mut self, id: TableId, created: Epoch, through: Token) -> Change {
+    fn record_build_progress(
+        &mut self,
+        id: TableId,
+        created: Epoch,
+        through: Token,
+        absent: &BTreeSet<HostId>,
+    ) -> Result<Change, Refused> {
         let Some(mut table) = self.table_by_id(id).map(|table| TableSchema::clone(table)) else {
-            return Change::None;
+            return Ok(Change::None);
         };
         match &mut table.view {
             Some(view) if view.created == created && view.built_through < Some(through) => {
                 Arc::make_mut(view).built_through = Some(through);
             }
-            Some(_) | None => return Change::None,
+            Some(_) | None => return Ok(Change::None),
         }
+        self.leave_behind(id, absent, BehindReason::ViewBuild)?;
         self.put_table(table);
-        Change::ViewBuilt
+        Ok(Change::ViewBuilt)
     }
 
     /// Rejects DROP TABLE of a view, or of a table that has views.

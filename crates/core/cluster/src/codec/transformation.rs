@@ -18,7 +18,7 @@ coded_enum!(Transformation, "transformation" {
     61 => ChangeSetting { name, value },
     85 => Dated { micros, undated },
     87 => CaughtUp { host, tables },
-} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 | 76..=78 => Movement, 45..=48 => View, 51..=60 | 62..=64 => Backup, 70..=72 => Drain, 73..=75 | 86 => Feed);
+} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 | 76..=78 => Movement, 45..=48 | 95 => View, 51..=60 | 62..=64 => Backup, 70..=72 => Drain, 73..=75 | 86 => Feed);
 
 coded_enum!(NodeChange, "node change" {
     1 => Initialize { cluster_id, cluster_name, first, num_tokens },
@@ -80,6 +80,7 @@ coded_enum!(ViewChange, "view change" {
     46 => Alter { keyspace, name, options, if_exists },
     47 => Drop { keyspace, name, if_exists },
     48 => Built { view, created, through },
+    95 => BuiltWithout { view, created, through, absent },
 });
 
 coded_enum!(TypeChange, "type change" {

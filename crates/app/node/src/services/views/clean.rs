@@ -6,15 +6,18 @@
 //! * The write loses: the row is deleted, or has a newer cell in the column that determines its view key.
 //! * The write arrived long ago or never will, because replicas reject writes older than `gc_grace_seconds`.
 
-use super::ViewService;
+use super::{ViewService, every_replica};
 use crate::World;
+use crate::coordinator::read_path::{Freshness, ReadRequest};
+use crate::coordinator::recorder::Recorder;
 use crate::services::views::read::{ROWS_AT_ONCE, dropped};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use quorate_cluster::Metadata;
+use quorate_cluster::{Metadata, ReadRepair, TableSchema};
+use quorate_engine::ReadOrigin;
 use quorate_query::view;
 use quorate_query::view::{ViewEntry, ViewLookup, ViewMapping};
-use quorate_types::{ConsistencyLevel, RequestError, TableId, TokenRange};
+use quorate_types::{ConsistencyLevel, Deadline, RequestError, TableId, TokenRange};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -149,9 +152,10 @@ impl<W: World> ViewService<W> {
         loop {
             let (begun, metadata) = (context.now(), context.current_metadata());
             let mapping = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
-            let page = self
-                .page_of(&metadata, mapping.table(), range, after)
-                .await?;
+            self.check_running()?;
+            let request = self.read_of_all(&metadata, mapping.table());
+            let command = self.page_command(mapping.table(), range, after);
+            let (page, _) = self.reader.read(&request, command).await?;
             let view_entries = mapping.found(&page, context.clock.now_in_seconds())?;
             self.clean(&metadata, view_entries).await?;
             after = page.stopped_at;
@@ -160,6 +164,24 @@ impl<W: World> ViewService<W> {
             }
             // Pause, so that client requests take priority.
             context.world.sleep(context.now().since(begun)).await;
+        }
+    }
+
+    /// Returns the parameters of an internal read that starts now, contacts every replica and repairs them.
+    fn read_of_all(&self, metadata: &Arc<Metadata>, table: &TableSchema) -> ReadRequest {
+        let (started, mut table) = (self.context.now(), table.clone());
+        table.options.read_repair = ReadRepair::Blocking;
+        ReadRequest {
+            metadata: Arc::clone(metadata),
+            level: every_replica(metadata, &table),
+            table: Arc::new(table),
+            origin: ReadOrigin::Node,
+            started,
+            deadline: Deadline(started.after(self.context.config.range_timeout)),
+            wants_receipt: false,
+            nearest: None,
+            recorder: Recorder::default(),
+            freshness: Freshness::default(),
         }
     }
 }

@@ -48,6 +48,7 @@ impl<W: World> ViewService<W> {
             (ConsistencyLevel::LocalSerial, _) => ConsistencyLevel::LocalQuorum,
             (level, _) => level,
         };
+        self.check_entries_cover(&metadata, mapping, of_view.level)?;
         // The view's replicas can neither filter nor count rows.
         command.choice = None;
         let limits = &mut command.limits;
@@ -86,12 +87,14 @@ impl<W: World> ViewService<W> {
                 });
             };
             if self.context.now() >= until {
+                let left_out = self.left_out(&metadata, request.table.id, mapping.base());
+                let obstacle = left_out.err().map(|why| format!("; {why}"));
                 return Err(RequestError::Invalid(format!(
-                    "Materialized view {} is still being built ({:.0} % done). The build needs \
-                     all replicas of the keyspace to be up; the view can be read once it is \
-                     listed in system.built_views",
+                    "Materialized view {} is still being built ({:.0} % done). It can be read \
+                     once it is listed in system.built_views{}",
                     request.table.full_name(),
-                    (100.0 * (1.0 - left.fraction())).max(0.0)
+                    (100.0 * (1.0 - left.fraction())).max(0.0),
+                    obstacle.unwrap_or_default()
                 )));
             }
             let late = pin!(self.context.world.sleep(until.since(self.context.now())));

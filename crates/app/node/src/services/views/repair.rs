@@ -4,6 +4,8 @@
 //! survives. Comparing the view's replicas cannot find that.
 
 use super::ViewService;
+use super::backfill::Cursor;
+use super::read::dropped;
 use crate::World;
 use futures_util::{Stream, stream};
 use quorate_cluster::TableSchema;
@@ -42,8 +44,8 @@ impl<W: World> ViewService<W> {
                 ..RepairTotals::default()
             };
             match service.repair_entries(view, range, false).await {
-                Ok(()) => {}
-                Err(RequestError::Unavailable { .. }) => result.incomplete = 1,
+                Ok(true) => {}
+                Ok(false) => result.incomplete = 1,
                 Err(error) => {
                     tracing::warn!(%view, %error, "failed to repair the entries of a view");
                     result.failed = 1;
@@ -54,21 +56,24 @@ impl<W: World> ViewService<W> {
         (count, results)
     }
 
-    /// Writes the entries for a range of the base table. In the background, it pauses for half of the time.
+    /// Writes the entries for a range of the base table, among the live replicas. Returns whether those were all. In
+    /// the background, it pauses for half of the time.
     pub(super) async fn repair_entries(
         &self,
         view: TableId,
         range: TokenRange,
         is_background: bool,
-    ) -> Result<(), RequestError> {
-        let context = &self.context;
-        let mut after = None;
+    ) -> Result<bool, RequestError> {
+        let (context, metadata) = (&self.context, self.context.current_metadata());
+        let mapping = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
+        let absent = self.absent_replicas(&metadata, mapping.base());
+        let mut cursor = Cursor::at_start_of(range);
         loop {
             let begun = context.now();
-            after = self.build_page(view, range, after).await?;
-            if after.is_none() {
-                return Ok(());
-            }
+            let Some(next) = self.backfill_page(view, &cursor, &absent).await? else {
+                return Ok(absent.is_empty());
+            };
+            cursor = next;
             if is_background {
                 context.world.sleep(context.now().since(begun)).await;
             }

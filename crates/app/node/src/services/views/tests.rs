@@ -465,15 +465,35 @@ fn the_build_finds_a_row_that_only_a_pending_replica_has() {
         cluster.publish(&with_view(cluster, BY_V));
         let metadata = node.current_metadata();
         let view = metadata.table("ks", "by_v").unwrap().id;
-        let pointing = ViewMapping::of(&metadata, view).unwrap();
-        let built = node
-            .views()
-            .build_from_pending_replicas(&metadata, pointing, TokenRange::FULL);
-        built.await.unwrap();
+        let built = node.views().repair_entries(view, TokenRange::FULL, false);
+        assert!(built.await.unwrap());
         cluster.publish(&TestCluster::moved(metadata.as_ref().clone()));
         let select = "SELECT k FROM ks.by_v WHERE v = 1";
         let rows = pages(cluster, select, ConsistencyLevel::All, 9).await;
         assert_eq!(rows, [[Some(7)]], "VN1");
+    });
+}
+
+#[test]
+fn replica_that_the_build_left_out_adds_the_entries_of_its_own_rows() {
+    with_base(async |cluster| {
+        let (absent, row) = (cluster.node(3), mutation_of(cluster, SET_V));
+        absent.replica().apply_here(row.into()).await.unwrap();
+        let metadata = cluster.changed(BY_V);
+        let (view, of) = metadata.views().next().unwrap();
+        let built = Transformation::View(ViewChange::BuiltWithout {
+            view: view.id,
+            created: of.created,
+            through: Token::MAX,
+            absent: [host(3)].into(),
+        });
+        assert_eq!(Transformation::decode(&built.encode()).unwrap(), built);
+        cluster.publish(&metadata.apply(&built).unwrap().0);
+        let select = "SELECT k FROM ks.by_v WHERE v = 1";
+        let refused = cluster.execute(1, select, ConsistencyLevel::All).await;
+        assert_eq!(refused.unwrap_err().name(), "Unavailable", "VN3");
+        absent.views().add_own_rows(view.id).await.unwrap();
+        assert_eq!(entry_count(cluster).await, 1, "VN1");
     });
 }
 
