@@ -6,27 +6,40 @@ use super::backfill::Cursor;
 use super::read::dropped;
 use crate::World;
 use futures_util::future::join_all;
-use quorate_cluster::{BehindReason, Metadata, TableSchema};
+use quorate_cluster::{BehindReason, Metadata, QuorumPolicy, TableSchema};
 use quorate_coordinator::BlockFor;
 use quorate_engine::Engine;
 use quorate_query::view::ViewMapping;
 use quorate_repair::first_part;
-use quorate_types::{ConsistencyLevel, HostId, RequestError, TableId, TokenRange};
+use quorate_types::{ConsistencyLevel, HostId, RequestError, TableId, Token, TokenRange};
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How often a page is repeated before the scan fails, and must begin again.
+const PAGE_RETRIES: u32 = 10;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl<W: World> ViewService<W> {
     /// Writes the entries of a view for all base rows that this node stores.
     pub(crate) async fn add_own_rows(&self, view: TableId) -> Result<(), RequestError> {
         let (context, metadata) = (&self.context, self.context.current_metadata());
         let mapping = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
-        let absent = self.absent_peers(&metadata, mapping.base())?;
+        let mut absent = self.absent_peers(&metadata, mapping.base())?;
         self.drain_replicas(&metadata, vec![context.me()]).await?;
-        let mut next = Some(Cursor::at_start_of(TokenRange::FULL));
-        while let Some(cursor) = next {
+        let (mut cursor, mut failures) = (Cursor::at_start_of(TokenRange::FULL), 0);
+        loop {
             self.check_running()?;
-            next = self.add_own_page(view, &cursor, &absent).await?;
+            match self.add_own_page(view, &cursor, &absent).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(next)) => (cursor, failures) = (next, 0),
+                Err(error) if failures == PAGE_RETRIES => return Err(error),
+                Err(_) => {
+                    failures += 1;
+                    context.world.sleep(RETRY_PAUSE).await;
+                    absent = self.absent_peers(&context.current_metadata(), mapping.base())?;
+                }
+            }
         }
-        Ok(())
     }
 
     async fn add_own_page(
@@ -77,9 +90,8 @@ impl<W: World> ViewService<W> {
                     || set.intersects_write_quorums(Some(&**here), has))
         });
         if !is_enough {
-            return Err(metadata
-                .lacks_majority(BehindReason::ViewBuild, &absent)
-                .into());
+            let refused = metadata.lacks_majority(BehindReason::ViewBuild, &absent);
+            return Err(RequestError::Invalid(refused.to_string()));
         }
         Ok(absent)
     }
@@ -103,7 +115,9 @@ impl<W: World> ViewService<W> {
             _ => false,
         };
         // A majority is never behind (CU1), so the usual reads need not look at every range.
-        if needs_majority_at_most && !base.options.consistency.has_policy() {
+        let any_range = metadata.replicas_in(base.id, Token::MAX);
+        let has_no_policy = any_range.is_some_and(|set| set.policy == QuorumPolicy::default());
+        if needs_majority_at_most && has_no_policy {
             return Ok(());
         }
         let is_missing = |host: HostId| {
