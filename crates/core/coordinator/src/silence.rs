@@ -203,4 +203,16 @@ mod tests {
             assert!(!detector.was_stopped_while_hung(HOST));
         }
     }
+
+    #[test]
+    fn node_is_hung_after_many_unanswered_probes_until_it_replies() {
+        let (mut detector, host) = (SilenceDetector::default(), HostId(Uuid::nil()));
+        for _ in 0..HUNG_PROBES {
+            assert!(!detector.is_hung(host));
+            detector.begin_round(&[host], |_| true);
+        }
+        assert!(detector.is_hung(host));
+        detector.on_reply(host, HUNG_PROBES);
+        assert!(!detector.is_hung(host));
+    }
 }

@@ -163,10 +163,11 @@ impl<W: World> SystemTables<W> {
         let nodes = metadata.present_nodes().map(|node| {
             let endpoint = gossip.endpoint(node.host_id);
             let epoch = endpoint.and_then(EndpointState::epoch).unwrap_or_default();
-            // A node that is behind only needs to show a different version. A node that is down catches up
-            // before it serves, so drivers need not wait for it.
+            // A node that is behind only needs to show a different version. A node that is down or hung
+            // catches up when it returns, so drivers need not wait for it.
             let is_current = node.host_id == self.context.me()
                 || !gossip.is_up(node.host_id)
+                || self.context.silence.is_hung(node.host_id)
                 || epoch >= metadata.schema_epoch;
             NodeView {
                 host_id: node.host_id,
