@@ -361,7 +361,7 @@ impl<W: World> DataServices<W> {
             &comparer,
         );
         Self {
-            catch_up: CatchUpService::new(context, &base.metadata_service, &comparer),
+            catch_up: CatchUpService::new(context, &base.metadata_service, &comparer, &views),
             backups: BackupService::new(context, &base.metadata_service, &comparer),
             barriers,
             verifier,

@@ -10,6 +10,7 @@ use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::MetadataService;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
+use crate::services::views::ViewService;
 use futures_util::future::select;
 use quorate_cluster::{Access, Behind, BehindReason, Metadata, TableSchema, Transformation};
 use quorate_repair::{first_part, remainder};
@@ -29,6 +30,7 @@ pub(crate) struct CatchUpService<W: World> {
     context: Arc<NodeContext<W>>,
     metadata_service: Arc<MetadataService<W>>,
     comparer: Arc<RangeComparer<W>>,
+    views: Arc<ViewService<W>>,
 }
 
 /// The work that remains on one table.
@@ -44,11 +46,13 @@ impl<W: World> CatchUpService<W> {
         context: &Arc<NodeContext<W>>,
         metadata_service: &Arc<MetadataService<W>>,
         comparer: &Arc<RangeComparer<W>>,
+        views: &Arc<ViewService<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             comparer: comparer.clone(),
+            views: views.clone(),
         })
     }
 
@@ -174,7 +178,11 @@ impl<W: World> CatchUpService<W> {
     async fn make_up_for(&self, reason: BehindReason, table: TableId) -> Result<(), PeerFailure> {
         match reason {
             BehindReason::Restore => late_part::load(&self.comparer, table).await,
-            BehindReason::ViewBuild | BehindReason::ModeChange => Ok(()),
+            BehindReason::ViewBuild => {
+                let added = Box::pin(self.views.add_own_rows(table)).await;
+                added.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))
+            }
+            BehindReason::ModeChange => Ok(()),
         }
     }
 
