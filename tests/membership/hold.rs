@@ -1,7 +1,8 @@
 //! Holds range movements at a step, so that no test has to catch a step as it passes.
 //!
 //! * `copying` cannot end while the [`ReplyGate`] of the nodes keeps back the rows of `shop.scans`.
-//! * `settling` cannot end while a node that loses ranges is down. `copying` does not need that node.
+//! * `settling` cannot end while a replica of a table with `min_write_level` `ALL` is down. `copying` does not need that
+//!   node.
 //!
 //! A pause holds both steps, but the movement must be held until the pause is committed.
 

@@ -1,6 +1,7 @@
 //! Membership tests: nodes agree on the topology and the schema, and join, leave and restart without failing
 //! requests.
 
+mod absence;
 mod address;
 mod cluster_creation;
 mod config_check;

@@ -26,6 +26,7 @@ mod history;
 mod index;
 mod legacy;
 mod level;
+mod majority_loss;
 mod metadata;
 mod movement;
 mod node;
@@ -60,7 +61,7 @@ pub use backup::{
 };
 pub use backup_source::{BackupSource, LostRange};
 pub use catalog::RestoreOptions;
-pub use catch_up::{Behind, BehindReason, CatchUp};
+pub use catch_up::{Behind, BehindReason, CatchUp, LatePart};
 pub use codec::CorruptMetadata;
 pub use constraint::{Comparison, Constraint, Subject};
 pub use describe::{
@@ -74,6 +75,7 @@ pub use history::{Ancestry, History, HistoryMark, PeerClaim, PeerHistories, REST
 pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;
+pub use majority_loss::MajorityLoss;
 pub use metadata::{Metadata, Missing};
 pub use movement::{
     AbsenceWatch, Absences, Access, Assignment, LayoutChange, LayoutEpochs, LivenessView,

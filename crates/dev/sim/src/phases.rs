@@ -402,6 +402,9 @@ fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
         if let Some(table) = metadata.truncating.keys().next() {
             return Err(format!("table {table} is still paused for a TRUNCATE"));
         }
+        if let Some(owed) = metadata.absences.handovers.first() {
+            return Err(format!("node {} still owes a handover", owed.host));
+        }
         if !node.movements().has_cleaned_up() {
             return Err(format!(
                 "the node at {} keeps its former ranges",

@@ -32,7 +32,10 @@ impl AbsenceWatch {
             .map(|node| (node.host_id, since(node.host_id)))
             .collect();
         self.0 = down;
-        let movement = metadata.movement.as_ref().filter(|it| !it.is_paused)?;
+        let movement = metadata
+            .movement
+            .as_ref()
+            .filter(|movement| !movement.is_paused)?;
         let first = metadata
             .present_nodes()
             .find(|node| node.state == NodeState::Normal && is_up(node.host_id));

@@ -25,7 +25,7 @@ pub(super) async fn hand_over<W: World>(service: &MovementService<W>) -> Result<
     for handover in handovers.filter(|handover| handover.host == host) {
         for table in &handover.tables {
             for range in &handover.ranges {
-                hand_over_range(service, *table, *range).await?;
+                Box::pin(hand_over_range(service, *table, *range)).await?;
             }
         }
     }
@@ -120,13 +120,12 @@ fn recipients<W: World>(
     set: &ReplicaSet,
 ) -> Result<Vec<HostId>, MovementError> {
     let context = &service.context;
-    let is_up = context.liveness_for(table);
-    let is_ready = |host| is_up(host) && !metadata.catch_up.is_behind(table, host);
-    if let Some(datacenter) = metadata.datacenter_without_majority(set, is_ready) {
+    let is_ready = context.liveness_for(table);
+    if let Some(datacenter) = metadata.datacenter_without_majority(set, &is_ready) {
         let datacenter = Arc::clone(datacenter);
         return Err(MovementError::NoMajority { datacenter });
     }
-    if let Some(shortfall) = metadata.policy_shortfall(set, is_ready) {
+    if let Some(shortfall) = metadata.policy_shortfall(set, &is_ready) {
         let name = context.cluster.named(shortfall.missing.host_id);
         return Err(MovementError::NodeDown { name });
     }

@@ -186,16 +186,18 @@ fn abandoning_a_datacenter_does_not_count_as_harm() {
 }
 
 #[test]
-fn enabling_a_mode_is_given_up_if_a_node_without_replicas_stays_down() {
+fn enabling_a_mode_is_given_up_for_an_absent_node_only_before_level_6() {
     with_datacenters(3, 1, async |cluster| {
         cluster.finalize();
         cluster.create_table(3, DAY);
         cluster.publish(&TestCluster::moved(with_factors(cluster, "'dc1': 3")));
-        let enabling = cluster.changed("ALTER TABLE ks.t WITH transactional_mode = 'full'");
+        let mut enabling = cluster.changed("ALTER TABLE ks.t WITH transactional_mode = 'full'");
         let node = cluster.node(1);
         cluster.set_up(4, false);
         assert!(!is_harmed_by_movement(&node.movements().context, &enabling));
         cluster.sleep(2 * DOWN_NODE_TIMEOUT).await;
+        assert!(!is_harmed_by_movement(&node.movements().context, &enabling));
+        enabling.level = quorate_cluster::Level(5);
         assert!(is_harmed_by_movement(&node.movements().context, &enabling));
     });
 }

@@ -4,7 +4,7 @@
 //! Before any repair with other replicas, the node looks for *unseen* data: rows after the table's ceiling that a
 //! majority lacks. It sends the others such a partition with lowered timestamps, and replaces its own copy with theirs.
 
-use super::RepairSession;
+use super::{RangeComparer, RepairSession, RepairTrigger};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use bytes::Bytes;
@@ -13,14 +13,41 @@ use quorate_data::read::merge_replies;
 use quorate_data::{DataReply, Entry, Position, ReadCommand, ReadTarget};
 use quorate_internode::RangeCommand;
 use quorate_repair::ceiling::{lower_to_ceiling, newest_after};
-use quorate_types::{FailureReason, HostId, Token, TokenRange};
-use std::collections::BTreeMap;
+use quorate_types::{FailureReason, HostId, TableId, Token, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 
 /// Entries by partition key.
 type Partitions = Vec<(Bytes, Vec<Entry>)>;
 
-/// Lowers this node's unseen data in a range. The other hosts of the session must be a majority of the range's
-/// replicas, and this node must not be serving the range.
+/// Lowers the unseen data in all ranges of a table that this node replicates, and on which it must be behind.
+pub(crate) async fn lower_in_own_ranges<W: World>(
+    comparer: &RangeComparer<W>,
+    table: TableId,
+) -> Result<(), PeerFailure> {
+    let (context, me) = (&comparer.context, comparer.context.me());
+    let metadata = context.current_metadata();
+    for (range, set) in metadata.ranges_by_id(table) {
+        if !set.contains(me) {
+            continue;
+        }
+        let mut hosts: Vec<HostId> = set.natural.iter().map(|replica| replica.host_id).collect();
+        hosts.retain(|host| *host != me && context.liveness_for(table)(*host));
+        hosts.push(me);
+        let session = RepairSession {
+            comparer,
+            table,
+            epoch: metadata.epoch,
+            hosts,
+            read_only: Vec::new(),
+            trigger: RepairTrigger::CatchUp,
+        };
+        lower_unseen_writes(&session, range).await?;
+    }
+    Ok(())
+}
+
+/// Lowers this node's unseen data in a range that it does not serve, and that has a single replica set.
 pub(crate) async fn lower_unseen_writes<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
@@ -41,12 +68,19 @@ pub(crate) async fn lower_unseen_writes<W: World>(
     if suspects.is_empty() {
         return Ok(());
     }
+    let replicas = metadata.replicas_in(session.table, range.end());
+    if replicas.is_some_and(|set| !set.has_majority(|host| search.others.contains(&host))) {
+        return Err(PeerFailure::new(
+            FailureReason::NodeDown,
+            "this node has rows that the other live replicas lack, and needs a majority of others to check them",
+        ));
+    }
     // A commit can reach this node before the others. Only data that they still lack afterwards is unseen.
     let timeout = context.live.longer_write_timeout();
     context.world.sleep(timeout).await;
     let mut lowered = Vec::new();
-    for (token, timestamp) in suspects {
-        if search.send_lowered(token, timestamp).await? {
+    for (token, timestamps) in suspects {
+        if search.send_lowered(token, &timestamps).await? {
             lowered.push(TokenRange::only(token));
         }
     }
@@ -55,11 +89,14 @@ pub(crate) async fn lower_unseen_writes<W: World>(
     }
     // The commit logs of the others may be in periodic mode.
     session.ask_about(range, RangeCommand::GetState).await?;
-    let ranges = BTreeMap::from([(session.table, lowered)]);
+    let ranges = BTreeMap::from([(session.table, lowered.clone())]);
     let cleared = session.comparer.replica().clear(ranges).await;
     cleared.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))?;
-    // The caller's repair must find the writes that this node had acknowledged before it deleted them.
+    // The repair must find the writes that this node had acknowledged before it deleted them.
     context.world.sleep(timeout).await;
+    for range in lowered {
+        Box::pin(session.repair(&mut Some(range), None)).await?;
+    }
     Ok(())
 }
 
@@ -70,9 +107,12 @@ struct Search<'a, W: World> {
 }
 
 impl<W: World> Search<'_, W> {
-    /// Returns the tokens with data after the ceiling that the others lack, each with the newest such timestamp.
-    async fn suspects(&self, range: TokenRange) -> Result<BTreeMap<Token, i64>, PeerFailure> {
-        let mut suspects = BTreeMap::new();
+    /// Returns the tokens with data after the ceiling that the others lack, each with the timestamps of that data.
+    async fn suspects(
+        &self,
+        range: TokenRange,
+    ) -> Result<BTreeMap<Token, BTreeSet<i64>>, PeerFailure> {
+        let mut suspects: BTreeMap<Token, BTreeSet<i64>> = BTreeMap::new();
         let mut command = self.session.command(ReadTarget::Range(range));
         loop {
             let own = self.read_own(&command).await?;
@@ -86,9 +126,11 @@ impl<W: World> Search<'_, W> {
                 (Vec::new(), own.stopped_at)
             };
             for (key, entries) in lacking {
-                if let Some(timestamp) = newest_after(&entries, self.ceiling) {
-                    let newest = suspects.entry(Token::of_key(&key)).or_insert(timestamp);
-                    *newest = timestamp.max(*newest);
+                for timestamp in self.later_timestamps(&entries) {
+                    suspects
+                        .entry(Token::of_key(&key))
+                        .or_default()
+                        .insert(timestamp);
                 }
             }
             if stopped_at.is_none() {
@@ -98,9 +140,13 @@ impl<W: World> Search<'_, W> {
         }
     }
 
-    /// Sends the others all that they lack at a token, if they still lack the data with `timestamp` or a later one.
+    /// Sends the others all that they lack at a token, if they still lack data with one of the `timestamps`.
     /// Returns whether they did.
-    async fn send_lowered(&self, token: Token, timestamp: i64) -> Result<bool, PeerFailure> {
+    async fn send_lowered(
+        &self,
+        token: Token,
+        timestamps: &BTreeSet<i64>,
+    ) -> Result<bool, PeerFailure> {
         let target = ReadTarget::Range(TokenRange::only(token));
         let mut command = self.session.command(target);
         let mut unseen = Partitions::new();
@@ -115,7 +161,7 @@ impl<W: World> Search<'_, W> {
         }
         if unseen
             .iter()
-            .all(|(_, entries)| newest_after(entries, timestamp - 1).is_none())
+            .all(|(_, entries)| self.later_timestamps(entries).is_disjoint(timestamps))
         {
             return Ok(false);
         }
@@ -128,6 +174,14 @@ impl<W: World> Search<'_, W> {
             try_join_all(sent).await?;
         }
         Ok(true)
+    }
+
+    /// Returns the newest timestamp of each entry that is after the ceiling.
+    fn later_timestamps(&self, entries: &[Entry]) -> BTreeSet<i64> {
+        entries
+            .iter()
+            .filter_map(|entry| newest_after(slice::from_ref(entry), self.ceiling))
+            .collect()
     }
 
     async fn read_own(&self, command: &ReadCommand) -> Result<DataReply, PeerFailure> {
