@@ -9,8 +9,10 @@ impl Metadata {
     /// Returns whether the table's tombstones may be purged without a repair.
     #[inline]
     pub fn can_purge_by_age(&self, table: &TableSchema) -> bool {
-        // A dropped keyspace does not count as having single replicas.
-        self.movement.is_none() && self.has_single_replicas(&table.keyspace) && !self.absences.is_owed(table.id) // AB1
+        // A dropped keyspace does not count as having single replicas. A node that owes a handover is a second one (AB1).
+        self.movement.is_none()
+            && self.has_single_replicas(&table.keyspace)
+            && !self.absences.is_owed(table.id)
             || is_system_keyspace(&table.keyspace)
     }
 
