@@ -11,6 +11,10 @@ use quorate_tests::{
 use std::time::Duration;
 use uuid::Uuid;
 
+/// A table whose ranges cannot move without every replica.
+const STRICT_TABLE: &str =
+    "CREATE TABLE shop.strict (k int PRIMARY KEY) WITH consistency = {'min_write_level': 'ALL'}";
+
 async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
     let status = cluster.direct(number)?.status().await?;
     let address = cluster.internode_address(number)?;
@@ -139,7 +143,7 @@ async fn kill_and_start(
     start_again(cluster, number, step).await
 }
 
-/// Lets a movement stream without node 3, which loses ranges, and waits until the repair needs that node.
+/// Lets a movement stream without node 3, and waits until the repair of [`STRICT_TABLE`] needs that node.
 async fn hold_settling(cluster: &mut Cluster, gate: &ReplyGate) -> anyhow::Result<()> {
     kill(cluster, 3).await?;
     gate.open();
@@ -163,6 +167,7 @@ fn movement_survives_crashes_in_every_step() -> anyhow::Result<()> {
     let gate = ReplyGate::default();
     with_cluster(Setup::nodes(3).with_gate(&gate, 1..=4), async |cluster| {
         let load = Load::begin(cluster).await?;
+        cluster.client().await?.execute(STRICT_TABLE, ()).await?;
         let new = add_paused_node(cluster, &gate, FEW_SCANS).await?;
         for number in [new, 1] {
             kill_and_start(cluster, &load, number, "copying, paused").await?;

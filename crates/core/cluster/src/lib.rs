@@ -15,6 +15,7 @@ mod authorization;
 mod backup;
 mod backup_source;
 mod catalog;
+mod catch_up;
 mod codec;
 mod constraint;
 mod describe;
@@ -25,6 +26,7 @@ mod history;
 mod index;
 mod legacy;
 mod level;
+mod majority_loss;
 mod metadata;
 mod movement;
 mod node;
@@ -59,6 +61,7 @@ pub use backup::{
 };
 pub use backup_source::{BackupSource, LostRange};
 pub use catalog::RestoreOptions;
+pub use catch_up::{Behind, BehindReason, CatchUp, LatePart};
 pub use codec::CorruptMetadata;
 pub use constraint::{Comparison, Constraint, Subject};
 pub use describe::{
@@ -72,11 +75,13 @@ pub use history::{Ancestry, History, HistoryMark, PeerClaim, PeerHistories, REST
 pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;
+pub use majority_loss::MajorityLoss;
 pub use metadata::{Metadata, Missing};
 pub use movement::{
-    Access, Assignment, LayoutChange, LayoutEpochs, LivenessView, MissingParticipants, Movement,
-    MovementPlan, MovementQueue, MovementStep, NodePlan, NodePosition, PendingJoin, PlanError,
-    PlannedChange, Planner, PolicyShortfall, QueueBackoff, QueuedChange, SILENCE, Takeovers,
+    AbsenceWatch, Absences, Access, Assignment, LayoutChange, LayoutEpochs, LivenessView,
+    MissedRanges, MissingParticipants, Movement, MovementPlan, MovementQueue, MovementStep,
+    NodePlan, NodePosition, PendingJoin, PlanError, PlannedChange, Planner, PolicyShortfall,
+    QueueBackoff, QueuedChange, SILENCE, Takeovers,
 };
 pub use node::{Node, NodeState};
 pub use options::{

@@ -67,6 +67,10 @@ pub struct Metadata {
     pub feeds: crate::FeedMetadata,
     /// The schema changes that wait for a range movement.
     pub queue: crate::MovementQueue,
+    /// The replicas that are behind on a table.
+    pub catch_up: crate::CatchUp,
+    /// The nodes that range movements have gone on without.
+    pub absences: crate::Absences,
     derived: Arc<Derived>,
 }
 
@@ -134,6 +138,8 @@ impl PartialEq for Metadata {
             && self.transactions == other.transactions
             && self.feeds == other.feeds
             && self.queue == other.queue
+            && self.catch_up == other.catch_up
+            && self.absences == other.absences
     }
 }
 
@@ -162,6 +168,8 @@ impl Metadata {
             transactions: crate::TransactionMetadata::default(),
             feeds: crate::FeedMetadata::default(),
             queue: crate::MovementQueue::default(),
+            catch_up: crate::CatchUp::default(),
+            absences: crate::Absences::default(),
             derived: Arc::default(),
         }
     }

@@ -30,6 +30,13 @@ pub enum Transformation {
     Drain(DrainChange),
     /// A record about change feeds.
     Feed(crate::FeedChange),
+    /// Reports that a node has caught up on tables on which it was behind.
+    CaughtUp {
+        /// The node.
+        host: HostId,
+        /// Each table, with the [`Behind::epoch`](crate::Behind::epoch) of the record from which the node worked.
+        tables: BTreeMap<TableId, Epoch>,
+    },
     /// Sets or resets a live setting for the whole cluster.
     ChangeSetting {
         /// The name of the setting.
@@ -189,6 +196,22 @@ pub enum MovementChange {
     CancelQueued {
         /// The changes.
         changes: Vec<crate::QueuedChange>,
+    },
+    /// Lets a movement go on without a node that is down.
+    Excuse {
+        /// The movement's ID.
+        movement: Epoch,
+        /// The node.
+        host: HostId,
+        /// The proposer's time, in microseconds since 1970.
+        micros: i64,
+    },
+    /// Reports that a node has handed over the ranges that it owed.
+    HandedOver {
+        /// The node.
+        host: HostId,
+        /// The ID of the last movement that the report covers.
+        through: Epoch,
     },
 }
 
@@ -531,6 +554,8 @@ pub enum Change {
     Drain(Epoch),
     /// A record about change feeds was added.
     Feeds,
+    /// A node is no longer behind on some tables.
+    CaughtUp,
     /// A keyspace, by name.
     KeyspaceCreated(String),
     /// A keyspace's replication or durability, by name.

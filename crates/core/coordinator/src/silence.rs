@@ -115,6 +115,13 @@ impl SilenceDetector {
             .is_some_and(|answered| self.round - answered < SILENT_PROBES)
     }
 
+    /// Returns whether a node has been silent for longer than a busy one would be.
+    pub fn is_hung(&self, host: HostId) -> bool {
+        self.nodes
+            .get(&host)
+            .is_some_and(|probes| probes.unanswered() >= HUNG_PROBES)
+    }
+
     /// Records that a node has refused a connection, so its process has ended.
     pub fn on_refusal(&mut self, host: HostId) {
         self.nodes.entry(host).or_default().has_exited = true;
@@ -195,5 +202,17 @@ mod tests {
             assert!(!is_silent(&mut detector));
             assert!(!detector.was_stopped_while_hung(HOST));
         }
+    }
+
+    #[test]
+    fn node_is_hung_after_many_unanswered_probes_until_it_replies() {
+        let (mut detector, host) = (SilenceDetector::default(), HostId(Uuid::nil()));
+        for _ in 0..HUNG_PROBES {
+            assert!(!detector.is_hung(host));
+            detector.begin_round(&[host], |_| true);
+        }
+        assert!(detector.is_hung(host));
+        detector.on_reply(host, HUNG_PROBES);
+        assert!(!detector.is_hung(host));
     }
 }

@@ -14,6 +14,7 @@ pub(crate) use votes::ProposalVotes;
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::fence::write_liveness;
 use crate::context::in_progress::AttemptError;
 use crate::coordinator::change_entries;
 use crate::coordinator::hints::{
@@ -94,7 +95,8 @@ pub(crate) struct PlannedWrite {
     kind: WriteKind,
 }
 
-/// Returns the error for a request that was planned under another transactional mode. Drivers retry it.
+/// Returns the error for a request that was planned under another transactional mode, and has written nothing. The
+/// executor plans such a statement again.
 #[cold]
 pub(crate) fn mode_has_changed(table: &TableSchema) -> RequestError {
     RequestError::Overloaded(format!(
@@ -103,12 +105,26 @@ pub(crate) fn mode_has_changed(table: &TableSchema) -> RequestError {
     ))
 }
 
+/// Rejects a new plain write to a transactional table, which would bypass the locks.
+#[inline]
+fn check_mode(metadata: &Metadata, mutation: &Mutation) -> Result<(), RequestError> {
+    if !metadata.transactions.is_used {
+        return Ok(());
+    }
+    match metadata.table_by_id(mutation.table) {
+        Some(table) if table.is_transactional() && !mutation.has_paxos_state() => {
+            Err(mode_has_changed(table))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Coordinates writes, including logged batches and the view entries that a write requires.
 pub(crate) struct Writer<W: World> {
     pub(super) context: Arc<NodeContext<W>>,
     pub(super) metadata_service: Arc<MetadataService<W>>,
     pub(super) replica: Arc<LocalReplica<W>>,
-    hint_store: Arc<HintStore<W>>,
+    pub(super) hint_store: Arc<HintStore<W>>,
 }
 
 impl<W: World> Writer<W> {
@@ -188,6 +204,21 @@ impl<W: World> Writer<W> {
         request: &WriteRequest,
         mutations: Vec<Mutation>,
     ) -> Result<Vec<PlannedWrite>, RequestError> {
+        for mutation in &mutations {
+            check_mode(&request.metadata, mutation)?;
+        }
+        self.plan_writes_again(request, mutations)
+    }
+
+    /// Plans mutations that have been sent before, even if their table has become transactional since.
+    ///
+    /// A replica may already have them, so running the statement as a transaction could apply it twice. They bypass
+    /// no lock, because transactions cannot use the table until every earlier write has ended (**TD3**).
+    pub(super) fn plan_writes_again(
+        &self,
+        request: &WriteRequest,
+        mutations: Vec<Mutation>,
+    ) -> Result<Vec<PlannedWrite>, RequestError> {
         let created_millis = self.context.clock.write_millis();
         let epoch = request.metadata.epoch;
         mutations
@@ -195,7 +226,7 @@ impl<W: World> Writer<W> {
             .map(|mutation| Mutation { epoch, ..mutation })
             .map(|mut mutation| {
                 change_entries::stamp(&self.context, &request.metadata, &mut mutation);
-                self.plan_write(request, mutation.into(), created_millis)
+                self.plan_as(WriteKind::New, request, mutation.into(), created_millis)
             })
             .collect()
     }
@@ -251,7 +282,7 @@ impl<W: World> Writer<W> {
                 }
                 Err(_) => return Err(timeout_error),
             }
-            let planned = self.plan_writes(&request, mutations);
+            let planned = self.plan_writes_again(&request, mutations);
             let planned =
                 planned.and_then(|mut planned| planned.pop().ok_or_else(|| timeout_error.clone()));
             let planned = match planned {
@@ -383,6 +414,7 @@ impl<W: World> Writer<W> {
         mutation: EncodedMutation,
         created_millis: u64,
     ) -> Result<PlannedWrite, RequestError> {
+        check_mode(&request.metadata, &mutation)?;
         self.plan_as(WriteKind::New, request, mutation, created_millis)
     }
 
@@ -401,10 +433,6 @@ impl<W: World> Writer<W> {
             .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
         let requirement = match kind {
             WriteKind::Late => Requirement::Delivery,
-            // The mode was enabled after the statement was planned, and the write would bypass the locks.
-            _ if table.is_transactional() && !mutation.has_paxos_state() => {
-                return Err(mode_has_changed(table));
-            }
             _ if table.view.is_some() => Requirement::of_round(request.level),
             _ => Requirement::Level(request.level),
         };
@@ -469,7 +497,10 @@ impl<W: World> Writer<W> {
             Requirement::Quorum => (ConsistencyLevel::Quorum, replicas.without_minimum()),
             Requirement::Delivery => (ConsistencyLevel::Any, replicas.without_minimum()),
         };
-        let (strategy, is_up) = (&keyspace.replication, self.context.liveness_for(table.id));
+        let (strategy, is_up) = (
+            &keyspace.replication,
+            write_liveness(&self.context, table.id),
+        );
         if table.is_transactional() && needs_quorum_too(level) {
             if has_no_local_replica(level, strategy, datacenter) {
                 return WritePlan::new(

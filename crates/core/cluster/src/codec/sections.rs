@@ -21,6 +21,8 @@ tagged_fields!(Metadata, "section" {
     5 => transactions,
     6 => feeds,
     7 => queue,
+    8 => catch_up,
+    9 => absences,
 });
 
 /// Writes the optional sections.

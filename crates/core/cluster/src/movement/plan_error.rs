@@ -30,6 +30,9 @@ pub enum PlanError {
          without losing data. If it has just failed, retry in 30 seconds"
     )]
     NodeAlive(HostId),
+    /// A decommission would leave the metadata log without a live majority.
+    #[error("cannot decommission the node: {0}. Start, replace or remove them first")]
+    MajorityLoss(#[from] crate::MajorityLoss),
     /// A change of rack would have no effect.
     #[error("node {host} is already in rack {rack}, or is not in this cluster")]
     RackUnchanged {
@@ -63,7 +66,7 @@ pub enum PlanError {
     },
     /// The repair for a new quorum policy needs a node that is down.
     #[error(
-        "cannot change min_write_level or read_quorum, or enable transactional_mode, while node {address} is down, because the table must be repaired first: start the node, or remove or replace it"
+        "cannot change min_write_level or read_quorum, or enable transactional_mode, while node {address} is down, because the table must be repaired first, and the other replicas are too few for that: start the node, or remove or replace it"
     )]
     PolicyNeedsNode {
         /// The node's address.

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::testing::{self, applied};
-use crate::{MovementChange, NodeChange, Transformation};
-use quorate_types::RequestError;
+use crate::{Level, MovementChange, NodeChange, Transformation};
+use quorate_types::{Monotonic, RequestError};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -131,7 +131,7 @@ fn node_is_removed_as_dead_only_after_its_heartbeats_have_stopped() {
 }
 
 #[test]
-fn decommission_is_rejected_while_a_gaining_node_is_down() {
+fn decommission_is_rejected_while_a_gaining_node_is_down_before_level_6() {
     let outage = down(&[host(2)], SILENCE);
     let error = plan(&cluster(4, "3"), outage, &take_out(4, false)).unwrap_err();
     let expected = "cannot move the data of keyspace k while node 10.0.0.2:7000 is down: start it, or remove or replace all dead nodes in one operation";
@@ -315,4 +315,99 @@ fn node_streams_exactly_the_ranges_that_it_did_not_have() {
                 .any(|one| one.contains(range.end()))
         );
     }
+}
+
+fn at_newest_level(mut metadata: Metadata) -> Metadata {
+    metadata.level = Level::NEWEST;
+    metadata
+}
+
+/// Excuses a node, and finishes the movement without it.
+fn finished_without(metadata: &Metadata, absent: HostId) -> Metadata {
+    let excuse = MovementChange::Excuse {
+        movement: metadata.movement.as_ref().unwrap().id,
+        host: absent,
+        micros: 7,
+    };
+    let mut metadata = applied(metadata, &Transformation::Movement(excuse)).unwrap();
+    while let Some(movement) = metadata.movement.clone() {
+        metadata = report(&metadata, *movement.waits_for.first().unwrap());
+    }
+    metadata
+}
+
+#[test]
+fn movement_starts_without_a_node_only_if_majorities_remain() {
+    let metadata = at_newest_level(cluster(4, "3"));
+    let without = |hosts: &[HostId]| plan(&metadata, down(hosts, SILENCE), &replicate(4));
+    without(&[host(2)]).unwrap();
+    assert!(matches!(
+        without(&[host(2), host(3)]),
+        Err(PlanError::NodeDown { .. })
+    ));
+}
+
+#[test]
+fn absent_node_is_excused_after_a_wait() {
+    let metadata = started(&at_newest_level(cluster(4, "3")), &replicate(4));
+    let outage = down(&[host(2)], SILENCE);
+    let mut watch = AbsenceWatch::default();
+    let start = Monotonic::default();
+    assert_eq!(watch.poll(&metadata, host(1), &outage, start), None);
+    assert_eq!(
+        watch.poll(&metadata, host(1), &outage, start.after(SILENCE)),
+        Some(host(2))
+    );
+}
+
+#[test]
+fn excused_node_catches_up_on_the_ranges_that_it_gains() {
+    let moving = started(&at_newest_level(cluster(4, "3")), &replicate(4));
+    let id = moving.movement.as_ref().unwrap().id;
+    let after = finished_without(&moving, host(2));
+    let table = after.table("k", "t").unwrap().id;
+    assert!(after.catch_up.is_behind(table, host(2)));
+    assert!(after.absences.excused.is_empty() && after.absences.handovers.is_empty());
+    assert_eq!(
+        after.absences.missed_gains(host(2), Epoch::NONE),
+        BTreeMap::from([(id, moving.ranges_gained_by(host(2)))])
+    );
+    assert_eq!(Metadata::decode(&after.encode()).unwrap(), after);
+}
+
+#[test]
+fn excused_node_keeps_its_lost_ranges_until_it_has_handed_them_over() {
+    let moving = started(&at_newest_level(cluster(4, "4")), &replicate(3));
+    let through = moving.movement.as_ref().unwrap().id;
+    let after = finished_without(&moving, host(2));
+    let table = after.table("k", "t").unwrap().id;
+    assert!(after.catch_up.is_empty());
+    let lost = after.ranges_not_on(host(2));
+    let token = lost[&table][0].end();
+    let set = after.replicas_in(table, token).unwrap();
+    assert_eq!(set.outside_debtor(), Some(host(2)), "AB3");
+    assert!(
+        !set.intersects_allowed_writes(|other| other != host(2)),
+        "AB3"
+    );
+    let regained = after
+        .absences
+        .ranges_to_clear(host(2), after.epoch.next(), lost);
+    assert!(regained.is_empty(), "AB2");
+    let report = MovementChange::HandedOver {
+        host: host(2),
+        through,
+    };
+    let done = applied(&after, &Transformation::Movement(report)).unwrap();
+    assert_eq!(done.absences, Absences::default());
+}
+
+#[test]
+fn removing_ranges_keeps_the_parts_between_them() {
+    let range = |start, end| TokenRange::new(start, Token::new(end)).unwrap();
+    let removed = [range(-5, 2), range(4, 6), range(20, 30)];
+    assert_eq!(
+        ranges::without(&[range(0, 10), range(20, 25)], &removed),
+        [range(2, 4), range(6, 10)]
+    );
 }

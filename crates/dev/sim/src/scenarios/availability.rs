@@ -245,7 +245,8 @@ impl ScenarioRunner {
     }
 
     /// Returns the number of lost rows, or all of them if the join does not finish. Depending on the seed, the stalled
-    /// node is stopped late, soon, or after it hung without reporting its disk. The join must wait until then.
+    /// node is stopped late, soon, or after it hung without reporting its disk. Below format level 6, the join must wait
+    /// until then. From that level on, it must not.
     pub(super) async fn join_beside_stalled_disk(&self) -> Result<usize, String> {
         let variant = self.0.plan().seed % 3;
         self.create_cluster(3).await?;
@@ -268,8 +269,16 @@ impl ScenarioRunner {
         self.sleep(5 * MOMENT).await;
         if variant == 0 {
             self.sleep(Duration::from_mins(1)).await;
-            if self.0.node(NODES).is_some_and(|node| node.is_serving()) {
+            let has_joined = self.0.node(NODES).is_some_and(|node| node.is_serving());
+            let can_excuse = self
+                .0
+                .newest_metadata()
+                .is_some_and(|metadata| metadata.level >= quorate_cluster::Level::ABSENCES);
+            if has_joined && !can_excuse {
                 return Err("the join gave up a node that is still running".to_owned());
+            }
+            if can_excuse && !has_joined {
+                return Err("the join waits for a stalled node".to_owned());
             }
         }
         self.0.crash(LAGGING_NODE);

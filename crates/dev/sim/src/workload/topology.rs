@@ -82,7 +82,7 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
         drop(request.await);
     }
     while let Some(node) = dead
-        && !cluster.has_left(node)
+        && (!cluster.has_left(node) || owes_handover(&cluster, node))
     {
         let asked = rng.index(plan.nodes);
         let known = cluster.newest_metadata();
@@ -181,6 +181,14 @@ async fn change_layout(cluster: &Cluster, asked: NodeIndex, change: LayoutChange
     let answer = cluster.request(asked, CLIENT_TIMEOUT, ask).await;
     let executor = cluster.executor();
     executor.note(format_args!("{wanted}: {answer:?}"));
+}
+
+/// Returns whether the cluster still waits for the rows of a node that was absent from a movement.
+fn owes_handover(cluster: &Cluster, node: NodeIndex) -> bool {
+    let host = cluster.host(node);
+    cluster
+        .newest_metadata()
+        .is_some_and(|metadata| metadata.absences.last_missed_by(host).is_some())
 }
 
 /// Returns true if the node is in the newest metadata, and the metadata log keeps a majority without it. A

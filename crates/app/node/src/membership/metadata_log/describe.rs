@@ -81,9 +81,8 @@ fn event_kind(request: Option<&Transformation>, change: &Change) -> Option<&'sta
             | Change::TruncatePrepared(_)
             | Change::TruncateCancelled(_),
         ) => None,
-        (Some(Transformation::Nodes(_) | Transformation::Movement(_)), _) | (_, Change::Nodes) => {
-            Some("topology")
-        }
+        (Some(Transformation::Nodes(_) | Transformation::Movement(_)), _)
+        | (_, Change::Nodes | Change::CaughtUp) => Some("topology"),
         (_, Change::Roles) => Some("role"),
         (_, Change::Settings) => Some("setting"),
         _ => Some("schema"),
@@ -133,6 +132,9 @@ fn describe(request: Option<&Transformation>, change: &Change) -> String {
                 (None, _) => format!("reset {name}"),
             }
         }
+        Some(Transformation::CaughtUp { host, .. }) => {
+            format!("node {host} caught up on tables on which it was behind")
+        }
         Some(Transformation::Drain(drain)) => match drain {
             DrainChange::Start { .. } => "paused transactions before a change of their tables",
             DrainChange::Advance { .. } => "continued a pause of transactions",
@@ -174,6 +176,7 @@ fn describe_change(change: &Change, table: &str) -> String {
         Change::Nodes => "changed the cluster's nodes".to_owned(),
         Change::Roles => "changed roles or permissions".to_owned(),
         Change::Settings => "changed a setting".to_owned(),
+        Change::CaughtUp => "recorded that a node has caught up".to_owned(),
         Change::Feeds => "updated the change feeds".to_owned(),
         Change::Drain(_) => "paused or resumed transactions".to_owned(),
         Change::KeyspaceCreated(name) => format!("created keyspace {name}"),
@@ -234,6 +237,9 @@ fn describe_backup(change: &BackupChange) -> String {
         }
         BackupChange::RestartRestore { .. } => {
             "restarted the restore because a node lost data".to_owned()
+        }
+        BackupChange::LeaveOut { absent, .. } => {
+            format!("continued the restore without nodes {}", list(absent))
         }
         BackupChange::BeginTimeline { timeline } => {
             format!("began backup timeline {}", timeline.id)
@@ -312,6 +318,12 @@ fn describe_movement(change: &MovementChange) -> String {
             format!("started a queued change of {}", change.option())
         }
         MovementChange::CancelQueued { .. } => "cancelled the queued schema changes".to_owned(),
+        MovementChange::Excuse { movement, host, .. } => {
+            format!("let range movement {movement} go on without node {host}")
+        }
+        MovementChange::HandedOver { host, .. } => {
+            format!("node {host} handed over the ranges that moved while it was absent")
+        }
     }
 }
 

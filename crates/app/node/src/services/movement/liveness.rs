@@ -2,7 +2,7 @@
 
 use crate::context::NodeContext;
 use crate::{Condition, World};
-use quorate_cluster::LivenessView;
+use quorate_cluster::{Level, LivenessView};
 use quorate_gossip::EndpointState;
 use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic};
@@ -30,7 +30,10 @@ impl Stalls {
     ) -> impl LivenessView + use<'a, W> {
         let mut stopped = lock(&self.0);
         let mut stalled = Vec::new();
-        for host in context.current_metadata().nodes.keys().copied() {
+        let metadata = context.current_metadata();
+        for host in metadata.nodes.keys().copied() {
+            // The heartbeats of a node that does not answer this one may still arrive through others.
+            let is_hung = metadata.level >= Level::ABSENCES && context.silence.is_hung(host);
             let is_reported = context.health.has_condition(host, Condition::DiskStalled);
             let is_running = context.gossip().is_up(host);
             // The process cannot exit before its disk has taken the last flush.
@@ -41,10 +44,11 @@ impl Stalls {
             let detector = context.silence.detector();
             // A stall that blocks the thread that gossips is never reported. It shows only as a hang.
             let is_stalled = is_reported || !is_running && detector.was_stopped_while_hung(host);
-            if is_stalled {
+            if is_stalled || is_hung {
                 stalled.push(host);
             }
-            // The node may have the only copy of a write, so only the operator can give it up, by stopping it.
+            // The node may have the only copy of a write, so only the operator can give it up, by stopping it. From
+            // `Level::ABSENCES`, it is excused instead.
             if is_stalled && !is_running && (has_shut_down || detector.has_exited(host)) {
                 stopped.entry(host).or_insert_with(|| context.now());
             } else {

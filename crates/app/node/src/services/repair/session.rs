@@ -16,10 +16,12 @@ mod corruption;
 pub(crate) mod incremental;
 mod merged_page;
 pub(crate) mod proposals;
+pub(crate) mod unseen;
 mod watermarks;
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::fence::behind;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::LocalReplica;
 use crate::services::movement_progress::ProgressTracker;
@@ -71,6 +73,10 @@ pub(crate) enum RepairTrigger {
     PostStreaming,
     /// The repair of a staging table in a restore.
     Restore,
+    /// The repair by which this node catches up on a table on which it is behind.
+    CatchUp,
+    /// The handover of a range by a node that missed a range movement.
+    Handover,
 }
 
 /// The size and duration of the local read of a page.
@@ -110,6 +116,13 @@ impl<W: World> RepairSession<'_, W> {
                 "the table is being rebuilt",
             ));
         }
+        if !matches!(
+            self.trigger,
+            RepairTrigger::Requested | RepairTrigger::CatchUp
+        ) && self.hosts.contains(&me)
+        {
+            behind::check(&self.comparer.context, (self.table, self.epoch))?;
+        }
         let baseline = self.exchange_watermarks(range).await?;
         let has_journals = shortcut.is_some();
         let is_unchanged = !has_journals
@@ -125,7 +138,10 @@ impl<W: World> RepairSession<'_, W> {
         };
         if matches!(
             self.trigger,
-            RepairTrigger::PostStreaming | RepairTrigger::Restore
+            RepairTrigger::PostStreaming
+                | RepairTrigger::Restore
+                | RepairTrigger::CatchUp
+                | RepairTrigger::Handover
         ) && let Err(failure) = self.confirm(&baseline, range, RangeCommand::GetState).await
         {
             // CM2
@@ -358,7 +374,10 @@ impl<W: World> RepairSession<'_, W> {
                         throttle_pause(own.took + self.comparer.context.now().since(compared_at));
                     self.comparer.context.world.sleep(pause).await;
                 }
-                RepairTrigger::Requested | RepairTrigger::Restore => {}
+                RepairTrigger::Requested
+                | RepairTrigger::Restore
+                | RepairTrigger::CatchUp
+                | RepairTrigger::Handover => {}
                 RepairTrigger::PostStreaming => {
                     let page = [&command.after, &stopped_at];
                     self.comparer

@@ -127,8 +127,13 @@ fn recreated_table_does_not_inherit_a_pending_change() {
 }
 
 #[test]
-fn first_minimum_needs_every_replica_but_removing_it_needs_a_quorum() {
-    let raising = applied(&cluster(), &set("min_write_level", "QUORUM"));
+fn first_minimum_needs_every_replica_before_level_6_but_removing_it_needs_a_quorum() {
+    let mut raising = applied(&cluster(), &set("min_write_level", "QUORUM"));
+    assert_eq!(
+        raising.check_participants_are_up(|host| host != NODE),
+        Ok(())
+    );
+    raising.level = Level(5);
     let checked = raising.check_participants_are_up(|host| host != NODE);
     assert!(
         matches!(checked, Err(PlanError::PolicyNeedsNode { .. })),
