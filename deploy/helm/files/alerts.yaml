@@ -31,8 +31,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "A replica is rejecting writes to {{ $labels.keyspace }}.{{ $labels.table }} because its unpublished changes exceed a quarter of the free disk space."
-          description: "Run `quorate admin doctor` to see why the change feed is behind. Writes resume when it catches up or the disk is enlarged."
+          summary: "The unpublished changes of {{ $labels.keyspace }}.{{ $labels.table }} exceed a quarter of a replica's free disk space."
+          description: "Run `quorate admin doctor` to see why the change feed is behind. Let it catch up, enlarge the disk or disable the feed before the disk is full."
       - alert: QuorateDiskFull
         expr: "quorate_disk_writes_refused == 1"
         for: 1m

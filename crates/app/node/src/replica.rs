@@ -343,10 +343,6 @@ impl<W: World> LocalReplica<W> {
         if let Err(full) = self.check_disk_space(&mutation, space) {
             return on_complete(Err(full), None);
         }
-        // The leader of a Paxos round makes this check before it proposes.
-        if mutation.has_changes() && !has_paxos_state && self.outboxes.is_full(mutation.table) {
-            return on_complete(Err(EngineError::Overloaded(outboxes::FULL)), None);
-        }
         if admission == DiskAdmission::Everything
             && let Some(guard) = self.diversion.admit(&mutation)
         {

@@ -187,7 +187,7 @@ catalogue! {
     Feeds {
         FEED_OUTBOX_AGE: Gauge "quorate_feed_outbox_age_seconds" ["keyspace", "table"] "Estimated time for which changes have waited in this node's outboxes to be published. It excludes the time that they spent as hints, and starts at 0 after a restart.";
         FEED_OUTBOX_BYTES: Gauge "quorate_feed_outbox_bytes" ["keyspace", "table"] "Estimated size of the changes in this node's outboxes.";
-        FEED_OUTBOX_FULL: Gauge "quorate_feed_outbox_full" ["keyspace", "table"] "1 while this node rejects a table's writes because its outboxes exceed a quarter of the free disk space.";
+        FEED_OUTBOX_FULL: Gauge "quorate_feed_outbox_full" ["keyspace", "table"] "1 while a table's outboxes on this node exceed a quarter of the free disk space.";
         FEED_BLOCKED: Gauge "quorate_feed_streams_blocked" ["keyspace", "table"] "Streams that cannot publish with the replicas that this node sees as up.";
         FEED_PUBLISHED: Counter "quorate_feed_changes_published_total" ["keyspace", "table"] "Changes that this node appended to a feed's log.";
         FEED_DELIVERED: Counter "quorate_feed_changes_delivered_total" ["keyspace", "table"] "Changes that this node sent to gRPC consumers.";
@@ -248,8 +248,8 @@ pub const ALERTS: &[Alert] = &[
         when: "max by (job, namespace, cluster, keyspace, table) (quorate_feed_outbox_full) == 1",
         lasting: "1m",
         pages: true,
-        meaning: "A replica is rejecting writes to {{ $labels.keyspace }}.{{ $labels.table }} because its unpublished changes exceed a quarter of the free disk space.",
-        cure: "Run `quorate admin doctor` to see why the change feed is behind. Writes resume when it catches up or the disk is enlarged.",
+        meaning: "The unpublished changes of {{ $labels.keyspace }}.{{ $labels.table }} exceed a quarter of a replica's free disk space.",
+        cure: "Run `quorate admin doctor` to see why the change feed is behind. Let it catch up, enlarge the disk or disable the feed before the disk is full.",
     },
     Alert {
         name: "DiskFull",

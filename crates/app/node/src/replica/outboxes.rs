@@ -2,22 +2,17 @@
 
 use crate::World;
 use crate::context::world::BlobError;
-use arc_swap::ArcSwap;
 use bytes::Bytes;
 use quorate_data::field::Field;
 use quorate_types::TableId;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// The reason why a write is refused while its outbox is full.
-pub(crate) const FULL: &str = "the table's unpublished changes exceed a quarter of the free disk space; run `quorate admin doctor` to see why its change feed is behind";
 /// The blob with the tables whose outboxes may have lost changes, until the metadata log records that.
 const LOSSES_BLOB: &str = "feed-losses";
 
 #[derive(Default)]
 pub(crate) struct OutboxState {
-    full: ArcSwap<BTreeSet<TableId>>,
     /// The losses that this run has noted, even if the disk is full. It is locked while the blob is used.
     losses: Mutex<Losses>,
 }
@@ -31,14 +26,6 @@ pub(crate) struct Losses {
 }
 
 impl OutboxState {
-    pub(crate) fn is_full(&self, table: TableId) -> bool {
-        self.full.load().contains(&table)
-    }
-
-    pub(crate) fn set_full(&self, tables: BTreeSet<TableId>) {
-        self.full.store(Arc::new(tables));
-    }
-
     /// Durably notes that the outboxes of some tables may have lost changes.
     pub(crate) async fn note_loss<W: World>(
         &self,

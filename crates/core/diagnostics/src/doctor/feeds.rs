@@ -26,10 +26,12 @@ fn backlog(feed: &FeedReport, table: &str, findings: &mut Findings) {
     );
     if !feed.full_nodes.is_empty() {
         let message = format!(
-            "Writes to the table are refused on {}, where its unpublished changes exceed a quarter of the free disk space. {message}",
+            "The disk is filling on {}, where the table's unpublished changes exceed a quarter of the free disk space. {message}",
             listed(&feed.full_nodes)
         );
-        let advice = format!("Add disk space, or let the feed catch up. {advice}");
+        let advice = format!(
+            "Add disk space, or let the feed catch up, before the disk is full and refuses all writes. {advice}"
+        );
         findings
             .critical("feed_outbox_full", table, message)
             .fix(advice, command);

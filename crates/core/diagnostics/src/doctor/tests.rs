@@ -213,7 +213,7 @@ fn full_outbox_is_critical_and_names_the_cause_of_the_backlog() {
         assert_eq!(findings[0].severity, Severity::Critical);
         let message = &findings[0].message;
         assert!(
-            message.contains("refused on b,") && message.contains(cause),
+            message.contains("filling on b,") && message.contains(cause),
             "{message}"
         );
     }

@@ -22,7 +22,7 @@ pub struct FeedReport {
     pub outbox_bytes: u64,
     /// The greatest [age](OutboxAge) of an outbox.
     pub outbox_age_secs: u64,
-    /// The addresses of the nodes that refuse the table's writes, because their outboxes are full.
+    /// The addresses of the nodes whose outboxes exceed a quarter of their free disk space.
     pub full_nodes: Vec<String>,
     /// The number of streams that have too few replicas to publish, as seen by the node that finds the most.
     pub blocked_streams: u32,

@@ -83,14 +83,16 @@ fn feed_report<W: World>(
     let blockers: Vec<FeedBlocker> = (0..feed.id.streams)
         .filter_map(|stream| blocker(service, metadata, table, feed, stream))
         .collect();
-    let is_full = service.replica.outboxes.is_full(table.id);
+    let outbox_bytes: u64 = outboxes.iter().map(|outbox| outbox.bytes).sum();
+    let free_bytes = service.context.world.free_bytes();
+    let is_full = free_bytes.is_some_and(|free| outbox_bytes > free / 4);
     FeedReport {
         keyspace: table.keyspace.clone(),
         table: table.name.clone(),
         streams: feed.id.streams.into(),
         ttl_secs: retention.ttl_secs.into(),
         outbox_changes: outboxes.iter().map(|outbox| outbox.changes).sum(),
-        outbox_bytes: outboxes.iter().map(|outbox| outbox.bytes).sum(),
+        outbox_bytes,
         outbox_age_secs: activity
             .outbox_ages
             .values()

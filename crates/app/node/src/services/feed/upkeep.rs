@@ -1,4 +1,4 @@
-//! The periodic work of change feeds: the limit on outboxes, records in the metadata log, and the removal of old data.
+//! The periodic work of change feeds: the ages of outboxes, records in the metadata log, and the removal of old data.
 
 use super::{FeedService, outboxes, status};
 use crate::World;
@@ -31,22 +31,16 @@ pub(super) async fn first_feed<W: World>(service: &FeedService<W>) {
     }
 }
 
-/// Tracks the ages of the outboxes and marks those that are full, until the node stops.
+/// Tracks the ages of the outboxes, until the node stops.
 pub(crate) async fn watch_outboxes<W: World>(service: Arc<FeedService<W>>) {
     let context = &service.context;
     first_feed(&service).await;
     loop {
         let metadata = context.current_metadata();
-        let bytes_max = context.world.free_bytes().map_or(u64::MAX, |free| free / 4);
-        let mut full = BTreeSet::new();
         for (table, feed) in &metadata.feeds.by_table {
             super::late_writes::observe_loss(&service, *table);
-            let outboxes = status::observe_outboxes(&service, *table, feed);
-            if outboxes.iter().map(|outbox| outbox.bytes).sum::<u64>() > bytes_max {
-                full.insert(*table);
-            }
+            status::observe_outboxes(&service, *table, feed);
         }
-        service.replica.outboxes.set_full(full);
         service
             .heads
             .retain(|log| metadata.table_by_id(log).is_some());

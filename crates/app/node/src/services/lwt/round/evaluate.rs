@@ -6,7 +6,6 @@ use crate::World;
 use crate::context::live_settings::violation_message;
 use crate::context::value_sizes::largest_value;
 use crate::replica::acceptor::unix_micros;
-use crate::replica::outboxes;
 use crate::services::lwt::decode_rows;
 use quorate_cluster::{Guardrail, Level, Metadata};
 use quorate_data::change::TransactionTag;
@@ -193,9 +192,6 @@ impl<W: World> Rounds<W> {
             )));
         }
         self.check_view_entries(metadata, &mutations)?;
-        mutations
-            .iter()
-            .try_for_each(|mutation| self.check_outbox(metadata, mutation))?;
         if is_transaction && !metadata.feeds.by_table.is_empty() {
             tag_changes(metadata, commit, &mut mutations);
         }
@@ -207,16 +203,6 @@ impl<W: World> Rounds<W> {
             result: result.map(|rows| (commit.now, rows)),
             mutations,
         })
-    }
-
-    /// Refuses a write while the outbox of its table is full on this node.
-    fn check_outbox(&self, metadata: &Metadata, mutation: &Mutation) -> Result<(), RequestError> {
-        if metadata.feed_of(mutation.table).is_some()
-            && self.lwt.replica.outboxes.is_full(mutation.table)
-        {
-            return Err(RequestError::Overloaded(outboxes::FULL.to_owned()));
-        }
-        Ok(())
     }
 
     /// Checks that the views can store the entries for a transaction's writes, and that their replicas are up. A Finish
@@ -281,7 +267,6 @@ impl<W: World> Rounds<W> {
             self.lwt
                 .writer
                 .view_entries_of(metadata, std::slice::from_ref(&written))?;
-            self.check_outbox(metadata, &written)?;
             Ok(Some(written))
         })
     }
