@@ -11,7 +11,7 @@
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
 //! | 4 | 0.4.0 | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state; the `consistency` table option, replica lag and sessions; reports, live settings and rate limits |
 //! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; packs in backups; restores of large schemas; backups from some datacenters; SHA-512 crypt password hashes; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the bound on unknown LWT outcomes; the clocks of earlier runs; column constraints; transactions; change feeds |
-//! | 6 | 0.6.0 | version 14 of the metadata: tagged lists of table options and of snapshot sections; the queue of range movements; `ALTER KEYSPACE` keeps omitted factors; checkpoints of repairs that decide open LWTs; commits at both `QUORUM` and another level; retries of scheduled backups; a timestamp for each partition of a transaction; kept results; idempotency keys across datacenters; expiry checks of LWTs; the start of a backup in the commit log archive; the UUID of a node's volume; the start times, earlier retention periods and ID watermarks of change feeds |
+//! | 6 | 0.6.0 | version 14 of the metadata: tagged lists of table options and of snapshot sections; the queue of range movements; `ALTER KEYSPACE` keeps omitted factors; checkpoints of repairs that decide open LWTs; commits at both `QUORUM` and another level; retries of scheduled backups; a timestamp for each partition of a transaction; kept results; idempotency keys across datacenters; expiry checks of LWTs; the start of a backup in the commit log archive; the UUID of a node's volume; the start times, earlier retention periods, ID watermarks, datacenters and rescans of change feeds |
 //!
 //! # Invariants
 //!
@@ -62,6 +62,10 @@ impl Level {
     pub const VOLUME_UUIDS: Self = Self(6);
     /// The first level at which a change feed records its start, its earlier retention periods and its ID watermark.
     pub const FEED_TIMES: Self = Self(6);
+    /// The first level at which a change feed can be published within one datacenter.
+    pub(crate) const FEED_DATACENTER: Self = Self(6);
+    /// The first level at which a consumer's cursor lists the rows that it must read again from all replicas.
+    pub const FEED_RESCANS: Self = Self(6);
     /// The first level at which rows store the written form of their keys ([`quorate_data::spelling`]).
     pub const SPELLINGS: Self = Self(5);
     /// The first level at which a dropped column can be added again with a different type.

@@ -58,6 +58,8 @@ pub struct TableOptions {
     pub caching: BTreeMap<String, String>,
     /// The change feed, if it is enabled.
     pub cdc: Option<FeedOptions>,
+    /// The datacenter whose replicas alone decide the log of the change feed. It is a part of the `cdc` option.
+    pub cdc_datacenter: Option<String>,
     /// A free-form description.
     pub comment: String,
     /// `class` (full name) and its options.
@@ -102,6 +104,7 @@ impl Default for TableOptions {
             bloom_filter_fp_chance: 0.01,
             caching: maps::default_caching(),
             cdc: None,
+            cdc_datacenter: None,
             comment: String::new(),
             compaction: maps::default_compaction(),
             compression: maps::default_compression(),
@@ -161,7 +164,10 @@ impl TableOptions {
                 Property::double(self.bloom_filter_fp_chance),
             ),
             ("caching", Property::Map(self.caching.clone())),
-            ("cdc", FeedOptions::to_property(self.cdc)),
+            (
+                "cdc",
+                FeedOptions::to_property(self.cdc, self.cdc_datacenter.as_deref()),
+            ),
             ("comment", Property::quoted(&self.comment)),
             ("compaction", Property::Map(self.compaction.clone())),
             ("compression", Property::Map(self.compression.clone())),
@@ -224,7 +230,7 @@ impl TableOptions {
             "allow_auto_snapshot" => self.allow_auto_snapshot = property.boolean(name)?,
             "bloom_filter_fp_chance" => self.bloom_filter_fp_chance = property.number(name)?,
             "caching" => self.caching = maps::caching(property.map(name)?)?,
-            "cdc" => self.cdc = FeedOptions::parse(self.cdc, property)?,
+            "cdc" => self.set_cdc(property)?,
             "comment" => property.text(name)?.clone_into(&mut self.comment),
             "compaction" => self.compaction = maps::compaction(property.map(name)?)?,
             "compression" => self.compression = maps::compression(property.map(name)?)?,

@@ -3,7 +3,7 @@
 use super::invalid;
 use crate::{
     Change, EarlierTtl, Feed, FeedChange, Level, Metadata, NodeState, Property, Refused,
-    TableSchema, log_table,
+    ReplicationStrategy, TableSchema, log_table,
 };
 use quorate_data::change::FeedId;
 use quorate_types::{Epoch, HostId, TableId};
@@ -24,6 +24,12 @@ impl Feed {
             self.losses.remove(&oldest);
         }
     }
+}
+
+/// Returns whether a strategy guarantees replicas in a datacenter.
+pub(super) fn has_replicas_in(strategy: &ReplicationStrategy, datacenter: &str) -> bool {
+    matches!(strategy, ReplicationStrategy::NetworkTopology { .. })
+        && strategy.factor_in(datacenter) > 0
 }
 
 impl Metadata {
@@ -138,6 +144,7 @@ impl Metadata {
         self.require_level(Level::FEEDS, "The cdc option")?;
         self.follow_departures(before);
         for (index, base) in (0..=u16::MAX).zip(bases.values()) {
+            self.check_feed_datacenter(base)?;
             let is_unchanged = before
                 .keyspaces
                 .get(&base.keyspace)
@@ -148,6 +155,36 @@ impl Metadata {
             }
         }
         Ok(())
+    }
+
+    /// Refuses a feed whose datacenter has no replicas, or is about to lose them. The current, pending and queued strategies
+    /// are all checked, so that the end or the abort of a movement is never refused.
+    fn check_feed_datacenter(&self, base: &TableSchema) -> Result<(), Refused> {
+        let Some(datacenter) = &base.options.cdc_datacenter else {
+            return Ok(());
+        };
+        self.require_level(Level::FEED_DATACENTER, "The cdc option 'datacenter'")?;
+        let keyspace = &base.keyspace;
+        let strategies = [
+            self.keyspaces
+                .get(keyspace)
+                .map(|current| &current.replication),
+            self.movement
+                .as_ref()
+                .and_then(|movement| movement.replication.get(keyspace)),
+            self.queue.replication.get(keyspace),
+        ];
+        if strategies
+            .into_iter()
+            .flatten()
+            .all(|strategy| has_replicas_in(strategy, datacenter))
+        {
+            return Ok(());
+        }
+        invalid(format!(
+            "The change feed of {} is published in datacenter '{datacenter}', so its keyspace must use NetworkTopologyStrategy with replicas there",
+            base.full_name()
+        ))
     }
 
     fn remove_log(&mut self, log: &TableSchema) {

@@ -1,6 +1,7 @@
 //! Adds the keyspaces, types, tables, views, routines, roles and grants of a catalog to the live schema.
 
 use super::create_table::{TABLES_MAX, check_name};
+use super::feeds::has_replicas_in;
 use super::invalid;
 use super::types::unknown;
 use crate::{Keyspace, Level, Metadata, Refused, Resource, RestorePlan, Role, TableSchema};
@@ -40,7 +41,12 @@ impl Metadata {
                 });
             }
             for table in saved.tables.values() {
-                let table = self.restored_table(table, plan, attempt);
+                let mut table = self.restored_table(table, plan, attempt);
+                // The table gets a new feed, and this cluster may have other datacenters.
+                table
+                    .options
+                    .cdc_datacenter
+                    .take_if(|name| !has_replicas_in(&keyspace.replication, name));
                 self.check_id_is_free(table.id)?;
                 self.check_constraints(&table)?;
                 self.check_transactional_mode(&table, &BTreeMap::new())?;

@@ -14,6 +14,7 @@ tagged_fields!(TableOptions, "table option" {
     1 => consistency,
     2 => per_partition_rate_limit,
     3 => transactional_mode,
+    4 => cdc_datacenter,
 });
 
 impl Coded for TableOptions {
@@ -68,6 +69,7 @@ impl Coded for TableOptions {
             bloom_filter_fp_chance,
             caching,
             cdc,
+            cdc_datacenter: None,
             comment,
             compaction,
             compression,

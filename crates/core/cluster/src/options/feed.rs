@@ -1,12 +1,15 @@
 //! The `cdc` table option.
 
-use super::Property;
+use super::{Property, TableOptions};
 use crate::Refused;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// The allowed retention periods, from one minute to 30 days.
 const TTL_SECS: RangeInclusive<u32> = 60..=30 * 86_400;
+
+/// The setting that names the datacenter of the log.
+const DATACENTER: &str = "datacenter";
 
 /// The settings of a change feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,10 +38,7 @@ impl FeedOptions {
     }
 
     /// Applies a value of the option. Settings that it omits keep their `current` values.
-    pub(super) fn parse(
-        current: Option<Self>,
-        property: &Property,
-    ) -> Result<Option<Self>, Refused> {
+    fn parse(current: Option<Self>, property: &Property) -> Result<Option<Self>, Refused> {
         let mut options = current.unwrap_or_default();
         let Property::Map(map) = property else {
             return Ok(property.boolean("cdc")?.then_some(options));
@@ -76,6 +76,8 @@ impl FeedOptions {
                         ));
                     }
                 }
+                // `TableOptions::set_cdc` stores this.
+                DATACENTER => {}
                 // ScyllaDB's DESCRIBE lists these defaults.
                 "preimage" | "postimage" if boolean == Some(false) => {}
                 "delta" if value == "full" => {}
@@ -87,7 +89,7 @@ impl FeedOptions {
                 "delta" => return Err(invalid("only 'full' is supported")),
                 _ => {
                     return Err(Refused::Config(format!(
-                        "Unknown cdc option '{name}'; the options are 'enabled', 'ttl' and 'streams'"
+                        "Unknown cdc option '{name}'; the options are 'enabled', 'ttl', 'streams' and 'datacenter'"
                     )));
                 }
             }
@@ -100,14 +102,42 @@ impl FeedOptions {
         Ok(is_enabled.then_some(options))
     }
 
-    pub(super) fn to_property(options: Option<Self>) -> Property {
+    pub(super) fn to_property(options: Option<Self>, datacenter: Option<&str>) -> Property {
         match options {
-            Some(options) if options != Self::default() => Property::Map(BTreeMap::from([
-                ("enabled".to_owned(), "true".to_owned()),
-                ("streams".to_owned(), options.streams.to_string()),
-                ("ttl".to_owned(), options.ttl_secs.to_string()),
-            ])),
+            Some(options) if options != Self::default() || datacenter.is_some() => {
+                let mut map = BTreeMap::from([
+                    ("enabled".to_owned(), "true".to_owned()),
+                    ("streams".to_owned(), options.streams.to_string()),
+                    ("ttl".to_owned(), options.ttl_secs.to_string()),
+                ]);
+                map.extend(datacenter.map(|name| (DATACENTER.to_owned(), name.to_owned())));
+                Property::Map(map)
+            }
             _ => Property::bare(options.is_some()),
         }
+    }
+}
+
+impl TableOptions {
+    /// Applies a value of the `cdc` option.
+    pub(super) fn set_cdc(&mut self, property: &Property) -> Result<(), Refused> {
+        let options = FeedOptions::parse(self.cdc, property)?;
+        let datacenter = match property {
+            Property::Map(map) => map.get(DATACENTER),
+            _ => None,
+        };
+        match datacenter {
+            _ if options.is_none() => self.cdc_datacenter = None,
+            _ if self.cdc.is_none() => self.cdc_datacenter = datacenter.cloned(),
+            // The majorities of two datacenters do not intersect, so both could append at the same offset.
+            Some(name) if self.cdc_datacenter.as_ref() != Some(name) => {
+                return Err(Refused::Config(format!(
+                    "Invalid value '{name}' for the cdc option '{DATACENTER}': the datacenter of a feed cannot be altered; set cdc = false first, which deletes the feed"
+                )));
+            }
+            _ => {}
+        }
+        self.cdc = options;
+        Ok(())
     }
 }

@@ -62,7 +62,7 @@ fn diagnose(feed: &FeedReport) -> (String, &'static str, &'static str) {
             "Add nodes, or lower the replication factor. To list the nodes:",
         ),
         (Some(FeedBlocker::NoLogMajority), _) => blocked(
-            "the log lacks a majority of its replicas, counted over all datacenters",
+            "the log lacks a majority of its replicas, counted over all datacenters unless the cdc option names one",
             start_nodes,
         ),
         (Some(FeedBlocker::NoReadQuorum), _) => {

@@ -154,6 +154,25 @@ fn altered_options_keep_the_feed_and_its_other_settings() {
 }
 
 #[test]
+fn datacenter_of_a_feed_needs_replicas_and_cannot_be_altered() {
+    let enable_in = |name| configure(&[("enabled", "true"), ("datacenter", name)]);
+    assert_refused(&cluster(), &enable_in("dc2"), "with replicas there");
+    assert_refused(&with_feed(), &enable_in("dc1"), "cannot be altered");
+    let mut old = cluster();
+    old.level = Level::FEEDS;
+    assert_refused(&old, &enable_in("dc1"), "requires format level 6");
+
+    let enabled = applied(&cluster(), &enable_in("dc1"));
+    let altered = applied(&enabled, &configure(&[("ttl", "60")]));
+    assert_eq!(
+        table(&altered, "t").options.cdc_datacenter.as_deref(),
+        Some("dc1")
+    );
+    let disabled = applied(&altered, &enable(false));
+    assert_eq!(table(&disabled, "t").options.cdc_datacenter, None);
+}
+
+#[test]
 fn feeds_need_their_format_level() {
     let mut metadata = cluster();
     metadata.level = Level::BACKUPS;
