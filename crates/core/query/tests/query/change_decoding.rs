@@ -5,7 +5,7 @@ use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema};
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_query::changes::{
-    CellChange, ChangeDecoder, Element, PartitionChange, lacks, touched_slices,
+    CellChange, ChangeDecoder, Element, PartitionChange, clipped_after, lacks, touched_slices,
 };
 use quorate_query::{Found, Plan, RowPlan};
 use quorate_types::NowInSeconds;
@@ -278,6 +278,54 @@ fn lookup_finds_a_missing_write_and_the_rows_that_survive_a_deletion() {
         assert!(!lacks(&command, &db.reply(&command), &write), "{statement}");
         assert_eq!(current(&db, &write), expected, "{statement}");
     }
+}
+
+#[test]
+fn each_page_of_a_lookup_is_compared_with_its_own_part_of_the_write() {
+    let mut db = TestDb::with(&["CREATE TABLE t (k int, c int, v int, PRIMARY KEY (k, c))"]);
+    let update =
+        |rows| format!("UPDATE t USING TIMESTAMP 5 SET v = 1 WHERE k = 1 AND c IN ({rows})");
+    let write = mutation(&mut db, &update("1, 2, 3, 4"));
+    for (stored, expected) in [("1, 2, 4", 1), ("3", 0)] {
+        let stored = mutation(&mut db, &update(stored));
+        db.apply(std::slice::from_ref(&stored));
+        let mut command = lookup(&db, &write);
+        command.limits.reply_bytes = 1;
+        let mut lacking_pages = 0;
+        loop {
+            let reply = db.reply(&command);
+            lacking_pages += usize::from(lacks(&command, &reply, &write));
+            command.after = reply.stopped_at;
+            if command.after.is_none() {
+                break;
+            }
+        }
+        assert_eq!(lacking_pages, expected);
+    }
+}
+
+#[test]
+fn deletions_of_a_later_page_spare_the_rows_of_earlier_ones() {
+    let mut db = TestDb::with(&[
+        "CREATE TABLE t (k int, c int, v int, PRIMARY KEY (k, c))",
+        "DELETE FROM t USING TIMESTAMP 1 WHERE k = 1",
+        "DELETE FROM t USING TIMESTAMP 2 WHERE k = 1 AND c >= 0 AND c <= 9",
+    ]);
+    let write = mutation(&mut db, "UPDATE t SET v = 1 WHERE k = 1 AND c IN (1, 2)");
+    db.apply(std::slice::from_ref(&write));
+    let mut command = lookup(&db, &write);
+    command.purge_before_secs = 0;
+    command.limits.rows = 1;
+    let after = db.reply(&command).stopped_at.unwrap();
+    command.after = Some(after.clone());
+    let entries = clipped_after(&db.reply(&command).partitions[0].entries, &after);
+    let table = db.metadata.table_by_id(write.table).unwrap();
+    let decoder = ChangeDecoder::new(&db.metadata, table, None);
+    let page = decoder.decode(&write.key, &entries).unwrap();
+    assert_eq!(page.deleted_at, None);
+    let start = &page.ranges[0].start;
+    assert_eq!(start.prefix, [Some(Bytes::from_static(&[0, 0, 0, 1]))]);
+    assert!(!start.is_inclusive);
 }
 
 #[test]
