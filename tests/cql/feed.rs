@@ -5,6 +5,7 @@ mod command;
 mod driver;
 mod edges;
 mod mirror;
+mod outages;
 mod replication;
 mod times;
 

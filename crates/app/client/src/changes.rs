@@ -34,7 +34,8 @@ pub enum ChangeStart {
     Oldest,
     /// The first change that was published at or after this time.
     Time(SystemTime),
-    /// All stored rows, and then the changes since the scan began. The scan needs every replica.
+    /// All stored rows, and then the changes since the scan began. Rows that are read while a replica is down are
+    /// delivered again when it returns.
     InitialScan,
 }
 

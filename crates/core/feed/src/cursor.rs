@@ -5,10 +5,12 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use quorate_data::Position;
-use quorate_data::field::{ByteReader, DecodeError, Field, fields};
-use quorate_types::{Epoch, TableId};
+use quorate_data::field::{ByteReader, DecodeError, Field, Trailing, fields};
+use quorate_types::{Epoch, TableId, Token};
 
 const VERSION: u8 = 1;
+/// The number of rescans from which a further one covers its whole stream, so that a cursor stays short.
+const RESCANS_MAX: usize = 128;
 
 /// The point at which a consumer begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +44,19 @@ pub struct Cursor {
     pub scan: Option<Resume>,
     /// Set if only some of the current rows of a stream's next change have been delivered.
     pub lookup: Option<Resume>,
+    /// The rows that are delivered again when all replicas answer, from format level 6.
+    pub rescans: Trailing<Vec<Rescan>>,
+}
+
+/// Rows that were read without a replica, which may have a write for which no further change will come.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Rescan {
+    /// The stream.
+    pub stream: u8,
+    /// The token of one partition, or `None` for all those of the stream.
+    pub token: Option<i64>,
+    /// The last entry that need not be read again, if any.
+    pub after: Option<Position>,
 }
 
 /// The progress of a read of the base table.
@@ -54,7 +69,8 @@ pub struct Resume {
 }
 
 fields! {
-    Cursor { table, feed, epoch, truncated, streams, scan, lookup }
+    Cursor { table, feed, epoch, truncated, streams, scan, lookup, rescans }
+    Rescan { stream, token, after }
     Resume { stream, after }
 }
 
@@ -95,6 +111,56 @@ impl Cursor {
                 .iter()
                 .chain(&self.lookup)
                 .all(|resume| self.place_of(resume.stream).is_some())
+            && self
+                .rescans
+                .0
+                .iter()
+                .all(|rescan| self.place_of(rescan.stream).is_some())
+    }
+
+    /// Notes that the rest of the initial scan is read without some replica. That covers all later pages too.
+    pub fn rescan_rest_of_scan(&mut self) {
+        let Some(scan) = &self.scan else {
+            return;
+        };
+        for &(stream, _) in self
+            .streams
+            .iter()
+            .filter(|(stream, _)| *stream >= scan.stream)
+        {
+            let after = if stream == scan.stream {
+                scan.after.clone()
+            } else {
+                None
+            };
+            self.rescans.0.push(Rescan {
+                stream,
+                token: None,
+                after,
+            });
+        }
+    }
+
+    /// Notes that the current rows of a partition may lack one of its changes.
+    pub fn rescan_partition(&mut self, stream: u8, token: Token) {
+        let rescans = &mut self.rescans.0;
+        let whole = Rescan {
+            stream,
+            token: None,
+            after: None,
+        };
+        if rescans.contains(&whole) {
+            return;
+        }
+        if rescans.len() >= RESCANS_MAX {
+            rescans.retain(|rescan| rescan.stream != stream);
+            rescans.push(whole);
+        } else {
+            let token = Some(token.value());
+            // A rescan that has begun may have passed the rows.
+            rescans.retain(|rescan| rescan.token != token);
+            rescans.push(Rescan { token, ..whole });
+        }
     }
 
     /// Returns the position in a stream.

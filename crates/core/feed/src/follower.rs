@@ -31,6 +31,8 @@ struct Lane {
 pub struct Follower {
     /// The position. Its streams are changed only through this type.
     pub cursor: Cursor,
+    /// Whether all replicas have passed the barrier for the cursor's rescans, and have answered since.
+    pub is_rescanning: bool,
     /// One for each stream of the cursor.
     lanes: Vec<Lane>,
 }
@@ -41,6 +43,7 @@ impl Follower {
         Self {
             lanes: vec![Lane::default(); cursor.streams.len()],
             cursor,
+            is_rescanning: false,
         }
     }
 
@@ -82,6 +85,20 @@ impl Follower {
         }
         lane.head = Some(head);
         Ok(())
+    }
+
+    /// Takes a head that has been read without a majority. Returns whether the stream can be followed, which requires that
+    /// the cursor has been checked against a head that has reached it.
+    pub fn on_minority_head(&mut self, stream: u8, head: Head) -> Result<bool, FeedError> {
+        let (place, lane) = self.lane_mut(stream);
+        if lane.head.is_some() {
+            self.on_head(stream, head);
+        } else if head.end.offset < place.offset {
+            return Ok(false);
+        } else {
+            self.on_current_head(stream, head)?;
+        }
+        Ok(true)
     }
 
     /// Returns the streams whose next segments exist but have not been read, with their positions.
@@ -184,6 +201,7 @@ impl Follower {
     /// Returns whether a page could deliver or read anything without a new head.
     pub fn has_work(&self) -> bool {
         self.cursor.scan.is_some()
+            || self.is_rescanning
             || !self.missing().is_empty()
             || self.next(0) != Next::Segments(Vec::new())
     }

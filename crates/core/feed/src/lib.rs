@@ -22,18 +22,20 @@ mod error;
 mod follower;
 pub mod log;
 mod message;
+mod succession;
 mod survey;
 mod takeover;
 
 pub use appender::{Append, AppendContext, Appender};
 pub use collector::{Batch, Collector};
-pub use cursor::{Cursor, Resume, Start};
+pub use cursor::{Cursor, Rescan, Resume, Start};
 pub use drain::Drain;
 pub use error::FeedError;
 pub use follower::{Follower, Next};
 pub use log::{Head, Place, Record, Segment, Truncation};
 pub use message::{Announcement, Offer, Pull, Reply, Request};
 pub use quorate_data::change::{ChangeId, TransactionTag};
+pub use succession::Succession;
 pub use survey::Survey;
 pub use takeover::Takeover;
 

@@ -101,6 +101,11 @@ impl Segment {
             .unwrap_or(self.start)
     }
 
+    /// Returns whether no earlier segment has a change from this feed time on.
+    pub const fn reaches_back_to(&self, time: u64) -> bool {
+        self.start.offset == 0 || self.start.time < time
+    }
+
     /// Decodes the changes from an offset on, given the whole body. Returns `None` if it is corrupt.
     pub fn records(&self, body: &[u8], from_offset: u64) -> Option<Vec<Record>> {
         // One byte of an LZ4 block yields at most 255.

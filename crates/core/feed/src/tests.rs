@@ -91,6 +91,7 @@ fn first_cursor(streams: u8) -> Cursor {
             .collect(),
         scan: None,
         lookup: None,
+        rescans: quorate_data::field::Trailing::default(),
     }
 }
 

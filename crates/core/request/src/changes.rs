@@ -73,7 +73,7 @@ pub struct ChangePage {
 pub enum ChangeEvent {
     /// A write.
     Change(LoggedChange),
-    /// Stored data, from the initial scan or after a change that [has more rows](LoggedChange::has_more_rows).
+    /// Stored data, from the initial scan, from a rescan, or after a change that [has more rows](LoggedChange::has_more_rows).
     Stored(PartitionChange),
     /// The initial scan has ended.
     ScanFinished,

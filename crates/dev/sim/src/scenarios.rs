@@ -253,7 +253,7 @@ pub enum Scenario {
     ChangeIdsExpire,
     /// The current row of a change is read while its only replica is down.
     QuorumLacksChange,
-    /// An initial scan waits for a replica, and changes its node after each page.
+    /// An initial scan lacks a replica, and another changes its node after each page.
     ScanIsInterrupted,
     /// A published write loses its only replica, and returns from a hint.
     HintOutlastsLoss,

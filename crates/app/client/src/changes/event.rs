@@ -47,7 +47,7 @@ pub struct ChangeSchema {
 pub enum ChangeEvent {
     /// A write.
     Change(Change),
-    /// Stored data, from the initial scan or after a change with [`Change::has_more_rows`].
+    /// Stored data, from the initial scan, from a rescan, or after a change with [`Change::has_more_rows`].
     Stored(PartitionChange),
     /// The initial scan has ended.
     ScanFinished,

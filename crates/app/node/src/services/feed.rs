@@ -4,6 +4,7 @@
 //! `consumer.rs` builds pages from the log, with the help of `base_reads.rs` and `late_writes.rs`.
 //! `upkeep.rs` and `id_watermark.rs` have the periodic work.
 //! `window.rs` reads the log for CQL clients, with the help of `lookback.rs`.
+//! `replicas.rs` chooses consistency levels from the replicas that answer.
 //! `status.rs` supplies metrics and reports.
 
 mod base_reads;
@@ -15,6 +16,7 @@ mod late_writes;
 pub(crate) mod log;
 mod lookback;
 pub(crate) mod outboxes;
+mod replicas;
 pub(crate) mod sequencer;
 pub(crate) mod status;
 pub(crate) mod upkeep;
@@ -197,11 +199,13 @@ impl<W: World> FeedService<W> {
         Box::pin(async move { Ok(self.reader.read(&request, command).await?.0) })
     }
 
-    /// Sends a late write to the live replicas of its partition, and waits for a write quorum.
+    /// Sends a late write to the live replicas of its partition, and waits for a write quorum of a datacenter or of the
+    /// cluster.
     async fn write_late(
         &self,
         mutation: &Mutation,
         created_millis: u64,
+        datacenter: Option<&str>,
     ) -> Result<(), RequestError> {
         let metadata = self.context.current_metadata();
         let Some(replicas) = metadata.replicas_in(mutation.table, mutation.token()) else {
@@ -232,7 +236,7 @@ impl<W: World> FeedService<W> {
                 Ok(()) => _ = holders.insert(host),
                 Err(failure) => cause = failure.message,
             }
-            if replicas.is_write_quorum(None, Access::Write, |host| holders.contains(&host)) {
+            if replicas.is_write_quorum(datacenter, Access::Write, |host| holders.contains(&host)) {
                 return Ok(());
             }
         }

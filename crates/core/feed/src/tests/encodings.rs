@@ -146,3 +146,17 @@ fn survey_follows_the_fields_of_format_level_5() {
     assert!(request.to_bytes().starts_with(&[0, 0, 0, 0, 0, 1]));
     assert_eq!(Request::parse(&request.to_bytes()), Some(request));
 }
+
+#[test]
+fn cursor_keeps_its_rescans_and_merges_many_into_their_stream() {
+    let mut cursor = cursor();
+    cursor.rescan_partition(2, Token::new(-1));
+    cursor.rescan_partition(2, Token::new(-1));
+    assert_eq!(cursor.rescans.0.len(), 1);
+    assert_eq!(Cursor::decode(&cursor.encode()).as_ref(), Ok(&cursor));
+    for token in 0..1_000 {
+        cursor.rescan_partition(63, Token::new(token));
+    }
+    let tokens: Vec<_> = cursor.rescans.0.iter().map(|rescan| rescan.token).collect();
+    assert_eq!(tokens, [Some(-1), None]);
+}

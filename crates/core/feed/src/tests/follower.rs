@@ -142,3 +142,22 @@ fn cursor_from_a_lost_part_of_the_log_has_diverged() {
         );
     }
 }
+
+#[test]
+fn head_of_a_minority_that_is_behind_the_cursor_is_not_a_divergence() {
+    let head = log_of(&[(10, 0), (20, 0)]).head();
+    let mut follower = Follower::new(Cursor {
+        streams: vec![(0, head.end)],
+        ..first_cursor(1)
+    });
+    let stale = log_of(&[(10, 0)]).head();
+    assert_eq!(follower.on_minority_head(0, stale), Ok(false));
+    let other = log_of(&[(10, 0), (21, 0)]).head();
+    assert_eq!(
+        follower.on_minority_head(0, other),
+        Err(FeedError::Diverged)
+    );
+    assert_eq!(follower.on_minority_head(0, head), Ok(true));
+    assert_eq!(follower.on_minority_head(0, stale), Ok(true));
+    assert_eq!(follower.heads(), [(0, Some(head))]);
+}

@@ -199,10 +199,18 @@ impl FeedScript {
         .await
     }
 
-    /// Pairs of five replicas crash. A proposal then needs all three others, and a second message to be decided.
+    /// The sequencer of an idle feed reaches only its successor, which must take over although it sees the sequencer as up.
+    /// Then pairs of the five replicas crash. A proposal then needs all three others, and a second message to be decided.
     pub(super) async fn feed_has_five_replicas(&self) -> Result<usize, String> {
         let [first, second, third, fourth, fifth] = self.log_replicas()?;
         let consumer = self.consumer(Start::Oldest, false);
+        for node in [third, fourth, fifth] {
+            self.cluster.network().cut(first, node);
+            self.cluster.network().cut(node, first);
+        }
+        self.runner.sleep(10 * MOMENT).await;
+        consumer.catch_up(fifth).await?;
+        self.heal().await?;
         self.check_under_load(async {
             for pair in [[first, second], [third, fourth]] {
                 for node in pair {

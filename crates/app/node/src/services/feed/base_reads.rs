@@ -1,22 +1,44 @@
 //! A consumer's reads of the base table: the initial scan, and the current rows of changes.
+//!
+//! A replica that does not answer may be the only one with a write for which the consumer will get no further change. The
+//! reads then go on at a quorum, and the cursor lists their rows for a *rescan* of all replicas.
 
 use super::log::Log;
 use super::outboxes::barrier_request;
 use crate::World;
 use crate::services::views::every_replica;
 use futures_util::future::try_join_all;
-use quorate_cluster::{ReadRepair, TableSchema};
+use quorate_cluster::{Level, ReadRepair, TableSchema};
 use quorate_coordinator::is_past_gc_grace;
 use quorate_data::reconcile::oldest_timestamp;
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget, Slice};
-use quorate_feed::{Record, Resume};
+use quorate_feed::{Cursor, Record, Rescan, Resume};
 use quorate_query::changes::{lacks, touched_slices};
-use quorate_types::{ConsistencyLevel, HostId, NowInSeconds, ProtocolBug, RequestError};
+use quorate_types::{ConsistencyLevel, NowInSeconds, ProtocolBug, RequestError, Token, TokenRange};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The size of one reply.
 const REPLY_BYTES: u32 = 256 << 10;
+/// The number of replies that are read to find one change. A deletion can cover any number of surviving rows.
+const REPLIES_MAX: usize = 128;
+
+/// The first page of the current rows of a change.
+pub(super) struct CurrentRows {
+    pub(super) reply: DataReply,
+    /// Whether the change may be only on a replica that has not been read.
+    pub(super) may_lack_change: bool,
+}
+
+/// The result of bringing a change to a quorum.
+enum Presence {
+    /// A quorum already had it, and this is the first page of its rows.
+    Found(DataReply),
+    /// A quorum now has it, unless no replica has.
+    Restored,
+    /// A replica that has not been read may have it, and it is too old to be written again.
+    Unknown,
+}
 
 /// Reads the base table for one page.
 pub(super) struct BaseReads<'a, W: World> {
@@ -56,42 +78,91 @@ impl<'a, W: World> BaseReads<'a, W> {
         }
     }
 
-    /// Waits until every replica knows the feed and has applied the writes that predate it.
-    pub(super) async fn pass_barrier(&self) -> Result<(), RequestError> {
+    /// Returns whether every node can decode a cursor with rescans.
+    fn can_rescan(&self) -> bool {
+        self.log.metadata.level >= Level::FEED_RESCANS
+    }
+
+    /// Waits until the replicas that answer know the feed and have applied the writes that predate it. Returns whether those
+    /// are all replicas.
+    pub(super) async fn pass_barrier(&self) -> Result<bool, RequestError> {
         let service = self.log.service;
-        let ranges = self.log.metadata.ranges_of(&self.table);
-        let mut hosts: BTreeSet<HostId> = ranges
-            .iter()
-            .flat_map(|(_, set)| set.all())
-            .map(|replica| replica.host_id)
-            .collect();
-        if !self.log.feed.losses.is_empty() {
+        let mut hosts = self.log.replicas();
+        let replica_count = hosts.len();
+        if self.can_rescan() {
+            let is_up = service.context.liveness_for(self.table.id);
+            hosts.retain(|host| is_up(*host));
+        }
+        let has_all = hosts.len() == replica_count;
+        if has_all && !self.log.feed.losses.is_empty() {
             // Any node can hold hints and logged batches.
             let members = self.log.metadata.present_nodes().map(|node| node.host_id);
             hosts.extend(members.filter(|host| service.context.is_peer_up(*host)));
         }
         let replies = hosts.into_iter().map(|host| async move {
             let mut request = barrier_request(service, self.table.id);
-            request.precedes_scan = true;
-            service.ask(host, request).await.map_err(|failure| {
-                let name = service.context.cluster.named(host);
-                RequestError::Overloaded(format!(
-                    "an initial scan needs every replica, but node {name} is not ready: {}",
+            // Hints for a replica that is down cannot be delivered. The barrier of the rescan waits for them instead.
+            request.precedes_scan = has_all;
+            match service.ask(host, request).await {
+                Ok(_) => Ok(true),
+                Err(_) if self.can_rescan() && !self.log.answers(self.table.id, host) => Ok(false),
+                Err(failure) => Err(RequestError::Overloaded(format!(
+                    "an initial scan needs node {}, which is not ready: {}",
+                    service.context.cluster.named(host),
                     failure.message
-                ))
-            })
+                ))),
+            }
         });
-        try_join_all(replies).await.map(drop)
+        let answers = try_join_all(replies).await?;
+        Ok(has_all && !answers.contains(&false))
     }
 
-    /// Reads a page of the initial scan. A write that only one replica has may have been published before the scan began.
-    pub(super) async fn scan(&self, resume: &Resume) -> Result<DataReply, RequestError> {
-        let target = ReadTarget::Range(self.log.feed.id.tokens_of(resume.stream));
-        let command = self.command(target, vec![Slice::everything()], resume.after.clone());
-        let level = every_replica(self.log.metadata, &self.table);
+    async fn read(
+        &self,
+        level: ConsistencyLevel,
+        command: ReadCommand,
+    ) -> Result<DataReply, RequestError> {
         self.log
             .service
             .read(self.log.metadata, &self.table, level, command)
+            .await
+    }
+
+    async fn read_all_replicas(&self, command: ReadCommand) -> Result<DataReply, RequestError> {
+        self.read(every_replica(self.log.metadata, &self.table), command)
+            .await
+    }
+
+    fn scan_of(&self, range: TokenRange, after: Option<Position>) -> ReadCommand {
+        self.command(ReadTarget::Range(range), vec![Slice::everything()], after)
+    }
+
+    /// Reads the page of a cursor's initial scan that follows `resume`. It asks all replicas if it can, because a write that
+    /// only one of them has may have been published before the scan began.
+    pub(super) async fn scan(
+        &self,
+        cursor: &mut Cursor,
+        resume: &Resume,
+    ) -> Result<DataReply, RequestError> {
+        let range = self.log.feed.id.tokens_of(resume.stream);
+        let command = self.scan_of(range, resume.after.clone());
+        if cursor.rescans.0.is_empty() {
+            let result = self.read_all_replicas(command.clone()).await;
+            if result.is_ok() || !self.can_rescan() || self.log.absent_replicas().is_empty() {
+                return result;
+            }
+            cursor.rescan_rest_of_scan();
+        }
+        self.read(self.log.scan_level(range), command).await
+    }
+
+    /// Reads the next page of a rescan.
+    pub(super) async fn rescan(&self, rescan: &Rescan) -> Result<DataReply, RequestError> {
+        let range = match rescan.token {
+            Some(token) => TokenRange::only(Token::new(token)),
+            None => self.log.feed.id.tokens_of(rescan.stream),
+        };
+        self.read_all_replicas(self.scan_of(range, rescan.after.clone()))
             .await
     }
 
@@ -111,46 +182,82 @@ impl<'a, W: World> BaseReads<'a, W> {
     ) -> Result<DataReply, RequestError> {
         let level = match self.table.options.consistency.min_read_level {
             Some(level @ (ConsistencyLevel::All | ConsistencyLevel::EachQuorum)) => level,
-            _ => ConsistencyLevel::Quorum,
+            _ => self.log.quorum_level(),
         };
-        self.log
-            .service
-            .read(
-                self.log.metadata,
-                &self.table,
-                level,
-                self.lookup_of(record, after),
-            )
-            .await
+        self.read(level, self.lookup_of(record, after)).await
     }
 
-    /// Returns the first page of current rows for each of some changes. Each reflects its change and all earlier ones.
+    /// Returns the first page of current rows for each of some changes. Each reflects its change and all earlier ones,
+    /// unless one of them is marked.
     pub(super) async fn current_rows(
         &self,
         records: &[(u8, Record)],
-    ) -> Result<Vec<DataReply>, RequestError> {
+    ) -> Result<Vec<CurrentRows>, RequestError> {
         let mut checks = Vec::new();
         for (_, record) in records {
             checks.push(self.bring_to_quorum(record));
         }
         let mut keys = BTreeSet::new();
         let mut reads = Vec::new();
-        for (reply, (_, record)) in try_join_all(checks).await?.into_iter().zip(records) {
+        for (presence, (_, record)) in try_join_all(checks).await?.into_iter().zip(records) {
             let is_first = keys.insert(&record.change.key);
             reads.push(async move {
-                match reply {
-                    Some(reply) if is_first => Ok(reply),
+                let may_lack_change = matches!(presence, Presence::Unknown);
+                let reply = match presence {
+                    Presence::Found(reply) if is_first => reply,
                     // An earlier change to the partition may have reached a quorum only after that read.
-                    _ => self.look_up(record, None).await,
-                }
+                    _ => self.look_up(record, None).await?,
+                };
+                Ok::<_, RequestError>(CurrentRows {
+                    reply,
+                    may_lack_change,
+                })
             });
         }
         try_join_all(reads).await
     }
 
-    /// Returns the rows of a change if a quorum has it, and otherwise brings it there. No further change would correct a
-    /// sink that got the older rows.
-    async fn bring_to_quorum(&self, record: &Record) -> Result<Option<DataReply>, RequestError> {
+    /// Returns whether a quorum is known to have the write of a change, given the first page of its rows.
+    async fn has_write(
+        &self,
+        record: &Record,
+        write: &Mutation,
+        first: &DataReply,
+    ) -> Result<bool, RequestError> {
+        if lacks(&self.lookup_of(record, None), first, write) {
+            return Ok(false);
+        }
+        let mut after = first.stopped_at.clone();
+        for _ in 1..REPLIES_MAX {
+            if after.is_none() {
+                break;
+            }
+            let reply = self.look_up(record, after.clone()).await?;
+            if lacks(&self.lookup_of(record, after), &reply, write) {
+                return Ok(false);
+            }
+            after = reply.stopped_at;
+        }
+        Ok(after.is_none())
+    }
+
+    /// Reads the rows of a change from all replicas, which repairs them. Returns whether it has reached their end.
+    async fn repair(&self, record: &Record) -> Result<bool, RequestError> {
+        let mut after = None;
+        for _ in 0..REPLIES_MAX {
+            after = self
+                .read_all_replicas(self.lookup_of(record, after))
+                .await?
+                .stopped_at;
+            if after.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Brings a change to a quorum, unless it is there. No further change would correct a sink that got the older rows.
+    async fn bring_to_quorum(&self, record: &Record) -> Result<Presence, RequestError> {
         let service = self.log.service;
         let reply = self.look_up(record, None).await?;
         let write = Mutation {
@@ -160,24 +267,20 @@ impl<'a, W: World> BaseReads<'a, W> {
             key: record.change.key.clone(),
             entries: record.change.entries.clone(),
         };
-        let command = self.lookup_of(record, None);
         if write.epoch < self.table.truncated
-            || !lacks(&command, &reply, &write)
+            || self.has_write(record, &write, &reply).await?
             || ProtocolBug::RowsWithoutWriteBack.is_injected()
         {
-            return Ok(Some(reply));
+            return Ok(Presence::Found(reply));
         }
         // The change may be absent because it was purged together with its tombstone. Read repair copies it only if a
         // replica still has it.
+        let repaired = if self.can_rescan() && !self.log.absent_replicas().is_empty() {
+            Ok(false)
+        } else {
+            self.repair(record).await
+        };
         let metadata = self.log.metadata;
-        let repaired = service
-            .read(
-                metadata,
-                &self.table,
-                every_replica(metadata, &self.table),
-                command,
-            )
-            .await;
         let may_be_elsewhere = metadata.movement.is_some()
             || metadata.layout.changed > write.epoch
             || self
@@ -186,12 +289,8 @@ impl<'a, W: World> BaseReads<'a, W> {
                 .losses
                 .values()
                 .any(|epoch| *epoch > write.epoch);
-        if !may_be_elsewhere
-            && repaired
-                .as_ref()
-                .is_ok_and(|reply| reply.stopped_at.is_none())
-        {
-            return Ok(None);
+        if !may_be_elsewhere && matches!(repaired, Ok(true)) {
+            return Ok(Presence::Restored);
         }
         // A tombstone that covers the write is at least as recent as its oldest timestamp.
         let timestamps = write
@@ -202,15 +301,17 @@ impl<'a, W: World> BaseReads<'a, W> {
             .map(|micros| u64::try_from(micros).unwrap_or(0))
             .fold(record.id.micros.min(record.end.time), u64::min);
         let created_millis = created_micros / 1_000;
-        if is_past_gc_grace(
+        if !is_past_gc_grace(
             created_millis,
             service.replica.grace_secs(&self.table),
             service.context.clock.unix_millis(),
         ) {
-            repaired?;
-        } else {
-            service.write_late(&write, created_millis).await?;
+            service
+                .write_late(&write, created_millis, self.log.datacenter())
+                .await?;
+        } else if !repaired? && self.can_rescan() {
+            return Ok(Presence::Unknown);
         }
-        Ok(None)
+        Ok(Presence::Restored)
     }
 }

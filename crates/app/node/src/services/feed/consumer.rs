@@ -5,16 +5,17 @@ mod page;
 use super::FeedService;
 use super::base_reads::BaseReads;
 use super::heads::HEAD_AGE_MAX;
-use super::log::Log;
+use super::log::{Log, StoredHead};
+use super::replicas::Source;
 use super::sequencer::SKEW_MICROS;
 use super::status::blocker;
 use crate::World;
 use crate::context::clocks::CLOCK_SKEW_TRUSTED;
 use futures_util::future::{join_all, select, try_join_all};
 use quorate_cluster::Metadata;
-use quorate_feed::{Cursor, FeedError, Follower, Place, Resume, Start};
+use quorate_data::field::Trailing;
+use quorate_feed::{Cursor, FeedError, Follower, Place, Resume, Segment, Start};
 use quorate_request::{ChangePage, Subscription};
-use quorate_types::ConsistencyLevel::{LocalOne, Serial};
 use quorate_types::{Epoch, RequestError};
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -63,7 +64,7 @@ pub(crate) async fn wait<W: World>(service: &FeedService<W>, subscription: &mut 
             if let Some(end) = end
                 && head.is_none_or(|head| head.horizon < end)
             {
-                service.heads.request((log, stream), end);
+                service.heads.request((log, stream), end, context.now());
             }
         }
         if follower.has_work() || end.is_some_and(|end| follower.has_reached(end)) {
@@ -78,14 +79,32 @@ pub(crate) async fn next_page<W: World>(
     log: &Log<'_, W>,
     subscription: &mut Subscription,
 ) -> Result<ChangePage, FeedError> {
+    match Box::pin(build_page(log, subscription)).await {
+        Err(FeedError::Request(error)) => Err(log.explain(error).into()),
+        result => result,
+    }
+}
+
+async fn build_page<W: World>(
+    log: &Log<'_, W>,
+    subscription: &mut Subscription,
+) -> Result<ChangePage, FeedError> {
     let mut page = page::PageBuilder::new(log, subscription);
     let mut follower = if let Some(mut follower) = subscription.follower.take() {
         check_feed(log, &follower.cursor)?;
         if follower.cursor.scan.is_some() {
             page.add_scan(&mut follower.cursor).await?;
         } else {
-            let failure = refresh(log, &mut follower).await?;
+            let mut failure = refresh(log, &mut follower).await?;
             page.add_next(&mut follower).await?;
+            if !is_rescan_due(log, &follower.cursor) {
+                follower.is_rescanning = false;
+            } else if let Err(error) = Box::pin(page.add_rescan(&mut follower)).await
+                && subscription.stops_at_end
+            {
+                // Any other subscription goes on with its changes, and tries again with a later page.
+                failure = Some(error);
+            }
             // A stream without a majority does not hold up the others.
             if page.events.is_empty()
                 && let Some(error) = failure.or_else(|| stall_of(log, subscription, &follower))
@@ -104,7 +123,9 @@ pub(crate) async fn next_page<W: World>(
     {
         subscription.delivered_micros.fetch_max(time, Relaxed);
     }
-    let is_caught_up = complete_before.is_some() && follower.cursor.epoch == log.metadata.epoch;
+    let is_settled =
+        follower.cursor.epoch == log.metadata.epoch && !is_rescan_due(log, &follower.cursor);
+    let is_caught_up = complete_before.is_some() && is_settled;
     Ok(ChangePage {
         table: log.base.clone(),
         events: page.events,
@@ -112,9 +133,14 @@ pub(crate) async fn next_page<W: World>(
         is_caught_up,
         is_last: subscription.stops_at_end
             && follower.has_reached(subscription.opened_micros)
-            && follower.cursor.epoch == log.metadata.epoch,
+            && is_settled,
         cursor: subscription.follower.insert(follower).cursor.clone(),
     })
+}
+
+/// Returns whether rows were read without some replica, and all replicas answer again.
+fn is_rescan_due<W: World>(log: &Log<'_, W>, cursor: &Cursor) -> bool {
+    !cursor.rescans.0.is_empty() && log.absent_replicas().is_empty()
 }
 
 /// Returns the error for a subscription that waits for a stream that does not advance.
@@ -139,8 +165,9 @@ fn stall_of<W: World>(
         }
     })?;
     Some(RequestError::Overloaded(format!(
-        "stream {stream} of the change feed of {} is stalled, probably because too few replicas are up; run `quorate admin doctor`",
-        log.base.full_name()
+        "stream {stream} of the change feed of {} is stalled, because {}; run `quorate admin doctor`",
+        log.base.full_name(),
+        log.missing_nodes()
     )))
 }
 
@@ -272,9 +299,11 @@ async fn new_cursor<W: World>(
         streams: Vec::new(),
         scan: None,
         lookup: None,
+        rescans: Trailing::default(),
     };
+    let mut has_all_replicas = true;
     if *start == Start::InitialScan {
-        BaseReads::new(log).pass_barrier().await?;
+        has_all_replicas = BaseReads::new(log).pass_barrier().await?;
         cursor.scan = streams.first().map(|stream| Resume {
             stream: *stream,
             after: None,
@@ -294,6 +323,9 @@ async fn new_cursor<W: World>(
         cursor.streams.push((stream, place));
         cursor.truncated = cursor.truncated.max(truncated);
     }
+    if !has_all_replicas {
+        cursor.rescan_rest_of_scan();
+    }
     Ok(cursor)
 }
 
@@ -303,10 +335,19 @@ async fn locate<W: World>(
     stream: u8,
     time: u64,
 ) -> Result<(Place, Epoch), RequestError> {
-    let head = log.read_head(stream).await?;
+    let StoredHead { head, is_current } = log.read_head(stream).await?;
     let mut segments = Vec::new();
     if head.end.time >= time {
-        segments = log.segments_from(stream, time, Serial).await?;
+        if !is_current {
+            segments = log.segments_from(stream, time, Source::Available).await?;
+        }
+        // Only a majority can tell an expired segment from one that these replicas have missed.
+        if !segments
+            .first()
+            .is_some_and(|first: &Segment| first.reaches_back_to(time))
+        {
+            segments = log.segments_from(stream, time, Source::Serial).await?;
+        }
     }
     let (place, truncation) = segments
         .first()
@@ -344,19 +385,31 @@ async fn refresh<W: World>(
     }
     for (stream, result) in join_all(reads).await {
         match result {
-            Ok(head) => follower.on_current_head(stream, head)?,
+            Ok(StoredHead {
+                head,
+                is_current: true,
+            }) => follower.on_current_head(stream, head)?,
+            Ok(StoredHead { head, .. }) => {
+                if !follower.on_minority_head(stream, head)? {
+                    failure = Some(RequestError::Overloaded(format!(
+                        "stream {stream} of the change feed of {} cannot be read from the cursor, because {}",
+                        log.base.full_name(),
+                        log.missing_nodes()
+                    )));
+                }
+            }
             Err(error) => failure = Some(error),
         }
     }
     let mut missing = follower.missing();
-    for level in [LocalOne, Serial] {
+    for source in [Source::Available, Source::Serial] {
         let reads = std::mem::take(&mut missing)
             .into_iter()
             .map(|(stream, place)| async move {
                 (
                     stream,
                     place,
-                    log.segments_from(stream, place.time.saturating_add(1), level)
+                    log.segments_from(stream, place.time.saturating_add(1), source)
                         .await,
                 )
             });
@@ -364,12 +417,14 @@ async fn refresh<W: World>(
             // After `ttl` was lowered and raised again, a gap can lie within the retention period.
             let next_start = result.iter().flatten().next().map(|next| next.start);
             let has_continued = match result {
-                Ok(segments) => Ok(follower.on_segments(stream, segments, level == Serial)?),
+                Ok(segments) => {
+                    Ok(follower.on_segments(stream, segments, source == Source::Serial)?)
+                }
                 Err(error) => Err(error),
             };
             match has_continued {
                 Ok(true) => {}
-                _ if level == LocalOne => missing.push((stream, place)),
+                _ if source == Source::Available => missing.push((stream, place)),
                 Ok(false) => {
                     let mut heads = follower.heads().into_iter();
                     let head = heads

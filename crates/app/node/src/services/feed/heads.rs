@@ -1,8 +1,8 @@
-//! The newest known head of each stream, which tells consumers when to read.
+//! The newest known head of each stream, which tells consumers when to read, and the signs that the stream has a sequencer.
 
-use quorate_feed::Head;
+use quorate_feed::{Head, Succession};
 use quorate_types::sync::lock;
-use quorate_types::{Monotonic, TableId};
+use quorate_types::{HostId, Monotonic, TableId};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -27,6 +27,9 @@ struct Known {
     head: Option<(Head, Monotonic)>,
     /// The earliest horizon that a consumer waits for.
     wanted: Option<u64>,
+    /// The time at which a consumer last asked for a head.
+    requested_at: Option<Monotonic>,
+    succession: Succession,
 }
 
 impl Heads {
@@ -60,14 +63,43 @@ impl Heads {
     }
 
     /// Asks the sequencer for one head whose horizon and time reach `micros`. The caller repeats this while it waits.
-    pub(crate) fn request(&self, stream: StreamId, micros: u64) {
+    pub(crate) fn request(&self, stream: StreamId, micros: u64, now: Monotonic) {
         let mut streams = lock(&self.streams);
-        let wanted = streams
+        let known = streams.entry(stream).or_default();
+        known.requested_at = Some(now);
+        let wanted = known.wanted.get_or_insert(micros);
+        *wanted = micros.min(*wanted);
+    }
+
+    /// Returns whether a consumer on this node has recently asked for a head.
+    pub(super) fn is_awaited(&self, stream: StreamId, now: Monotonic) -> bool {
+        let requested_at = lock(&self.streams)
+            .get(&stream)
+            .and_then(|known| known.requested_at);
+        requested_at.is_some_and(|time| now.since(time) < HEAD_AGE_MAX)
+    }
+
+    /// Records that a sequencer has asked for this node's outbox.
+    pub(super) fn note_pull(&self, stream: StreamId, from: HostId, now: Monotonic) {
+        lock(&self.streams)
             .entry(stream)
             .or_default()
-            .wanted
-            .get_or_insert(micros);
-        *wanted = micros.min(*wanted);
+            .succession
+            .on_pull(from, now);
+    }
+
+    /// Returns whether none of this node's predecessors acts as the sequencer of a stream.
+    pub(super) fn is_turn(
+        &self,
+        stream: StreamId,
+        predecessors: Vec<HostId>,
+        now: Monotonic,
+    ) -> bool {
+        lock(&self.streams)
+            .entry(stream)
+            .or_default()
+            .succession
+            .is_turn(predecessors, now)
     }
 
     /// Returns whether a pass with this horizon would satisfy a request, and forgets the request if so.

@@ -2,21 +2,21 @@
 
 use super::FeedService;
 use super::heads::StreamId;
+use super::replicas::Source;
 use crate::World;
 use crate::context::world::random_bytes;
 use crate::coordinator::recorder::Recorder;
-use crate::services::lwt::{Outcome, SerialRequest};
+use crate::services::lwt::{Outcome, ROUND_READ_BYTES, SerialRequest};
 use bytes::Bytes;
 use quorate_cluster::{Feed, Level, Metadata, Retention, Setting, TableSchema};
 use quorate_data::field::Field;
 use quorate_data::paxos_state::RequestKind;
-use quorate_data::{Mutation, ReadTarget, Slice};
+use quorate_data::{DataReply, Mutation, ReadCommand, ReadTarget, Slice};
 use quorate_feed::log::{RowName, stream_key, values_in};
 use quorate_feed::{
     Append, AppendContext, Appender, Batch, ChangeId, FeedError, Head, Record, Segment,
 };
-use quorate_types::ConsistencyLevel::{self, All, LocalOne, Quorum, Serial};
-use quorate_types::{Epoch, RequestError, TableId};
+use quorate_types::{ConsistencyLevel, Epoch, RequestError, TableId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +27,13 @@ const READ_AHEAD_SEGMENTS: u32 = 1_024;
 const READ_AHEAD_BYTES: usize = 256 << 10;
 /// The number of earlier segments that are read at once.
 const READ_BACK_SEGMENTS: u32 = 32;
+
+/// A decided head that has been read from the log.
+pub(super) struct StoredHead {
+    pub(super) head: Head,
+    /// Whether a majority has confirmed that it is the latest.
+    pub(super) is_current: bool,
+}
 
 /// The log of a feed, under one snapshot of the metadata.
 pub(crate) struct Log<'a, W: World> {
@@ -104,28 +111,69 @@ impl<'a, W: World> Log<'a, W> {
         ))
     }
 
+    /// Returns a request for the Paxos instance of a partition. `level` is that of its commit.
+    fn serial_request(
+        &self,
+        key: &Bytes,
+        level: ConsistencyLevel,
+        timeout: Setting,
+    ) -> SerialRequest {
+        SerialRequest {
+            metadata: self.metadata.clone(),
+            instance: self.instance_of(key.clone()),
+            serial_level: self.level_of(Source::Serial, key),
+            level,
+            started: self.service.context.now(),
+            compiled_after: Duration::ZERO,
+            deadline: self.service.deadline(timeout),
+            wants_receipt: false,
+            recorder: Recorder::default(),
+        }
+    }
+
+    /// Executes a command that reads the partition with this key.
+    async fn read(
+        &self,
+        key: &Bytes,
+        source: Source,
+        mut command: ReadCommand,
+    ) -> Result<DataReply, RequestError> {
+        let level = self.level_of(source, key);
+        if level != ConsistencyLevel::LocalSerial {
+            return self
+                .service
+                .read(self.metadata, self.table, level, command)
+                .await;
+        }
+        // An ordinary read would use the Paxos instance of this node's datacenter, which may not be the feed's.
+        let request = self.serial_request(key, ConsistencyLevel::One, Setting::ReadTimeout);
+        command.read_at_once(ROUND_READ_BYTES);
+        let kind = RequestKind::Read(command.encode());
+        match Box::pin(self.service.lwt.decide_serially(&request, None, kind, &[])).await? {
+            (Outcome::Rows(rows, _), _) => Ok(rows),
+            (Outcome::Applied(_), _) => Err(self.corrupt()),
+        }
+    }
+
     /// Returns the values of the first `rows_max` rows in some slices.
     async fn values(
         &self,
         key: Bytes,
         slices: Vec<Slice>,
         rows_max: u32,
-        level: ConsistencyLevel,
+        source: Source,
     ) -> Result<Vec<Bytes>, RequestError> {
         let mut command = self.service.command(
             self.metadata,
             self.table,
-            ReadTarget::Partition(key),
+            ReadTarget::Partition(key.clone()),
             REPLY_BYTES,
         );
         command.slices = slices;
         command.limits.rows = rows_max;
         let mut values = Vec::new();
         loop {
-            let reply = self
-                .service
-                .read(self.metadata, self.table, level, command.clone())
-                .await?;
+            let reply = self.read(&key, source, command.clone()).await?;
             values.extend(values_in(&reply).ok_or_else(|| self.corrupt())?);
             if reply.stopped_at.is_none() || values.len() >= rows_max as usize {
                 return Ok(values);
@@ -134,34 +182,40 @@ impl<'a, W: World> Log<'a, W> {
         }
     }
 
-    async fn stored_head(&self, stream: u8) -> Result<Head, RequestError> {
+    async fn stored_head(&self, stream: u8, source: Source) -> Result<Head, RequestError> {
         let slices = vec![RowName::Head.through(RowName::Head)];
         let values = self
-            .values(stream_key(self.table.id, stream), slices, 1, Serial)
+            .values(stream_key(self.table.id, stream), slices, 1, source)
             .await?;
         values.first().map_or(Ok(Head::default()), |value| {
             Head::parse(value).ok_or_else(|| self.corrupt())
         })
     }
 
-    /// Reads the current head of a stream for a consumer.
-    pub(crate) async fn read_head(&self, stream: u8) -> Result<Head, RequestError> {
+    /// Reads the head of a stream for a consumer. Without a majority, it is the latest that the other replicas have.
+    pub(super) async fn read_head(&self, stream: u8) -> Result<StoredHead, RequestError> {
+        let is_current = self.has_majority(&stream_key(self.table.id, stream));
+        let source = if is_current {
+            Source::Serial
+        } else {
+            Source::Available
+        };
         let head = self
-            .stored_head(stream)
+            .stored_head(stream, source)
             .await?
             .as_of(self.service.now_micros());
         self.service
             .heads
             .note(self.stream_id(stream), head, self.service.context.now());
-        Ok(head)
+        Ok(StoredHead { head, is_current })
     }
 
-    /// Reads the first segments that end at or after a feed time. Below `SERIAL`, there can be holes between them.
-    pub(crate) async fn segments_from(
+    /// Reads the first segments that end at or after a feed time. Unless the read is serial, there can be holes between them.
+    pub(super) async fn segments_from(
         &self,
         stream: u8,
         time: u64,
-        level: ConsistencyLevel,
+        source: Source,
     ) -> Result<Vec<Segment>, RequestError> {
         let slices = vec![RowName::Segment(time).through(RowName::Segment(u64::MAX))];
         let streams = self.feed.id.streams;
@@ -170,7 +224,7 @@ impl<'a, W: World> Log<'a, W> {
                 stream_key(self.table.id, stream),
                 slices,
                 READ_AHEAD_SEGMENTS / u32::from(streams),
-                level,
+                source,
             )
             .await?;
         let mut segments = Vec::new();
@@ -193,19 +247,17 @@ impl<'a, W: World> Log<'a, W> {
         &self,
         stream: u8,
         time: u64,
-        level: ConsistencyLevel,
+        source: Source,
     ) -> Result<Vec<Segment>, RequestError> {
-        let target = ReadTarget::Partition(stream_key(self.table.id, stream));
+        let key = stream_key(self.table.id, stream);
+        let target = ReadTarget::Partition(key.clone());
         let mut command = self
             .service
             .command(self.metadata, self.table, target, REPLY_BYTES);
         command.slices = vec![RowName::Segment(0).through(RowName::Segment(time))];
         command.reversed = true;
         command.limits.rows = READ_BACK_SEGMENTS;
-        let reply = self
-            .service
-            .read(self.metadata, self.table, level, command)
-            .await?;
+        let reply = self.read(&key, source, command).await?;
         let segments: Option<Vec<Segment>> =
             values_in(&reply).and_then(|values| values.iter().map(Segment::parse).collect());
         let mut segments = segments.ok_or_else(|| self.corrupt())?;
@@ -227,16 +279,16 @@ impl<'a, W: World> Log<'a, W> {
         let Some(last) = segment.parts.checked_sub(1) else {
             return decode(&segment.body);
         };
-        for level in [LocalOne, Quorum, All] {
+        for source in [Source::Available, Source::Quorum, Source::All] {
             let slices = vec![RowName::Part(0).through(RowName::Part(last))];
             match self
-                .values(segment.body.clone(), slices, segment.parts, level)
+                .values(segment.body.clone(), slices, segment.parts, source)
                 .await
             {
                 Ok(parts) if parts.len() == segment.parts as usize => {
                     return decode(&parts.concat());
                 }
-                _ if level == LocalOne => {}
+                _ if source == Source::Available => {}
                 Ok(_)
                     if self
                         .retention()
@@ -259,7 +311,7 @@ impl<'a, W: World> Log<'a, W> {
     ) -> Result<Option<Head>, RequestError> {
         let context = &self.service.context;
         if appender.head().is_none() {
-            appender.on_head(self.stored_head(stream).await?);
+            appender.on_head(self.stored_head(stream, Source::Serial).await?);
         }
         let ids_of = |second| {
             RowName::Ids { second, time: 0 }.through(RowName::Ids {
@@ -274,7 +326,12 @@ impl<'a, W: World> Log<'a, W> {
             .collect();
         if !slices.is_empty() {
             let values = self
-                .values(stream_key(self.table.id, stream), slices, u32::MAX, Serial)
+                .values(
+                    stream_key(self.table.id, stream),
+                    slices,
+                    u32::MAX,
+                    Source::Serial,
+                )
                 .await?;
             appender.on_ids(
                 values
@@ -310,12 +367,8 @@ impl<'a, W: World> Log<'a, W> {
     }
 
     async fn write(&self, stream: u8, append: &Append) -> Result<(), RequestError> {
-        let FeedService {
-            context,
-            writer,
-            lwt,
-            ..
-        } = &**self.service;
+        let FeedService { writer, lwt, .. } = &**self.service;
+        let level = self.quorum_level();
         if !append.bodies.is_empty() {
             let parts = append.bodies.iter().cloned().map(|(key, part)| Mutation {
                 entries: vec![part],
@@ -323,20 +376,11 @@ impl<'a, W: World> Log<'a, W> {
             });
             let parts = parts.collect();
             writer
-                .write(&writer.internal_write_request(self.metadata, Quorum), parts)
+                .write(&writer.internal_write_request(self.metadata, level), parts)
                 .await?;
         }
-        let request = SerialRequest {
-            metadata: self.metadata.clone(),
-            instance: lwt.instance_of(self.table, stream_key(self.table.id, stream), Serial),
-            serial_level: Serial,
-            level: Quorum,
-            started: context.now(),
-            compiled_after: Duration::ZERO,
-            deadline: self.service.deadline(Setting::WriteTimeout),
-            wants_receipt: false,
-            recorder: Recorder::default(),
-        };
+        let key = stream_key(self.table.id, stream);
+        let request = self.serial_request(&key, level, Setting::WriteTimeout);
         let swap = RequestKind::Swap(Box::new(append.swap.clone()));
         match lwt.decide_serially(&request, None, swap, &[]).await? {
             (Outcome::Applied(_), _) => Ok(()),

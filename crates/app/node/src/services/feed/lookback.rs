@@ -5,11 +5,11 @@
 
 use super::heads::StreamId;
 use super::log::Log;
+use super::replicas::Source;
 use crate::World;
 use quorate_feed::{FeedError, Place, Record, Segment};
 use quorate_query::changes::{WriteHistory, WriteSummary};
 use quorate_request::Reservation;
-use quorate_types::ConsistencyLevel::{LocalOne, Serial};
 use quorate_types::RequestError;
 use quorate_types::sync::lock;
 use std::collections::{BTreeMap, VecDeque};
@@ -149,7 +149,7 @@ impl<'a, W: World> Lookback<'a, W> {
     async fn segment_at(&mut self, end: Place) -> Result<Option<Segment>, RequestError> {
         self.segments
             .retain(|segment| segment.end.offset <= end.offset);
-        for level in [LocalOne, Serial] {
+        for source in [Source::Available, Source::Serial] {
             if self
                 .segments
                 .last()
@@ -157,9 +157,9 @@ impl<'a, W: World> Lookback<'a, W> {
             {
                 break;
             }
-            match self.log.segments_until(self.stream, end.time, level).await {
+            match self.log.segments_until(self.stream, end.time, source).await {
                 Ok(segments) => self.segments = segments,
-                Err(_) if level == LocalOne => {}
+                Err(_) if source == Source::Available => {}
                 Err(error) => return Err(error),
             }
         }

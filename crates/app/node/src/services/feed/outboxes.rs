@@ -54,6 +54,12 @@ pub(super) async fn answer<W: World>(
     }
     let mut releases = Vec::new();
     for pull in &request.pulls {
+        let log = context.peek().feed_of(pull.table).map(|feed| feed.log);
+        if let Some(log) = log {
+            service
+                .heads
+                .note_pull((log, pull.outbox.stream), from, context.now());
+        }
         if !pull.release.is_empty() {
             releases.push(release(
                 context,
@@ -200,7 +206,7 @@ pub(crate) async fn hand_over<W: World>(service: &FeedService<W>) -> Result<(), 
                     let mutation =
                         Mutation::of_outbox_entries(*table, change.epoch, change.key, entries);
                     service
-                        .write_late(&mutation, context.clock.write_millis())
+                        .write_late(&mutation, context.clock.write_millis(), None)
                         .await
                 });
                 try_join_all(sent).await?;

@@ -5,6 +5,7 @@
 
 use super::FeedService;
 use super::log::Log;
+use super::status::blocker;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use futures_util::future::{BoxFuture, Either, select};
@@ -13,11 +14,10 @@ use futures_util::{FutureExt, StreamExt};
 use quorate_cluster::Metadata;
 use quorate_data::outbox::{OutboxId, OutboxQuery};
 use quorate_engine::Engine;
-use quorate_feed::log::stream_key;
 use quorate_feed::{
     Announcement, Appender, Batch, ChangeId, Collector, Head, Pull, Reply, Request, Takeover,
 };
-use quorate_types::{Epoch, HostId, Monotonic, ProtocolBug, RequestError, TableId, Token};
+use quorate_types::{Epoch, HostId, Monotonic, ProtocolBug, RequestError, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
@@ -149,26 +149,23 @@ impl<W: World> Sequencer<W> {
             .collect()
     }
 
-    /// Returns whether this node is the first healthy replica of a stream's partition, of which a majority is up.
-    fn leads(&self, metadata: &Metadata, log: TableId, stream: u8) -> bool {
+    /// Returns whether this node is the sequencer of a stream: it reaches enough replicas, and hears from no predecessor. The
+    /// log's healthy replicas come first. Any other node steps in only for its own consumers.
+    fn leads(&self, log: &Log<'_, W>, stream: u8) -> bool {
         let context = &self.service.context;
-        let is_up = context.liveness_for(log);
-        metadata
-            .replicas_in(log, Token::of_key(&stream_key(log, stream)))
-            .is_some_and(|replicas| {
-                let live = || {
-                    replicas
-                        .natural
-                        .iter()
-                        .map(|replica| replica.host_id)
-                        .filter(|host| is_up(*host))
-                };
-                let is_healthy = |host: &HostId| {
-                    !context.health.is_impaired(*host) && !context.silence.contains(*host)
-                };
-                live().find(is_healthy).or_else(|| live().next()) == Some(context.me())
-                    && 2 * live().count() > replicas.natural.len()
-            })
+        let heads = &self.service.heads;
+        let is_up = context.liveness_for(log.feed.log);
+        let mut line = log.voters_of(stream);
+        line.retain(|host| is_up(*host));
+        line.sort_by_cached_key(|host| {
+            context.health.is_impaired(*host) || context.silence.contains(*host)
+        });
+        let rank = line.iter().position(|host| *host == context.me());
+        line.truncate(rank.unwrap_or(usize::MAX));
+        let id = log.stream_id(stream);
+        heads.is_turn(id, line, context.now())
+            && (rank.is_some() || is_up(context.me()) && heads.is_awaited(id, context.now()))
+            && blocker(log.service, log.metadata, log.base, log.feed, stream).is_none()
     }
 
     /// Returns the streams whose local outbox no sequencer empties.
@@ -197,12 +194,13 @@ impl<W: World> Sequencer<W> {
     }
 
     /// Updates the streams that this node leads, and returns them.
-    fn follow_leadership(&mut self, metadata: &Metadata) -> Vec<Key> {
+    fn follow_leadership(&mut self, metadata: &Arc<Metadata>) -> Vec<Key> {
         let mut led = self.neglected_streams(metadata);
-        for (table, feed) in &metadata.feeds.by_table {
-            let streams =
-                (0..feed.id.streams).filter(|stream| self.leads(metadata, feed.log, *stream));
-            led.extend(streams.map(|stream| (*table, feed.id.outbox(stream))));
+        for table in metadata.feeds.by_table.keys() {
+            if let Some(log) = Log::of(&self.service, metadata, *table) {
+                let streams = (0..log.feed.id.streams).filter(|stream| self.leads(&log, *stream));
+                led.extend(streams.map(|stream| (*table, log.feed.id.outbox(stream))));
+            }
         }
         self.streams
             .retain(|key, stream| led.contains(key) || stream.appender.is_none());
@@ -217,7 +215,7 @@ impl<W: World> Sequencer<W> {
         led.into_iter().collect()
     }
 
-    fn start_pass(&mut self, metadata: &Metadata, now: Monotonic) {
+    fn start_pass(&mut self, metadata: &Arc<Metadata>, now: Monotonic) {
         self.pass_started = now;
         self.has_backlog = false;
         let mut keys = self.follow_leadership(metadata);

@@ -10,8 +10,8 @@ use quorate_engine::Engine;
 use quorate_feed::log::stream_key;
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, HostId, TableId, Token};
-use std::sync::Weak;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How long a sequencer's error is reported. It must outlast the next attempt, which may time out.
@@ -128,16 +128,15 @@ pub(super) fn blocker<W: World>(
     let context = &service.context;
     let strategy = &metadata.keyspace(&table.keyspace).ok()?.replication;
     let replicas = metadata.replicas_in(feed.log, Token::of_key(&stream_key(feed.log, stream)))?;
-    let can_append = |is_up: &dyn Fn(HostId) -> bool| {
-        let datacenter = &context.identity().datacenter;
-        WritePlan::new(
+    let (level, datacenter) = match table.options.cdc_datacenter.as_deref() {
+        Some(name) => (ConsistencyLevel::LocalQuorum, Arc::from(name)),
+        None => (
             ConsistencyLevel::Quorum,
-            strategy,
-            &replicas,
-            datacenter,
-            is_up,
-        )
-        .is_ok()
+            context.identity().datacenter.clone(),
+        ),
+    };
+    let can_append = |is_up: &dyn Fn(HostId) -> bool| {
+        WritePlan::new(level, strategy, &replicas, &datacenter, is_up).is_ok()
     };
     if can_append(&context.liveness_for(feed.log)) {
         let is_up = context.liveness_for(table.id);

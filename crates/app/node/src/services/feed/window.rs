@@ -6,6 +6,7 @@
 use super::consumer::lacks_epoch;
 use super::log::Log;
 use super::lookback::{Lookback, MEMORY_PER_BYTE};
+use super::replicas::Source;
 use crate::World;
 use futures_util::future::select;
 use quorate_cluster::TableSchema;
@@ -13,7 +14,6 @@ use quorate_data::{DataReply, ReadCommand};
 use quorate_feed::{FeedError, Head, Record, Segment};
 use quorate_query::changes::{ChangeDecoder, LogLayout, PendingEffects, Window, WriteHistory};
 use quorate_request::Reservation;
-use quorate_types::ConsistencyLevel::{LocalOne, Serial};
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, NowInSeconds, ProtocolBug, RequestError};
 use std::collections::BTreeSet;
@@ -87,13 +87,22 @@ impl<'a, W: World> WindowReader<'a, W> {
         command: &ReadCommand,
         held: &mut Reservation,
     ) -> Result<DataReply, RequestError> {
+        let result = Box::pin(self.read_window(command, held)).await;
+        result.map_err(|error| self.log.explain(error))
+    }
+
+    async fn read_window(
+        &self,
+        command: &ReadCommand,
+        held: &mut Reservation,
+    ) -> Result<DataReply, RequestError> {
         let Some(mut window) = Window::next(command, self.log.feed.id.streams) else {
             return Ok(DataReply::default());
         };
         self.check_start(&window);
         let head = match Window::last_time(command, window.stream) {
             Some(time) => self.wait_for_head(&window, time).await?,
-            None => self.log.read_head(window.stream).await?,
+            None => self.log.read_head(window.stream).await?.head,
         };
         window.end_at(head.end.time);
         if head.end.offset == 0 {
@@ -132,7 +141,7 @@ impl<'a, W: World> WindowReader<'a, W> {
             let recent = heads.recent(log.stream_id(window.stream), context.now());
             let head = match recent {
                 Some(head) => head,
-                None => log.read_head(window.stream).await?,
+                None => log.read_head(window.stream).await?.head,
             };
             if head.time >= time || ProtocolBug::WindowBeyondHead.is_injected() {
                 return Ok(head);
@@ -140,14 +149,15 @@ impl<'a, W: World> WindowReader<'a, W> {
             let remaining = deadline.remaining(context.now());
             if remaining.is_zero() {
                 return Err(RequestError::Overloaded(format!(
-                    "stream {} of the change feed of {} has not been published up to the end of the time range; retry later",
+                    "stream {} of the change feed of {} has not been published up to the end of the time range, because {}; retry later",
                     window.stream,
-                    log.base.full_name()
+                    log.base.full_name(),
+                    log.missing_nodes()
                 )));
             }
             // One pass then serves all streams of a scan.
             for stream in window.later_streams.iter().chain([&window.stream]) {
-                heads.request(log.stream_id(*stream), time);
+                heads.request(log.stream_id(*stream), time, context.now());
             }
             select(
                 advanced,
@@ -170,11 +180,19 @@ impl<'a, W: World> WindowReader<'a, W> {
         let continues = |segments: &[Segment]| {
             segments
                 .first()
-                .is_some_and(|first| first.start.offset == 0 || first.start.time < time)
+                .is_some_and(|first| first.reaches_back_to(time))
         };
-        let mut segments = match self.log.segments_from(window.stream, time, LocalOne).await {
+        let mut segments = match self
+            .log
+            .segments_from(window.stream, time, Source::Available)
+            .await
+        {
             Ok(segments) if continues(&segments) => segments,
-            _ => self.log.segments_from(window.stream, time, Serial).await?,
+            _ => {
+                self.log
+                    .segments_from(window.stream, time, Source::Serial)
+                    .await?
+            }
         };
         if !continues(&segments) {
             self.warn_of_expiry(segments.first().map_or(time, |next| next.start.time));

@@ -203,7 +203,8 @@ impl FeedScript {
         self.check(vec![consumer]).await
     }
 
-    /// A scan must wait for the only replica of an earlier write. It then changes its node after each page, under load.
+    /// Scans end without the only replica of an earlier write, and get that write when it returns. Further scans change their
+    /// node after each page, under load.
     pub(crate) async fn scan_is_interrupted(&self) -> Result<usize, String> {
         for partition in 0..12 {
             self.send(large_write(partition % 4, 100_000), &[0]).await?;
@@ -214,16 +215,14 @@ impl FeedScript {
         self.write(2, One).await?;
         self.runner.sleep(PASSES).await;
         self.cluster.crash(2);
-        let consumers = [false, true].map(|has_rows| self.consumer(Start::InitialScan, has_rows));
-        let refused = consumers[0].read(0, 2, false, 5 * MOMENT).await;
-        self.require(
-            matches!(
-                refused,
-                Err(FeedError::Request(RequestError::Overloaded(_)))
-            ),
-            "a scan begins without a replica",
-        );
+        self.runner.sleep(3 * MOMENT).await;
+        let scans = || [false, true].map(|has_rows| self.consumer(Start::InitialScan, has_rows));
+        let early = scans();
+        for consumer in &early {
+            consumer.catch_up(0).await?;
+        }
         self.heal().await?;
+        let consumers = scans();
         let mut pages = 0;
         for consumer in &consumers {
             while consumer.is_scanning() {
@@ -239,7 +238,8 @@ impl FeedScript {
         // The current rows of this change fill several pages.
         self.execute(0, "DELETE FROM ks.feed_plain USING TIMESTAMP 1 WHERE k = 1")
             .await?;
-        self.check(consumers.into()).await
+        self.check(early.into_iter().chain(consumers).collect())
+            .await
     }
 
     /// Each window of the CQL log is read once, while a change is about to enter it.

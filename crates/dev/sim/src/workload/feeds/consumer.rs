@@ -57,6 +57,11 @@ impl Consumer {
         }
     }
 
+    /// Returns whether the consumer has read rows without some replica, and has yet to get them again.
+    pub(super) fn awaits_rescan(&self) -> bool {
+        matches!(&lock(&self.state).0, Start::Cursor(cursor) if !cursor.rescans.0.is_empty())
+    }
+
     /// Follows the feed through random nodes until `stopped`.
     pub(super) async fn work(self, mut rng: Rng, stopped: Arc<Mutex<bool>>) {
         let is_scanning = self.is_scanning();

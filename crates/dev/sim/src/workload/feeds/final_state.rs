@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// Covers the replay of logged batches, and the 30 seconds for which a change with a future ID waits.
 const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(90);
+/// A node postpones a rescan while it still takes a replica for silent.
+const RESCAN_ATTEMPTS: u32 = 5;
 
 /// Waits until no write is in a batch log, a hint or an outbox, and until the nodes that have left may be stopped.
 pub(crate) async fn wait_until_published(cluster: &Cluster) -> Result<(), String> {
@@ -167,6 +169,12 @@ pub(crate) async fn finish(
             .chain([&last])
         {
             consumer.catch_up(random_node()).await?;
+            for _ in 0..RESCAN_ATTEMPTS {
+                if !lacks_replica && consumer.awaits_rescan() {
+                    cluster.executor().sleep(Duration::from_secs(1)).await;
+                    consumer.catch_up(random_node()).await?;
+                }
+            }
             deliveries.push(consumer.delivery());
         }
         let contents = read_table(cluster, random_node(), table, level).await?;

@@ -2,14 +2,14 @@
 
 use super::lacks_epoch;
 use crate::World;
-use crate::services::feed::base_reads::BaseReads;
+use crate::services::feed::base_reads::{BaseReads, CurrentRows};
 use crate::services::feed::log::Log;
 use futures_util::future::try_join_all;
 use quorate_data::{DataReply, PartitionData, Position};
 use quorate_feed::{Cursor, FeedError, Follower, Next, Record, Resume, Segment};
-use quorate_query::changes::ChangeDecoder;
+use quorate_query::changes::{ChangeDecoder, PartitionChange, clipped_after};
 use quorate_request::{ChangeEvent, LoggedChange, Reservation, Share, Subscription};
-use quorate_types::RequestError;
+use quorate_types::{RequestError, Token};
 use std::time::Duration;
 
 /// The encoded size of the changes in a page. As a gRPC message, it is up to six times as large.
@@ -75,10 +75,10 @@ impl<'a, W: World> PageBuilder<'a, W> {
     /// Adds the next page of the initial scan.
     pub(super) async fn add_scan(&mut self, cursor: &mut Cursor) -> Result<(), RequestError> {
         self.add_metadata_events(cursor);
-        let Some(resume) = cursor.scan.take() else {
+        let Some(resume) = cursor.scan.clone() else {
             return Ok(());
         };
-        let reply = self.reads.scan(&resume).await?;
+        let reply = self.reads.scan(cursor, &resume).await?;
         self.add_stored(&reply)?;
         cursor.scan = if reply.stopped_at.is_some() {
             Some(Resume {
@@ -101,6 +101,53 @@ impl<'a, W: World> PageBuilder<'a, W> {
         Ok(())
     }
 
+    /// Adds the next page of the rows that were read without some replica.
+    pub(super) async fn add_rescan(&mut self, follower: &mut Follower) -> Result<(), RequestError> {
+        // A failure makes the next attempt begin with the barrier.
+        let has_passed_barrier = std::mem::take(&mut follower.is_rescanning);
+        let rescans = &mut follower.cursor.rescans.0;
+        // The stored rows after a change with more rows belong to that change.
+        if follower.cursor.lookup.is_some()
+            || !has_passed_barrier && !self.reads.pass_barrier().await?
+        {
+            return Ok(());
+        }
+        let Some(rescan) = rescans.first_mut() else {
+            return Ok(());
+        };
+        let reply = self.reads.rescan(rescan).await?;
+        self.reserve(reply.bytes())?;
+        for PartitionData { key, entries } in &reply.partitions {
+            // A sink already has rows, so it needs the deletions that only the absent replica had.
+            let mut partition = match &rescan.after {
+                Some(after) if self.wants_rows && after.key == *key => {
+                    self.decoder.decode(key, &clipped_after(entries, after))?
+                }
+                _ => self.decoder.decode(key, entries)?,
+            };
+            if self.wants_rows {
+                self.decoder
+                    .add_current(&mut partition, entries, self.reads.now)?;
+            }
+            self.push_stored(partition);
+        }
+        rescan.after = reply.stopped_at;
+        if rescan.after.is_none() {
+            rescans.remove(0);
+        }
+        follower.is_rescanning = !rescans.is_empty();
+        Ok(())
+    }
+
+    fn push_stored(&mut self, partition: PartitionChange) {
+        if partition.deleted_at.is_some()
+            || !partition.ranges.is_empty()
+            || !partition.rows.is_empty()
+        {
+            self.events.push(ChangeEvent::Stored(partition));
+        }
+    }
+
     fn add_stored(&mut self, reply: &DataReply) -> Result<(), RequestError> {
         self.reserve(reply.bytes())?;
         for PartitionData { key, entries } in &reply.partitions {
@@ -113,12 +160,7 @@ impl<'a, W: World> PageBuilder<'a, W> {
                 partition.ranges.clear();
                 partition.rows.retain(|row| row.current.is_some());
             }
-            if partition.deleted_at.is_some()
-                || !partition.ranges.is_empty()
-                || !partition.rows.is_empty()
-            {
-                self.events.push(ChangeEvent::Stored(partition));
-            }
+            self.push_stored(partition);
         }
         Ok(())
     }
@@ -130,6 +172,8 @@ impl<'a, W: World> PageBuilder<'a, W> {
             Next::Segments(segments) => segments,
             Next::Truncate(epoch) => {
                 follower.cursor.truncated = epoch;
+                // The rows that an absent replica had are gone too.
+                follower.cursor.rescans.0.clear();
                 self.events.push(ChangeEvent::Truncate);
                 return Ok(());
             }
@@ -224,8 +268,13 @@ impl<'a, W: World> PageBuilder<'a, W> {
             let group;
             (group, records) = records.split_at(group_len.min(records.len()));
             group_len = LOOKUPS_AT_ONCE.min(2 * group_len);
-            for (reply, (stream, record)) in
-                self.reads.current_rows(group).await?.into_iter().zip(group)
+            for (
+                CurrentRows {
+                    reply,
+                    may_lack_change,
+                },
+                (stream, record),
+            ) in self.reads.current_rows(group).await?.into_iter().zip(group)
             {
                 self.reserve(reply.bytes())?;
                 bytes += reply.bytes();
@@ -239,6 +288,10 @@ impl<'a, W: World> PageBuilder<'a, W> {
                 }
                 change.has_more_rows = reply.stopped_at.is_some();
                 self.events.push(ChangeEvent::Change(change));
+                if may_lack_change {
+                    let token = Token::of_key(&record.change.key);
+                    follower.cursor.rescan_partition(*stream, token);
+                }
                 pass(follower, *stream, record, reply.stopped_at);
                 if follower.cursor.lookup.is_some() || bytes >= PAGE_BYTES {
                     return Ok(());
