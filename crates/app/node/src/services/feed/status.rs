@@ -10,8 +10,8 @@ use quorate_engine::Engine;
 use quorate_feed::log::stream_key;
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, HostId, TableId, Token};
-use std::sync::Weak;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How long a sequencer's error is reported. It must outlast the next attempt, which may time out.
@@ -83,14 +83,16 @@ fn feed_report<W: World>(
     let blockers: Vec<FeedBlocker> = (0..feed.id.streams)
         .filter_map(|stream| blocker(service, metadata, table, feed, stream))
         .collect();
-    let is_full = service.replica.outboxes.is_full(table.id);
+    let outbox_bytes: u64 = outboxes.iter().map(|outbox| outbox.bytes).sum();
+    let free_bytes = service.context.world.free_bytes();
+    let is_full = free_bytes.is_some_and(|free| outbox_bytes > free / 4);
     FeedReport {
         keyspace: table.keyspace.clone(),
         table: table.name.clone(),
         streams: feed.id.streams.into(),
         ttl_secs: retention.ttl_secs.into(),
         outbox_changes: outboxes.iter().map(|outbox| outbox.changes).sum(),
-        outbox_bytes: outboxes.iter().map(|outbox| outbox.bytes).sum(),
+        outbox_bytes,
         outbox_age_secs: activity
             .outbox_ages
             .values()
@@ -126,16 +128,15 @@ pub(super) fn blocker<W: World>(
     let context = &service.context;
     let strategy = &metadata.keyspace(&table.keyspace).ok()?.replication;
     let replicas = metadata.replicas_in(feed.log, Token::of_key(&stream_key(feed.log, stream)))?;
-    let can_append = |is_up: &dyn Fn(HostId) -> bool| {
-        let datacenter = &context.identity().datacenter;
-        WritePlan::new(
+    let (level, datacenter) = match table.options.cdc_datacenter.as_deref() {
+        Some(name) => (ConsistencyLevel::LocalQuorum, Arc::from(name)),
+        None => (
             ConsistencyLevel::Quorum,
-            strategy,
-            &replicas,
-            datacenter,
-            is_up,
-        )
-        .is_ok()
+            context.identity().datacenter.clone(),
+        ),
+    };
+    let can_append = |is_up: &dyn Fn(HostId) -> bool| {
+        WritePlan::new(level, strategy, &replicas, &datacenter, is_up).is_ok()
     };
     if can_append(&context.liveness_for(feed.log)) {
         let is_up = context.liveness_for(table.id);

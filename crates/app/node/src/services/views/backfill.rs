@@ -82,10 +82,7 @@ impl<W: World> ViewService<W> {
         let (context, is_up) = (&self.context, self.context.liveness_for(base.id));
         let mut hosts = replicas_of(metadata, base);
         hosts.retain(|host| {
-            !is_up(*host)
-                || context.silence.is_hung(*host)
-                || context.health.is_impaired(*host)
-                || metadata.catch_up.is_behind(base.id, *host)
+            !is_up(*host) || context.silence.is_hung(*host) || context.health.is_impaired(*host)
         });
         hosts
     }
