@@ -9,6 +9,7 @@ mod hints;
 mod lag;
 mod levels;
 mod outcome_codes;
+mod partial_partitions;
 mod quorums;
 mod read_repair;
 mod receipts;

@@ -18,6 +18,7 @@ pub(crate) mod in_progress;
 pub(crate) mod jobs;
 pub(crate) mod lag;
 mod latencies;
+pub(crate) mod links;
 pub(crate) mod live_settings;
 pub(crate) mod liveness;
 pub(crate) mod losses;
@@ -97,6 +98,7 @@ pub(crate) struct NodeContext<W: World> {
     pub(crate) clock: Arc<Clock<W>>,
     pub(crate) liveness: Liveness,
     pub(crate) silence: Arc<silence::Silence>,
+    pub(crate) links: links::Links,
     pub(crate) health: Health<W>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) forks: Arc<Forks<W>>,
@@ -146,6 +148,7 @@ impl<W: World> NodeContext<W> {
             health: Health::new(&world, &config, &cluster, &fence, &clock, &silence, &forks),
             lag: lag::Lag::new(&world, &cluster, &fence),
             forwarding: forwarding::Forwarding::new(&cluster.peek(), fence.incarnation),
+            links: links::Links::default(),
             runs: runs::Runs::default(),
             namesakes: namesakes::Namesakes::default(),
             markers: markers::Markers::default(),

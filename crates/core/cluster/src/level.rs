@@ -52,6 +52,8 @@ impl Level {
     pub const LWT_EXPIRY: Self = Self(6);
     /// The first level at which every repair decides the open Paxos proposals, and its checkpoint records that.
     pub const PAXOS_REPAIR: Self = Self(6);
+    /// The first level at which nodes gossip the peers that they do not reach.
+    pub const LINKS: Self = Self(6);
     /// The first level at which a failed scheduled backup is repeated within its interval.
     pub(crate) const BACKUP_RETRIES: Self = Self(6);
     /// The first level at which the commit log archive shows exactly which writes precede a backup.

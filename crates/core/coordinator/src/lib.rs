@@ -17,6 +17,7 @@ pub mod forward;
 mod hint;
 mod hint_delivery;
 mod latency;
+mod links;
 mod nearest;
 mod operation;
 pub mod read;
@@ -37,6 +38,7 @@ pub use error_budget::ErrorBudget;
 pub use hint::{HintPolicy, HintRefusal, is_past_gc_grace};
 pub use hint_delivery::{HeldHints, HintShare};
 pub use latency::LatencyTracker;
+pub use links::LinkTable;
 pub use nearest::{NearestRead, NearestStep};
 pub use receipt::{
     Answer, Coverage, Decision, DigestVerdict, Flags, Guarantee, Guarantees, PartitionReceipt,

@@ -9,12 +9,13 @@
 //!                   ▲                                                                   │
 //!                   ├───────────── phi above the threshold, at a tick ──────────────────┤
 //!                   ├───────────── connection lost, and a probe is refused ─────────────┤
+//!                   ├───────────── it answers neither requests nor echoes ──────────────┤
 //!                   ├───────────── it announces Shutdown (until a restart) ─────────────┤
 //!                   └───────────── it restarts (then it is probed again) ───────────────┘
 //! ```
 //!
 //! Heartbeats relayed by other nodes keep a peer up, but cannot mark it up, because the direct link to it may be
-//! broken.
+//! broken. For the same reason, they keep it up only for a while if it does not answer this node.
 //!
 //! # Invariants
 //!
@@ -85,6 +86,8 @@ struct Peer {
     /// A connection to the peer has failed, and it has not answered an echo request since. A heartbeat does not
     /// clear this, because another node may relay one that the peer sent before it exited.
     awaits_echo_reply: bool,
+    /// The number of rounds for which its heartbeats have arrived, but none of its replies.
+    unanswered_rounds: u32,
 }
 
 impl Gossip {
@@ -227,6 +230,33 @@ impl Gossip {
                 effects.extend(peer.echo_request());
             } else if is_refused {
                 effects.extend(peer.mark_down(*host, self.now));
+            }
+        }
+        effects
+    }
+
+    /// Marks down the peers that are running, but to which the link is broken. Call this once per interval, with the
+    /// peers that do not answer requests. It takes as long as the failure detector needs for a peer that has stopped.
+    ///
+    /// In the second half of that time the peer is sent echo requests, which it answers even if its disk has stalled.
+    pub fn convict_unreachable(&mut self, is_silent: impl Fn(HostId) -> bool) -> Vec<Effect> {
+        if self.stopped {
+            return Vec::new(); // G6
+        }
+        let threshold = self.config.phi_threshold;
+        let rounds_max = threshold * std::f64::consts::LN_10;
+        let mut effects = Vec::new();
+        for (host, peer) in &mut self.peers {
+            if !peer.up || !is_silent(*host) {
+                peer.unanswered_rounds = 0;
+            } else if !peer.detector.phi(self.now).exceeds(threshold / 4.0) {
+                peer.unanswered_rounds = peer.unanswered_rounds.saturating_add(1);
+                let rounds = f64::from(peer.unanswered_rounds);
+                if rounds > rounds_max {
+                    effects.extend(peer.mark_down(*host, self.now));
+                } else if rounds > rounds_max / 2.0 {
+                    effects.extend(peer.echo_request());
+                }
             }
         }
         effects
@@ -490,6 +520,9 @@ impl Gossip {
             && !peer.state.is_shut_down()
             && !phi.exceeds(self.config.phi_threshold);
         peer.awaits_echo_reply &= !is_valid;
+        if is_valid {
+            peer.unanswered_rounds = 0;
+        }
         if is_valid && !peer.up {
             peer.up = true; // G1
             peer.since = self.now;
@@ -553,6 +586,7 @@ impl Peer {
             since: now,
             has_connection_failure: false,
             awaits_echo_reply: false,
+            unanswered_rounds: 0,
         }
     }
 

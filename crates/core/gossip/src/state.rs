@@ -114,6 +114,8 @@ pub enum ApplicationState {
     Conditions,
     /// Whether it syncs its commit log before it acknowledges a write.
     SyncsLog,
+    /// The peers that are down or silent for this node: host IDs separated by spaces.
+    Unreached,
     /// A state of a newer build, forwarded without being interpreted (GS2). Created only by [`Self::from_code`].
     Other(u16),
 }
@@ -139,6 +141,7 @@ impl ApplicationState {
             Self::Missed => 14,
             Self::Conditions => 15,
             Self::SyncsLog => 16,
+            Self::Unreached => 17,
             Self::Other(code) => code,
         }
     }
@@ -163,6 +166,7 @@ impl ApplicationState {
             14 => Self::Missed,
             15 => Self::Conditions,
             16 => Self::SyncsLog,
+            17 => Self::Unreached,
             other => Self::Other(other),
         }
     }

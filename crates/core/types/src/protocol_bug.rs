@@ -163,6 +163,8 @@ pub enum ProtocolBug {
     RowsWithoutWriteBack,
     /// A node that adopts another metadata history keeps its records of a movement in the discarded one.
     KeepForkedMovement,
+    /// A coordinator keeps to the usual leader of a partition, although that cannot reach a majority.
+    KeepUsualLeader,
     /// The archive is flushed only once, although a node has begun a new run meanwhile.
     FlushArchiveOnce,
     /// The driver retries an increment on another node although a second node is silent.

@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// With more live nodes than this, a node probes only the peers that it uses.
-const ALWAYS_PROBED_MAX: usize = 12;
+pub(crate) const ALWAYS_PROBED_MAX: usize = 12;
 /// How long a probe waits. Such a late reply no longer ends a silence.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a probe checks whether the commit log has made progress.

@@ -1,6 +1,7 @@
 //! Runs the gossip state machine: a round at each interval, and incoming messages as they arrive.
 
 mod forks;
+mod links;
 pub(crate) mod peer_progress;
 
 use crate::context::NodeContext;
@@ -150,10 +151,12 @@ impl<W: World> Gossiper<W> {
             WallSeconds(self.context.clock.unix_millis() / 1_000),
         );
         let seeds = self.gossip_seeds();
-        let effects = {
+        let mut effects = links::publish(&self.context);
+        {
             let mut gossip = self.context.gossip();
-            gossip.tick(now, wall, &mut || self.context.world.random(), &seeds)
-        };
+            effects.extend(gossip.tick(now, wall, &mut || self.context.world.random(), &seeds));
+            effects.extend(gossip.convict_unreachable(|host| self.context.silence.contains(host)));
+        }
         self.execute_gossip_effects(effects, None);
     }
 
@@ -283,7 +286,10 @@ impl<W: World> Gossiper<W> {
                     );
                 }
                 Effect::Up(host) | Effect::Down(host) => self.update_peer_liveness(host),
-                Effect::Restarted(host) => tracing::debug!(%host, "a peer has restarted"),
+                Effect::Restarted(host) => {
+                    tracing::debug!(%host, "a peer has restarted");
+                    links::receive(&self.context, host, "");
+                }
                 Effect::StateChanged(host, state) => self.on_peer_state_changed(host, state),
                 Effect::Impostor { from, generation } => {
                     self.raise_fence(Cause::LostWrites(format!(
@@ -361,6 +367,7 @@ impl<W: World> Gossiper<W> {
             }
             ApplicationState::Ready | ApplicationState::Draining => self.context.notify_change(),
             ApplicationState::Conditions => self.update_peer_liveness(host),
+            ApplicationState::Unreached => links::receive(&self.context, host, &value),
             ApplicationState::Missed => {
                 if value.contains(&self.context.me().to_string()) {
                     self.listener.may_have_missed_writes(&self.context);

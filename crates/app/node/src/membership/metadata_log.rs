@@ -650,7 +650,8 @@ impl<W: World> MetadataService<W> {
         }
         let service = self.clone();
         self.context.world.spawn(async move {
-            service.catch_up_with(from).await;
+            let source = fetch::choose_source(&service.context, from, epoch);
+            service.catch_up_with(source).await;
             let is_behind = service.context.epoch() < epoch;
             if is_behind {
                 // The entries could not be fetched or applied. Pause, because every message would trigger

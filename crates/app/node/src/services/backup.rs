@@ -37,6 +37,7 @@ pub use status::{JobStatus, SnapshotState, SnapshotStatus};
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::links::leads_jobs;
 use crate::membership::metadata_log::MetadataService;
 use crate::services::repair::session::RangeComparer;
 use futures_util::future::{Either, select};
@@ -140,18 +141,14 @@ impl<W: World> BackupService<W> {
         }
     }
 
-    /// Returns whether this node is the first live one, which does the work that is not divided by range. Two nodes
-    /// may both think so, so that work must be safe to repeat.
+    /// Returns whether this node does the work that is not divided by range. See [`leads_jobs`].
     fn is_leader(&self) -> bool {
-        let context = &self.context;
-        let (metadata, is_up) = (context.current_metadata(), context.liveness_check());
-        let mut owners = metadata
+        let metadata = self.context.current_metadata();
+        let owners = metadata
             .nodes
             .values()
             .filter(|node| node.state.owns_ranges());
-        owners
-            .find(|node| is_up(node.host_id))
-            .is_some_and(|node| node.host_id == context.me())
+        leads_jobs(&self.context, &metadata, owners.map(|node| node.host_id))
     }
 
     fn now_secs(&self) -> u32 {

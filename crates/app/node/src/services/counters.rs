@@ -32,6 +32,7 @@ use crate::context::NodeContext;
 use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::AttemptError;
 use crate::context::lag::pending::PendingChange;
+use crate::context::links::Links;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::{BlobError, random_bytes};
 use crate::coordinator::recorder::Recorder;
@@ -46,7 +47,7 @@ use cache::ShardCache;
 use errors::IncrementError;
 use futures_util::future::{Either, join_all, select};
 use quorate_cluster::{Level, Replica};
-use quorate_coordinator::{Answer, Receipt};
+use quorate_coordinator::{Answer, Receipt, Tally};
 use quorate_data::counter::Increments;
 use quorate_data::counter::operation::{AGE_MAX_MICROS, AHEAD_MAX_MICROS, Attempt};
 use quorate_data::{EncodedMutation, Mutation};
@@ -472,8 +473,8 @@ impl Counters {
     }
 }
 
-/// Returns the live replicas that can lead an increment, healthy and local ones first. With an idempotency key, only
-/// the `admitted` ones can.
+/// Returns the live replicas that can lead an increment, with healthy, well-connected and local ones first. With an
+/// idempotency key, only the `admitted` ones can.
 fn leaders<'p, W: World>(
     service: &CounterService<W>,
     request: &WriteRequest,
@@ -492,14 +493,27 @@ fn leaders<'p, W: World>(
         has_shards && admitted.is_none_or(|hosts| hosts.contains(&replica.host_id))
     };
     let mut leaders: Vec<&Arc<Replica>> = planned.plan.contacts.iter().filter(can_lead).collect();
+    let links = &service.context.links;
     leaders.sort_by_key(|replica| {
         (
             service.context.health.is_impaired(replica.host_id),
             service.context.silence.contains(replica.host_id),
+            links.has_faults() && !reaches_level(links, replica.host_id, planned),
             replica.datacenter != *here,
         )
     });
     leaders
+}
+
+/// Returns whether a leader reaches enough replicas for the level of an increment.
+#[cold]
+fn reaches_level(links: &Links, leader: HostId, planned: &PlannedWrite) -> bool {
+    let mut tally = Tally::new(&planned.plan.block_for);
+    let contacts = planned.plan.contacts.iter();
+    for replica in contacts.filter(|replica| links.reaches(leader, replica.host_id)) {
+        tally.count(replica);
+    }
+    tally.is_satisfied()
 }
 
 /// Runs `work` until the deadline. Returns `None` on timeout.

@@ -9,10 +9,10 @@
 //!   client ◀──C8 reply── the leader commits the change as an ordinary write
 //! ```
 //!
-//! The leader is the first live replica, preferring those whose disk is neither full nor stalled, and then those in the
-//! coordinator's datacenter. Having one leader avoids contention, but safety never depends on it. A coordinator that
-//! cannot reach the leader tries the next replica with the same request id. The decisions of a round are made in
-//! [`quorate_lwt`].
+//! The leader is the first live replica, preferring those whose disk is neither full nor stalled, then those that reach
+//! a majority, and then those in the coordinator's datacenter. Having one leader avoids contention, but safety never
+//! depends on it. A coordinator that cannot reach the leader, or that reaches replicas which are down for the leader,
+//! tries the next replica with the same request id. The decisions of a round are made in [`quorate_lwt`].
 //!
 //! # Invariants
 //!

@@ -97,6 +97,32 @@ impl Node {
     }
 }
 
+/// Returns the round in which a peer that answers no request is marked down, although its heartbeats arrive.
+fn round_of_conviction(answers_echoes: bool) -> Option<u64> {
+    let mut node = Node::new();
+    node.step("b5.2");
+    node.step("echo:b5");
+    (1..100).find(|round| {
+        node.step("+1");
+        node.step(&format!("b5.{}", round + 2));
+        let effects = node.gossip.convict_unreachable(|_| true);
+        if answers_echoes && matches!(effects[..], [Effect::Send { .. }]) {
+            node.step("echo:b5");
+        }
+        effects == [Effect::Down(host('b'))]
+    })
+}
+
+#[test]
+fn peer_behind_a_broken_link_is_marked_down() {
+    assert_eq!(round_of_conviction(false), Some(19));
+}
+
+#[test]
+fn silent_peer_that_answers_echoes_stays_up() {
+    assert_eq!(round_of_conviction(true), None);
+}
+
 /// Reads `b5.9:Load=3@8>7`.
 fn delta(word: &str) -> Delta {
     let (word, newer_than) = match word.split_once('>') {

@@ -5,12 +5,14 @@
 
 use super::{MetadataService, ROUND_TIMEOUT};
 use crate::World;
+use crate::context::NodeContext;
+use crate::context::links::is_responsive;
 use crate::context::peer_calls::{PeerFailure, ping};
 use bytes::Bytes;
 use futures_util::future::select;
 use quorate_internode::{Answered, CallError, PeerReply, PeerRequest};
 use quorate_paxos::{Reply, Request};
-use quorate_types::{Deadline, FailureReason, HostId};
+use quorate_types::{Deadline, Epoch, FailureReason, HostId};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -85,6 +87,28 @@ fn is_timeout<T>(result: &Result<T, PeerFailure>) -> bool {
     result
         .as_ref()
         .is_err_and(|failure| failure.reason == FailureReason::Timeout)
+}
+
+/// Returns the peer from which to fetch an epoch that `from` has. Its gossip and its messages can arrive although it
+/// gets none of this node's, and a fetch that waits for it would hold up the others.
+pub(super) fn choose_source<W: World>(
+    context: &NodeContext<W>,
+    from: HostId,
+    epoch: Epoch,
+) -> HostId {
+    if is_responsive(context, from) {
+        return from;
+    }
+    let sources: Vec<HostId> = context
+        .gossip()
+        .peers()
+        .filter(|(_, state, _)| state.epoch() >= Some(epoch))
+        .map(|(host, ..)| host)
+        .collect();
+    sources
+        .into_iter()
+        .find(|host| is_responsive(context, *host))
+        .unwrap_or(from)
 }
 
 /// Catches up with a peer, or starts a transfer that will.

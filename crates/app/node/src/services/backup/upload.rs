@@ -313,10 +313,15 @@ impl<W: World> Worker<W> {
                 task.datacenters.join(", ")
             )));
         }
-        let (live, down): (Vec<_>, Vec<_>) = included
+        let (mut live, down): (Vec<_>, Vec<_>) = included
             .iter()
             .map(|replica| replica.host_id)
             .partition(|host| is_up(*host));
+        // The first one does the work, so it must reach enough of the others.
+        live.sort_by_key(|host| {
+            let is_reached = |other| context.links.reaches(*host, other);
+            !replicas.intersects_local_quorums(task.datacenters, is_reached)
+        });
         let intact = live
             .iter()
             .copied()

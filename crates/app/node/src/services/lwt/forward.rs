@@ -7,6 +7,7 @@ use super::{
     datacenter_bytes, shortfall,
 };
 use crate::World;
+use crate::context::links::is_responsive;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
 use bytes::Bytes;
@@ -20,7 +21,9 @@ use quorate_data::paxos_state::{
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::{STEPS_BEFORE_PROPOSAL, Voters};
 use quorate_transaction::{Failure, time_of_retry};
-use quorate_types::{Deadline, FailureReason, HostId, NowInSeconds, RequestError};
+use quorate_types::{
+    Deadline, FailureReason, HostId, NowInSeconds, ProtocolBug, RequestError, Token,
+};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -203,6 +206,8 @@ struct LwtCall<'a, W: World> {
     was_sent: bool,
     /// The leaders that were unreachable or failed.
     tried: Vec<HostId>,
+    /// The leaders that have refused the request because too few replicas are up for them.
+    unavailable: Vec<HostId>,
     /// The time at which an LWT evaluates TTLs, once a leader has found a value expired.
     later_time: Option<NowInSeconds>,
 }
@@ -229,6 +234,7 @@ impl<'a, W: World> LwtCall<'a, W> {
             has_client_id: identity.is_clients,
             was_sent: identity.was_sent,
             tried: Vec::new(),
+            unavailable: Vec::new(),
             later_time: None,
         }
     }
@@ -257,14 +263,7 @@ impl<'a, W: World> LwtCall<'a, W> {
             let now = lwt.context.now();
             let sent_after = now.since(request.started);
             let leader = match redirect.take() {
-                // The leader that redirects may reach a node that this one cannot.
-                Some(leader)
-                    if lwt.context.is_peer_up(leader)
-                        && !lwt.context.is_rebuilding(leader, request.instance.table)
-                        && !lwt.context.silence.contains(leader) =>
-                {
-                    Some(leader)
-                }
+                Some(leader) if self.may_follow_redirect(leader) => Some(leader),
                 _ => self.next_leader()?,
             };
             let Some(leader) = leader else { break };
@@ -272,17 +271,7 @@ impl<'a, W: World> LwtCall<'a, W> {
             if timeout.is_zero() {
                 break;
             }
-            let leader_request = LeaderRequest {
-                instance: request.instance.clone(),
-                id: self.id,
-                was_sent: self.was_sent && !is_repeatable,
-                may_redirect: redirects < HANDOVERS_MAX,
-                epoch: request.metadata.epoch,
-                level: request.level,
-                datacenter: datacenter_bytes(&lwt.context.identity().datacenter),
-                timeout_micros: u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX),
-                kind: kind.clone(),
-            };
+            let leader_request = self.leader_request(&kind, redirects, timeout);
             // C3 Forward the request to the leader, which may be this node.
             let answer = if leader == lwt.context.me() {
                 Some(
@@ -311,6 +300,10 @@ impl<'a, W: World> LwtCall<'a, W> {
                 // Only `SETTLE` reports that an outcome is forgotten.
                 Answer::Forgotten if !matches!(kind, RequestKind::Settle) => {
                     return Ok((Answer::Unknown(RoundReport::default()), sent_after));
+                }
+                // The leader has done nothing, and may lack links that another has.
+                Answer::Unavailable { .. } if self.may_pass_over(leader) => {
+                    self.unavailable.push(leader);
                 }
                 // CD2: this leader has done nothing, but another may have.
                 Answer::NotApplied(report) if self.was_sent && !is_repeatable => {
@@ -350,6 +343,70 @@ impl<'a, W: World> LwtCall<'a, W> {
             _ => Answer::NotApplied(report),
         };
         Ok((answer, lwt.context.now().since(request.started)))
+    }
+
+    /// Returns the message for the next leader.
+    fn leader_request(
+        &self,
+        kind: &RequestKind,
+        redirects: u32,
+        timeout: Duration,
+    ) -> LeaderRequest {
+        let request = self.request;
+        LeaderRequest {
+            instance: request.instance.clone(),
+            id: self.id,
+            was_sent: self.was_sent && !self.is_repeatable,
+            may_redirect: redirects < HANDOVERS_MAX,
+            epoch: request.metadata.epoch,
+            level: request.level,
+            datacenter: datacenter_bytes(&self.lwt.context.identity().datacenter),
+            timeout_micros: u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX),
+            kind: kind.clone(),
+        }
+    }
+
+    /// Returns whether a request goes to the node that a leader has named. That leader may reach a node that this one
+    /// cannot, or that reaches no majority.
+    fn may_follow_redirect(&self, leader: HostId) -> bool {
+        let context = &self.lwt.context;
+        is_responsive(context, leader)
+            && !context.is_rebuilding(leader, self.request.instance.table)
+            && !self.lacks_links(leader)
+    }
+
+    /// Returns whether others are tried after a leader has answered `Unavailable`. If none succeeds, the first is asked
+    /// again, and its answer is final.
+    #[cold]
+    fn may_pass_over(&self, leader: HostId) -> bool {
+        let context = &self.lwt.context;
+        let is_up = context.liveness_for(self.request.instance.table);
+        !self.unavailable.contains(&leader)
+            && self.is_served_by(|host| is_up(host) && !context.silence.contains(host))
+            && !ProtocolBug::KeepUsualLeader.is_injected()
+    }
+
+    /// Returns whether a leader is known to reach too few replicas for the request.
+    fn lacks_links(&self, leader: HostId) -> bool {
+        let links = &self.lwt.context.links;
+        self.unavailable.contains(&leader)
+            || links.has_faults() && !self.is_served_by(|host| links.reaches(leader, host))
+    }
+
+    /// Returns whether some replicas are a quorum of the voters, and satisfy the request's level.
+    #[cold]
+    fn is_served_by(&self, is_included: impl Fn(HostId) -> bool) -> bool {
+        let (metadata, instance) = (&self.request.metadata, &self.request.instance);
+        let Some(set) = metadata.replicas_in(instance.table, Token::of_key(&instance.key)) else {
+            return false;
+        };
+        let mut hosts: Vec<HostId> = set.all().map(|replica| replica.host_id).collect();
+        hosts.retain(|host| is_included(*host));
+        Voters::of(metadata, instance).is_ok_and(|voters| {
+            voters
+                .electorate
+                .is_enough_to_read(|host| hosts.contains(&host))
+        }) && self.shortfall(&hosts).is_none()
     }
 
     /// Gives an LWT a later time, if its leader has found that a value has expired meanwhile. Returns whether it has.
@@ -402,8 +459,8 @@ impl<'a, W: World> LwtCall<'a, W> {
     }
 
     /// Returns the first live replica that was not tried yet, preferring those whose disk and clock are healthy,
-    /// then those that are not silent, and then those in this node's datacenter. The waiters for a lock need one queue,
-    /// so a transactional table has the same leader for all datacenters.
+    /// then those that are not silent, then those that reach enough replicas, and then those in this node's datacenter.
+    /// The waiters for a lock need one queue, so a transactional table has the same leader for all datacenters.
     fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
         let lwt = self.lwt;
         let voters = Voters::of(&self.request.metadata, &self.request.instance)?;
@@ -423,6 +480,8 @@ impl<'a, W: World> LwtCall<'a, W> {
             (
                 lwt.context.health.is_impaired(one.host_id),
                 lwt.context.silence.contains(one.host_id),
+                self.unavailable.contains(&one.host_id),
+                self.lacks_links(one.host_id),
                 prefers_local && one.datacenter != *here,
             )
         });

@@ -420,6 +420,22 @@ fn lwt_without_a_majority_fails_and_decides_nothing() {
     });
 }
 
+#[test]
+fn lwt_passes_a_leader_for_which_the_other_replicas_are_down() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
+        let leader = cluster.node(replicas[0]);
+        for other in &replicas[1..] {
+            let liveness = &leader.context().liveness;
+            liveness.set(host(*other), false, leader.now());
+        }
+        let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
+        assert_eq!(result_of(cluster, replicas[1], text).await, "true");
+        assert_eq!(result_of(cluster, replicas[2], text).await, "false 1 1");
+    });
+}
+
 /// While a replica's disk is full it promises and accepts nothing.
 fn fill_disks(cluster: &TestCluster, numbers: &[u32], writes_fail: bool) {
     for number in numbers {

@@ -10,6 +10,7 @@
 
 use super::{ViewService, every_replica};
 use crate::World;
+use crate::context::links::leads_jobs;
 use crate::coordinator::read_path::{Freshness, ReadRequest};
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::view_entries::ENTRIES_AT_ONCE;
@@ -73,10 +74,9 @@ impl<W: World> ViewService<W> {
     }
 
     fn builds(&self, metadata: &Metadata) -> bool {
-        let mut nodes = metadata.present_nodes();
-        let first = nodes
-            .find(|one| one.state == NodeState::Normal && self.context.is_peer_up(one.host_id));
-        first.is_some_and(|first| first.host_id == self.context.me())
+        let nodes = metadata.present_nodes();
+        let normal = nodes.filter(|one| one.state == NodeState::Normal);
+        leads_jobs(&self.context, metadata, normal.map(|one| one.host_id))
     }
 
     async fn build(&self, view: TableId, progress: &mut Progress) -> Result<(), RequestError> {

@@ -72,12 +72,15 @@ impl JobSnapshot {
         }
         let all = [named.as_slice(), others.as_slice()].concat();
         for candidates in [&named, &all] {
-            let (ready, missing): (Vec<HostId>, Vec<HostId>) =
+            let (mut ready, missing): (Vec<HostId>, Vec<HostId>) =
                 candidates.iter().partition(|host| is_ready(**host));
             if is_young && missing.iter().any(|host| has_export(*host) == Some(true)) {
                 return Ok(Vec::new());
             }
             if replicas.intersects_global_quorums(|host| ready.contains(&host)) {
+                ready.sort_by_key(|host| {
+                    !replicas.intersects_global_quorums(|other| context.links.reaches(*host, other))
+                });
                 return Ok(ready);
             }
         }
