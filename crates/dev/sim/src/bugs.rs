@@ -117,6 +117,8 @@ pub enum InjectedBug {
     ArchiveNoWrites,
     /// The archive is flushed only once, although a node has begun a new run meanwhile.
     FlushArchiveOnce,
+    /// A coordinator keeps to the usual leader of a partition, although that cannot reach a majority.
+    KeepUsualLeader,
     /// A replica acknowledges a write without storing it.
     DropAcknowledgedWrite,
     /// A receipt counts the replicas of all datacenters towards the quorum of one datacenter.
@@ -237,6 +239,7 @@ impl InjectedBug {
         match self {
             Self::KeepForkedMovement => Some(ProtocolBug::KeepForkedMovement),
             Self::FlushArchiveOnce => Some(ProtocolBug::FlushArchiveOnce),
+            Self::KeepUsualLeader => Some(ProtocolBug::KeepUsualLeader),
             Self::RepairSkipsProposals => Some(ProtocolBug::RepairSkipsProposals),
             Self::WriteBelowWatermark => Some(ProtocolBug::WriteBelowWatermark),
             _ if self.concerns_feeds() => self.in_feeds(),

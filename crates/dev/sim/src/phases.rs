@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   form ──▶ work under faults ──▶ heal: faults stop, everything must converge in bounded time
-//!        ──▶ read everything at ALL ──▶ compare the replicas
+//!        ──▶ read everything at ALL ──▶ compare the replicas ──▶ hold one fault steady, and try every operation
 //! ```
 
 use crate::bugs::InjectedBug;
@@ -28,7 +28,7 @@ use crate::workload::transactions::{self, TransactionClient};
 use crate::workload::tuned::{self, TunedClient};
 use crate::workload::{
     Client, counters, delivery, execute, feeds, full_selections, indexes, lwt, read_finally,
-    summary, truncation, views,
+    steady, summary, truncation, views,
 };
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
@@ -110,6 +110,10 @@ async fn run_phases(
                 .flat_map(|name| compare_replicas(cluster, name)),
         );
         operator.record_results().await?;
+    }
+    // Each of the other bugs must be found by the checker that it is meant to test.
+    if injected.is_none_or(|bug| bug == InjectedBug::KeepUsualLeader) {
+        Box::pin(steady::run(cluster, violations)).await?;
     }
     Ok(())
 }

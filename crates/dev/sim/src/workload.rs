@@ -9,6 +9,7 @@ pub(crate) mod feeds;
 pub(crate) mod indexes;
 pub(crate) mod lwt;
 pub(crate) mod schema;
+pub(crate) mod steady;
 pub(crate) mod topology;
 pub(crate) mod transactions;
 pub(crate) mod truncation;

@@ -1,10 +1,12 @@
 //! While a healthy majority of the replicas can talk, every kind of `QUORUM` request succeeds. From one second after
-//! a fault begins, no new request waits for a faulty node.
+//! a fault begins, no new request waits for a faulty node. Under a steady fault, including a partial partition, an
+//! operation succeeds if the nodes that it needs can talk, and otherwise fails quickly.
 
-use super::Violation;
+use super::{Violation, violations};
 use crate::plan::NodeIndex;
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::time::Duration;
 
 /// The time that nodes have to notice a fault or its end, in microseconds.
 const DETECTION_MICROS: u64 = 1_000_000;
@@ -60,4 +62,37 @@ pub fn check(replicas: usize, outages: &[Outage], requests: &[Request]) -> Vec<V
         })
     };
     requests.iter().filter_map(violation).collect()
+}
+
+/// An operation under a fault that has been steady for long enough to be detected.
+#[derive(Debug, Clone)]
+pub(crate) struct Attempt {
+    pub(crate) operation: String,
+    pub(crate) coordinator: NodeIndex,
+    /// The time within which it may fail. `None` if the nodes that it needs can talk, so that it must succeed.
+    pub(crate) may_fail_within: Option<Duration>,
+    pub(crate) took: Duration,
+    pub(crate) error: Option<String>,
+}
+
+/// Checks the operations under the fault that `fault` describes.
+pub(crate) fn check_steady(fault: &str, attempts: &[Attempt]) -> Vec<Violation> {
+    let found = attempts.iter().filter_map(|attempt| {
+        let Attempt {
+            operation,
+            coordinator,
+            took,
+            ..
+        } = attempt;
+        let error = attempt.error.as_ref()?;
+        let rule = match attempt.may_fail_within {
+            None => "must succeed".to_owned(),
+            Some(limit) if *took > limit => format!("must fail within {limit:?}"),
+            Some(_) => return None,
+        };
+        Some(format!(
+            "while {fault}, '{operation}' through n{coordinator} {rule}, but after {took:?} it ended as {error}"
+        ))
+    });
+    violations("availability", found)
 }

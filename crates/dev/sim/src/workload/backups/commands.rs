@@ -118,6 +118,45 @@ impl Admin<'_> {
         .await
     }
 
+    /// Starts a backup of any keyspace, and returns the ID of the job.
+    pub(crate) async fn start_backup_of(self, keyspace: &str) -> Result<Epoch, String> {
+        let selection = selection(keyspace, "");
+        self.send("backup run", |service| async move {
+            Ok(service.start_backup(REPOSITORY, selection).await?.0)
+        })
+        .await
+    }
+
+    /// Takes a snapshot of any keyspace, and names it after the keyspace.
+    pub(crate) async fn create_snapshot_of(self, keyspace: &str) -> Result<(), String> {
+        let (name, selection) = (keyspace.to_owned(), selection(keyspace, ""));
+        self.send("snapshot create", |service| async move {
+            service.create_snapshot(name, selection, None).await
+        })
+        .await
+    }
+
+    /// Starts to restore a table into `target`, from the snapshot of [`Self::create_snapshot_of`]. Without a target, it
+    /// undrops the table.
+    pub(crate) async fn restore_table(
+        self,
+        keyspace: &str,
+        table: &str,
+        target: Option<&str>,
+    ) -> Result<(), String> {
+        let from = RestoreFrom::Snapshot {
+            name: target.map(|_| keyspace.to_owned()),
+            allows_partial: false,
+        };
+        let mut request = restore_request(from, keyspace, table);
+        request.options.selection = selection(keyspace, table);
+        request.options.rename_to = target.map(|target| selection(target, table));
+        self.send("restore", |service| async move {
+            service.restore(request).await.map(drop)
+        })
+        .await
+    }
+
     pub(crate) async fn pause_job(self, job: Epoch, is_paused: bool) -> Result<(), String> {
         let command = if is_paused { "job pause" } else { "job resume" };
         self.send(command, |service| async move {
