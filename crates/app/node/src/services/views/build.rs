@@ -13,6 +13,7 @@ use super::ViewService;
 use super::backfill::{Cursor, replicas_of};
 use super::read::dropped;
 use crate::World;
+use crate::context::links::leads_jobs;
 use futures_util::future::select;
 use quorate_cluster::{
     BehindReason, Level, Metadata, NodeState, TableSchema, Transformation, ViewChange,
@@ -81,14 +82,17 @@ impl<W: World> ViewService<W> {
 
     fn builds(&self, metadata: &Metadata, stalled_for: Duration) -> bool {
         let context = &self.context;
-        let builders = 1 + stalled_for.as_secs() / TAKEOVER_DELAY.as_secs();
-        let nodes = metadata.present_nodes();
-        let nodes = nodes.filter(|one| one.state == NodeState::Normal);
-        nodes
-            .map(|one| one.host_id)
-            .filter(|host| context.is_peer_up(*host) && !context.silence.is_hung(*host))
-            .take(builders as usize)
-            .any(|host| host == context.me())
+        let builders = stalled_for.as_secs() / TAKEOVER_DELAY.as_secs();
+        let normal = || {
+            let nodes = metadata.present_nodes();
+            let nodes = nodes.filter(|one| one.state == NodeState::Normal);
+            nodes.map(|one| one.host_id)
+        };
+        leads_jobs(context, metadata, normal())
+            || normal()
+                .filter(|host| context.is_peer_up(*host) && !context.silence.is_hung(*host))
+                .take(builders as usize)
+                .any(|host| host == context.me())
     }
 
     /// Returns the nodes that a build leaves out now, or the reason why it cannot continue without them.
