@@ -11,6 +11,7 @@ mod foreign_files;
 mod forks;
 mod keyed_counters;
 mod kill;
+mod quota;
 mod stalled_disk;
 mod truncate;
 mod undecided_lwts;

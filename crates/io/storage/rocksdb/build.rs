@@ -39,6 +39,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .file("file_keys.cc")
         .file(extensions.join("c_api_extensions.cc"))
         .file("no_options_file.cc")
+        .file("quota.cc")
         .file("sst.cc")
         // The linker would otherwise settle for the weak definition and skip ours.
         .link_lib_modifier("+whole-archive")

@@ -3,6 +3,7 @@
 #![allow(clippy::all, nonstandard_style, reason = "generated code")]
 
 pub mod file_keys;
+pub mod quota;
 pub mod sst;
 
 // Only RocksDB calls these libraries, and rustc does not link a crate that no code names.

@@ -41,7 +41,7 @@ pub(crate) fn of_append(error: &LogError) -> EngineError {
     }
 }
 
-/// Returns whether RocksDB failed because the disk is full.
+/// Returns whether RocksDB failed because the disk is full. Its environment gives an exceeded quota the same status.
 pub(crate) fn is_disk_full(error: &rocksdb::Error) -> bool {
     error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("No space left")
 }

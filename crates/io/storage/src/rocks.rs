@@ -33,6 +33,7 @@ use rocksdb::{
     DataBlockIndexType, ErrorKind, MergeOperands, Options, ReadOptions, ReadTier, SliceTransform,
     SstFileManager, WriteBufferManager, WriteOptions,
 };
+use rust_librocksdb_sys::quota;
 use rust_librocksdb_sys::sst::{self, Collector};
 use smallvec::SmallVec;
 use std::cell::Cell;
@@ -135,7 +136,7 @@ impl Shared {
 
     /// Options of the database itself.
     pub(crate) fn database_options(&self) -> Options {
-        let mut options = Options::default();
+        let mut options = base_options();
         options.create_if_missing(true);
         options.set_write_buffer_manager(&self.write_buffers);
         options.set_sst_file_manager(&self.files);
@@ -233,16 +234,28 @@ impl Shared {
     }
 }
 
-/// Returns the default options with the collectors of Quorate's file properties.
+/// Returns the default options, with an environment that reports an exceeded disk quota as a full disk.
+fn base_options() -> Options {
+    static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
+        quota::register_environment(c"QuotaEnv");
+        Options::default().get_options_from_string("env=QuotaEnv").unwrap_or_else(|error| {
+            tracing::error!(%error, "failed to set RocksDB's environment; an exceeded disk quota will stop the node");
+            Options::default()
+        })
+    });
+    OPTIONS.clone()
+}
+
+/// Returns the base options with the collectors of Quorate's file properties.
 fn collecting_options() -> Options {
     static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
         sst::register::<SummaryCollector>();
         sst::register::<PartCollector>();
         let names = [SummaryCollector::NAME, PartCollector::NAME].map(CStr::to_string_lossy);
         let setting = format!("table_properties_collectors={}", names.join(":"));
-        Options::default().get_options_from_string(setting).unwrap_or_else(|error| {
+        base_options().get_options_from_string(setting).unwrap_or_else(|error| {
             tracing::error!(%error, "failed to enable garbage statistics; tombstone GC will rewrite whole tables");
-            Options::default()
+            base_options()
         })
     });
     OPTIONS.clone()
