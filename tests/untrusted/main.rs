@@ -3,6 +3,7 @@
 //! they disconnect.
 
 mod bodies;
+mod cancellations;
 mod connections;
 mod evaluation;
 mod files;

@@ -8,7 +8,10 @@ use crate::proto::consistency_admin_server::{ConsistencyAdmin, ConsistencyAdminS
 use crate::proto::diagnostics_admin_server::{DiagnosticsAdmin, DiagnosticsAdminServer};
 use crate::proto::quorate_server::QuorateServer;
 use crate::service::Service;
-use quorate_net::{ConnectionLimiter, Cores, Identity, incoming};
+use futures_util::TryStreamExt;
+use quorate_net::{
+    AcceptedConnection, ConnectionLimiter, Cores, Identity, RESET_STREAMS_MAX, incoming,
+};
 use quorate_proto::REQUEST_BYTES_MAX;
 use quorate_request::{Frontend, Memory};
 use std::future::Future;
@@ -137,6 +140,7 @@ pub async fn serve<F: Frontend, A: Admin + BackupAdmin + ConsistencyAdmin + Diag
         .initial_stream_window_size(Some(CALL_WINDOW_BYTES))
         .initial_connection_window_size(Some(CONNECTION_WINDOW_BYTES))
         .max_concurrent_streams(Some(CALLS_MAX))
+        .http2_max_pending_accept_reset_streams(Some(RESET_STREAMS_MAX))
         .http2_max_header_list_size(Some(HEADER_BYTES_MAX))
         .layer(AdmissionLayer(frontend));
     let servers = connections.into_iter().map(|connections| {
@@ -147,6 +151,7 @@ pub async fn serve<F: Frontend, A: Admin + BackupAdmin + ConsistencyAdmin + Diag
                 // An error means that the listener has been dropped.
                 let _ = stops.wait_for(|stops| *stops).await;
             };
+            let connections = connections.map_ok(AcceptedConnection::for_http2);
             let served = server.serve_with_incoming_shutdown(connections, stopped);
             served.await.map_err(ServeError::from)
         }

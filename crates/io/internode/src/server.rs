@@ -14,7 +14,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use prost::Message;
 use quorate_net::{
-    AcceptedConnection, Certificate, ConnectionLimiter, Cores, Identity, Peer, incoming,
+    AcceptedConnection, Certificate, ConnectionLimiter, Cores, Identity, Peer, RESET_STREAMS_MAX,
+    incoming,
 };
 use quorate_types::{Epoch, FailureReason, HostId, WriteTimestamp};
 use std::future::Future;
@@ -85,6 +86,7 @@ pub async fn serve<H: Handler>(
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .initial_stream_window_size(Some(8 << 20))
         .initial_connection_window_size(Some(16 << 20))
+        .http2_max_pending_accept_reset_streams(Some(RESET_STREAMS_MAX))
         .max_concurrent_streams(Some(STREAMS_MAX));
     let servers = connections.into_iter().map(|connections| {
         let (mut server, service) = (server.clone(), service.clone());
@@ -157,7 +159,7 @@ async fn receive<H: Handler>(
             data::answer(connection, handler, secret, optional_slots, shutdown).await;
         }
         // An error means that the server has stopped.
-        Ok(_) => drop(streams.send(connection).await),
+        Ok(_) => drop(streams.send(connection.for_http2()).await),
         // The peer disconnected without sending anything, or was evicted.
         Err(error) => tracing::debug!(%error, "an internode connection ended before its handshake"),
     }

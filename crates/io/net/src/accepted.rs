@@ -1,6 +1,7 @@
 //! A connection wrapper for servers that do their own reading, such as tonic. Enforces eviction,
 //! and the time and size limits of a pending connection.
 
+use crate::http2::{PENDING_BATCH_BYTES, ReadBatches};
 use crate::limiter::{LOGIN_TIMEOUT, PENDING_BYTES_MAX};
 use crate::{Certificate, Connection, ConnectionPermit};
 use std::io;
@@ -36,6 +37,8 @@ pub struct AcceptedConnection<T> {
     is_between_messages: bool,
     /// The bytes of the [limit notice](Traffic::set_limit_notice) that have been written.
     notice_written: usize,
+    /// Set by [`AcceptedConnection::for_http2`].
+    batches: Option<ReadBatches>,
 }
 
 fn eviction_error() -> io::Error {
@@ -110,8 +113,16 @@ impl<T> AcceptedConnection<T> {
             read_bytes: 0,
             is_between_messages: false,
             notice_written: 0,
+            batches: None,
             deadline: Some(Box::pin(sleep(LOGIN_TIMEOUT))),
         }
+    }
+
+    /// Makes the connection read in batches with fewer than [`RESET_STREAMS_MAX`](crate::RESET_STREAMS_MAX) calls.
+    #[must_use]
+    pub fn for_http2(mut self) -> Self {
+        self.batches = Some(ReadBatches::default());
+        self
     }
 
     /// Returns the first byte from the peer without consuming it.
@@ -228,15 +239,25 @@ impl<T: Unpin> AsyncRead for AcceptedConnection<T> {
             Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
             Poll::Pending => return Poll::Pending,
         };
+        if let Some(batches) = &mut this.batches {
+            ready!(batches.poll_ready(context));
+        }
         let connection = Pin::new(&mut this.connection);
-        let Some(allowed) = allowed else {
-            return connection.poll_read(context, buffer);
+        let filled = buffer.filled().len();
+        let read = if let Some(allowed) = allowed {
+            let allowed = allowed.min(buffer.remaining()).min(PENDING_BATCH_BYTES);
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(allowed));
+            let read = connection.poll_read(context, &mut part);
+            let bytes = part.filled().len();
+            buffer.advance(bytes);
+            this.read_bytes += bytes;
+            read
+        } else {
+            connection.poll_read(context, buffer)
         };
-        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(buffer.remaining().min(allowed)));
-        let read = connection.poll_read(context, &mut part);
-        let bytes = part.filled().len();
-        buffer.advance(bytes);
-        this.read_bytes += bytes;
+        if let Some(batches) = &mut this.batches {
+            batches.count(buffer.filled().len() - filled, allowed.is_none());
+        }
         read
     }
 }

@@ -16,6 +16,7 @@ mod connection;
 mod cores;
 mod error;
 mod file;
+mod http2;
 mod identity;
 mod incoming;
 mod limiter;
@@ -31,6 +32,7 @@ pub use connection::{Certificate, Connection};
 pub use cores::Cores;
 pub use error::{HandshakeError, TlsError, refusal_of};
 pub use file::read_config_file;
+pub use http2::RESET_STREAMS_MAX;
 pub use identity::{Identity, TlsFiles};
 pub use incoming::{incoming, refuse_calls};
 pub use limiter::{
