@@ -165,3 +165,39 @@ fn a_clock_that_is_behind_loses_no_lease_increment_or_deletion() -> anyhow::Resu
         .await
     })
 }
+
+#[test]
+fn cluster_time_includes_a_suspension_of_the_machine() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let resumed = directory.path().join("resumed");
+    let suspension = CLOCK_AHEAD.replace("7200", "20").replace(
+        "clock == CLOCK_REALTIME",
+        "(clock == CLOCK_REALTIME || clock == CLOCK_BOOTTIME)",
+    );
+    let program = preloading_program(directory.path(), &resumed, &suspension)?;
+    with_cluster(Setup::nodes(2).running(program), async |cluster| {
+        let client = cluster.client().await?;
+        for statement in [
+            "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}",
+            "CREATE TABLE shop.t (k int PRIMARY KEY)",
+        ] {
+            client.execute(statement, ()).await?;
+        }
+        cluster.wait_until_ready().await?;
+        let node = cluster.direct(1)?;
+        let midway = (std::time::UNIX_EPOCH.elapsed()? + Duration::from_secs(10)).as_micros();
+        let delete = format!("DELETE FROM shop.t USING TIMESTAMP {midway} WHERE k = 1");
+        node.execute(&delete, Vec::new(), Consistency::All).await?;
+
+        fs::write(&resumed, "")?;
+        let insert = "INSERT INTO shop.t (k) VALUES (1)";
+        node.execute(insert, Vec::new(), Consistency::One).await?;
+        until("the row is read", Duration::from_mins(1), async || {
+            let select = "SELECT k FROM shop.t";
+            let rows = node.read_all_pages(select, Consistency::All, 10).await?;
+            ensure!(rows.len() == 1, "the row is older than its deletion");
+            Ok(())
+        })
+        .await
+    })
+}

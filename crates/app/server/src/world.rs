@@ -28,6 +28,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
+/// The cluster time follows this clock. Unlike `CLOCK_MONOTONIC`, it advances while the machine is suspended.
+const MONOTONIC_CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
+
 /// The environment of this process's node.
 #[derive(Clone)]
 pub(crate) struct RealWorld {
@@ -54,7 +57,7 @@ impl RealWorld {
         logs: Logs,
     ) -> Self {
         Self {
-            started_micros: micros_of(ClockId::CLOCK_MONOTONIC),
+            started_micros: micros_of(MONOTONIC_CLOCK),
             engine,
             blobs,
             disk_id,
@@ -89,7 +92,7 @@ impl World for RealWorld {
     type Engine = DiskEngine;
 
     fn monotonic(&self) -> Monotonic {
-        Monotonic((micros_of(ClockId::CLOCK_MONOTONIC) - self.started_micros).unsigned_abs())
+        Monotonic((micros_of(MONOTONIC_CLOCK) - self.started_micros).unsigned_abs())
     }
 
     fn unix_micros(&self) -> i64 {

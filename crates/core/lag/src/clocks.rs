@@ -11,7 +11,7 @@ pub fn offset_bound((sent, received): (i64, i64), (arrived, replied): (i64, i64)
     Duration::from_micros(arrived.abs_diff(sent).max(replied.abs_diff(received)))
 }
 
-/// Detects a suspension of the machine, during which only the wall clock advances.
+/// Detects a suspension of a virtual machine by its hypervisor, during which only the wall clock advances.
 #[derive(Debug, Default)]
 pub struct SuspendDetector {
     offset: Option<i64>,
