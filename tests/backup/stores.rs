@@ -78,6 +78,26 @@ fn a_bucket_with_object_lock_gets_checksums() -> anyhow::Result<()> {
 }
 
 #[test]
+fn checksums_can_be_turned_off_for_a_server_that_rejects_them() -> anyhow::Result<()> {
+    let bucket = Bucket::start()?;
+    bucket.state().refusal = Some(Box::new(|request| {
+        request
+            .headers
+            .contains_key("x-amz-checksum-sha256")
+            .then_some("InvalidRequest")
+    }));
+    let setup = Setup::nodes(1).set(&format!(
+        "repositories={{ main = {{ {}, upload_checksums = false }} }}",
+        bucket.keys()
+    ));
+    with_cluster(setup, async |cluster| {
+        create(cluster, 1, 10).await?;
+        admin(cluster, "backup init main --no-encryption").await?;
+        admin(cluster, "backup run main").await.map(drop)
+    })
+}
+
+#[test]
 fn a_backup_outlasts_its_session_token() -> anyhow::Result<()> {
     let bucket = Bucket::start()?;
     let file = bucket.credentials().to_owned();

@@ -20,6 +20,8 @@ pub(crate) struct Bucket<'a> {
     pub(crate) region: &'a str,
     pub(crate) endpoint: Endpoint,
     pub(crate) credentials: Credentials<'a>,
+    /// Whether uploads have the header `x-amz-checksum-sha256`.
+    pub(crate) sends_checksums: bool,
 }
 
 /// The source of the access key.
@@ -78,12 +80,12 @@ impl Bucket<'_> {
                 TemporaryCredentials::provider(client, service)?
             }
         };
-        client_of(&self.endpoint)
+        let mut client = client_of(&self.endpoint).with_credentials(provider);
+        if self.sends_checksums {
             // A bucket with Object Lock refuses uploads without a checksum.
-            .with_checksum_algorithm(Checksum::SHA256)
-            .with_credentials(provider)
-            .build()
-            .map_err(invalid)
+            client = client.with_checksum_algorithm(Checksum::SHA256);
+        }
+        client.build().map_err(invalid)
     }
 }
 

@@ -31,6 +31,7 @@ pub struct RepositorySettings {
     region: Option<String>,
     endpoint: Option<String>,
     authority: Option<PathBuf>,
+    upload_checksums: Option<bool>,
 }
 
 enum Location<'a> {
@@ -135,6 +136,9 @@ impl RepositorySettings {
     }
 
     fn location(&self) -> Result<Location<'_>, SettingsError> {
+        if self.upload_checksums.is_some() && !self.url.starts_with("s3://") {
+            return Err(invalid("only an S3 repository takes upload_checksums"));
+        }
         if let Some(path) = self
             .url
             .strip_prefix("file://")
@@ -226,6 +230,7 @@ impl RepositorySettings {
             region,
             endpoint: self.endpoint_or(&format!("https://s3.{region}.amazonaws.com"))?,
             credentials,
+            sends_checksums: self.upload_checksums.unwrap_or(true),
         })
     }
 
@@ -300,6 +305,10 @@ mod tests {
                 "needs an account",
             ),
             ("url = 'az://c/p?sig=hunter2'".to_owned(), "query"),
+            (
+                "url = 'az://c'; upload_checksums = false".to_owned(),
+                "only an S3",
+            ),
             ("url = 'backups'".to_owned(), "url must be"),
             ("url = 'file://relative'".to_owned(), "url must be"),
             ("url = 'file:///d'; region = 'r'".to_owned(), "only url"),
