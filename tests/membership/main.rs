@@ -12,6 +12,7 @@ mod local;
 mod monitoring;
 mod movement;
 mod rolling_restart;
+mod rotation;
 mod same_name_replacement;
 mod schema;
 mod startup;

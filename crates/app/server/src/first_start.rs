@@ -78,12 +78,14 @@ pub(crate) fn check(
     ))
 }
 
-/// Redacts the internode secret, because the error may end up in a log.
+/// Redacts the internode secrets, because the error may end up in a log.
 fn without_secret(word: String) -> String {
-    match word.split_once("internode_secret=") {
-        Some((before, _)) => format!("{before}internode_secret=…"),
-        None => word,
+    for setting in ["internode_secret=", "internode_secret_alternate="] {
+        if let Some((before, _)) = word.split_once(setting) {
+            return format!("{before}{setting}…");
+        }
     }
+    word
 }
 
 /// Quotes `word` for a shell if necessary.

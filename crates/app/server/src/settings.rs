@@ -121,6 +121,7 @@ pub struct Settings {
     pub(crate) internode_tls_authority: PathBuf,
     pub(crate) internode_tls_name: String,
     internode_secret: Secret,
+    internode_secret_alternate: Secret,
     internode_compression: String,
     /// Whether clients must log in.
     pub authentication: bool,
@@ -235,6 +236,7 @@ impl Default for Settings {
             internode_tls_authority: PathBuf::new(),
             internode_tls_name: String::new(),
             internode_secret: Secret::default(),
+            internode_secret_alternate: Secret::default(),
             internode_compression: "dc".to_owned(),
             authentication: true,
             monitor_role: String::new(),
@@ -852,6 +854,7 @@ mod tests {
         let flags = [
             "initial_superuser=ann".to_owned(),
             "internode_secret=a sesame that is long".to_owned(),
+            "internode_secret_alternate=another long sesame".to_owned(),
         ];
         let settings = Settings::load(None, environment.into_iter(), &flags).unwrap();
         let node = settings.node().unwrap();
@@ -891,6 +894,11 @@ mod tests {
             ("client_memory_bytes=1000", "client_memory_bytes"),
             ("internode_compression=zip", "internode_compression"),
             ("internode_secret=sesame", "internode_secret"),
+            ("internode_secret_alternate=sesame", "at least 16"),
+            (
+                "internode_secret_alternate=0123456789abcdef",
+                "internode_secret is not",
+            ),
             ("internode_tls_name=nodes", "internode_tls_certificate"),
         ];
         for (flag, named) in refusals {

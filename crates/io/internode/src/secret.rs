@@ -9,6 +9,9 @@
 //!
 //! Both nonces are fresh, so a MAC from an earlier connection cannot be replayed. Later traffic is
 //! neither encrypted nor signed: only TLS protects against an attacker who can modify packets.
+//!
+//! While the secret is being changed, a node also accepts MACs made with an alternate secret. It
+//! always signs with its own, so the messages are the same as with one secret.
 
 use crate::message::Introduction;
 use quorate_types::HostId;
@@ -22,7 +25,10 @@ const AUTH_TAG_KEY: &str = "quorate-proof-bin";
 
 /// The cluster's shared secret. Its `Debug` output omits the value.
 #[derive(Clone)]
-pub struct Secret(hmac::Key);
+pub struct Secret {
+    key: hmac::Key,
+    alternate: Option<hmac::Key>,
+}
 
 /// A random value generated for one connection.
 pub(crate) type Nonce = [u8; 32];
@@ -38,17 +44,30 @@ pub(crate) enum Side {
 impl Secret {
     /// Creates the key from the configured text.
     pub fn new(text: &str) -> Self {
-        Self(hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes()))
+        Self {
+            key: hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes()),
+            alternate: None,
+        }
+    }
+
+    /// Also accepts peers that authenticate with `text`.
+    #[must_use]
+    pub fn with_alternate(mut self, text: &str) -> Self {
+        self.alternate = Some(Self::new(text).key);
+        self
     }
 
     pub(crate) fn sign(&self, side: Side, transcript: &Transcript<'_>) -> Vec<u8> {
-        hmac::sign(&self.0, &transcript.mac_input(side))
+        hmac::sign(&self.key, &transcript.mac_input(side))
             .as_ref()
             .to_vec()
     }
 
     pub(crate) fn verify(&self, side: Side, transcript: &Transcript<'_>, auth_tag: &[u8]) -> bool {
-        hmac::verify(&self.0, &transcript.mac_input(side), auth_tag).is_ok()
+        let input = transcript.mac_input(side);
+        std::iter::once(&self.key)
+            .chain(&self.alternate)
+            .any(|key| hmac::verify(key, &input, auth_tag).is_ok())
     }
 }
 
@@ -138,5 +157,14 @@ mod tests {
         assert!(!Secret::new("open barley").verify(Side::Client, &transcript(1, 2), &auth_tag));
         assert!(!secret.verify(Side::Client, &transcript(1, 2), &[]));
         assert_eq!(format!("{secret:?}"), "Secret");
+
+        // A node signs only with its own secret, and accepts only that and the alternate.
+        let changing = Secret::new("open barley").with_alternate("open sesame");
+        assert!(changing.verify(Side::Client, &transcript(1, 2), &auth_tag));
+        let new_tag = changing.sign(Side::Client, &transcript(1, 2));
+        assert!(changing.verify(Side::Client, &transcript(1, 2), &new_tag));
+        assert!(!secret.verify(Side::Client, &transcript(1, 2), &new_tag));
+        let other_tag = Secret::new("open wheat").sign(Side::Client, &transcript(1, 2));
+        assert!(!changing.verify(Side::Client, &transcript(1, 2), &other_tag));
     }
 }

@@ -12,14 +12,28 @@ impl Settings {
     /// Returns the shared secret with which nodes authenticate each other, if one is set.
     pub(crate) fn secret(&self) -> Option<Secret> {
         let secret = &self.internode_secret.0;
-        (!secret.is_empty()).then(|| Secret::new(secret))
+        match (secret.as_str(), self.internode_secret_alternate.0.as_str()) {
+            ("", _) => None,
+            (secret, "") => Some(Secret::new(secret)),
+            (secret, alternate) => Some(Secret::new(secret).with_alternate(alternate)),
+        }
     }
 
     pub(super) fn check_secret(&self) -> anyhow::Result<()> {
-        let bytes = self.internode_secret.0.len();
+        let secret = &self.internode_secret.0;
+        let alternate = &self.internode_secret_alternate.0;
+        for (name, bytes) in [
+            ("internode_secret", secret.len()),
+            ("internode_secret_alternate", alternate.len()),
+        ] {
+            ensure!(
+                bytes == 0 || bytes >= SECRET_BYTES_MIN,
+                "{name} is {bytes} bytes long, expected at least {SECRET_BYTES_MIN}; generate one with `openssl rand -hex 32`"
+            );
+        }
         ensure!(
-            bytes == 0 || bytes >= SECRET_BYTES_MIN,
-            "internode_secret is {bytes} bytes long, expected at least {SECRET_BYTES_MIN}; generate one with `openssl rand -hex 32`"
+            alternate.is_empty() || !secret.is_empty(),
+            "internode_secret_alternate is set, but internode_secret is not; without it, the node would accept every peer"
         );
         Ok(())
     }
@@ -49,6 +63,11 @@ impl Settings {
                     "the internode port is unauthenticated: anyone who can reach {host}:{port} can read and modify all data, including password hashes; set internode_tls_certificate, or at least internode_secret"
                 )
             });
+        }
+        if !self.internode_secret_alternate.0.is_empty() {
+            open.push(
+                "this node accepts a second internode secret; remove internode_secret_alternate when all nodes use the new secret".to_owned(),
+            );
         }
         let has_authority = !self.client_tls_authority.as_os_str().is_empty();
         if !self.authentication && !has_authority {
@@ -97,6 +116,9 @@ mod tests {
         let guarded = warnings(&["listen_address=10.0.0.1", secret, "authentication=false"]);
         assert!(guarded.contains("not encrypted") && guarded.contains("authentication is off"));
         assert!(!guarded.contains("0123456789"));
+        let alternate = "internode_secret_alternate=fedcba9876543210";
+        let changing = warnings(&["listen_address=10.0.0.1", secret, alternate]);
+        assert!(changing.contains("remove internode_secret_alternate"));
         let encrypted = warnings(&[
             "listen_address=10.0.0.1",
             "internode_tls_certificate=a",
