@@ -10,8 +10,8 @@ image:
 # The number of nodes. An upgrade that lowers it decommissions the nodes first.
 replicas: 3
 
-# Refuses every other way of lowering the replica count. This creates a ValidatingAdmissionPolicy and
-# its binding, which needs cluster-wide permissions.
+# Refuses every other way of lowering the replica count, and pauses a rolling update while a pod is not
+# ready. This creates ValidatingAdmissionPolicies and their bindings, which needs cluster-wide permissions.
 scaleGuard: true
 
 # Neither can change once the nodes have started.

@@ -98,6 +98,23 @@ terminationMessagePolicy: FallbackToLogsOnError # `kubectl describe` shows why t
 {{- end -}}
 {{- end }}
 
+{{/* The installed pods that remain after this upgrade and are missing or not ready, separated by spaces. */}}
+{{- define "quorate.unreadyPods" -}}
+{{- $names := list -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name -}}
+  {{- range until (int (min .spec.replicas $.Values.replicas)) -}}
+    {{- $name := printf "%s-%d" $.Release.Name . -}}
+    {{- $pod := lookup "v1" "Pod" $.Release.Namespace $name -}}
+    {{- $isReady := false -}}
+    {{- range dig "status" "conditions" list $pod -}}
+      {{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = not $pod.metadata.deletionTimestamp }}{{ end -}}
+    {{- end -}}
+    {{- if not $isReady }}{{ $names = append $names $name }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{ join " " $names }}
+{{- end }}
+
 {{/* A volume size in bytes. The API server stores 1024Gi as 1Ti. */}}
 {{- define "quorate.bytes" -}}
 {{- $units := dict "M" 1000000 "G" 1000000000 "T" 1000000000000 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}

@@ -42,6 +42,29 @@
     {{- fail "dnsSuffix cannot change, because the running nodes' certificates and addresses depend on it" -}}
   {{- end -}}
 
+  {{- /* Without the update guard, Kubernetes would stop each ready pod whose ordinal is above those of the unready ones. */ -}}
+  {{- $isGuarded := false -}}
+  {{- if $.Values.scaleGuard -}}
+    {{- $isGuarded = lookup "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicyBinding" "" (printf "%s.%s.update-guard" $name $.Release.Namespace) -}}
+  {{- end -}}
+  {{- if and (not $isGuarded) (ne .spec.updateStrategy.type "OnDelete") -}}
+    {{- $unready := include "quorate.unreadyPods" $ | splitList " " | compact -}}
+    {{- range $ordinal := until (int (min .spec.replicas $replicas)) -}}
+      {{- if and (has (printf "%s-%d" $name (sub $ordinal 1)) $unready) (not (has (printf "%s-%d" $name $ordinal) $unready)) -}}
+        {{- fail (printf "an update would stop more replicas while these pods are not ready: %s. To update them first, see \"Without the update guard\" in docs/operate/kubernetes-tasks.md" (join ", " $unready)) -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+
+  {{- /* During the update, old and new pods must accept each other's secret. */ -}}
+  {{- $secret := dig "internode_secret" "" $.Values.settings | toString -}}
+  {{- $alternate := dig "internode_secret_alternate" "" $.Values.settings | toString -}}
+  {{- $oldSecret := get $installed "QUORATE_INTERNODE_SECRET" -}}
+  {{- $isSwap := and (eq $alternate $oldSecret) (eq $secret (get $installed "QUORATE_INTERNODE_SECRET_ALTERNATE")) $secret $oldSecret -}}
+  {{- if and .spec.replicas (ne $secret $oldSecret) (not $isSwap) -}}
+    {{- fail "with this settings.internode_secret, old and new pods would reject each other: see \"Changing secrets and the CA\" in docs/operate/kubernetes-tasks.md" -}}
+  {{- end -}}
+
   {{- $claim := (first .spec.volumeClaimTemplates).spec -}}
   {{- if ne ($claim.storageClassName | default "") $.Values.storage.className -}}
     {{- fail "storage.className cannot change, because Kubernetes keeps the volume claim template of a StatefulSet fixed" -}}
@@ -59,5 +82,21 @@
 {{- else -}}
   {{- if lookup "v1" "Pod" .Release.Namespace (printf "%s-%d" $name $replicas) -}}
     {{- fail (printf "the pod %s-%d would be deleted without decommissioning its node: keep replicas until the StatefulSet exists again" $name $replicas) -}}
+  {{- end -}}
+{{- end -}}
+
+{{- /* Without running pods, only the claims show how many nodes the cluster has. */ -}}
+{{- if not (dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) -}}
+  {{- $unused := list -}}
+  {{- $needed := $replicas -}}
+  {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}
+    {{- $ordinal := trimPrefix (printf "data-%s-" $name) .metadata.name -}}
+    {{- if and (ne $ordinal .metadata.name) (regexMatch "^[0-9]+$" $ordinal) (ge (int $ordinal) $replicas) (not .metadata.deletionTimestamp) -}}
+      {{- $unused = append $unused .metadata.name -}}
+      {{- $needed = max $needed (add1 $ordinal) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if $unused -}}
+    {{- fail (printf "the nodes of the claims %s would stay in the cluster as failed replicas: set replicas=%d, or delete these claims if their nodes were decommissioned" (join ", " $unused) $needed) -}}
   {{- end -}}
 {{- end -}}

@@ -6,8 +6,9 @@ It is a Role because an admission policy can query permissions. A ConfigMap woul
 parameter, and while it was missing, the policy would allow or deny every update. The Role grants nothing,
 because no StatefulSet can have the name in it.
 
-If the upgrade fails after the job, the nodes may join again. The record therefore names this revision, and a
-rollback to this revision empties it.
+If the upgrade fails after the job, the nodes may join again. The record therefore names this revision, and
+revision-guard.yaml accepts it only during this upgrade. That policy cannot see revisions that Helm stores outside
+secrets, so a rollback to this revision also empties the record.
 */ -}}
 {{- define "quorate.recordMetadata" -}}
 name: {{ .name }}-decommission

@@ -57,10 +57,15 @@ data:
       {{- $data := dict "tls.crt" $authority.Cert "tls.key" $authority.Key }}
       {{- include "quorate.secret" (dict "top" . "name" $authorityName "type" "kubernetes.io/tls" "data" $data) }}
     {{- end }}
+    {{- /* While the CA is being changed, the pods trust both the old and the new one. */}}
+    {{- $trusted := dig "data" "ca.crt" "" $existing | b64dec | default $authority.Cert }}
+    {{- if not (contains (nospace $authority.Cert) (nospace $trusted)) }}
+      {{- fail (printf "the pods do not trust the CA in the secret %s: add its certificate to ca.crt in the secret %s first" $authorityName $name) }}
+    {{- end }}
     {{- $dnsNames := list }}
     {{- range splitList "," $names }}{{ $dnsNames = append $dnsNames . }}{{ end }}
     {{- $node := genSignedCert "Quorate node" nil $dnsNames 825 $authority }}
-    {{- $data := dict "tls.crt" $node.Cert "tls.key" $node.Key "ca.crt" $authority.Cert }}
+    {{- $data := dict "tls.crt" $node.Cert "tls.key" $node.Key "ca.crt" $trusted }}
     {{- include "quorate.secret" (dict "top" . "name" $name "type" "kubernetes.io/tls" "data" $data "names" $names) }}
   {{- end }}
 {{- end }}

@@ -1,7 +1,7 @@
 """Starts a Kubernetes cluster of one machine, runs a command against it, and exits with its status.
 
     cluster.py IMAGE_FOLDER COMMAND...
-    cluster.py --api-server=PROGRAM COMMAND...   starts only etcd and this API server
+    cluster.py --api-server=PROGRAM COMMAND...   starts only etcd, this API server and the controllers beside it
 
 etcd, the API server, the controller manager, the scheduler, the kubelet and containerd are the real programs.
 The name server is in names.py, volumes are in memory, and there is no kube-proxy. This must be the first process
@@ -106,6 +106,19 @@ def start_api_server(program: str, *options: str) -> str:
     return token
 
 
+def start_control_plane(api_server: Path) -> None:
+    """Starts enough of Kubernetes for a StatefulSet to create and replace pods, which never run."""
+    start_api_server(str(api_server))
+    start(
+        str(api_server.with_name("kube-controller-manager")),
+        f"--kubeconfig={os.environ['KUBECONFIG']}",
+        "--controllers=statefulset,serviceaccount,garbagecollector,pvc-protection",
+        "--leader-elect=false",
+        "--secure-port=0",
+    )
+    until("the namespace takes pods", lambda: get("serviceaccount", "default"))
+
+
 def import_image(layout: Path, name: str) -> None:
     archive = TOP / "image.tar"
     run("tar", "--create", "--file", archive, "--directory", layout, ".")
@@ -208,7 +221,7 @@ def main() -> int:
     prepare_namespaces()
     try:
         if sys.argv[1].startswith("--api-server="):
-            start_api_server(sys.argv[1].partition("=")[2])
+            start_control_plane(Path(sys.argv[1].partition("=")[2]))
         else:
             start_cluster(Path(sys.argv[1]))
     except (AssertionError, OSError):

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Tests the Helm chart: its rendering, then against the API servers of older Kubernetes versions, and then in
+# Tests the Helm chart: its rendering, then against the API servers of several Kubernetes versions, and then in
 # the cluster of cluster.py. Needs root.
 #
 #   run.sh IMAGE_FOLDER              all tests, with the image of scripts/image.sh
 #   run.sh IMAGE_FOLDER COMMAND...   only COMMAND, such as bash, in the cluster
 #   run.sh --no-image                only the tests that start no pod
+#   run.sh --no-image COMMAND...     only COMMAND, against the newest API server
 set -euo pipefail
 image=$(realpath -- "${1:?the folder of the image, or --no-image}")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -25,13 +26,14 @@ in_cluster() { # arguments of cluster.py
 }
 
 if (($# > 1)); then
+    [[ $1 != --no-image ]] || image=--api-server=$cache/kubernetes-server/bin/kube-apiserver
     in_cluster "$image" "${@:2}"
     exit
 fi
 python3 -m unittest --verbose test_rendering
-for version in 1.{30..33}; do
-    echo "Kubernetes $version"
-    in_cluster "--api-server=$cache/kubernetes-server-$version/bin/kube-apiserver" \
-        python3 -m unittest --verbose --failfast test_api_server
+for server in kubernetes-server{-1.{30..33},}; do
+    "$cache/$server/bin/kube-apiserver" --version
+    in_cluster "--api-server=$cache/$server/bin/kube-apiserver" \
+        python3 -m unittest --verbose --failfast test_api_server test_updates
 done
 [[ $1 == --no-image ]] || in_cluster "$image" python3 -m unittest --verbose --failfast test_release

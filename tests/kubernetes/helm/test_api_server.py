@@ -1,4 +1,4 @@
-"""Tests the chart against an API server alone. No pod runs, so the tests report the result of each job.
+"""Tests the chart against an API server and its controllers. No pod runs, so the tests report the result of each job.
 
 The tests run in the order of their names.
 """
@@ -112,6 +112,9 @@ class ApiServer(unittest.TestCase):
         with frozen(), self.assertRaisesRegex(CommandError, "freeze"), upgrading("--set=replicas=4"):
             complete_job()
         failed = last_revision()
+        # This comes first, because a rollback with hooks empties the job's record.
+        with self.assertRaisesRegex(CommandError, GUARD_MESSAGE):
+            run("helm", "rollback", "quorate", failed, "--no-hooks")
         with self.assertRaisesRegex(CommandError, GUARD_MESSAGE):
             upgrade("--set=replicas=4", "--no-hooks")
         with self.assertRaisesRegex(CommandError, GUARD_MESSAGE):
@@ -123,3 +126,21 @@ class ApiServer(unittest.TestCase):
         patch = {"metadata": {"annotations": annotations}, "spec": {"replicas": 0}}
         kubectl("patch", "statefulset/quorate", "--patch", json.dumps(patch))
         self.assert_replicas(0)
+
+    def test_6_restart_and_reinstallation_need_a_pod_for_each_claim(self) -> None:
+        with self.assertRaisesRegex(CommandError, "data-quorate-3, data-quorate-4"):
+            upgrade("--set=replicas=3", "--force-conflicts")
+        run("helm", "uninstall", "quorate")
+        until("the pods are gone", lambda: not get("pods", "--selector=app.kubernetes.io/name=quorate")["items"])
+        kubectl("delete", "pvc", "data-quorate-3")
+        with self.assertRaisesRegex(CommandError, "data-quorate-4.*replicas=5"):
+            run("helm", "install", "quorate", CHART)
+        kubectl("delete", "pvc", "data-quorate-4")
+        run("helm", "install", "quorate", CHART)
+        self.assert_replicas(3)
+
+    def test_7_guard_of_a_reinstallation_sees_new_revisions(self) -> None:
+        upgrade("--set=replicas=5")
+        until("the guard is in effect", is_guarded)
+        self.test_4_job_of_a_failed_upgrade_does_not_count_later()
+        run("helm", "uninstall", "quorate", "production")

@@ -213,6 +213,7 @@ class Release(unittest.TestCase):
         for number in range(3):
             patch = '--patch={"spec": {"resources": {"requests": {"storage": "3Gi"}}}}'
             kubectl("patch", "pvc", f"data-quorate-{number}", patch)
+        kubectl("delete", "pvc", "data-quorate-3", "data-quorate-4")
         kubectl("delete", "statefulset", "quorate", "--cascade=orphan")
         with self.assertRaisesRegex(CommandError, "without decommissioning"):
             upgrade("--set=replicas=2")

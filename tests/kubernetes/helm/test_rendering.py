@@ -44,8 +44,9 @@ class Rendering(unittest.TestCase):
     def test_optional_manifests_equal_the_chart(self) -> None:
         certificates = render("--set=tls.source=cert-manager", *only("certificates"))
         self.assertEqual(kubectl("kustomize", str(MANIFESTS / "cert-manager")), normalized(certificates))
-        guard = (MANIFESTS / "scale-guard.yaml").read_text()
-        self.assertEqual(normalized(guard), normalized(render(*only("scale-guard"))))
+        for name in ["scale-guard", "update-guard"]:
+            guard = (MANIFESTS / f"{name}.yaml").read_text()
+            self.assertEqual(normalized(guard), normalized(render(*only(name))))
 
     def test_defaults_need_no_zones_and_no_recent_kubernetes(self) -> None:
         self.assertNotIn("topology.kubernetes.io/zone", render(*only("statefulset"), version="1.30.0"))
