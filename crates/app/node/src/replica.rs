@@ -16,7 +16,7 @@ pub(crate) mod journal;
 mod lag;
 mod load;
 pub(crate) mod markers;
-mod open_batches;
+pub(crate) mod open_batches;
 pub(crate) mod outboxes;
 mod participation;
 pub(crate) mod proposal_cutoff;

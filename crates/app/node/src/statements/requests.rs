@@ -67,8 +67,8 @@ use quorate_engine::ReadOrigin;
 use quorate_gossip::ApplicationState;
 use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits};
 use quorate_request::{
-    Batch, BatchKind, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome,
-    PreparedStatement, Reservation, Response, ResultColumns, Statement, check_marker_digest,
+    Batch, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome, PreparedStatement,
+    Reservation, Response, ResultColumns, Statement, check_marker_digest,
 };
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
@@ -305,7 +305,7 @@ impl<W: World> Executor<W> {
 async fn run_statements<W: World>(
     executor: &Executor<W>,
     request: &Request<'_>,
-    kind: BatchKind,
+    kind: quorate_query::BatchKind,
     prepared: &[(Arc<CachedStatement>, &[BoundValue])],
     summary: &mut RequestSummary<'_>,
 ) -> Result<Response, RequestError> {

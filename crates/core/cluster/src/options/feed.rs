@@ -124,7 +124,7 @@ impl TableOptions {
         let options = FeedOptions::parse(self.cdc, property)?;
         let datacenter = match property {
             Property::Map(map) => map.get(DATACENTER),
-            _ => None,
+            Property::Text { .. } => None,
         };
         match datacenter {
             _ if options.is_none() => self.cdc_datacenter = None,
