@@ -110,7 +110,7 @@ fn levels(levels: Levels, plan: &Plan) -> Vec<Option<Consistency>> {
         All, Any, EachQuorum, LocalOne, LocalQuorum, LocalSerial, One, Quorum, Serial,
     };
     let chosen: &[Consistency] = match (levels, plan.has_two_datacenters()) {
-        (Levels::None, _) => return vec![None],
+        (Levels::None | Levels::Own, _) => return vec![None],
         (Levels::Quorum, _) => &[Quorum],
         _ if plan.scope == Scope::RowsAtQuorum => &[Quorum],
         (Levels::Common, false) => &[One, Quorum, All],

@@ -2,10 +2,11 @@
 
 use crate::operation::{Step, ready};
 use crate::site::Site;
+use crate::trial::Trial;
 use quorate_tests::{ReplyGate, Setup};
 use std::time::Duration;
 
-/// The number of nodes with which every cluster starts. Each is a replica of all rows.
+/// The number of nodes with which most clusters start.
 pub(crate) const NODES: u8 = 3;
 
 pub(crate) type Hook = for<'a> fn(&'a Site) -> Step<'a>;
@@ -13,6 +14,8 @@ pub(crate) type Hook = for<'a> fn(&'a Site) -> Step<'a>;
 #[derive(Clone, Copy)]
 pub(crate) struct Condition {
     pub(crate) name: &'static str,
+    /// The number of nodes with which the cluster starts. Each is a replica of all rows.
+    pub(crate) nodes: u8,
     /// Changes the plan before the cluster starts.
     pub(crate) plan: fn(&mut Plan),
     /// Runs after the set-up of all cells.
@@ -28,6 +31,7 @@ pub(crate) struct Condition {
 impl Condition {
     pub(crate) const HEALTHY: Self = Self {
         name: "healthy",
+        nodes: NODES,
         plan: |_| {},
         begin: |_| ready(()),
         after_attempts: |_| ready(()),
@@ -37,9 +41,14 @@ impl Condition {
 }
 
 /// The cluster, the clients and the stored data of one run.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent choices of conditions"
+)]
 pub(crate) struct Plan {
     /// The names of the conditions that made the plan.
     pub(crate) conditions: Vec<&'static str>,
+    pub(crate) trial: Trial,
     pub(crate) setup: Setup,
     /// The datacenter of each of the first nodes.
     pub(crate) datacenters: &'static [&'static str],
@@ -54,6 +63,10 @@ pub(crate) struct Plan {
     pub(crate) lifetime: Duration,
     /// Whether the nodes' clocks jump so far at the end that the feeds lose their changes.
     pub(crate) expires_feeds: bool,
+    /// Whether a paused range movement keeps others from starting.
+    pub(crate) holds_movements: bool,
+    /// Whether the role, the data or the timestamps can make a request invalid.
+    pub(crate) may_invalidate: bool,
     /// The role that performs the actions, if not the superuser. Its password is its name.
     pub(crate) role: Option<&'static str>,
     pub(crate) data: Data,
@@ -84,6 +97,8 @@ pub(crate) enum Scope {
 pub(crate) struct Retry {
     pub(crate) coordinator: u8,
     pub(crate) has_key: bool,
+    /// Whether the first attempt has its mark and the second the retry flag, as with the Rust driver.
+    pub(crate) is_marked: bool,
     /// Whether another client undoes the effect between the attempts.
     pub(crate) follows_overwrite: bool,
 }
@@ -102,11 +117,13 @@ pub(crate) struct Data {
 
 impl Plan {
     pub(crate) fn new(conditions: &[Condition]) -> Self {
+        let nodes = conditions.last().map_or(NODES, |last| last.nodes);
         let mut plan = Self {
+            trial: Trial::First,
             conditions: conditions.iter().map(|condition| condition.name).collect(),
             // A node that is merely slow must not be marked down, or the load would change the condition.
             // Few tokens make movements cheap, and short timeouts save the CPU time of idle nodes.
-            setup: Setup::nodes(NODES)
+            setup: Setup::nodes(nodes)
                 .with_roles()
                 .without_silence_detection()
                 .set("num_tokens=2")
@@ -114,13 +131,17 @@ impl Plan {
                 .set("gossip_interval_ms=250")
                 .set("write_timeout_ms=4000")
                 .set("truncate_timeout_ms=4000"),
-            datacenters: &["dc1"; NODES as usize],
+            datacenters: ["dc1"; NODES as usize]
+                .get(..nodes.into())
+                .unwrap_or_default(),
             gate: ReplyGate::default(),
             coordinator: 1,
             retry: None,
             client_clock: |micros| micros,
             lifetime: Duration::MAX,
             expires_feeds: false,
+            holds_movements: false,
+            may_invalidate: false,
             role: None,
             data: Data::default(),
             concurrency: 16,
@@ -135,8 +156,24 @@ impl Plan {
         plan
     }
 
+    /// Returns the plan for a trial of the conditions.
+    pub(crate) fn of_trial(conditions: &[Condition], trial: Trial) -> Self {
+        let mut plan = Self::new(conditions);
+        plan.trial = trial;
+        if trial != Trial::First {
+            plan.concurrency = 1;
+        }
+        plan
+    }
+
     pub(crate) fn configure(&mut self, change: impl FnOnce(Setup) -> Setup) {
         self.setup = change(self.setup.clone());
+    }
+
+    /// Returns the node that receives the last attempts.
+    pub(crate) fn last_coordinator(&self) -> u8 {
+        self.retry
+            .map_or(self.coordinator, |retry| retry.coordinator)
     }
 
     pub(crate) fn has_two_datacenters(&self) -> bool {

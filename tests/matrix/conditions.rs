@@ -2,7 +2,9 @@
 
 pub(crate) mod data;
 pub(crate) mod datacenters;
+pub(crate) mod minorities;
 pub(crate) mod nodes;
+pub(crate) mod partitions;
 pub(crate) mod resources;
 pub(crate) mod retries;
 pub(crate) mod roles;
@@ -17,8 +19,10 @@ pub(crate) mod healthy {
 }
 
 /// The groups that decide which nodes run and which are asked. Two such conditions would contradict each other.
-const DISTURBANCES: [&[Condition]; 3] = [
+const DISTURBANCES: [&[Condition]; 5] = [
     nodes::CONDITIONS,
+    partitions::CONDITIONS,
+    minorities::CONDITIONS,
     datacenters::CONDITIONS,
     retries::CONDITIONS,
 ];

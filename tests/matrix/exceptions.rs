@@ -1,6 +1,6 @@
 //! The cells that break a rule, each with its reason. A listed cell that passes fails the test.
 
-use crate::rules::Breach::{AppliedTooOften, LevelNotMet};
+use crate::rules::Breach::{AppliedTooOften, LevelNotMet, Refused};
 use crate::verdict::Exception;
 use crate::verdict::Kind::Limit;
 
@@ -16,6 +16,24 @@ const IDEMPOTENT_WRITES_WITH_FEED: &[&str] = &["insert.feed", "update.feed", "de
 const REPEATED_CHANGE: &str = "Without a key, a coordinator cannot tell a retry from a new write, so each \
     attempt is a change in the feed. Both changes store the same cells.";
 
+/// The conditions in which the last coordinator has a majority only in its datacenter.
+const LOCAL_MAJORITY: &[&str] = &[
+    "large_datacenter_down",
+    "equal_datacenter_down",
+    "*retry_in_other_datacenter",
+];
+const TRANSACTIONS: &[&str] = &[
+    "*.full",
+    "*.mixed_reads",
+    "!select*.mixed_reads",
+    "!explain.*",
+];
+const TRANSACTION: &str = "A transaction is ordered with all others on its partitions, in every datacenter. Only a \
+    majority of all replicas can decide that order.";
+
+const EARLIER_ATTEMPT: &str = "An earlier attempt with the same key may have been applied on the replicas that are \
+    down, and the others cannot rule that out.";
+
 pub(crate) const EXCEPTIONS: &[Exception] = &[
     Exception {
         kind: Limit,
@@ -23,6 +41,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
         conditions: &[
             "one_down",
             "one_hung",
+            "one_hung_and_noticed",
             "only_seed_lost",
             "keyed_retry_beside_hung_node",
         ],
@@ -69,5 +88,46 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
         operations: IDEMPOTENT_WRITES_WITH_FEED,
         levels: &["LOCAL_*"],
         reason: REPEATED_CHANGE,
+    },
+    Exception {
+        kind: Limit,
+        breaches: &[Refused],
+        conditions: &["majority_down", "one_of_two_down"],
+        operations: TRANSACTIONS,
+        levels: &["ANY", "ONE"],
+        reason: TRANSACTION,
+    },
+    Exception {
+        kind: Limit,
+        breaches: &[Refused],
+        conditions: LOCAL_MAJORITY,
+        operations: TRANSACTIONS,
+        levels: &["LOCAL_*"],
+        reason: TRANSACTION,
+    },
+    Exception {
+        kind: Limit,
+        breaches: &[Refused],
+        conditions: LOCAL_MAJORITY,
+        operations: &["select.mixed_reads"],
+        levels: &["LOCAL_SERIAL"],
+        reason: TRANSACTION,
+    },
+    Exception {
+        kind: Limit,
+        breaches: &[Refused],
+        conditions: &[
+            "keyed_retry_in_other_datacenter",
+            "unmarked_retry_in_other_datacenter",
+        ],
+        operations: &[
+            "increment*",
+            "lwt_*",
+            "false_condition.*",
+            "!*.full",
+            "!*.mixed_reads",
+        ],
+        levels: &["LOCAL_*"],
+        reason: EARLIER_ATTEMPT,
     },
 ];

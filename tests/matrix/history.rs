@@ -3,16 +3,30 @@
 use crate::operation::{Profile, Seen, Sighting};
 use crate::outcome::{Failure, Outcome};
 use crate::request::{Attempt, Reply};
+use crate::topology::Topology;
+use crate::trial::Trial;
 use quorate_tests::proto::Consistency;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 #[derive(Debug, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts about one run"
+)]
 pub(crate) struct History {
+    pub(crate) trial: Trial,
     pub(crate) profile: Profile,
     pub(crate) level: Option<Consistency>,
     /// Whether the cell ran without any condition.
     pub(crate) is_healthy: bool,
+    /// Whether the condition can make the request invalid.
+    pub(crate) may_be_invalid: bool,
+    /// Whether the action has to wait for a range movement that the condition has paused.
+    pub(crate) is_held: bool,
+    /// Whether the range movement of another cell may have been in the way.
+    pub(crate) follows_movement: bool,
     /// Whether the attempts came so late that the condition may no longer have held.
     pub(crate) is_late: bool,
     /// The datacenter of each replica.
@@ -22,6 +36,12 @@ pub(crate) struct History {
     pub(crate) is_overwritten: bool,
     /// The parts of the effect on each live node after the last attempt, while the condition held.
     pub(crate) replicas: BTreeMap<u8, Vec<Seen>>,
+    /// The result of the deferred work while the condition held. It is empty unless that work had to complete then.
+    pub(crate) work: Vec<Sighting>,
+    /// The result of the completed work at `ONE`, through each node that had been missing, as soon as it was back.
+    pub(crate) on_return: Vec<Sighting>,
+    /// The parts of the effect on each replica after the condition had ended, and before a read could repair them.
+    pub(crate) final_replicas: BTreeMap<u8, Vec<Seen>>,
     /// The effect after the condition had ended.
     pub(crate) result: Vec<Sighting>,
 }
@@ -32,6 +52,8 @@ pub(crate) struct Exchange {
     pub(crate) attempt: Attempt,
     /// The nodes that were neither down nor hung.
     pub(crate) live_nodes: BTreeSet<u8>,
+    pub(crate) topology: Topology,
+    pub(crate) elapsed: Duration,
     pub(crate) reply: Reply,
     /// The nodes that have acknowledged the write according to the receipt.
     pub(crate) acknowledged: Vec<u8>,
@@ -43,6 +65,24 @@ impl History {
         self.exchanges
             .iter()
             .any(|exchange| exchange.reply.outcome == outcome)
+    }
+
+    /// Returns the results of deferred work that could not be read while the condition held.
+    pub(crate) fn unfinished_work(&self) -> impl Iterator<Item = &Sighting> {
+        let sightings = self.work.iter();
+        sightings.filter(|sighting| !matches!(sighting.seen, Seen::Times(1..)))
+    }
+
+    /// Returns whether the replicas that could be read at the end agree on each part of the effect.
+    pub(crate) fn has_converged(&self) -> bool {
+        let mut counts = BTreeMap::new();
+        let replicas = self.final_replicas.values();
+        let mut parts = replicas.flat_map(|parts| parts.iter().enumerate());
+        parts.all(|(part, seen)| match seen {
+            Seen::Times(times) => *counts.entry(part).or_insert(times) == times,
+            Seen::Wrong(_) => false,
+            Seen::Pending | Seen::Reported | Seen::Hidden => true,
+        })
     }
 
     /// Returns whether chance or the load on the machine may have kept the cell from showing a fault.

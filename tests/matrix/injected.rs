@@ -7,15 +7,20 @@ use crate::outcome::{Failure, Outcome};
 use crate::request::{Attempt, Protocol, Receipt, Reply};
 use crate::rules::{self, Breach};
 use crate::site::Site;
-use crate::{operations, suite};
+use crate::trial::Trial;
+use crate::{operations, suite, verdict};
 use anyhow::Context;
 use quorate_tests::proto::Consistency;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// An operation whose action makes the mistake that must cause `breach`.
 struct Mistaken {
     operation: Rc<dyn Operation>,
     breach: Breach,
+    /// Whether it is only made in the first trial, as if a busy machine had caused it.
+    is_passing: bool,
 }
 
 impl Mistaken {
@@ -25,13 +30,23 @@ impl Mistaken {
         cell: &Cell,
         attempt: &Attempt,
     ) -> anyhow::Result<Reply> {
-        if self.breach == Breach::EffectLost {
-            return Ok(Reply::new(Outcome::Done));
-        }
-        let at_quorum = Cell {
-            level: Some(Consistency::Quorum),
+        let at = |level| Cell {
+            level: Some(level),
             ..cell.clone()
         };
+        match self.breach {
+            _ if self.is_passing && site.plan.trial != Trial::First => {}
+            Breach::EffectLost => return Ok(Reply::new(Outcome::Done)),
+            Breach::Refused => {
+                return self
+                    .operation
+                    .act(site, &at(Consistency::All), attempt)
+                    .await;
+            }
+            Breach::Stalled => return Ok(failure(0x1100)),
+            _ => {}
+        }
+        let at_quorum = at(Consistency::Quorum);
         let mut reply = self.operation.act(site, &at_quorum, attempt).await?;
         match self.breach {
             _ if reply.outcome != Outcome::Done => {}
@@ -39,17 +54,39 @@ impl Mistaken {
             Breach::AppliedTooOften => {
                 reply = self.operation.act(site, &at_quorum, attempt).await?;
             }
-            Breach::FailureTookEffect => {
-                let unavailable = Failure {
-                    code: Some(0x1000),
-                    message: "injected".to_owned(),
-                };
-                reply = Reply::failed(unavailable, Receipt::default());
-            }
+            Breach::FailureTookEffect => reply = failure(0x1000),
             _ => {}
         }
         Ok(reply)
     }
+}
+
+fn failure(code: u32) -> Reply {
+    let (code, message) = (Some(code), "injected".to_owned());
+    Reply::failed(Failure { code, message }, Receipt::default())
+}
+
+/// Returns a cell that appends to a list with a mistake.
+fn mistaken(
+    id: usize,
+    breach: Breach,
+    level: Consistency,
+    is_passing: bool,
+) -> anyhow::Result<Cell> {
+    let append = operations::all()
+        .into_iter()
+        .find(|operation| operation.name() == "append.plain");
+    let operation = append.context("the operation is missing")?;
+    Ok(Cell {
+        id,
+        operation: Rc::new(Mistaken {
+            operation,
+            breach,
+            is_passing,
+        }),
+        protocol: Protocol::Grpc,
+        level: Some(level),
+    })
 }
 
 impl Operation for Mistaken {
@@ -92,33 +129,54 @@ fn rule_1_catches_each_injected_mistake() -> anyhow::Result<()> {
         (Breach::FailureTookEffect, Consistency::Quorum),
         (Breach::EffectLost, Consistency::Any),
     ];
-    let append = operations::all()
-        .into_iter()
-        .find(|operation| operation.name() == "append.plain");
-    let append = append.context("the operation is missing")?;
-    let cells = (0..).zip(mistakes).map(|(id, (breach, level))| Cell {
-        id,
-        operation: Rc::new(Mistaken {
-            operation: Rc::clone(&append),
-            breach,
-        }),
-        protocol: Protocol::Grpc,
-        level: Some(level),
-    });
-    suite::run_cells(&[ONE_DOWN], cells.collect(), &|_, histories| {
-        let mut problems = Vec::new();
-        for ((expected, _), history) in mistakes.iter().zip(histories) {
-            let violations = rules::check(history);
-            let is_caught = !violations.is_empty()
-                && violations
-                    .iter()
-                    .all(|violation| violation.breach == *expected);
-            if !is_caught && !history.is_inconclusive() {
-                problems.push(format!(
-                    "expected {expected:?}, got {violations:?} from {history}"
-                ));
+    let cells = (0..)
+        .zip(mistakes)
+        .map(|(id, (breach, level))| mistaken(id, breach, level, false));
+    suite::run_cells(
+        &[ONE_DOWN],
+        cells.collect::<Result<_, _>>()?,
+        &|cells, histories| {
+            let mut problems = Vec::new();
+            for (cell, history) in cells.iter().zip(histories) {
+                let expected = &mistakes[cell.id].0;
+                let mut violations = rules::check(history);
+                violations.retain(|violation| violation.breach.rule() == 1);
+                let is_caught = !violations.is_empty()
+                    && violations
+                        .iter()
+                        .all(|violation| violation.breach == *expected);
+                if !is_caught && !history.is_inconclusive() {
+                    problems.push(format!(
+                        "expected {expected:?}, got {violations:?} from {history}"
+                    ));
+                }
             }
+            problems
+        },
+    )
+}
+
+#[test]
+fn rule_2_catches_each_injected_mistake_but_no_lone_timeout() -> anyhow::Result<()> {
+    let cells = vec![
+        mistaken(0, Breach::Refused, Consistency::Quorum, false)?,
+        mistaken(1, Breach::Stalled, Consistency::Quorum, false)?,
+        mistaken(2, Breach::Stalled, Consistency::One, true)?,
+    ];
+    let reported = RefCell::new(BTreeSet::new());
+    suite::run_cells(&[ONE_DOWN], cells, &|cells, histories| {
+        for problem in verdict::problems(&[ONE_DOWN], cells, histories, false) {
+            let cell_and_breach: Vec<&str> = problem.split(": ").take(2).collect();
+            reported.borrow_mut().insert(cell_and_breach.join(": "));
         }
-        problems
-    })
+        Vec::new()
+    })?;
+    assert_eq!(
+        Vec::from_iter(reported.take()),
+        [
+            "one_down/Refused/grpc/QUORUM: Refused",
+            "one_down/Stalled/grpc/QUORUM: Stalled"
+        ]
+    );
+    Ok(())
 }

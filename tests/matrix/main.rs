@@ -18,11 +18,15 @@ mod rules;
 mod runner;
 mod site;
 mod suite;
+mod topology;
+mod trial;
 mod verdict;
 
 /// The fast tier. Each test runs a sample of the cells under one random condition.
 mod sample {
-    use crate::conditions::{CIRCUMSTANCES, datacenters, healthy, nodes, retries};
+    use crate::conditions::{
+        CIRCUMSTANCES, datacenters, healthy, minorities, nodes, partitions, retries,
+    };
     use crate::suite::run_sample;
 
     #[test]
@@ -32,12 +36,12 @@ mod sample {
 
     #[test]
     fn nodes() -> anyhow::Result<()> {
-        run_sample(nodes::CONDITIONS)
+        run_sample(&[nodes::CONDITIONS, partitions::CONDITIONS].concat())
     }
 
     #[test]
     fn datacenters() -> anyhow::Result<()> {
-        run_sample(datacenters::CONDITIONS)
+        run_sample(&[datacenters::CONDITIONS, minorities::CONDITIONS].concat())
     }
 
     #[test]
@@ -66,6 +70,8 @@ mod all_cells {
     groups!(
         healthy,
         nodes,
+        partitions,
+        minorities,
         datacenters,
         retries,
         time,

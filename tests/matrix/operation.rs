@@ -6,6 +6,7 @@ use crate::cell::Cell;
 use crate::request::{Attempt, Reply};
 use crate::site::Site;
 use futures_util::future::LocalBoxFuture;
+use quorate_tests::proto::Consistency;
 
 /// The future of a step. An error means that the test could not do its work, and is not a verdict on the cell.
 pub(crate) type Step<'a, T = ()> = LocalBoxFuture<'a, anyhow::Result<T>>;
@@ -69,6 +70,21 @@ pub(crate) trait Operation {
         node: u8,
     ) -> Step<'a, Vec<Seen>>;
 
+    /// Observes the result of the work that a success has started, such as a view's build, as a client of `node` does.
+    /// A read that fails is [`Seen::Hidden`].
+    ///
+    /// It is called at `QUORUM` while the condition lasts, until the work is complete. When a node returns, it is called
+    /// at `ONE`, and then omits whatever may be stale at that level.
+    fn observe_work<'a>(
+        &'a self,
+        _site: &'a Site,
+        _cell: &'a Cell,
+        _node: u8,
+        _level: Consistency,
+    ) -> Step<'a, Vec<Sighting>> {
+        ready(Vec::new())
+    }
+
     /// Makes the cluster whole again after the condition has ended, for example by stopping a node that has left.
     fn clean_up<'a>(&'a self, _site: &'a Site, _cell: &'a Cell) -> Step<'a> {
         ready(())
@@ -83,12 +99,33 @@ pub(crate) trait Operation {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Profile {
     pub(crate) levels: Levels,
+    pub(crate) needs: Needs,
     pub(crate) interface: Interface,
     pub(crate) schedule: Schedule,
     pub(crate) repetition: Repetition,
     /// Whether a healthy cluster refuses the action. Otherwise such a refusal fails the cell, because an action that
     /// is always refused would satisfy rule 1 without testing anything.
     pub(crate) is_refused: bool,
+    /// Whether the action runs a program instead of sending a statement.
+    pub(crate) is_program: bool,
+}
+
+/// The nodes that an operation needs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Needs {
+    /// Those of its level. Without a level, a majority of the metadata replicas and of the replicas of each range.
+    #[default]
+    Level,
+    /// Those of its level, and those of its serial level.
+    Serial,
+    /// Only the node that receives it.
+    Coordinator,
+    /// A majority of all replicas, or of those in the coordinator's datacenter.
+    EitherMajority,
+    /// A majority in each datacenter, because it must find the writes that were acknowledged at `LOCAL_QUORUM`.
+    EachDatacenter,
+    /// Every node. Its error must name one that is missing.
+    EveryNode,
 }
 
 /// The consistency levels at which an operation runs.
@@ -97,6 +134,8 @@ pub(crate) enum Levels {
     /// The action has no level. After a success, its coordinator must show the effect.
     #[default]
     None,
+    /// The action reads rows, at levels that it chooses itself.
+    Own,
     /// Only `QUORUM`.
     Quorum,
     /// The levels that both reads and writes accept.

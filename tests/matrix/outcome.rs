@@ -57,8 +57,12 @@ impl Failure {
         matches!(self.code, Some(FUNCTION_FAILURE | SYNTAX..))
     }
 
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.code == Some(UNAVAILABLE)
+    }
+
     /// Returns whether a busy machine alone can cause the error.
     pub(crate) fn may_be_load(&self) -> bool {
-        !self.is_refusal() && self.code != Some(UNAVAILABLE)
+        !self.is_refusal() && !self.is_unavailable()
     }
 }

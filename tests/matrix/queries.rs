@@ -3,6 +3,7 @@
 //! Unlike an action, these statements are repeated after an error that a busy machine can cause, so they must be
 //! idempotent. Cells that need the same statement share one execution.
 
+use crate::operation::{Seen, Sighting};
 use crate::outcome::Failure;
 use crate::site::{STATE_TIMEOUT, Site};
 use anyhow::bail;
@@ -21,12 +22,14 @@ type Shared<T> = RefCell<HashMap<String, Rc<OnceCell<T>>>>;
 pub(crate) struct Memo {
     executed: Shared<()>,
     reads: Shared<Rc<Rows>>,
+    probes: Shared<Rc<Rows>>,
 }
 
 impl Memo {
     /// Makes later reads see the present state.
     pub(crate) fn forget_reads(&self) {
         self.reads.borrow_mut().clear();
+        self.probes.borrow_mut().clear();
     }
 }
 
@@ -53,6 +56,14 @@ impl Rows {
         }
     }
 
+    /// Returns what `judge` sees in the rows of a [`probe`], or that they are hidden by an error.
+    pub(crate) fn sighting(&self, place: &str, judge: impl FnOnce(&Self) -> bool) -> Sighting {
+        match &self.refusal {
+            Some(error) => Sighting::new(format!("{place} ({error:.300})"), Seen::Hidden),
+            None => Sighting::new(place, Seen::once_if(judge(self))),
+        }
+    }
+
     /// Returns whether any text value contains `text`.
     pub(crate) fn mention(&self, text: &str) -> bool {
         let mut values = self.rows.iter().flatten();
@@ -72,7 +83,15 @@ pub(crate) async fn execute_at(site: &Site, level: Consistency, cql: &str) -> an
         timestamp: Some(site.timestamp()),
         ..proto::Options::default()
     };
-    match request(site, site.any_live_node()?, cql, &options).await? {
+    match request(
+        site,
+        site.any_live_node()?,
+        cql,
+        &options,
+        Failure::is_refusal,
+    )
+    .await?
+    {
         // The refusal of a repetition can be due to the first attempt, as for `GRANT` of a role.
         Err(refusal) if !refusal.is_of_repetition => bail!("{cql:.200}: {}", refusal.message),
         _ => Ok(()),
@@ -116,7 +135,21 @@ pub(crate) async fn read(
 ) -> anyhow::Result<Rc<Rows>> {
     let entry = entry(&site.memo.reads, format!("{node} {level:?} {cql}"));
     entry
-        .get_or_try_init(|| Box::pin(read_pages(site, node, level, cql)))
+        .get_or_try_init(|| Box::pin(read_pages(site, node, level, cql, Failure::is_refusal)))
+        .await
+        .cloned()
+}
+
+/// Like [`read`], but does not repeat the query. Every error counts as a refusal.
+pub(crate) async fn probe(
+    site: &Site,
+    node: u8,
+    level: Consistency,
+    cql: &str,
+) -> anyhow::Result<Rc<Rows>> {
+    let entry = entry(&site.memo.probes, format!("{node} {level:?} {cql}"));
+    entry
+        .get_or_try_init(|| Box::pin(read_pages(site, node, level, cql, |_| true)))
         .await
         .cloned()
 }
@@ -126,6 +159,7 @@ async fn read_pages(
     node: u8,
     level: Consistency,
     cql: &str,
+    is_final: fn(&Failure) -> bool,
 ) -> anyhow::Result<Rc<Rows>> {
     let mut options = proto::Options {
         consistency: level.into(),
@@ -134,7 +168,7 @@ async fn read_pages(
     };
     let mut result = Rows::default();
     loop {
-        let response = match request(site, node, cql, &options).await? {
+        let response = match request(site, node, cql, &options, is_final).await? {
             Ok(response) => response,
             Err(refusal) => {
                 result.refusal = Some(refusal.message);
@@ -165,12 +199,13 @@ struct Refusal {
     is_of_repetition: bool,
 }
 
-/// Returns the response to a statement, or its refusal.
+/// Returns the response to a statement, or the first of its errors that `is_final` accepts.
 async fn request(
     site: &Site,
     node: u8,
     cql: &str,
     options: &proto::Options,
+    is_final: fn(&Failure) -> bool,
 ) -> anyhow::Result<Result<proto::ExecuteResponse, Refusal>> {
     let client = site.client(node, None)?;
     let mut is_of_repetition = false;
@@ -184,7 +219,7 @@ async fn request(
                     code: error.code(),
                     message: error.message.clone(),
                 };
-                if failure.is_refusal() {
+                if is_final(&failure) {
                     Ok(Err(Refusal {
                         message: failure.message,
                         is_of_repetition,

@@ -3,6 +3,7 @@
 use crate::cell::Cell;
 use crate::outcome::{Failure, Outcome, classify};
 use crate::site::Site;
+use crate::topology::serial_level;
 use anyhow::{Context, bail};
 use bytes::{Buf, Bytes};
 use quorate_frame::{Request, RequestFrame, Response, ResponseFrame, WireValue};
@@ -10,6 +11,7 @@ use quorate_tests::native::{self, Native};
 use quorate_tests::proto::{self, Consistency, execute_response};
 use quorate_types::ConsistencyLevel;
 use serde_json::Value;
+use std::time::Duration;
 
 const UNPREPARED: u32 = 0x2500;
 const PREPARATIONS_MAX: usize = 5;
@@ -41,11 +43,21 @@ impl Protocol {
 }
 
 /// The parameters of one attempt. A retry has the timestamp and the key of the first attempt.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Attempt {
     pub(crate) coordinator: u8,
     pub(crate) timestamp: i64,
     pub(crate) key: Option<[u8; 16]>,
+    pub(crate) mark: Option<Mark>,
+    /// The time after which the user interrupts a program.
+    pub(crate) patience: Duration,
+}
+
+/// What an attempt with a key says about earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mark {
+    First,
+    Repeated,
 }
 
 #[derive(Debug, Clone)]
@@ -118,21 +130,17 @@ pub(crate) async fn send_bound(
     texts: &[String],
 ) -> anyhow::Result<Reply> {
     let level = cell.level.unwrap_or(Consistency::Quorum);
-    let serial = match level {
-        Consistency::LocalOne | Consistency::LocalQuorum | Consistency::LocalSerial => {
-            Consistency::LocalSerial
-        }
-        _ => Consistency::Serial,
-    };
     let options = proto::Options {
         consistency: level.into(),
-        serial_consistency: serial.into(),
+        serial_consistency: serial_level(level).into(),
         timestamp: Some(attempt.timestamp),
         operation: attempt
             .key
             .map(|key| key.to_vec())
             .unwrap_or_default()
             .into(),
+        operation_first: attempt.mark == Some(Mark::First),
+        operation_repeated: attempt.mark == Some(Mark::Repeated),
         receipt: true,
         packed_rows: true,
         ..proto::Options::default()
@@ -296,6 +304,11 @@ async fn send_native(
     let mut payload: Vec<(&str, &[u8])> = vec![("quorate-receipt", b"")];
     if let Some(key) = &attempt.key {
         payload.push(("quorate-operation", key));
+    }
+    match attempt.mark {
+        Some(Mark::First) => payload.push(("quorate-operation-first", b"")),
+        Some(Mark::Repeated) => payload.push(("quorate-operation-repeated", b"")),
+        None => {}
     }
     let mut request = native::statement(cql, native_level(options.consistency()), &payload);
     if let Request::Query { parameters, .. } = &mut request.request {

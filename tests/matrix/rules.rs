@@ -1,8 +1,10 @@
 //! The rules from which the expected result of every cell follows.
 
+pub(crate) mod majority;
 mod once;
 
 use crate::history::History;
+use crate::outcome::Outcome;
 
 /// The ways in which a cell can break a rule. An exception excuses one of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +22,21 @@ pub(crate) enum Breach {
     WrongResult,
     /// A healthy cluster refused a valid action, or accepted an invalid one.
     WrongAdmission,
+
+    /// An action was refused although it had the nodes that it needs.
+    Refused,
+    /// An action timed out or was interrupted although it had those nodes.
+    Stalled,
+    /// An action lacked nodes that were known to be down, and waited before it failed.
+    FailedLate,
+    /// The error of such an action does not say what it needs.
+    NeedUnnamed,
+    /// Deferred work did not complete while the condition lasted, although it had the nodes that it needs.
+    WorkWaits,
+    /// A node that had missed such work answered without its result.
+    ServedStale,
+    /// The replicas still differed after the condition had ended.
+    Diverged,
 }
 
 #[derive(Debug)]
@@ -32,13 +49,47 @@ pub(crate) struct Violation {
 pub(crate) fn check(history: &History) -> Vec<Violation> {
     let mut violations = Vec::new();
     once::check(history, &mut violations);
+    majority::check(history, &mut violations);
     violations
 }
 
 impl Breach {
-    /// Returns whether a cell can show this breach only if one of its attempts succeeds.
-    pub(crate) fn needs_success(self) -> bool {
-        !matches!(self, Self::FailureTookEffect | Self::WrongAdmission)
+    /// Returns the number of the rule.
+    pub(crate) fn rule(self) -> u8 {
+        match self {
+            Self::LevelNotMet
+            | Self::ReceiptOverstates
+            | Self::FailureTookEffect
+            | Self::AppliedTooOften
+            | Self::EffectLost
+            | Self::WrongResult
+            | Self::WrongAdmission => 1,
+            Self::Refused
+            | Self::Stalled
+            | Self::FailedLate
+            | Self::NeedUnnamed
+            | Self::WorkWaits
+            | Self::ServedStale
+            | Self::Diverged => 2,
+        }
+    }
+
+    /// Returns whether a cell with this history had the opportunity to show the breach.
+    pub(crate) fn could_show_in(self, history: &History) -> bool {
+        match self {
+            Self::FailureTookEffect | Self::WrongAdmission => true,
+            Self::Refused | Self::Stalled => majority::expects_success(history),
+            Self::FailedLate | Self::NeedUnnamed => !majority::expects_success(history),
+            _ => history.has_outcome(Outcome::Done),
+        }
+    }
+
+    /// Returns whether a busy machine alone can cause the breach, so that only the last trial proves it.
+    pub(crate) fn may_be_load(self) -> bool {
+        matches!(
+            self,
+            Self::Stalled | Self::FailedLate | Self::NeedUnnamed | Self::WorkWaits | Self::Diverged
+        )
     }
 
     fn because(self, detail: impl Into<String>) -> Violation {

@@ -1,21 +1,24 @@
 //! Runs cells under a condition on one cluster, and records their histories.
 //!
 //! All cells pass through each phase together: the set-up, the attempts while the condition holds, the observation of
-//! the replicas, and the observation of the result after the condition has ended.
+//! the replicas and of deferred work, and the observation of the result after the condition has ended.
 
 use crate::cell::Cell;
 use crate::condition::{Condition, is_healthy};
 use crate::history::{Exchange, History};
-use crate::operation::{Repetition, Schedule, Seen, Step};
+use crate::operation::{Needs, Repetition, Schedule, Seen, Sighting, Step};
 use crate::outcome::Outcome;
 use crate::queries::{execute, read};
-use crate::request::Attempt;
+use crate::request::{Attempt, Mark};
+use crate::rules::majority::{Expectation, PROGRAM_AT_ONCE, expectation};
 use crate::site::{KEYSPACE, STATE_TIMEOUT, Site};
+use crate::topology::Topology;
 use anyhow::{Context, ensure};
 use futures_util::future::{Either, select, try_join_all};
 use quorate_tests::proto::Consistency;
 use quorate_tests::until;
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -24,6 +27,8 @@ use tokio::sync::Semaphore;
 const STALL: Duration = Duration::from_millis(250);
 /// The time for which the next action waits for a movement that the condition may hold up.
 const MOVEMENT_WAIT: Duration = Duration::from_secs(2);
+/// The time after which a user interrupts a program that may wait for the end of the condition.
+const SHORT_PATIENCE: Duration = Duration::from_secs(6);
 /// The 100-nanosecond intervals between the epochs of time UUIDs and of Unix.
 const UUID_EPOCH_TICKS: u64 = 0x01b2_1dd2_1381_4000;
 
@@ -66,17 +71,46 @@ pub(crate) async fn run(
     }
     site.memo.forget_reads();
     for_each(&runs, 4, None, |run| Box::pin(run.observe_replicas())).await?;
+    let (alone, others): (Vec<_>, Vec<_>) = runs.iter().partition(|run| run.is_alone());
+    // The work of those that ran alone has had its time, unless the condition has changed since.
+    let unobserved = alone
+        .into_iter()
+        .filter(|run: &&Run<'_>| run.history.borrow().work.is_empty());
+    observe_work(site, &unobserved.chain(others).collect::<Vec<_>>()).await?;
+    let topology = site.topology();
+    let epoch = site.epoch(site.any_live_node()?).await?;
 
     for condition in conditions {
         (condition.end)(site).await?;
     }
     site.heal().await?;
+    // The nodes of a cell that has its own cluster may have left, or be waiting for its clean-up.
+    let has_returns = !topology.is_whole() && !cells.iter().any(Cell::is_apart);
+    if has_returns {
+        observe_returns(site, &runs, &topology, epoch).await?;
+    }
     for_each(&runs, 1, None, |run| {
         run.cell.operation.clean_up(run.site, run.cell)
     })
     .await?;
     site.wait_until_quiet().await?;
-    observe_results(site, &runs).await?;
+    if has_returns {
+        let observe = |run| Box::pin(Run::observe_final_replicas(run)) as Step<'_>;
+        observe_until(
+            site,
+            &runs,
+            site.plan.trial.patience(),
+            observe,
+            History::has_converged,
+        )
+        .await?;
+    }
+    let observe = |run| Box::pin(Run::observe_result(run)) as Step<'_>;
+    observe_until(site, &runs, STATE_TIMEOUT, observe, |history| {
+        let mut result = history.result.iter();
+        result.all(|sighting| sighting.seen != Seen::Pending)
+    })
+    .await?;
     Ok(runs.iter().map(|run| run.history.take()).collect())
 }
 
@@ -147,14 +181,20 @@ async fn attempt(site: &Site, runs: &[&Run<'_>], coordinator: u8) -> anyhow::Res
     for run in scheduled(runs, &[Schedule::Alone]) {
         let was_moving = site.is_moving().await?;
         // A movement of an earlier action is a valid reason for a refusal, even if that action timed out.
-        run.history.borrow_mut().is_healthy &= !was_moving && !may_start_late;
+        if was_moving || may_start_late {
+            let mut history = run.history.borrow_mut();
+            (history.is_healthy, history.follows_movement) = (false, true);
+        }
         run.act(coordinator)
             .await
             .with_context(|| run.cell.name())?;
         may_start_late |= run.history.borrow().has_outcome(Outcome::Unknown);
+        observe_work(site, &[run]).await?;
         if !was_moving {
             let wait = if run.history.borrow().is_healthy {
                 STATE_TIMEOUT
+            } else if run.must_complete() {
+                site.plan.trial.patience()
             } else {
                 MOVEMENT_WAIT
             };
@@ -169,21 +209,65 @@ async fn attempt(site: &Site, runs: &[&Run<'_>], coordinator: u8) -> anyhow::Res
     Ok(())
 }
 
-/// Observes the results, until no deferred work is pending or its time is up.
-async fn observe_results(site: &Site, runs: &[&Run<'_>]) -> anyhow::Result<()> {
+/// Observes the deferred work that must complete while nodes are missing, until it has or its time is up.
+async fn observe_work<'a>(site: &Site, runs: &[&'a Run<'a>]) -> anyhow::Result<()> {
+    if site.topology().is_whole() {
+        return Ok(());
+    }
+    let due: Vec<_> = runs
+        .iter()
+        .copied()
+        .filter(|run| run.must_complete())
+        .collect();
+    let observe = |run| Box::pin(Run::observe_work(run)) as Step<'a>;
+    observe_until(site, &due, site.plan.trial.patience(), observe, |history| {
+        history.unfinished_work().next().is_none()
+    })
+    .await
+}
+
+/// Reads the results of completed work through each node that was missing, as soon as it has the metadata of `epoch`.
+/// Until then, it cannot know what it has missed.
+async fn observe_returns<'a>(
+    site: &Site,
+    runs: &[&'a Run<'a>],
+    topology: &Topology,
+    epoch: u64,
+) -> anyhow::Result<()> {
+    let mut complete = runs.to_vec();
+    complete.retain(|run| {
+        let history = run.history.borrow();
+        !history.work.is_empty() && history.unfinished_work().next().is_none()
+    });
+    for node in topology.missing_nodes() {
+        until("the node has the metadata", STATE_TIMEOUT, async || {
+            ensure!(site.epoch(node).await? >= epoch);
+            Ok(())
+        })
+        .await?;
+        for_each(&complete, 16, None, |run| {
+            Box::pin(run.observe_return(node))
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Repeats an observation of each cell, until its history is final or the time is up.
+async fn observe_until<'a>(
+    site: &Site,
+    runs: &[&'a Run<'a>],
+    within: Duration,
+    observe: impl Fn(&'a Run<'a>) -> Step<'a>,
+    is_final: impl Fn(&History) -> bool,
+) -> anyhow::Result<()> {
     let started_at = Instant::now();
     let mut pending = runs.to_vec();
     loop {
         site.memo.forget_reads();
-        for_each(&pending, 4, None, |run| Box::pin(run.observe_result())).await?;
-        pending.retain(|run| {
-            run.history
-                .borrow()
-                .result
-                .iter()
-                .any(|sighting| sighting.seen == Seen::Pending)
-        });
-        if pending.is_empty() || started_at.elapsed() > STATE_TIMEOUT {
+        for_each(&pending, 4, None, &observe).await?;
+        pending.retain(|run| !is_final(&run.history.borrow()));
+        if pending.is_empty() || started_at.elapsed() > within {
             return Ok(());
         }
         // A round reads whole tables, so the pause grows.
@@ -217,8 +301,12 @@ async fn for_each<'a>(
 
 impl<'a> Run<'a> {
     fn new(site: &'a Site, cell: &'a Cell, is_healthy: bool) -> Self {
+        let profile = cell.operation.profile();
         let history = History {
-            profile: cell.operation.profile(),
+            trial: site.plan.trial,
+            profile,
+            may_be_invalid: site.plan.may_invalidate,
+            is_held: site.plan.holds_movements && profile.schedule == Schedule::Alone,
             level: cell.level,
             is_healthy,
             datacenters: (1..).zip(site.plan.datacenters.iter().copied()).collect(),
@@ -231,6 +319,33 @@ impl<'a> Run<'a> {
         }
     }
 
+    fn is_alone(&self) -> bool {
+        self.cell.operation.profile().schedule == Schedule::Alone
+    }
+
+    /// Returns whether the action has started work that must complete while the condition lasts.
+    fn must_complete(&self) -> bool {
+        let (history, topology) = (self.history.borrow(), self.site.topology());
+        // Deferred work may wait for the failure detector, and its result is read at `QUORUM`.
+        topology.hung.is_empty()
+            && history.exchanges.last().is_some_and(|last| {
+                let node = last.attempt.coordinator;
+                last.reply.outcome == Outcome::Done
+                    && expectation(&history, &topology, node) == Expectation::Success
+                    && topology.meets(Needs::Level, Some(Consistency::Quorum), node)
+            })
+    }
+
+    fn patience(&self, coordinator: u8) -> Duration {
+        let history = self.history.borrow();
+        match expectation(&history, &self.site.topology(), coordinator) {
+            _ if self.site.plan.conditions == [Condition::HEALTHY.name] => STATE_TIMEOUT,
+            Expectation::Success => history.trial.patience(),
+            Expectation::PromptFailure => PROGRAM_AT_ONCE,
+            Expectation::Nothing => SHORT_PATIENCE,
+        }
+    }
+
     async fn act(&self, coordinator: u8) -> anyhow::Result<()> {
         let first = self
             .history
@@ -238,13 +353,22 @@ impl<'a> Run<'a> {
             .exchanges
             .first()
             .map(|exchange| exchange.attempt.clone());
+        let is_marked = self.site.plan.retry.is_some_and(|retry| retry.is_marked);
+        let mark = if first.is_some() {
+            Mark::Repeated
+        } else {
+            Mark::First
+        };
         let attempt = Attempt {
             coordinator,
+            mark: is_marked.then_some(mark),
+            patience: self.patience(coordinator),
             ..first.unwrap_or_else(|| self.new_attempt())
         };
         let is_twice = self.cell.operation.profile().repetition == Repetition::Twice;
         for _ in 0..=usize::from(is_twice) {
             let live_nodes = self.site.live_nodes().into_iter().collect();
+            let (topology, started_at) = (self.site.topology(), Instant::now());
             let reply = self
                 .cell
                 .operation
@@ -261,6 +385,8 @@ impl<'a> Run<'a> {
             let exchange = Exchange {
                 attempt: attempt.clone(),
                 live_nodes,
+                topology,
+                elapsed: started_at.elapsed(),
                 reply,
                 acknowledged,
             };
@@ -274,9 +400,9 @@ impl<'a> Run<'a> {
         let ticks = self.site.now_micros() as u64 * 10 + UUID_EPOCH_TICKS;
         let key = uuid::Builder::from_gregorian_timestamp(ticks, 0, &[1; 6]).into_uuid();
         Attempt {
-            coordinator: self.site.plan.coordinator,
             timestamp: self.site.timestamp(),
             key: has_key.then_some(key.into_bytes()),
+            ..Attempt::default()
         }
     }
 
@@ -294,15 +420,51 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    async fn observe_replicas(&self) -> anyhow::Result<()> {
+    async fn read_replicas(&self) -> anyhow::Result<BTreeMap<u8, Vec<Seen>>> {
+        let mut replicas = BTreeMap::new();
         for node in self.site.live_nodes() {
             let parts = self
                 .cell
                 .operation
-                .observe_replica(self.site, self.cell, node)
-                .await?;
-            self.history.borrow_mut().replicas.insert(node, parts);
+                .observe_replica(self.site, self.cell, node);
+            replicas.insert(node, parts.await?);
         }
+        Ok(replicas)
+    }
+
+    async fn observe_replicas(&self) -> anyhow::Result<()> {
+        let replicas = self.read_replicas().await?;
+        self.history.borrow_mut().replicas = replicas;
+        Ok(())
+    }
+
+    async fn observe_work(&self) -> anyhow::Result<()> {
+        let (site, cell) = (self.site, self.cell);
+        let node = site.plan.last_coordinator();
+        let work = cell
+            .operation
+            .observe_work(site, cell, node, Consistency::Quorum)
+            .await?;
+        self.history.borrow_mut().work = work;
+        Ok(())
+    }
+
+    async fn observe_return(&self, node: u8) -> anyhow::Result<()> {
+        let (site, cell) = (self.site, self.cell);
+        let work = cell
+            .operation
+            .observe_work(site, cell, node, Consistency::One)
+            .await?;
+        let on_node = work.into_iter().map(|Sighting { place, seen }| {
+            Sighting::new(format!("{place} through node {node}"), seen)
+        });
+        self.history.borrow_mut().on_return.extend(on_node);
+        Ok(())
+    }
+
+    async fn observe_final_replicas(&self) -> anyhow::Result<()> {
+        let replicas = self.read_replicas().await?;
+        self.history.borrow_mut().final_replicas = replicas;
         Ok(())
     }
 

@@ -1,14 +1,15 @@
 //! The cluster of one run, with the faults that the conditions have applied to it.
 
 use crate::cell::Cell;
-use crate::condition::{NODES, Plan};
+use crate::condition::Plan;
 use crate::queries::Memo;
+use crate::topology::Topology;
 use anyhow::{Context, ensure};
 use quorate_client::Access;
 use quorate_tests::proto::{MovementRequest, MovementResponse};
 use quorate_tests::{Cluster, Direct, SUPERUSER, SUPERUSER_PASSWORD, until};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 use tempfile::TempDir;
@@ -19,6 +20,9 @@ pub(crate) const KEYSPACE: &str = "m";
 
 /// The time within which a cluster must reach a state that it reaches by itself.
 pub(crate) const STATE_TIMEOUT: Duration = Duration::from_mins(3);
+
+/// A delay that outlasts the run.
+const HELD: Duration = Duration::from_hours(1);
 
 pub(crate) struct Site {
     pub(crate) plan: Plan,
@@ -36,6 +40,8 @@ pub(crate) struct Site {
 struct State {
     members: Vec<u8>,
     outages: BTreeMap<u8, Outage>,
+    /// The callers and callees between which requests are held.
+    cuts: BTreeSet<(u8, u8)>,
     clients: BTreeMap<(u8, Option<&'static str>), Direct>,
     last_micros: i64,
 }
@@ -44,10 +50,13 @@ struct State {
 enum Outage {
     Down,
     Hung,
+    /// Hung, and marked down by the others.
+    Noticed,
 }
 
 impl Site {
     pub(crate) fn new(cluster: Cluster, plan: Plan, files: TempDir) -> Self {
+        let members = (1..).take(plan.datacenters.len()).collect();
         Self {
             files,
             source: OnceCell::new(),
@@ -56,7 +65,7 @@ impl Site {
             network: cluster.host(1).trim_end_matches('1').to_owned(),
             cluster: Mutex::new(cluster),
             state: RefCell::new(State {
-                members: (1..=NODES).collect(),
+                members,
                 ..State::default()
             }),
         }
@@ -126,6 +135,24 @@ impl Site {
             .collect()
     }
 
+    /// Returns which nodes can talk now. It assumes that the others have noticed the nodes that are down.
+    pub(crate) fn topology(&self) -> Topology {
+        let state = self.state.borrow();
+        let mut topology = Topology {
+            datacenters: (1..).zip(self.plan.datacenters.iter().copied()).collect(),
+            cuts: state.cuts.clone(),
+            ..Topology::default()
+        };
+        for (&node, outage) in &state.outages {
+            if matches!(outage, Outage::Hung) {
+                topology.hung.insert(node);
+            } else {
+                topology.down.insert(node, self.host(node));
+            }
+        }
+        topology
+    }
+
     pub(crate) fn any_live_node(&self) -> anyhow::Result<u8> {
         self.live_nodes()
             .first()
@@ -155,6 +182,54 @@ impl Site {
         self.cluster().await.pause(node)
     }
 
+    /// Suspends a node, and waits until the others have marked it down.
+    pub(crate) async fn hang_until_noticed(&self, node: u8) -> anyhow::Result<()> {
+        self.hang(node).await?;
+        for observer in self.live_nodes() {
+            until("the hung node is marked down", STATE_TIMEOUT, async || {
+                let members = self.client(observer, None)?.status().await?.nodes;
+                let mut up = members.iter().filter(|member| member.up);
+                ensure!(up.all(|member| self.node_at(&member.address) != Some(node)));
+                Ok(())
+            })
+            .await?;
+        }
+        self.state
+            .borrow_mut()
+            .outages
+            .insert(node, Outage::Noticed);
+        Ok(())
+    }
+
+    /// Holds the reads, writes and LWT messages from each caller to its callee. Each callee needs a proxy, which can
+    /// hold those of one caller.
+    pub(crate) async fn cut(&self, links: &[(u8, u8)]) -> anyhow::Result<()> {
+        let cluster = self.cluster().await;
+        for &(caller, callee) in links {
+            let address = cluster.internode_address(caller)?;
+            cluster.delay_of(callee)?.set_for_caller(address, HELD);
+        }
+        self.state.borrow_mut().cuts.extend(links);
+        Ok(())
+    }
+
+    /// Holds all requests of the other nodes to one that has a proxy.
+    pub(crate) async fn cut_all_to(&self, callee: u8) -> anyhow::Result<()> {
+        self.cluster().await.delay(callee, HELD)?;
+        let callers = self.live_nodes().into_iter().filter(|node| *node != callee);
+        let links = callers.map(|caller| (caller, callee));
+        self.state.borrow_mut().cuts.extend(links);
+        Ok(())
+    }
+
+    /// Returns the epoch of a node's metadata.
+    pub(crate) async fn epoch(&self, node: u8) -> anyhow::Result<u64> {
+        until("the node reports its epoch", STATE_TIMEOUT, async || {
+            Ok(self.client(node, None)?.status().await?.epoch)
+        })
+        .await
+    }
+
     /// Records that the outage of a node ends.
     pub(crate) fn mark_running(&self, node: u8) {
         let mut state = self.state.borrow_mut();
@@ -169,7 +244,7 @@ impl Site {
         self.mark_running(node);
         match outage {
             Some(Outage::Down) => self.cluster().await.start(node),
-            Some(Outage::Hung) => self.cluster().await.resume(node),
+            Some(Outage::Hung | Outage::Noticed) => self.cluster().await.resume(node),
             None => Ok(()),
         }
     }
@@ -182,6 +257,7 @@ impl Site {
     /// Ends all outages and delays.
     pub(crate) async fn heal(&self) -> anyhow::Result<()> {
         self.plan.gate.open();
+        self.state.borrow_mut().cuts.clear();
         let members = self.state.borrow().members.clone();
         for node in members {
             if let Ok(delay) = self.cluster().await.delay_of(node) {

@@ -3,8 +3,8 @@
 use crate::cell::{self, Cell, matches};
 use crate::condition::{Condition, Plan, name_of};
 use crate::history::History;
-
 use crate::site::Site;
+use crate::trial::Trial;
 use crate::{conditions, operations, runner, verdict};
 use anyhow::{Context, ensure};
 use quorate_tests::{Random, Setup, with_owned_cluster};
@@ -141,17 +141,36 @@ pub(crate) fn run_cells(
     combine(
         batches
             .filter(|cells| !cells.is_empty())
-            .map(|cells| run_on_cluster(conditions, cells, evaluate)),
+            .map(|cells| run_trials(conditions, cells, evaluate)),
     )
 }
 
-fn run_on_cluster(
+/// Runs cells on one cluster, and those that were too slow on further ones. The first proven violation ends the trials.
+fn run_trials(
     conditions: &[Condition],
     cells: &[Cell],
     evaluate: Evaluation<'_>,
 ) -> anyhow::Result<()> {
+    let mut doubtful = run_on_cluster(conditions, cells, Trial::First, evaluate)?;
+    if !doubtful.is_empty() {
+        doubtful = run_on_cluster(conditions, &doubtful, Trial::Second, evaluate)?;
+    }
+    for cell in doubtful.chunks(1) {
+        run_on_cluster(conditions, cell, Trial::Last, evaluate)?;
+    }
+    Ok(())
+}
+
+/// Returns the cells that need another trial.
+fn run_on_cluster(
+    conditions: &[Condition],
+    cells: &[Cell],
+    trial: Trial,
+    evaluate: Evaluation<'_>,
+) -> anyhow::Result<Vec<Cell>> {
     let name = name_of(conditions);
-    let plan = Plan::new(conditions);
+    let plan = Plan::of_trial(conditions, trial);
+    let mut doubtful = Vec::new();
     let started_at = Instant::now();
     let files = tempfile::tempdir()?;
     with_owned_cluster(setup(&plan, cells, files.path()), async |cluster| {
@@ -167,6 +186,16 @@ fn run_on_cluster(
             started_at.elapsed(),
             outcomes(&histories)
         );
+        for (cell, history) in cells.iter().zip(&histories) {
+            if let Some(doubt) = verdict::doubt(conditions, cell, history) {
+                let (breach, detail) = (doubt.breach, doubt.detail);
+                eprintln!(
+                    "{name}/{}: undecided in trial {trial:?}: {breach:?}: {detail}",
+                    cell.name()
+                );
+                doubtful.push(cell.clone());
+            }
+        }
         let problems = evaluate(cells, &histories);
         ensure!(
             problems.is_empty(),
@@ -175,7 +204,8 @@ fn run_on_cluster(
             problems.join("\n")
         );
         Ok(())
-    })
+    })?;
+    Ok(doubtful)
 }
 
 /// Returns the set-up of the plan, with the settings and the repositories that the cells need.

@@ -4,10 +4,11 @@ use crate::cell::{Cell, matches};
 use crate::condition::{Condition, name_of};
 use crate::exceptions::EXCEPTIONS;
 use crate::history::History;
-use crate::outcome::Outcome;
-use crate::rules::{self, Breach};
+use crate::rules::{self, Breach, Violation};
+use crate::trial::Trial;
 
-/// The cells that break a rule for one reason. Each list holds patterns, in which `*` stands for any text.
+/// The cells that break a rule for one reason. Each list holds patterns, in which `*` stands for any text. A pattern
+/// that begins with `!` excludes its matches.
 pub(crate) struct Exception {
     pub(crate) kind: Kind,
     pub(crate) breaches: &'static [Breach],
@@ -27,8 +28,13 @@ pub(crate) enum Kind {
 
 impl Exception {
     fn covers(&self, conditions: &[Condition], cell: &Cell) -> bool {
-        let any =
-            |patterns: &[&str], name: &str| patterns.iter().any(|pattern| matches(pattern, name));
+        let any = |patterns: &[&str], name: &str| {
+            let mut excluded = patterns
+                .iter()
+                .filter_map(|pattern| pattern.strip_prefix('!'));
+            patterns.iter().any(|pattern| matches(pattern, name))
+                && !excluded.any(|pattern| matches(pattern, name))
+        };
         let is_under = conditions
             .iter()
             .any(|condition| any(self.conditions, condition.name))
@@ -39,8 +45,29 @@ impl Exception {
     }
 }
 
-/// Returns a message for each violation without an exception, and for each exception without a violation.
-/// `is_complete` states whether these are all cells of the condition.
+/// Returns the violations of a cell that no exception covers.
+fn unexcused(conditions: &[Condition], cell: &Cell, history: &History) -> Vec<Violation> {
+    let mut violations = rules::check(history);
+    violations.retain(|violation| {
+        !EXCEPTIONS.iter().any(|exception| {
+            exception.breaches.contains(&violation.breach) && exception.covers(conditions, cell)
+        })
+    });
+    violations
+}
+
+fn is_proven(violation: &Violation, history: &History) -> bool {
+    !violation.breach.may_be_load() || history.trial == Trial::Last
+}
+
+/// Returns the violation for which a cell needs another trial.
+pub(crate) fn doubt(conditions: &[Condition], cell: &Cell, history: &History) -> Option<Violation> {
+    let mut violations = unexcused(conditions, cell, history).into_iter();
+    violations.find(|violation| !is_proven(violation, history))
+}
+
+/// Returns a message for each proven violation without an exception, and for each exception without a
+/// violation. `is_complete` states whether these are all cells of the condition.
 pub(crate) fn problems(
     conditions: &[Condition],
     cells: &[Cell],
@@ -57,14 +84,9 @@ pub(crate) fn problems(
         ));
     };
     for (cell, history) in cells.iter().zip(histories) {
-        let is_excused = |breach| {
-            EXCEPTIONS.iter().any(|exception| {
-                exception.breaches.contains(&breach) && exception.covers(conditions, cell)
-            })
-        };
-        if let Some(violation) = rules::check(history)
+        if let Some(violation) = unexcused(conditions, cell, history)
             .iter()
-            .find(|violation| !is_excused(violation.breach))
+            .find(|violation| is_proven(violation, history))
         {
             report(
                 cell,
@@ -73,8 +95,12 @@ pub(crate) fn problems(
             );
         }
     }
-    // In a pair, one condition can prevent a fault of the other.
-    if conditions.len() > 1 {
+    // In a pair, one condition can prevent a fault of the other. A later trial has only some of the cells.
+    if conditions.len() > 1
+        || histories
+            .iter()
+            .any(|history| history.trial != Trial::First)
+    {
         return problems;
     }
     for exception in EXCEPTIONS {
@@ -90,11 +116,8 @@ pub(crate) fn problems(
         // An error can hide the fault in one cell. A fix that turns the fault into an error shows in all of them.
         let is_gone = is_complete && failed.is_empty() && passed.len() >= CELLS_AS_EVIDENCE;
         for (cell, history) in passed {
-            let could_fail = history.has_outcome(Outcome::Done)
-                || !exception
-                    .breaches
-                    .iter()
-                    .all(|breach| breach.needs_success());
+            let mut breaches = exception.breaches.iter();
+            let could_fail = breaches.any(|breach| breach.could_show_in(history));
             if is_gone || (could_fail && !history.is_inconclusive()) {
                 let Exception { kind, reason, .. } = exception;
                 report(

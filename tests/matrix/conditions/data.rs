@@ -42,6 +42,7 @@ pub(crate) const CONDITIONS: &[Condition] = &[
         name: "longest_key",
         plan: |plan| {
             plan.scope = Scope::RowsAtQuorum;
+            plan.may_invalidate = true;
             plan.cells_max = 40;
             plan.data.key_bytes = 65_535;
         },
@@ -51,6 +52,7 @@ pub(crate) const CONDITIONS: &[Condition] = &[
 
 fn set_ballast(plan: &mut Plan, cells_max: usize, ballast: fn(&str, &str) -> Vec<String>) {
     plan.scope = Scope::RowsAtQuorum;
+    plan.may_invalidate = true;
     plan.cells_max = cells_max;
     plan.data.ballast = Some(ballast);
 }

@@ -1,4 +1,4 @@
-//! Conditions in which nodes are down, hung, cut off or joining.
+//! Conditions in which nodes are down, hung or joining.
 
 use crate::condition::{Condition, NODES, Scope};
 use crate::queries::execute;
@@ -7,8 +7,6 @@ use anyhow::ensure;
 use quorate_tests::{preloading_program, until};
 use std::time::Duration;
 
-/// A delay that outlasts the run.
-const HELD: Duration = Duration::from_hours(1);
 /// Twice the time after which a movement is aborted that makes quorum writes unavailable.
 const ABORT_WAIT: Duration = Duration::from_secs(20);
 /// The size of the rows with which the gate holds a movement.
@@ -46,6 +44,13 @@ pub(crate) const CONDITIONS: &[Condition] = &[
         ..Condition::HEALTHY
     },
     Condition {
+        name: "one_hung_and_noticed",
+        // A node is marked down after about 11 seconds of silence, as in the other tests.
+        plan: |plan| plan.configure(|setup| setup.set("phi_threshold=20")),
+        begin: |site| Box::pin(site.hang_until_noticed(3)),
+        ..Condition::HEALTHY
+    },
+    Condition {
         name: "lost_during_movement",
         plan: |plan| plan.scope = Scope::Movements,
         begin: |site| Box::pin(site.hang(3)),
@@ -54,14 +59,9 @@ pub(crate) const CONDITIONS: &[Condition] = &[
         ..Condition::HEALTHY
     },
     Condition {
-        name: "partial_partition",
-        plan: |plan| plan.configure(|setup| setup.with_proxy(1).with_proxy(3)),
-        begin: |site| Box::pin(cut_link(site, 1, 3)),
-        ..Condition::HEALTHY
-    },
-    Condition {
         name: "joining_node",
         plan: |plan| {
+            plan.holds_movements = true;
             let gate = plan.gate.clone();
             plan.configure(|setup| setup.with_gate(&gate, 1..=NODES));
         },
@@ -108,18 +108,6 @@ async fn lose_hung_node(site: &Site) -> anyhow::Result<()> {
     });
     // A movement may also wait for the node. The cell's observation then reports pending work.
     let _ = ended.await;
-    Ok(())
-}
-
-/// Holds the reads, writes and LWT messages between two nodes. They arrive when the condition ends.
-async fn cut_link(site: &Site, a: u8, b: u8) -> anyhow::Result<()> {
-    let cluster = site.cluster().await;
-    cluster
-        .delay_of(a)?
-        .set_for_caller(cluster.internode_address(b)?, HELD);
-    cluster
-        .delay_of(b)?
-        .set_for_caller(cluster.internode_address(a)?, HELD);
     Ok(())
 }
 

@@ -18,10 +18,7 @@ pub(crate) const CONDITIONS: &[Condition] = &[
     },
     Condition {
         name: "slow_link",
-        plan: |plan| {
-            plan.scope = Scope::Rows;
-            plan.configure(|setup| setup.with_proxy(2).with_proxy(3));
-        },
+        plan: |plan| plan.configure(|setup| setup.with_proxy(2).with_proxy(3)),
         begin: |site| Box::pin(slow_down(site)),
         // Some other conditions put the same nodes behind proxies.
         is_pairable: false,

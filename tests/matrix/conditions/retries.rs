@@ -9,11 +9,16 @@ use crate::site::Site;
 const WITHOUT_KEY: Retry = Retry {
     coordinator: 2,
     has_key: false,
+    is_marked: false,
     follows_overwrite: false,
 };
-const WITH_KEY: Retry = Retry {
+const WITH_UNMARKED_KEY: Retry = Retry {
     has_key: true,
     ..WITHOUT_KEY
+};
+const WITH_KEY: Retry = Retry {
+    is_marked: true,
+    ..WITH_UNMARKED_KEY
 };
 
 pub(crate) const CONDITIONS: &[Condition] = &[
@@ -28,6 +33,14 @@ pub(crate) const CONDITIONS: &[Condition] = &[
         ..Condition::HEALTHY
     },
     Condition {
+        name: "unmarked_retry",
+        plan: |plan| {
+            with_key(plan);
+            plan.retry = Some(WITH_UNMARKED_KEY);
+        },
+        ..Condition::HEALTHY
+    },
+    Condition {
         name: "retry_after_overwrite",
         plan: |plan| after_overwrite(plan, WITHOUT_KEY),
         // With a wrong clock, the overwrite could lose to the first attempt.
@@ -36,7 +49,7 @@ pub(crate) const CONDITIONS: &[Condition] = &[
     },
     Condition {
         name: "keyed_retry_after_overwrite",
-        plan: |plan| after_overwrite(plan, WITH_KEY),
+        plan: |plan| after_overwrite(plan, WITH_UNMARKED_KEY),
         is_pairable: false,
         ..Condition::HEALTHY
     },
@@ -54,6 +67,11 @@ pub(crate) const CONDITIONS: &[Condition] = &[
     Condition {
         name: "keyed_retry_in_other_datacenter",
         plan: |plan| in_other_datacenter(plan, WITH_KEY),
+        ..FAILOVER
+    },
+    Condition {
+        name: "unmarked_retry_in_other_datacenter",
+        plan: |plan| in_other_datacenter(plan, WITH_UNMARKED_KEY),
         ..FAILOVER
     },
 ];

@@ -28,6 +28,7 @@ pub(crate) const CONDITIONS: &[Condition] = &[
 
 fn use_role(plan: &mut Plan) {
     plan.scope = Scope::RowsAtQuorum;
+    plan.may_invalidate = true;
     plan.role = Some(ROLE);
 }
 

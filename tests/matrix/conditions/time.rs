@@ -38,6 +38,7 @@ pub(crate) const CONDITIONS: &[Condition] = &[
 
 fn set_clock(plan: &mut Plan, clock: fn(i64) -> i64) {
     plan.scope = Scope::RowsAtQuorum;
+    plan.may_invalidate = true;
     plan.client_clock = clock;
 }
 

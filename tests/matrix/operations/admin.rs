@@ -3,12 +3,12 @@
 use super::procedure::Action::Run;
 use super::procedure::Evidence::{Local, Mentions, Omits, Prints, Returns, Transient};
 use super::procedure::{Evidence, HEALTHY, Move, Procedure, profile};
-use crate::operation::{Levels, Schedule};
+use crate::operation::{Levels, Needs, Schedule};
 
 /// A table with one row, in which a second application of a restore or a repair would show.
 pub(super) const TABLE: &[Move] = &[
     Move::Cql(
-        "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, l list<int>) WITH speculative_retry = 'NEVER'",
+        "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, l list<int>) WITH speculative_retry = '1000ms'",
     ),
     Move::Cql("INSERT INTO m.$o (k, l) VALUES (0, [1])"),
 ];
@@ -35,6 +35,8 @@ const COPY: Evidence = Returns("SELECT to_json(l) FROM m.$o_copy", "[1]");
 const BACKED_UP: Evidence = Prints("admin backup list $o", "restorable");
 const SCHEDULE: &str = "admin backup schedule $o --output json";
 const COMMAND: Procedure = Procedure::COMMAND;
+const LOCAL: Procedure = COMMAND.needing(Needs::Coordinator);
+const READS_ALL_ROWS: Procedure = COMMAND.needing(Needs::EachDatacenter);
 /// A cluster runs one movement and one restore at a time.
 const ALONE: Procedure = Procedure {
     profile: profile(Schedule::Alone, Levels::None),
@@ -62,21 +64,21 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         name: "log_level",
         action: Run("admin log-level info,$o=debug"),
         effects: &[Local(&Prints("admin log-level", "$o=debug"))],
-        ..COMMAND
+        ..LOCAL
     },
     Procedure {
         name: "flush",
         set_up: &[TABLE],
         action: Run("admin flush m.$o"),
         effects: &[ONE_FILE],
-        ..COMMAND
+        ..LOCAL
     },
     Procedure {
         name: "compact",
         set_up: &[TABLE, FLUSH, FLUSH],
         action: Run("admin compact m.$o"),
         effects: &[ONE_FILE],
-        ..COMMAND
+        ..LOCAL
     },
     Procedure {
         name: "snapshot_create",
@@ -107,7 +109,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         set_up: &[TABLE, REPOSITORY],
         action: Run("admin backup run $o m.$o"),
         effects: &[BACKED_UP],
-        ..COMMAND
+        ..READS_ALL_ROWS
     },
     Procedure {
         name: "backup_detached",
@@ -115,7 +117,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: Run("admin backup run $o m.$o --full --detach"),
         effects: &[BACKED_UP],
         is_deferred: true,
-        ..COMMAND
+        ..READS_ALL_ROWS
     },
     Procedure {
         name: "backup_verify",
@@ -151,8 +153,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         // A new cluster has the newest format level. The tests of compatibility finalize older ones.
         action: Run("admin finalize"),
         keeps: &[Omits("admin status", "admin finalize")],
-        conditions: HEALTHY,
-        ..COMMAND
+        ..COMMAND.needing(Needs::EveryNode)
     },
     Procedure {
         name: "apply_join",
@@ -171,7 +172,8 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         )]],
         action: Run("admin apply replication $o dc1=2"),
         effects: &[Mentions("DESCRIBE KEYSPACE $o", "'dc1': '2'")],
-        ..ALONE
+        // Each node is the only replica of some ranges.
+        ..ALONE.needing(Needs::EveryNode)
     },
     Procedure {
         name: "undrop",

@@ -5,7 +5,7 @@ use super::procedure::{Action, DISTURBED, HEALTHY, Move, Procedure};
 
 const TABLE: &[Move] = &[Move::Shared(
     "CREATE TABLE IF NOT EXISTS m.copy_in (k text, c int, v text, n decimal, b boolean, t timestamp, \
-     PRIMARY KEY (k, c)) WITH speculative_retry = 'NEVER'",
+     PRIMARY KEY (k, c)) WITH speculative_retry = '1000ms'",
 )];
 const EXPORTED: &[Move] = &[
     Move::Shared(
@@ -162,7 +162,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         name: "from_counters",
         set_up: &[&[
             Move::Shared(
-                "CREATE TABLE IF NOT EXISTS m.copy_counters (k text PRIMARY KEY, v counter) WITH speculative_retry = 'NEVER'",
+                "CREATE TABLE IF NOT EXISTS m.copy_counters (k text PRIMARY KEY, v counter) WITH speculative_retry = '1000ms'",
             ),
             Move::File("in", "$o,1\n"),
         ]],

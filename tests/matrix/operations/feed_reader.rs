@@ -2,7 +2,8 @@
 
 use super::procedure::Action::Run;
 use super::procedure::Move::{Cql, Keep, Shared};
-use super::procedure::{Evidence, HEALTHY, Move, Procedure};
+use super::procedure::{Evidence, Move, OUTAGE, Procedure, profile};
+use crate::operation::{Levels, Needs, Schedule};
 
 /// A feed with two changes of one row. The readers that need no position share it.
 const FEED: &[Move] = &[
@@ -22,15 +23,17 @@ const SECOND: &[Move] = &[Cql("INSERT INTO m.$o (k, v) VALUES (0, 'second')")];
 const READER: Procedure = Procedure {
     set_up: &[FEED],
     prints: &[("first", 1), ("second", 1)],
+    profile: profile(Schedule::Concurrent, Levels::Own),
     ..Procedure::TOOL
-};
+}
+.needing(Needs::EitherMajority);
 
 pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure {
         name: "from_oldest",
         action: Run(
             "changes m.reader --stop-at-end --from oldest --streams 0 --connect-timeout 2 --request-timeout 5 \
-             --retry-timeout 30",
+             --retry-timeout 3",
         ),
         ..READER
     },
@@ -43,18 +46,18 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         ],
         action: Run("changes m.$o --stop-at-end --from $id"),
         prints: &[("second", 1)],
-        conditions: HEALTHY,
+        conditions: OUTAGE,
         ..READER
     },
     Procedure {
         name: "initial_scan",
-        action: Run("changes m.reader --stop-at-end --initial-scan"),
+        action: Run("changes m.reader --stop-at-end --initial-scan --retry-timeout 3"),
         prints: &[("\"stored\"", 1), ("scan_finished", 1)],
         ..READER
     },
     Procedure {
         name: "rows",
-        action: Run("changes m.reader --stop-at-end --from oldest --rows"),
+        action: Run("changes m.reader --stop-at-end --from oldest --rows --retry-timeout 3"),
         prints: &[("\"current\":{\"k\":0,\"v\":\"second\"}", 2)],
         ..READER
     },
@@ -68,7 +71,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
             )],
             SECOND,
         ],
-        action: Run("changes m.$o --stop-at-end --print-cursors --cursor $id"),
+        action: Run("changes m.$o --stop-at-end --print-cursors --cursor $id --retry-timeout 3"),
         prints: &[("first", 0), ("second", 1)],
         ..READER
     },
@@ -89,7 +92,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
             "second",
         )],
         // The observation moves the cursor, so it is valid only after a success.
-        conditions: HEALTHY,
+        conditions: OUTAGE,
         ..READER
     },
 ];

@@ -231,7 +231,7 @@ impl Operation for Evaluation {
             let (table, columns, mode) = (self.table(), &self.columns, self.mode());
             let create = format!(
                 "CREATE TABLE IF NOT EXISTS {table} (k text, c int, l list<int>, {columns} PRIMARY KEY (k, c)) \
-                 WITH speculative_retry = 'NEVER' AND transactional_mode = '{mode}'"
+                 WITH speculative_retry = '1000ms' AND transactional_mode = '{mode}'"
             );
             execute_once(site, &create).await?;
             let insert = |(c, value): (usize, &Value)| {

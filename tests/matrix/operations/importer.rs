@@ -2,7 +2,7 @@
 
 use super::procedure::Evidence::{Counts, File, Mentions, Returns};
 use super::procedure::Move::{Cql, Source};
-use super::procedure::{Action, DISTURBED, Evidence, HEALTHY, Move, Procedure, profile};
+use super::procedure::{Action, DISTURBED, Evidence, HEALTHY, Move, OUTAGE, Procedure, profile};
 use crate::operation::{Levels, Schedule};
 
 /// Returns the command line of an import of the cell's keyspace.
@@ -21,13 +21,13 @@ const SOURCE: &[Move] = &[
         "CREATE KEYSPACE IF NOT EXISTS $o WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}",
     ),
     Source(
-        "CREATE TABLE IF NOT EXISTS $o.t (k int PRIMARY KEY, l list<int>) WITH speculative_retry = 'NEVER'",
+        "CREATE TABLE IF NOT EXISTS $o.t (k int PRIMARY KEY, l list<int>) WITH speculative_retry = '1000ms'",
     ),
     Source("INSERT INTO $o.t (k, l) VALUES (0, [1]) USING TIMESTAMP 7"),
 ];
 const COUNTERS: &[Move] = &[
     Source(
-        "CREATE TABLE IF NOT EXISTS $o.c (k int PRIMARY KEY, v counter) WITH speculative_retry = 'NEVER'",
+        "CREATE TABLE IF NOT EXISTS $o.c (k int PRIMARY KEY, v counter) WITH speculative_retry = '1000ms'",
     ),
     Source("UPDATE $o.c SET v = v + 1 WHERE k = 0"),
 ];
@@ -49,7 +49,7 @@ const IMPORT: Procedure = Procedure {
     set_up: &[SOURCE],
     effects: &[ROW],
     profile: profile(Schedule::Metadata, Levels::Quorum),
-    conditions: HEALTHY,
+    conditions: OUTAGE,
     ..Procedure::COMMAND
 };
 
@@ -71,7 +71,9 @@ pub(super) const PROCEDURES: &[Procedure] = &[
             COUNTERS,
             &[Move::Run(1, line!("--replication `$r` --schema-only"))],
         ],
-        action: Action::Run(line!("--consistency QUORUM --restart --no-verify")),
+        action: Action::Run(line!(
+            "--consistency QUORUM --restart --no-verify --retry-for 3"
+        )),
         effects: &[ROW, COUNTER],
         conditions: DISTURBED,
         ..IMPORT
@@ -80,7 +82,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         name: "fix",
         set_up: &[SOURCE, DIFFERENT],
         action: Action::Run(line!(
-            "--consistency QUORUM --verify --fix --recheck-delay 1s"
+            "--consistency QUORUM --verify --fix --recheck-delay 1s --retry-for 3"
         )),
         effects: &[Returns("SELECT k FROM $o.t", "0")],
         conditions: DISTURBED,
@@ -157,6 +159,8 @@ pub(super) const PROCEDURES: &[Procedure] = &[
             Mentions("DESCRIBE KEYSPACE $o", "'dc1': '1'"),
             Returns("SELECT count(*) FROM $o.t", "0"),
         ],
+        // The table has one replica, and so cannot be observed while a node is down.
+        conditions: HEALTHY,
         ..IMPORT
     },
     Procedure {

@@ -12,6 +12,7 @@ use super::procedure::Move::{
     Start,
 };
 use super::procedure::{Evidence, HEALTHY, Move, Procedure};
+use crate::operation::Needs;
 
 const APART: Procedure = Procedure::APART;
 const ALONE: Procedure = Procedure {
@@ -109,7 +110,6 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure {
         name: "apply_leave",
         action: Run("admin apply leave $h4"),
-        conditions: HEALTHY,
         ..LEAVE
     },
     Procedure {
@@ -120,7 +120,6 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure {
         name: "apply_remove",
         action: Run("admin apply remove $id"),
-        conditions: HEALTHY,
         ..REMOVE
     },
     Procedure {
@@ -154,7 +153,8 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: Run("admin apply rebalance"),
         effects: &[Evidence::Differs("admin ring --output json")],
         keeps: &[ROW],
-        ..ALONE
+        // Each node is the only replica of some ranges.
+        ..APART.needing(Needs::EveryNode)
     },
     Procedure {
         name: "movement_pause",
@@ -242,7 +242,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: RunOn(2, "admin drain"),
         effects: &[Transient(&Probe(2, 503))],
         clean_up: &[Kill(2), Revive(2)],
-        ..APART
+        ..APART.needing(Needs::Coordinator)
     },
     Procedure {
         name: "restart",
@@ -250,7 +250,8 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: RunOn(2, "admin restart"),
         effects: &[On(2, &Omits("admin log-level", "$o"))],
         keeps: &[Probe(2, 200), ROW],
-        ..APART
+        // The restart of a second node would take the majority away.
+        ..APART.needing(Needs::EveryNode)
     },
     Procedure {
         name: "recover",
@@ -300,7 +301,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
             ),
             On(2, &Prints("admin settings", "987654")),
         ],
-        ..APART
+        ..APART.needing(Needs::Coordinator)
     },
     Procedure {
         name: "serve_join",
@@ -337,7 +338,8 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: Serve(2, "--renew-metadata"),
         effects: &[Probe(2, 200)],
         keeps: &[ROW],
-        ..APART
+        // Only the other metadata replicas together know what the node has voted for.
+        ..APART.needing(Needs::EveryNode)
     },
     Procedure {
         name: "serve_accept_data_loss",

@@ -1,17 +1,17 @@
 //! Changes each table option with `ALTER TABLE`.
 
 use super::schema::{Change, Effect, operations_of};
-use crate::operation::{Operation, Schedule};
+use crate::operation::{Needs, Operation, Schedule};
 use quorate_cluster::TableOptions;
 use std::rc::Rc;
 
 /// Returns a change for each option, and fails to compile if a field of [`TableOptions`] has none.
 ///
 /// Each value is written as `DESCRIBE` prints it, or is followed by a part of that output. The options that need a
-/// range movement get a table of their own.
+/// range movement get a table of their own, and a query that works once the movement has ended.
 macro_rules! changes {
     (shared: [$($option:ident = $value:literal $(=> $shown:literal)?,)+]
-     moving: [$($moving:ident = $moving_value:literal => $moving_shown:literal,)+]) => {{
+     moving: [$($moving:ident = $moving_value:literal => $moving_shown:literal, $result:literal,)+]) => {{
         let TableOptions { $($option: _,)+ $($moving: _,)+ } = TableOptions::default();
         [
             $(Change {
@@ -22,14 +22,18 @@ macro_rules! changes {
                     "DESCRIBE TABLE m.options_$s",
                     [$($shown,)? concat!(stringify!($option), " = ", $value)][0],
                 ),
+                result: None,
                 schedule: Schedule::Metadata,
+                needs: Needs::Level,
             },)+
             $(Change {
                 name: concat!("set_", stringify!($moving)),
-                set_up: &["CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY)"],
+                set_up: &["CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY)", "INSERT INTO m.$o (k) VALUES (0)"],
                 cql: concat!("ALTER TABLE m.$o WITH ", stringify!($moving), " = ", $moving_value),
                 effect: Effect::Appears("DESCRIBE TABLE m.$o", $moving_shown),
+                result: Some($result),
                 schedule: Schedule::Alone,
+                needs: Needs::Level,
             },)+
         ]
     }};
@@ -61,7 +65,9 @@ pub(super) fn operations() -> Vec<Rc<dyn Operation>> {
         ]
         moving: [
             consistency = "{'min_write_level': 'QUORUM'}" => "min_write_level",
+                "SELECT k FROM m.$o WHERE k = 0",
             transactional_mode = "'full'" => "transactional_mode = 'full'",
+                "BEGIN TRANSACTION SELECT k FROM m.$o WHERE k = 0; COMMIT TRANSACTION",
         ]
     })
 }

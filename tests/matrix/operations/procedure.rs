@@ -22,10 +22,13 @@ pub(super) use evidence::Evidence;
 pub(super) use moves::Move;
 
 use crate::cell::Cell;
-use crate::operation::{Interface, Levels, Operation, Profile, Schedule, Seen, Sighting, Step};
+use crate::operation::{
+    Interface, Levels, Needs, Operation, Profile, Schedule, Seen, Sighting, Step,
+};
 use crate::outcome::Outcome;
 use crate::request::{Attempt, Reply};
 use crate::site::Site;
+use quorate_tests::proto::Consistency;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -64,15 +67,21 @@ pub(super) enum Action {
 
 /// For an option that the program applies by itself, such as the syntax of a file.
 pub(super) const HEALTHY: &[&str] = &["healthy"];
-/// For a procedure that has its own cluster. It leaves node 3 to the condition.
+/// For a procedure that has its own cluster, or differs little from another. It leaves node 3 to the condition.
 pub(super) const OUTAGE: &[&str] = &["healthy", "one_down"];
 /// The conditions that a program can notice. Programs choose their own keys and timestamps, and run as the superuser.
 pub(super) const DISTURBED: &[&str] = &[
     "healthy",
     "one_down",
     "one_hung",
+    "one_hung_and_noticed",
     "lost_during_movement",
     "partial_partition",
+    "leader_without_majority",
+    "one_way_partition",
+    "majority_down",
+    "one_of_two_down",
+    "equal_datacenter_down",
     "joining_node",
     "only_seed_lost",
     "two_datacenters",
@@ -114,6 +123,12 @@ impl Procedure {
         ..Self::COMMAND
     };
 
+    /// Returns the procedure with other needs than those of its level.
+    pub(super) const fn needing(mut self, needs: Needs) -> Self {
+        self.profile.needs = needs;
+        self
+    }
+
     /// Returns the command line of the action.
     pub(super) fn line(&self) -> String {
         match self.action {
@@ -126,10 +141,12 @@ impl Procedure {
 pub(super) const fn profile(schedule: Schedule, levels: Levels) -> Profile {
     Profile {
         levels,
+        needs: Needs::Level,
         interface: Interface::Single,
         schedule,
         repetition: crate::operation::Repetition::NewRequest,
         is_refused: false,
+        is_program: true,
     }
 }
 
@@ -233,6 +250,9 @@ impl Operation for ProcedureOperation {
 
     fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
         Box::pin(async move {
+            // An earlier trial may have run the procedure.
+            self.kept.take();
+            self.has_succeeded.set(false);
             std::fs::create_dir_all(site.directory(cell))?;
             self.stage(site, cell)
                 .perform(&self.procedure.set_up.concat())
@@ -246,11 +266,11 @@ impl Operation for ProcedureOperation {
             let ending = match self.procedure.action {
                 Action::Run(line) => {
                     stage
-                        .run(attempt.coordinator, line, stage.patience())
+                        .run(attempt.coordinator, line, attempt.patience)
                         .await?
                 }
-                Action::RunOn(node, line) => stage.supervise(node, line).await?,
-                Action::Serve(node, flags) => stage.serve(node, flags).await?,
+                Action::RunOn(node, line) => stage.supervise(node, line, attempt.patience).await?,
+                Action::Serve(node, flags) => stage.serve(node, flags, attempt.patience).await?,
             };
             let mut reply = ending.reply(self.procedure.status);
             if reply.outcome == Outcome::Done {
@@ -274,10 +294,7 @@ impl Operation for ProcedureOperation {
         node: u8,
     ) -> Step<'a, Vec<Seen>> {
         Box::pin(async move {
-            let last = site
-                .plan
-                .retry
-                .map_or(site.plan.coordinator, |retry| retry.coordinator);
+            let last = site.plan.last_coordinator();
             let mut parts = Vec::new();
             // Without a level, only the coordinator must show the effect.
             if cell.level.is_some() || node == last {
@@ -289,6 +306,35 @@ impl Operation for ProcedureOperation {
                 }
             }
             Ok(parts)
+        })
+    }
+
+    fn observe_work<'a>(
+        &'a self,
+        site: &'a Site,
+        cell: &'a Cell,
+        node: u8,
+        level: Consistency,
+    ) -> Step<'a, Vec<Sighting>> {
+        Box::pin(async move {
+            let Procedure {
+                profile,
+                is_deferred,
+                effects,
+                ..
+            } = self.procedure;
+            let mut sightings = Vec::new();
+            // The effects of the other procedures are ordinary writes, or were seen on the coordinator.
+            if is_deferred || matches!(profile.schedule, Schedule::Alone | Schedule::OwnCluster) {
+                for effect in effects {
+                    sightings.extend(
+                        self.stage(site, cell)
+                            .as_client(*effect, node, level)
+                            .await?,
+                    );
+                }
+            }
+            Ok(sightings)
         })
     }
 

@@ -7,11 +7,12 @@ mod statements;
 use super::feeds;
 use super::tables::{Row, Table, TableKind};
 use crate::cell::Cell;
-use crate::operation::{Levels, Operation, Profile, Repetition, Seen, Sighting, Step};
+use crate::operation::{Levels, Needs, Operation, Profile, Repetition, Seen, Sighting, Step};
 use crate::outcome::Outcome;
 use crate::queries::execute;
 use crate::request::{Attempt, Reply, send, send_bound};
 use crate::site::Site;
+use quorate_tests::proto::Consistency;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
@@ -218,8 +219,14 @@ impl Operation for RowOperation {
             Form::Explained | Form::Refused | Form::AddsToMissingRow => Levels::Quorum,
             _ => Levels::Common,
         };
+        let needs = match self.statement.form {
+            Form::Explained => Needs::Coordinator,
+            _ if self.is_conditional() => Needs::Serial,
+            _ => Needs::Level,
+        };
         Profile {
             levels,
+            needs,
             repetition: self.statement.repetition,
             is_refused: self.statement.form == Form::Refused,
             ..Profile::default()
@@ -238,6 +245,7 @@ impl Operation for RowOperation {
         Box::pin(async move {
             self.table.create(site).await?;
             for key in self.keys(site, cell) {
+                self.expired_changes.borrow_mut().remove(&key);
                 self.table.store(site, &key).await?;
             }
             Ok(())
@@ -307,7 +315,9 @@ impl Operation for RowOperation {
         Box::pin(async move {
             let mut parts = Vec::new();
             for key in self.written_keys(site, cell) {
-                if site.plan.expires_feeds && self.table.kind == TableKind::WithFeed {
+                let is_recorded = self.expired_changes.borrow().contains_key(&key);
+                if site.plan.expires_feeds && self.table.kind == TableKind::WithFeed && !is_recorded
+                {
                     let times =
                         feeds::wait_for_changes(site, &self.table, &key, "before expiry").await?;
                     self.expired_changes.borrow_mut().insert(key.clone(), times);
@@ -316,6 +326,27 @@ impl Operation for RowOperation {
                 parts.push(rows.map_or(Seen::Hidden, |rows| self.statement.effect.count(&rows)));
             }
             Ok(parts)
+        })
+    }
+
+    fn observe_work<'a>(
+        &'a self,
+        site: &'a Site,
+        cell: &'a Cell,
+        node: u8,
+        level: Consistency,
+    ) -> Step<'a, Vec<Sighting>> {
+        Box::pin(async move {
+            let mut sightings = Vec::new();
+            // A replica may lack a recent write, and so may its copy.
+            if level != Consistency::One {
+                let has_effect =
+                    |rows: &[Row]| matches!(self.statement.effect.count(rows), Seen::Times(1..));
+                for key in self.written_keys(site, cell) {
+                    sightings.extend(self.table.probe_copy(site, node, &key, has_effect).await?);
+                }
+            }
+            Ok(sightings)
         })
     }
 
@@ -368,6 +399,7 @@ async fn settle(
         cell,
         &Attempt {
             key: None,
+            mark: None,
             ..attempt.clone()
         },
         &format!("SETTLE {ticket}"),

@@ -3,8 +3,10 @@
 mod statements;
 
 use crate::cell::Cell;
-use crate::operation::{Interface, Operation, Profile, Repetition, Schedule, Seen, Sighting, Step};
-use crate::queries::{execute_once, read};
+use crate::operation::{
+    Interface, Needs, Operation, Profile, Repetition, Schedule, Seen, Sighting, Step,
+};
+use crate::queries::{execute_once, probe, read};
 use crate::request::{Attempt, Reply, send};
 use crate::site::Site;
 use base64::Engine;
@@ -21,7 +23,10 @@ pub(super) struct Change {
     pub(super) set_up: &'static [&'static str],
     pub(super) cql: &'static str,
     pub(super) effect: Effect,
+    /// A query that returns one row once the deferred work of the statement is complete.
+    pub(super) result: Option<&'static str>,
     pub(super) schedule: Schedule,
+    pub(super) needs: Needs,
 }
 
 #[derive(Clone, Copy)]
@@ -132,6 +137,7 @@ impl Operation for SchemaOperation {
     fn profile(&self) -> Profile {
         Profile {
             schedule: self.change.schedule,
+            needs: self.change.needs,
             interface: if self.is_twice {
                 Interface::Single
             } else {
@@ -187,6 +193,28 @@ impl Operation for SchemaOperation {
                 seen => seen,
             };
             Ok(seen.into_iter().collect())
+        })
+    }
+
+    fn observe_work<'a>(
+        &'a self,
+        site: &'a Site,
+        cell: &'a Cell,
+        node: u8,
+        level: Consistency,
+    ) -> Step<'a, Vec<Sighting>> {
+        Box::pin(async move {
+            let mut sightings = Vec::new();
+            if self.change.schedule == Schedule::Alone {
+                let seen = self.observe(site, cell, node).await?;
+                sightings.extend(seen.map(|seen| Sighting::new("the schema", seen)));
+            }
+            if let Some(query) = self.change.result {
+                let query = self.expand(query, site, cell)?;
+                let rows = probe(site, node, level, &query).await?;
+                sightings.push(rows.sighting(&query, |rows| rows.rows.len() == 1));
+            }
+            Ok(sightings)
         })
     }
 

@@ -1,7 +1,8 @@
 //! The kinds of tables on which statements run, and the ways to read their rows.
 
 use crate::condition::Data;
-use crate::queries::{Rows, execute, execute_once, move_once, read};
+use crate::operation::Sighting;
+use crate::queries::{Rows, execute, execute_once, move_once, probe, read};
 use crate::site::{KEYSPACE, Site};
 use quorate_cluster::TransactionalMode;
 use quorate_tests::proto::value::Kind;
@@ -93,8 +94,8 @@ impl Table {
     async fn create_with(&self, site: &Site, more_options: &str) -> anyhow::Result<()> {
         let name = &self.name;
         let columns = self.columns(&site.plan.data)?;
-        // A speculative read could return the rows of another replica.
-        let options = format!("speculative_retry = 'NEVER'{more_options}");
+        // A read must get past a silent replica, but an early speculation would hide the rows of the observed one.
+        let options = format!("speculative_retry = '1000ms'{more_options}");
         execute_once(
             site,
             &format!(
@@ -217,6 +218,29 @@ impl Table {
             &*read(site, site.any_live_node()?, Consistency::Serial, &select).await?,
             key,
         )
+    }
+
+    /// Observes at `QUORUM` whether the index, view or feed has followed a write to a partition.
+    pub(crate) async fn probe_copy(
+        &self,
+        site: &Site,
+        node: u8,
+        key: &str,
+        has_effect: impl Fn(&[Row]) -> bool,
+    ) -> anyhow::Result<Option<Sighting>> {
+        let select = match self.kind {
+            TableKind::Indexed => self.select(" WHERE v >= 0"),
+            TableKind::WithView => self.select("_by_v"),
+            TableKind::WithFeed => format!("SELECT k FROM {}_scylla_cdc_log", self.name),
+            _ => return Ok(None),
+        };
+        let rows = probe(site, node, Consistency::Quorum, &select).await?;
+        Ok(Some(rows.sighting(&select, |rows| {
+            partition(rows, key).is_ok_and(|rows| match self.kind {
+                TableKind::WithFeed => !rows.is_empty(),
+                _ => has_effect(&rows),
+            })
+        })))
     }
 
     /// Returns a partition's rows in the index or the view, or `None` while that is being built.

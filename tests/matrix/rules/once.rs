@@ -5,7 +5,7 @@ use super::{Breach, Violation};
 use crate::history::{Exchange, History};
 use crate::operation::{Repetition, Seen};
 use crate::outcome::{Failure, Outcome};
-use quorate_tests::proto::Consistency;
+use crate::topology::{is_majority, satisfies};
 use std::collections::BTreeSet;
 
 pub(super) fn check(history: &History, violations: &mut Vec<Violation>) {
@@ -145,26 +145,10 @@ fn check_level(
     violations: &mut Vec<Violation>,
 ) {
     let coordinator = last.attempt.coordinator;
-    let local = history.datacenters.get(&coordinator).copied();
     for nodes in holders {
         let is_met = match history.level {
             None => nodes.contains(&coordinator),
-            Some(Consistency::Any) => true,
-            Some(Consistency::One) => !nodes.is_empty(),
-            Some(Consistency::Two) => nodes.len() >= 2,
-            Some(Consistency::Three) => nodes.len() >= 3,
-            Some(Consistency::All) => nodes.len() == history.datacenters.len(),
-            Some(Consistency::Quorum | Consistency::Serial) => is_majority(history, nodes, None),
-            Some(Consistency::LocalOne) => nodes
-                .iter()
-                .any(|node| history.datacenters.get(node).copied() == local),
-            Some(
-                Consistency::LocalQuorum | Consistency::LocalSerial | Consistency::Unspecified,
-            ) => is_majority(history, nodes, local),
-            Some(Consistency::EachQuorum) => history
-                .datacenters
-                .values()
-                .all(|datacenter| is_majority(history, nodes, Some(datacenter))),
+            Some(level) => satisfies(&history.datacenters, nodes, level, coordinator),
         };
         if !is_met {
             violations.push(
@@ -184,7 +168,7 @@ fn check_receipt(
     for scope in &last.reply.receipt.quorums {
         if !holders
             .iter()
-            .all(|nodes| is_majority(history, nodes, scope.as_deref()))
+            .all(|nodes| is_majority(&history.datacenters, nodes, scope.as_deref()))
         {
             let scope = scope.as_deref().unwrap_or("the cluster");
             violations.push(
@@ -203,17 +187,4 @@ fn check_receipt(
             );
         }
     }
-}
-
-/// Returns whether `nodes` include a majority of the replicas in a datacenter, or of all replicas.
-fn is_majority(history: &History, nodes: &BTreeSet<u8>, scope: Option<&str>) -> bool {
-    let in_scope = history
-        .datacenters
-        .iter()
-        .filter(|(_, datacenter)| scope.is_none_or(|scope| scope == **datacenter));
-    let included = in_scope
-        .clone()
-        .filter(|(node, _)| nodes.contains(node))
-        .count();
-    included > in_scope.count() / 2
 }

@@ -2,8 +2,8 @@
 
 use super::Stage;
 use super::program::PATIENCE;
-use crate::operation::Seen;
-use crate::queries::{Rows, read};
+use crate::operation::{Seen, Sighting};
+use crate::queries::{Rows, probe, read};
 use quorate_tests::proto::Consistency;
 use quorate_tests::proto::value::Kind;
 
@@ -57,6 +57,28 @@ impl Stage<'_> {
     /// Observes one node without spreading the effect.
     pub(super) async fn on_node(self, evidence: Evidence, node: u8) -> anyhow::Result<Seen> {
         Box::pin(self.observe(evidence, node, Consistency::One)).await
+    }
+
+    /// Observes the result of completed work through a node. At `ONE`, only the rows of queries are observed.
+    pub(super) async fn as_client(
+        self,
+        evidence: Evidence,
+        node: u8,
+        level: Consistency,
+    ) -> anyhow::Result<Option<Sighting>> {
+        Ok(match evidence {
+            Evidence::Returns(cql, text) => {
+                let (cql, text) = (self.expand(cql)?, self.expand(text)?);
+                let rows = probe(self.site, node, level, &cql).await?;
+                Some(rows.sighting(&cql, |rows| render(rows) == text))
+            }
+            Evidence::Transient(_) | Evidence::Eventual(_) => None,
+            _ if level == Consistency::One => None,
+            _ => {
+                let seen = self.on_node(evidence, node).await?;
+                Some(Sighting::new(format!("{evidence:?}"), seen))
+            }
+        })
     }
 
     /// Observes the cluster after the condition has ended.

@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
-/// The time after which a user interrupts a command that waits for the end of the condition.
+/// The time after which an observation interrupts a command.
 pub(super) const PATIENCE: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The code with which a failure counts as a refusal.
@@ -68,15 +68,6 @@ impl Ending {
 }
 
 impl Stage<'_> {
-    /// Returns the time for which an action may run.
-    pub(super) fn patience(self) -> Duration {
-        if self.site.plan.conditions == super::HEALTHY {
-            STATE_TIMEOUT
-        } else {
-            PATIENCE
-        }
-    }
-
     pub(super) async fn run(
         self,
         node: u8,
@@ -130,14 +121,19 @@ impl Stage<'_> {
     }
 
     /// Like [`Self::run`], and starts each node that exits meanwhile.
-    pub(super) async fn supervise(self, node: u8, line: &str) -> anyhow::Result<Ending> {
+    pub(super) async fn supervise(
+        self,
+        node: u8,
+        line: &str,
+        within: Duration,
+    ) -> anyhow::Result<Ending> {
         let supervisor = async {
             loop {
                 self.site.cluster().await.restart_exited()?;
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        let command = pin!(self.run(node, line, self.patience()));
+        let command = pin!(self.run(node, line, within));
         match select(command, pin!(supervisor)).await {
             Either::Left((ending, _)) | Either::Right((ending, _)) => ending,
         }
@@ -155,16 +151,32 @@ impl Stage<'_> {
         cluster.start_with(node, &flags)
     }
 
-    /// Starts a node, and waits until it is ready or has exited.
-    pub(super) async fn serve(self, node: u8, flags: &str) -> anyhow::Result<Ending> {
+    /// Starts a node, and waits until it is ready, has exited, or says that it waits for a node without which it
+    /// cannot start.
+    pub(super) async fn serve(
+        self,
+        node: u8,
+        flags: &str,
+        within: Duration,
+    ) -> anyhow::Result<Ending> {
+        let topology = self.site.topology();
+        let needs = self.cell.operation.profile().needs;
+        let may_wait =
+            !topology.meets(needs, None, node) && self.site.plan.conditions != super::HEALTHY;
         self.start(node, flags).await?;
-        let ending = until("the node is ready", self.patience(), async || {
+        let ending = until("the node is ready", within, async || {
             let mut cluster = self.site.cluster().await;
             if cluster.resident_bytes(node).is_err() {
                 let status = cluster.wait_for_exit(node, PATIENCE).await?;
                 return Ok(Ending::silent(status.code(), cluster.log(node)?));
             }
             let (status, page) = cluster.page(node, "/ready").await?;
+            let awaited = topology.down.iter().find(|(other, address)| {
+                **other != node && **other <= NODES && page.contains(address.as_str())
+            });
+            if status != 200 && may_wait && awaited.is_some() {
+                return Ok(Ending::silent(None, page));
+            }
             ensure!(status == 200, "{page}");
             Ok(Ending::silent(Some(0), page))
         });

@@ -2,7 +2,7 @@
 
 use super::Change;
 use super::Effect::{self, Appears, Disappears};
-use crate::operation::Schedule;
+use crate::operation::{Needs, Schedule};
 
 const KEYSPACE: &str = "CREATE KEYSPACE IF NOT EXISTS $o WITH replication = $r";
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, v int)";
@@ -35,7 +35,12 @@ const fn change(
         set_up,
         cql,
         effect,
+        result: None,
         schedule: Schedule::Metadata,
+        needs: match effect {
+            Effect::None => Needs::Coordinator,
+            _ => Needs::Level,
+        },
     }
 }
 
@@ -48,6 +53,8 @@ pub(super) const CHANGES: &[Change] = &[
     ),
     Change {
         schedule: Schedule::Alone,
+        // Each node is the only replica of some ranges.
+        needs: Needs::EveryNode,
         ..change(
             "raise_replication",
             &[
@@ -186,12 +193,15 @@ pub(super) const CHANGES: &[Change] = &[
         "DROP INDEX m.$o",
         Disappears(COLUMNS, "INDEX $o"),
     ),
-    change(
-        "create_view",
-        &[BASE],
-        VIEW,
-        Appears("DESCRIBE MATERIALIZED VIEW m.$o", "$o"),
-    ),
+    Change {
+        result: Some("SELECT k FROM m.$o WHERE v = 7"),
+        ..change(
+            "create_view",
+            &[BASE, "INSERT INTO m.base (k, v) VALUES (0, 7)"],
+            VIEW,
+            Appears("DESCRIBE MATERIALIZED VIEW m.$o", "$o"),
+        )
+    },
     change(
         "alter_view",
         &[BASE, VIEW],
