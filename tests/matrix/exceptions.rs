@@ -1,6 +1,6 @@
 //! The cells that break a rule, each with its reason. A listed cell that passes fails the test.
 
-use crate::rules::Breach::{AppliedTooOften, LevelNotMet, Refused};
+use crate::rules::Breach::{AppliedTooOften, LevelNotMet, Refused, Stalled};
 use crate::verdict::Exception;
 use crate::verdict::Kind::Limit;
 
@@ -22,6 +22,8 @@ const LOCAL_MAJORITY: &[&str] = &[
     "equal_datacenter_down",
     "*retry_in_other_datacenter",
 ];
+/// A flagged retry has an unknown outcome, which its error reports as a timeout.
+const FLAGGED_RETRY: &str = "keyed_retry_in_other_datacenter";
 const TRANSACTIONS: &[&str] = &[
     "*.full",
     "*.mixed_reads",
@@ -115,11 +117,16 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         kind: Limit,
-        breaches: &[Refused],
-        conditions: &[
-            "keyed_retry_in_other_datacenter",
-            "unmarked_retry_in_other_datacenter",
-        ],
+        breaches: &[Refused, Stalled],
+        conditions: &[FLAGGED_RETRY],
+        operations: TRANSACTIONS,
+        levels: &["LOCAL_*"],
+        reason: TRANSACTION,
+    },
+    Exception {
+        kind: Limit,
+        breaches: &[Refused, Stalled],
+        conditions: &[FLAGGED_RETRY, "unmarked_retry_in_other_datacenter"],
         operations: &[
             "increment*",
             "lwt_*",

@@ -124,6 +124,8 @@ pub(crate) enum Needs {
     EitherMajority,
     /// A majority in each datacenter, because it must find the writes that were acknowledged at `LOCAL_QUORUM`.
     EachDatacenter,
+    /// A majority without the node that it stops. Otherwise it must refuse.
+    Spare,
     /// Every node. Its error must name one that is missing.
     EveryNode,
 }

@@ -31,6 +31,8 @@ pub(crate) enum Breach {
     FailedLate,
     /// The error of such an action does not say what it needs.
     NeedUnnamed,
+    /// A command stopped a node that the majority needed.
+    TookMajority,
     /// Deferred work did not complete while the condition lasted, although it had the nodes that it needs.
     WorkWaits,
     /// A node that had missed such work answered without its result.
@@ -68,6 +70,7 @@ impl Breach {
             | Self::Stalled
             | Self::FailedLate
             | Self::NeedUnnamed
+            | Self::TookMajority
             | Self::WorkWaits
             | Self::ServedStale
             | Self::Diverged => 2,

@@ -42,7 +42,7 @@ impl Topology {
 
     /// Returns whether a coordinator reaches the nodes that an operation needs at a level.
     pub(crate) fn meets(&self, needs: Needs, level: Option<Consistency>, coordinator: u8) -> bool {
-        let meets = |level| self.meets_level(level, coordinator);
+        let meets = |level| self.meets_level(level, coordinator, 0);
         // An action without a level changes the metadata.
         let level = level.unwrap_or(Consistency::Quorum);
         match needs {
@@ -51,11 +51,13 @@ impl Topology {
             Needs::Coordinator => true,
             Needs::EitherMajority => meets(Consistency::Quorum) || meets(Consistency::LocalQuorum),
             Needs::EachDatacenter => meets(Consistency::EachQuorum),
+            Needs::Spare => self.meets_level(Consistency::Quorum, coordinator, 1),
             Needs::EveryNode => meets(Consistency::All),
         }
     }
 
-    fn meets_level(&self, level: Consistency, coordinator: u8) -> bool {
+    /// Returns whether a level can be met after `lost` more replicas have stopped.
+    fn meets_level(&self, level: Consistency, coordinator: u8, lost: usize) -> bool {
         let answers = |node: &u8| {
             !self.down.contains_key(node)
                 && !self.hung.contains(node)
@@ -65,7 +67,7 @@ impl Topology {
         let further = self.down.keys();
         let further = further.filter(|node| !self.datacenters.contains_key(node));
         let nodes = self.datacenters.keys().copied().filter(answers);
-        let nodes = nodes.skip(further.count()).collect();
+        let nodes = nodes.skip(further.count() + lost).collect();
         satisfies(&self.datacenters, &nodes, level, coordinator)
     }
 }

@@ -242,7 +242,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: RunOn(2, "admin drain"),
         effects: &[Transient(&Probe(2, 503))],
         clean_up: &[Kill(2), Revive(2)],
-        ..APART.needing(Needs::Coordinator)
+        ..APART.needing(Needs::Spare)
     },
     Procedure {
         name: "restart",
@@ -250,8 +250,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: RunOn(2, "admin restart"),
         effects: &[On(2, &Omits("admin log-level", "$o"))],
         keeps: &[Probe(2, 200), ROW],
-        // The restart of a second node would take the majority away.
-        ..APART.needing(Needs::EveryNode)
+        ..APART.needing(Needs::Spare)
     },
     Procedure {
         name: "recover",

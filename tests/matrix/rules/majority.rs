@@ -13,7 +13,7 @@ const STATEMENT_AT_ONCE: Duration = Duration::from_secs(3);
 /// The same for a program, which also starts, logs in, and retries for the few seconds that its flags allow.
 pub(crate) const PROGRAM_AT_ONCE: Duration = Duration::from_secs(15);
 /// The words with which an error says that it needs more replicas.
-const NAMES_OF_NEEDS: [&str; 2] = ["majority", "consistency level"];
+const NAMES_OF_NEEDS: [&str; 3] = ["majority", "quorum", "consistency level"];
 
 /// What the rule requires of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,7 +90,12 @@ fn is_invalid(history: &History) -> bool {
 }
 
 fn check_attempt(history: &History, exchange: &Exchange, is_repeated: bool) -> Option<Violation> {
-    let failure = exchange.reply.failure.as_ref()?;
+    let expectation = expectation_of(history, exchange);
+    let Some(failure) = &exchange.reply.failure else {
+        let must_refuse =
+            history.profile.needs == Needs::Spare && expectation == Expectation::PromptFailure;
+        return must_refuse.then(|| Breach::TookMajority.because("the command did not refuse"));
+    };
     // The first attempt may have created or dropped the object.
     if is_repeated && failure.is_refusal() {
         return None;
@@ -101,7 +106,7 @@ fn check_attempt(history: &History, exchange: &Exchange, is_repeated: bool) -> O
         STATEMENT_AT_ONCE
     };
     let is_doubtful = failure.may_be_load() || history.follows_movement;
-    let breach = match expectation_of(history, exchange) {
+    let breach = match expectation {
         Expectation::Nothing => return None,
         Expectation::Success if is_doubtful => Breach::Stalled,
         Expectation::Success => Breach::Refused,
@@ -231,6 +236,15 @@ mod tests {
             let mut command = history(None, &[3], error);
             command.profile.needs = Needs::EveryNode;
             assert_eq!(breaches(&command), expected);
+        }
+    }
+
+    #[test]
+    fn command_must_not_stop_a_node_that_the_majority_needs() {
+        for (down, expected) in [(vec![], vec![]), (vec![3], vec![Breach::TookMajority])] {
+            let mut drain = history(None, &down, None);
+            drain.profile.needs = Needs::Spare;
+            assert_eq!(breaches(&drain), expected);
         }
     }
 
