@@ -13,6 +13,7 @@ use crate::request::{Attempt, Mark};
 use crate::rules::majority::{Expectation, PROGRAM_AT_ONCE, expectation};
 use crate::site::{KEYSPACE, STATE_TIMEOUT, Site};
 use crate::topology::Topology;
+use crate::trial::Trial;
 use anyhow::{Context, ensure};
 use futures_util::future::{Either, select, try_join_all};
 use quorate_tests::proto::Consistency;
@@ -171,10 +172,8 @@ async fn attempt(site: &Site, runs: &[&Run<'_>], coordinator: u8) -> anyhow::Res
     })
     .await?;
     let metadata = scheduled(runs, &[Schedule::Metadata]);
-    for_each(&metadata, 1, Some(STALL), |run| {
-        Box::pin(run.act(coordinator))
-    })
-    .await?;
+    let stall = (site.plan.trial == Trial::First).then_some(STALL);
+    for_each(&metadata, 1, stall, |run| Box::pin(run.act(coordinator))).await?;
     let apart = scheduled(runs, &[Schedule::OwnCluster]);
     for_each(&apart, 1, None, |run| Box::pin(run.act(coordinator))).await?;
     let mut may_start_late = false;

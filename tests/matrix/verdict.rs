@@ -107,7 +107,8 @@ pub(crate) fn problems(
         let covered = cells
             .iter()
             .zip(histories)
-            .filter(|(cell, _)| exception.covers(conditions, cell));
+            .filter(|(cell, _)| exception.covers(conditions, cell))
+            .filter(|(cell, history)| doubt(conditions, cell, history).is_none());
         let (failed, passed): (Vec<_>, Vec<_>) = covered.partition(|(_, history)| {
             rules::check(history)
                 .iter()

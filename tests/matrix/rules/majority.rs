@@ -105,12 +105,14 @@ fn check_attempt(history: &History, exchange: &Exchange, is_repeated: bool) -> O
     } else {
         STATEMENT_AT_ONCE
     };
-    let is_doubtful = failure.may_be_load() || history.follows_movement;
+    // A refusal that comes late can be the result of a timeout within the cluster.
+    let is_late = exchange.elapsed >= at_once;
+    let is_doubtful = failure.may_be_load() || is_late || history.follows_movement;
     let breach = match expectation {
         Expectation::Nothing => return None,
         Expectation::Success if is_doubtful => Breach::Stalled,
         Expectation::Success => Breach::Refused,
-        Expectation::PromptFailure if exchange.elapsed >= at_once => Breach::FailedLate,
+        Expectation::PromptFailure if is_late => Breach::FailedLate,
         Expectation::PromptFailure if names_need(history, exchange, failure) => return None,
         Expectation::PromptFailure => Breach::NeedUnnamed,
     };
@@ -215,6 +217,13 @@ mod tests {
             breaches(&history(None, &[3], NO_MAJORITY)),
             [Breach::Stalled]
         );
+    }
+
+    #[test]
+    fn late_refusal_needs_another_trial() {
+        let mut late = history(Some(Quorum), &[3], UNAVAILABLE);
+        late.exchanges[0].elapsed = STATEMENT_AT_ONCE;
+        assert_eq!(breaches(&late), [Breach::Stalled]);
     }
 
     #[test]

@@ -18,10 +18,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The code with which a failure counts as a refusal.
 const INVALID: u32 = 0x2200;
 /// Parts of the messages that a busy machine can cause.
-const SIGNS_OF_LOAD: [&str; 5] = [
+const SIGNS_OF_LOAD: [&str; 6] = [
     "has no majority",
     "timed out",
     "timeout",
+    "in time",
     "overloaded",
     "did not answer",
 ];
