@@ -63,6 +63,8 @@ pub(crate) struct Plan {
     pub(crate) lifetime: Duration,
     /// Whether the nodes' clocks jump so far at the end that the feeds lose their changes.
     pub(crate) expires_feeds: bool,
+    /// The coordinator's datacenter, if it must publish the feeds of procedures without the others.
+    pub(crate) feed_datacenter: Option<&'static str>,
     /// Whether a paused range movement keeps others from starting.
     pub(crate) holds_movements: bool,
     /// Whether the role, the data or the timestamps can make a request invalid.
@@ -140,6 +142,7 @@ impl Plan {
             client_clock: |micros| micros,
             lifetime: Duration::MAX,
             expires_feeds: false,
+            feed_datacenter: None,
             holds_movements: false,
             may_invalidate: false,
             role: None,

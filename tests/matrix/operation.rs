@@ -120,8 +120,8 @@ pub(crate) enum Needs {
     Serial,
     /// Only the node that receives it.
     Coordinator,
-    /// A majority of all replicas, or of those in the coordinator's datacenter.
-    EitherMajority,
+    /// A majority of the replicas that publish a feed.
+    FeedLog,
     /// A majority in each datacenter, because it must find the writes that were acknowledged at `LOCAL_QUORUM`.
     EachDatacenter,
     /// A majority without the node that it stops. Otherwise it must refuse.

@@ -10,7 +10,7 @@ use crate::operation::{Needs, Repetition, Schedule, Seen, Sighting, Step};
 use crate::outcome::Outcome;
 use crate::queries::{execute, read};
 use crate::request::{Attempt, Mark};
-use crate::rules::majority::{Expectation, PROGRAM_AT_ONCE, expectation};
+use crate::rules::majority::{Expectation, at_once, expectation};
 use crate::site::{KEYSPACE, STATE_TIMEOUT, Site};
 use crate::topology::Topology;
 use crate::trial::Trial;
@@ -172,7 +172,10 @@ async fn attempt(site: &Site, runs: &[&Run<'_>], coordinator: u8) -> anyhow::Res
     })
     .await?;
     let metadata = scheduled(runs, &[Schedule::Metadata]);
-    let stall = (site.plan.trial == Trial::First).then_some(STALL);
+    // Overlapping changes would make each other time out, so they overlap only if they are expected to wait.
+    let topology = site.topology();
+    let may_wait = !topology.hung.is_empty() || !topology.meets(Needs::Level, None, coordinator);
+    let stall = (may_wait && site.plan.trial == Trial::First).then_some(STALL);
     for_each(&metadata, 1, stall, |run| Box::pin(run.act(coordinator))).await?;
     let apart = scheduled(runs, &[Schedule::OwnCluster]);
     for_each(&apart, 1, None, |run| Box::pin(run.act(coordinator))).await?;
@@ -340,7 +343,7 @@ impl<'a> Run<'a> {
         match expectation(&history, &self.site.topology(), coordinator) {
             _ if self.site.plan.conditions == [Condition::HEALTHY.name] => STATE_TIMEOUT,
             Expectation::Success => history.trial.patience(),
-            Expectation::PromptFailure => PROGRAM_AT_ONCE,
+            Expectation::PromptFailure => at_once(history.profile),
             Expectation::Nothing => SHORT_PATIENCE,
         }
     }

@@ -141,6 +141,7 @@ impl Site {
         let mut topology = Topology {
             datacenters: (1..).zip(self.plan.datacenters.iter().copied()).collect(),
             cuts: state.cuts.clone(),
+            has_local_feeds: self.plan.feed_datacenter.is_some(),
             ..Topology::default()
         };
         for (&node, outage) in &state.outages {

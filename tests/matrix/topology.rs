@@ -14,6 +14,8 @@ pub(crate) struct Topology {
     pub(crate) hung: BTreeSet<u8>,
     /// The callers and callees between which no request arrives. Gossip still shows both as up.
     pub(crate) cuts: BTreeSet<(u8, u8)>,
+    /// Whether the coordinator's datacenter alone publishes the feeds that procedures read.
+    pub(crate) has_local_feeds: bool,
 }
 
 impl Topology {
@@ -49,7 +51,8 @@ impl Topology {
             Needs::Level => meets(level),
             Needs::Serial => meets(level) && meets(serial_level(level)),
             Needs::Coordinator => true,
-            Needs::EitherMajority => meets(Consistency::Quorum) || meets(Consistency::LocalQuorum),
+            Needs::FeedLog if self.has_local_feeds => meets(Consistency::LocalQuorum),
+            Needs::FeedLog => meets(Consistency::Quorum),
             Needs::EachDatacenter => meets(Consistency::EachQuorum),
             Needs::Spare => self.meets_level(Consistency::Quorum, coordinator, 1),
             Needs::EveryNode => meets(Consistency::All),

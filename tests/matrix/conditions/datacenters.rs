@@ -28,6 +28,7 @@ pub(crate) const CONDITIONS: &[Condition] = &[
         plan: |plan| {
             two_datacenters(plan);
             plan.coordinator = 3;
+            plan.feed_datacenter = Some("dc2");
         },
         begin: |site| Box::pin(stop(site, &[1, 2])),
         ..Condition::HEALTHY

@@ -22,6 +22,7 @@ pub(crate) const CONDITIONS: &[Condition] = &[
         nodes: 4,
         plan: |plan| {
             plan.datacenters = &["dc1", "dc1", "dc2", "dc2"];
+            plan.feed_datacenter = Some("dc1");
             plan.scope = Scope::Rows;
         },
         begin: |site| Box::pin(stop(site, &[3, 4])),

@@ -8,14 +8,14 @@ use crate::operation::{Levels, Needs, Schedule};
 /// A feed with two changes of one row. The readers that need no position share it.
 const FEED: &[Move] = &[
     Shared(
-        "CREATE TABLE IF NOT EXISTS m.reader (k int PRIMARY KEY, v text) WITH cdc = {'enabled': true, 'streams': 1}",
+        "CREATE TABLE IF NOT EXISTS m.reader (k int PRIMARY KEY, v text) WITH cdc = {'enabled': true, 'streams': 1$f}",
     ),
     Shared("INSERT INTO m.reader (k, v) VALUES (0, 'first')"),
     Shared("INSERT INTO m.reader (k, v) VALUES (0, 'second')"),
 ];
 const OWN_FEED: &[Move] = &[
     Cql(
-        "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, v text) WITH cdc = {'enabled': true, 'streams': 1}",
+        "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, v text) WITH cdc = {'enabled': true, 'streams': 1$f}",
     ),
     Cql("INSERT INTO m.$o (k, v) VALUES (0, 'first')"),
 ];
@@ -26,7 +26,7 @@ const READER: Procedure = Procedure {
     profile: profile(Schedule::Concurrent, Levels::Own),
     ..Procedure::TOOL
 }
-.needing(Needs::EitherMajority);
+.needing(Needs::FeedLog);
 
 pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure {

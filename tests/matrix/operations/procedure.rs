@@ -8,6 +8,7 @@
 //! | `$o` | A name that only this cell uses. It is also the name of its backup repository. |
 //! | `$d` | The cell's directory, in which its programs run |
 //! | `$r` | The replication of the cluster |
+//! | `$f` | Further options of a feed, which the condition needs |
 //! | `$h1` to `$h9` | The address of a node |
 //! | `$quorate` | The path of the program |
 //! | `$source` | The address of the [source of imports](Move::Source) |
@@ -181,7 +182,10 @@ struct Stage<'a> {
 impl Stage<'_> {
     fn expand(self, text: &str) -> anyhow::Result<String> {
         let site = self.site;
+        let datacenter = site.plan.feed_datacenter;
+        let feed_options = datacenter.map(|name| format!(", 'datacenter': '{name}'"));
         let mut text = text
+            .replace("$f", &feed_options.unwrap_or_default())
             .replace("$o", &self.cell.object())
             .replace("$d", &site.directory(self.cell).to_string_lossy())
             .replace("$r", &site.plan.replication())

@@ -3,7 +3,7 @@
 
 use super::{Breach, Violation};
 use crate::history::{Exchange, History};
-use crate::operation::{Needs, Seen};
+use crate::operation::{Needs, Profile, Schedule, Seen};
 use crate::outcome::Failure;
 use crate::topology::Topology;
 use std::time::Duration;
@@ -11,7 +11,9 @@ use std::time::Duration;
 /// The time within which a statement fails at once. It is less than any timeout of the nodes.
 const STATEMENT_AT_ONCE: Duration = Duration::from_secs(3);
 /// The same for a program, which also starts, logs in, and retries for the few seconds that its flags allow.
-pub(crate) const PROGRAM_AT_ONCE: Duration = Duration::from_secs(15);
+const PROGRAM_AT_ONCE: Duration = Duration::from_secs(15);
+/// The same for a change of the cluster itself, which may first take 30 seconds to confirm that a node is lost.
+const CLUSTER_AT_ONCE: Duration = Duration::from_mins(1);
 /// The words with which an error says that it needs more replicas.
 const NAMES_OF_NEEDS: [&str; 3] = ["majority", "quorum", "consistency level"];
 
@@ -44,6 +46,15 @@ pub(crate) fn expectation(history: &History, topology: &Topology, coordinator: u
         Expectation::Nothing
     } else {
         Expectation::Success
+    }
+}
+
+/// Returns the time within which a failure of an operation counts as immediate.
+pub(crate) fn at_once(profile: Profile) -> Duration {
+    match profile.schedule {
+        Schedule::OwnCluster => CLUSTER_AT_ONCE,
+        _ if profile.is_program => PROGRAM_AT_ONCE,
+        _ => STATEMENT_AT_ONCE,
     }
 }
 
@@ -100,13 +111,8 @@ fn check_attempt(history: &History, exchange: &Exchange, is_repeated: bool) -> O
     if is_repeated && failure.is_refusal() {
         return None;
     }
-    let at_once = if history.profile.is_program {
-        PROGRAM_AT_ONCE
-    } else {
-        STATEMENT_AT_ONCE
-    };
     // A refusal that comes late can be the result of a timeout within the cluster.
-    let is_late = exchange.elapsed >= at_once;
+    let is_late = exchange.elapsed >= at_once(history.profile);
     let is_doubtful = failure.may_be_load() || is_late || history.follows_movement;
     let breach = match expectation {
         Expectation::Nothing => return None,
@@ -189,9 +195,11 @@ mod tests {
 
     #[test]
     fn needs_follow_from_the_topology() {
-        let halves = topology(&["dc1", "dc1", "dc2", "dc2"], &[3, 4]);
+        let mut halves = topology(&["dc1", "dc1", "dc2", "dc2"], &[3, 4]);
         assert!(halves.meets(Needs::Serial, Some(LocalQuorum), 1));
-        assert!(halves.meets(Needs::EitherMajority, None, 1));
+        assert!(!halves.meets(Needs::FeedLog, None, 1));
+        halves.has_local_feeds = true;
+        assert!(halves.meets(Needs::FeedLog, None, 1));
         assert!(!halves.meets(Needs::Level, Some(EachQuorum), 1));
         assert!(!halves.meets(Needs::Level, None, 1));
 

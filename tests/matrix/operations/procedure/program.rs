@@ -172,10 +172,10 @@ impl Stage<'_> {
                 return Ok(Ending::silent(status.code(), cluster.log(node)?));
             }
             let (status, page) = cluster.page(node, "/ready").await?;
-            let awaited = topology.down.iter().find(|(other, address)| {
-                **other != node && **other <= NODES && page.contains(address.as_str())
+            let names_missing_node = topology.down.iter().any(|(other, address)| {
+                *other != node && *other <= NODES && page.contains(address.as_str())
             });
-            if status != 200 && may_wait && awaited.is_some() {
+            if status != 200 && may_wait && names_missing_node {
                 return Ok(Ending::silent(None, page));
             }
             ensure!(status == 200, "{page}");
