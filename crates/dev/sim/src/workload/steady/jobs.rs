@@ -60,13 +60,13 @@ impl Job {
                 return coordinator.run(text, Quorum).await;
             }
             Self::Backup if !cluster.plan().backups => {
-                Admin(cluster, node).init_repository().await?
+                Admin(cluster, node).init_repository().await?;
             }
             // This keyspace has one replica, so any fault would take a majority from it.
             Self::Join => {
                 coordinator
                     .run("DROP KEYSPACE IF EXISTS many", Quorum)
-                    .await?
+                    .await?;
             }
             _ => {}
         }
