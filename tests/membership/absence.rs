@@ -222,3 +222,26 @@ fn change_of_mode_fails_no_write_and_applies_none_twice() -> anyhow::Result<()> 
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "release tier: process"]
+fn node_joins_while_another_datacenter_is_down() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        let flags = ["--set", "datacenter=east"];
+        let east = cluster.add_with(&flags)?;
+        cluster.wait_until_ready().await?;
+        let keyspace = "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'east': 1}";
+        for text in [keyspace, TABLE] {
+            run(cluster, 1, text, One).await?;
+        }
+        insert(cluster, east, 0..100).await?;
+        expect_rows_at_all(cluster, 100).await?;
+        cluster.kill(east)?;
+        cluster.wait_until_ready().await?;
+        let joined = cluster.add()?;
+        cluster.wait_until_ready().await?;
+        ensure!(count(cluster, joined, Quorum).await? == 100);
+        cluster.start_with(east, &flags)?;
+        expect_rows_at_all(cluster, 100).await
+    })
+}

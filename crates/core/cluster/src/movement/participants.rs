@@ -123,7 +123,8 @@ impl Metadata {
     }
 
     /// Returns a datacenter with too few live replicas for repair. Repair needs a majority of both the current
-    /// and the pending replicas, except for those that are declared dead.
+    /// and the pending replicas, except for those that are declared dead. It needs none in a datacenter that the
+    /// movement does not affect.
     pub fn datacenter_without_majority<'s>(
         &self,
         set: &'s ReplicaSet,
@@ -139,12 +140,37 @@ impl Metadata {
             for (datacenter, hosts) in by_datacenter {
                 let remaining = hosts.iter().filter(|host| !self.is_declared_dead(**host));
                 let up = hosts.iter().filter(|host| is_up(**host)).count();
-                if up < (hosts.len() / 2 + 1).min(remaining.count()) {
+                if up < (hosts.len() / 2 + 1).min(remaining.count())
+                    && !self.can_move_without(set, datacenter, &is_up)
+                {
                     return Some(datacenter);
                 }
             }
         }
         None
+    }
+
+    /// Returns whether a range can move without a datacenter. Its local quorums must stay the same, and the live
+    /// replicas must be a majority of all current and of all pending replicas.
+    fn can_move_without(
+        &self,
+        set: &ReplicaSet,
+        datacenter: &str,
+        is_up: &impl Fn(HostId) -> bool,
+    ) -> bool {
+        let (Some(movement), Some(next)) = (&self.movement, &set.next) else {
+            return false;
+        };
+        let is_majority = |side: &[Arc<Replica>]| {
+            2 * side.iter().filter(|one| is_up(one.host_id)).count() > side.len()
+        };
+        let mut changing = set.gaining().chain(set.losing());
+        self.level >= Level::ABSENCES
+            && movement.consistency.is_empty()
+            && self.table_gaining_mode().is_none()
+            && changing.all(|one| *one.datacenter != *datacenter)
+            && is_majority(&set.natural)
+            && is_majority(&next.replicas)
     }
 
     /// Checks that the nodes that the current movement needs are up. It does not need those that it can excuse.

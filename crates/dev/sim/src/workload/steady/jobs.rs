@@ -85,10 +85,9 @@ impl Job {
             2 * nodes.iter().filter(|node| group.contains(node)).count() > nodes.len()
         };
         // These jobs copy the writes that were acknowledged at LOCAL_QUORUM too.
-        let copies = matches!(
-            self,
-            Self::Restore | Self::Undrop | Self::Backup | Self::Join
-        );
+        let copies = matches!(self, Self::Restore | Self::Undrop | Self::Backup);
+        // A movement also has to put them on a local majority.
+        let moves = matches!(self, Self::Join | Self::ModeChange);
         let covers = |keyspace: &Keyspace| {
             metadata.replica_ranges(keyspace).iter().all(|(_, set)| {
                 let nodes: Vec<_> = set
@@ -97,7 +96,12 @@ impl Job {
                     .map(|one| index_of(one.host_id))
                     .collect();
                 let is_in_group = |host| group.contains(&index_of(host));
-                has_majority(&nodes) && (!copies || set.intersects_local_quorums(&[], is_in_group))
+                has_majority(&nodes)
+                    && (!copies || set.intersects_local_quorums(&[], is_in_group))
+                    && (!moves
+                        || metadata
+                            .datacenter_without_majority(set, is_in_group)
+                            .is_none())
             })
         };
         let has_replicas = if self == Self::Join {
