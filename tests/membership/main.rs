@@ -10,6 +10,7 @@ mod hold;
 mod join;
 mod load;
 mod local;
+mod minority;
 mod monitoring;
 mod movement;
 mod rolling_restart;

@@ -19,6 +19,7 @@ mod errors;
 mod fetch;
 mod format;
 mod legacy;
+mod majority;
 mod propose;
 mod records;
 mod recovery;
@@ -78,17 +79,23 @@ pub enum CommitError {
     /// The transformation is invalid in the current state. Nothing was written.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// Too few metadata replicas replied in time. The transformation may still be committed.
+    /// Too few metadata replicas are up, or have replied in time.
     #[error(
         "the metadata log has no majority: {answered} of the {needed} required metadata replicas \
-         responded; start the metadata replicas that are down, or see `quorate admin recover \
-         --help` if they are permanently lost"
+         responded; start the metadata replicas that are down{}, or see `quorate admin recover \
+         --help` if they are permanently lost; {}",
+        in_parentheses(missing),
+        if *is_proposed { "the change may still be applied" } else { "the change was not made" }
     )]
     NoMajority {
         /// Replicas that answered.
         answered: u32,
         /// Replicas needed.
         needed: u32,
+        /// The names of the replicas that are down or silent.
+        missing: String,
+        /// Whether an acceptor may have the transformation, so that it may still be committed.
+        is_proposed: bool,
     },
     /// These members have not been heard from since the cluster restarted. Nothing was written.
     #[error(
@@ -136,6 +143,14 @@ pub enum CommitError {
     },
 }
 
+fn in_parentheses(names: &str) -> String {
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!(" ({names})")
+    }
+}
+
 impl From<CommitError> for RequestError {
     fn from(error: CommitError) -> Self {
         match error {
@@ -151,7 +166,11 @@ impl From<CommitError> for RequestError {
                 undrained @ Refused::NeedsDrain(_) => Self::Overloaded(undrained.to_string()),
             },
             CommitError::NotDrained(unavailable) => unavailable,
-            CommitError::DrainTimedOut => Self::Overloaded(error.to_string()),
+            // This is the one kind of error that is definite, temporary, and shown with its message by every driver.
+            CommitError::DrainTimedOut
+            | CommitError::NoMajority {
+                is_proposed: false, ..
+            } => Self::Overloaded(error.to_string()),
             other => Self::Server(other.to_string()),
         }
     }

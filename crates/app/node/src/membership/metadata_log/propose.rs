@@ -8,6 +8,7 @@
 //! ```
 
 use super::drain::{commit_after_drain, has_confirmed_drain};
+use super::majority::{check_can_decide, check_may_decide, no_majority};
 use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
 use crate::context::fence::clones;
@@ -31,6 +32,9 @@ const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// The interval at which a change is retried while this node waits for other members after a restart.
 const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause before a change fails because too many replicas are down. It lets a replica that has just started be
+/// marked up, and it paces callers that retry.
+const MAJORITY_PAUSE: Duration = Duration::from_millis(500);
 
 impl<W: World> MetadataService<W> {
     /// Fetches missing entries from every live metadata replica, so that a change is validated against the
@@ -84,25 +88,42 @@ impl<W: World> MetadataService<W> {
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
         let context = &self.context;
         let deadline = Deadline(context.now().after(context.config.metadata_timeout));
+        let (mut attempts, mut has_paused) = (
+            Attempts {
+                seen: Ballot::NONE,
+                is_proposed: false,
+            },
+            false,
+        );
         loop {
             let outcome = self
-                .propose_until_decided(transformation.clone(), deadline)
+                .propose_until_decided(transformation.clone(), &mut attempts, deadline)
                 .await;
-            if !matches!(outcome, Err(CommitError::Unconfirmed(_))) {
-                return outcome;
-            }
-            if deadline.remaining(context.now()) < ROUND_TIMEOUT {
-                // Without a majority the wait never ends, so the operator needs the advice of that error.
-                self.check_can_decide(&context.current_metadata().metadata_replicas)?;
-                return outcome;
-            }
-            context.world.sleep(CONFIRMATION_POLL_INTERVAL).await;
+            let has_time = deadline.remaining(context.now()) >= ROUND_TIMEOUT;
+            let pause = match &outcome {
+                Err(CommitError::Unconfirmed(_)) if has_time => CONFIRMATION_POLL_INTERVAL,
+                Err(CommitError::Unconfirmed(_)) => {
+                    // Without a majority the wait never ends, so the operator needs the advice of that error.
+                    let replicas = &context.current_metadata().metadata_replicas;
+                    check_can_decide(context, replicas, attempts.is_proposed)?;
+                    return outcome;
+                }
+                Err(CommitError::NoMajority {
+                    is_proposed: false, ..
+                }) if has_time && !has_paused => {
+                    has_paused = true;
+                    MAJORITY_PAUSE
+                }
+                _ => return outcome,
+            };
+            context.world.sleep(pause).await;
         }
     }
 
     async fn propose_until_decided(
         self: &Arc<Self>,
         transformation: Transformation,
+        attempts: &mut Attempts,
         deadline: Deadline,
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
         let id = self.context.world.random();
@@ -116,7 +137,6 @@ impl<W: World> MetadataService<W> {
             parent: 0,
             transformation: transformation.clone(),
         };
-        let mut seen = Ballot::NONE;
         let mut pause_max = PAUSE_MIN;
         let mut round_timeout = ROUND_TIMEOUT;
         let guard = self.lock_proposer(deadline).await?;
@@ -164,19 +184,22 @@ impl<W: World> MetadataService<W> {
                 };
                 continue;
             }
-            self.check_confirmed()?;
-            if next.metadata_replicas != metadata.metadata_replicas {
-                self.check_can_decide(&next.metadata_replicas)?;
-            }
+            self.check_may_propose(&metadata, &next, attempts.is_proposed)?;
             let round_ends = Deadline(self.context.now().after(round_timeout).min(deadline.0));
-            let outcome = self
-                .propose(&metadata, entry, &mut seen, round_ends)
-                .await?;
+            let outcome = self.propose(&metadata, entry, attempts, round_ends).await?;
             if round_ends.has_passed(self.context.now()) {
                 round_timeout = self.longer_round_timeout(round_timeout);
             }
             if deadline.has_passed(self.context.now()) && self.applied_entry(id).await.is_none() {
-                return Err(outcome.into_error());
+                return Err(match outcome {
+                    Proposed::Decided | Proposed::Preempted => CommitError::Overtaken,
+                    Proposed::TooFew { answered } => no_majority(
+                        &self.context,
+                        &metadata.metadata_replicas,
+                        answered,
+                        attempts.is_proposed,
+                    ),
+                });
             }
             if !matches!(outcome, Proposed::Decided) {
                 // Back off exponentially, so that the leading proposer finishes however slow the disks are.
@@ -187,19 +210,22 @@ impl<W: World> MetadataService<W> {
         }
     }
 
-    /// Fails unless a majority of `replicas` is up. Handing the log to them would otherwise block the next
-    /// entry.
-    pub(super) fn check_can_decide(&self, replicas: &BTreeSet<HostId>) -> Result<(), CommitError> {
-        let is_up = self.context.liveness_check();
-        let up = replicas.iter().filter(|host| is_up(**host)).count();
-        let needed = replicas.len() / 2 + 1;
-        if up >= needed {
-            return Ok(());
+    /// Fails if the entry that leads from `metadata` to `next` must not be proposed now.
+    fn check_may_propose(
+        &self,
+        metadata: &Metadata,
+        next: &Metadata,
+        is_proposed: bool,
+    ) -> Result<(), CommitError> {
+        let confirmed = self.check_confirmed();
+        if !matches!(confirmed, Err(CommitError::Forked(_))) {
+            check_may_decide(&self.context, &metadata.metadata_replicas, is_proposed)?;
         }
-        Err(CommitError::NoMajority {
-            answered: up as u32,
-            needed: needed as u32,
-        })
+        confirmed?;
+        if next.metadata_replicas != metadata.metadata_replicas {
+            check_can_decide(&self.context, &next.metadata_replicas, is_proposed)?;
+        }
+        Ok(())
     }
 
     /// Waits until no other change of this node is being proposed.
@@ -222,7 +248,7 @@ impl<W: World> MetadataService<W> {
         self: &Arc<Self>,
         metadata: &Metadata,
         entry: Bytes,
-        seen: &mut Ballot,
+        attempts: &mut Attempts,
         deadline: Deadline,
     ) -> Result<Proposed, CommitError> {
         let slot = metadata.epoch.next();
@@ -232,8 +258,7 @@ impl<W: World> MetadataService<W> {
             metadata.metadata_replicas.clone()
         };
         let micros = u64::try_from(self.context.clock.unix_micros()).unwrap_or(0);
-        let ballot = Ballot::after(*seen, micros, self.context.me());
-        let needed = acceptors.len() as u32 / 2 + 1;
+        let ballot = Ballot::after(attempts.seen, micros, self.context.me());
         let mut proposer = Proposer::new(slot, ballot, acceptors, entry);
         let (sender, replies) = mpsc::unbounded_channel();
         let mut round = Round {
@@ -253,6 +278,7 @@ impl<W: World> MetadataService<W> {
                     round.send(to, &Request::Prepare { slot, ballot });
                 }
                 Action::SendPropose { to, ballot, value } => {
+                    attempts.is_proposed = true;
                     answered.clear();
                     round.send(
                         to,
@@ -264,21 +290,20 @@ impl<W: World> MetadataService<W> {
                     );
                 }
                 Action::Chosen { value, .. } => {
-                    *seen = proposer.ballot_max();
+                    attempts.seen = proposer.ballot_max();
                     // Applying an entry can take seconds, so let all nodes do it at the same time.
                     self.broadcast_decision(slot, &value);
                     self.learn(slot, value).await?;
                     return Ok(Proposed::Decided);
                 }
                 Action::Preempted { .. } => {
-                    *seen = proposer.ballot_max();
+                    attempts.seen = proposer.ballot_max();
                     return Ok(Proposed::Preempted);
                 }
                 Action::Unanswered { .. } | Action::Uncertain => {
-                    *seen = proposer.ballot_max();
+                    attempts.seen = proposer.ballot_max();
                     return Ok(Proposed::TooFew {
-                        answered: answered.len() as u32,
-                        needed,
+                        answered: answered.len(),
                     });
                 }
             }
@@ -399,16 +424,15 @@ enum Proposed {
     /// Another proposer has a higher ballot.
     Preempted,
     /// Too few acceptors replied.
-    TooFew { answered: u32, needed: u32 },
+    TooFew { answered: usize },
 }
 
-impl Proposed {
-    const fn into_error(self) -> CommitError {
-        match self {
-            Self::Decided | Self::Preempted => CommitError::Overtaken,
-            Self::TooFew { answered, needed } => CommitError::NoMajority { answered, needed },
-        }
-    }
+/// What the earlier rounds for one transformation have left.
+struct Attempts {
+    /// The highest ballot seen.
+    seen: Ballot,
+    /// Whether a round has got past its promises. Until then, no acceptor has the transformation.
+    is_proposed: bool,
 }
 
 /// The messages of one round.

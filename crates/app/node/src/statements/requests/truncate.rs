@@ -23,7 +23,10 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Converts the failure of a log entry. `consequence` is what the client should know if its outcome is unknown.
 fn commit_failure(error: CommitError, consequence: &str) -> RequestError {
     match error {
-        CommitError::Refused(_) => error.into(),
+        CommitError::Refused(_)
+        | CommitError::NoMajority {
+            is_proposed: false, ..
+        } => error.into(),
         unknown => RequestError::Truncate(format!("{unknown}; {consequence}")),
     }
 }

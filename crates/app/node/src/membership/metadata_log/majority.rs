@@ -1,0 +1,70 @@
+//! Tells whether the metadata replicas that are up can decide an entry, and names the others.
+
+use super::CommitError;
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::links::is_responsive;
+use quorate_types::HostId;
+use std::collections::BTreeSet;
+
+/// Returns the error for a set of `replicas` of which only `answered` have replied.
+pub(super) fn no_majority<W: World>(
+    context: &NodeContext<W>,
+    replicas: &BTreeSet<HostId>,
+    answered: usize,
+    is_proposed: bool,
+) -> CommitError {
+    let hosts = replicas.iter().copied();
+    let missing: Vec<HostId> = hosts
+        .filter(|host| *host != context.me() && !is_responsive(context, *host))
+        .collect();
+    CommitError::NoMajority {
+        answered: answered as u32,
+        needed: replicas.len() as u32 / 2 + 1,
+        missing: context.cluster.list_nodes(&missing),
+        is_proposed,
+    }
+}
+
+/// Fails unless a majority of `replicas` is up. Handing the log to them would otherwise block the next entry.
+pub(super) fn check_can_decide<W: World>(
+    context: &NodeContext<W>,
+    replicas: &BTreeSet<HostId>,
+    is_proposed: bool,
+) -> Result<(), CommitError> {
+    let is_up = context.liveness_check();
+    let up = replicas.iter().filter(|host| is_up(**host)).count();
+    if up > replicas.len() / 2 {
+        return Ok(());
+    }
+    Err(no_majority(context, replicas, up, is_proposed))
+}
+
+/// Fails if so many of `replicas` are known to be down that a Paxos round would be in vain. A node that is starting
+/// knows no such thing, because it may not have heard from its peers yet.
+pub(super) fn check_may_decide<W: World>(
+    context: &NodeContext<W>,
+    replicas: &BTreeSet<HostId>,
+    is_proposed: bool,
+) -> Result<(), CommitError> {
+    let down = replicas
+        .iter()
+        .filter(|host| is_known_down(context, **host))
+        .count();
+    let remaining = replicas.len() - down;
+    if !context.has_served() || down == 0 || remaining > replicas.len() / 2 {
+        return Ok(());
+    }
+    Err(no_majority(context, replicas, remaining, is_proposed))
+}
+
+/// A fenced peer takes no requests for rows but may vote, so gossip must agree.
+fn is_known_down<W: World>(context: &NodeContext<W>, host: HostId) -> bool {
+    if host == context.me() || context.is_peer_up(host) {
+        return false;
+    }
+    let is_overdue =
+        context.liveness.down_for(host, context.now()) >= context.config.metadata_timeout;
+    let gossip = context.gossip();
+    !gossip.is_up(host) && (is_overdue || gossip.endpoint(host).is_some())
+}
