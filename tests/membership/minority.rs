@@ -46,3 +46,27 @@ fn change_without_a_metadata_majority_is_not_made_and_names_the_nodes() -> anyho
         run(cluster, create).await
     })
 }
+
+#[test]
+#[ignore = "release tier: process"]
+fn copy_without_a_quorum_says_what_it_waits_for() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        create_table_and_kill(cluster, &[2, 3]).await?;
+        let directory = cluster.data_directory(3)?;
+        std::fs::write(directory.join("in.csv"), "1\n")?;
+        for direction in ["FROM 'in.csv'", "TO STDOUT"] {
+            let copy = format!("COPY shop.stock {direction} WITH MAXATTEMPTS = 4");
+            let mut command = program()?;
+            command.args(["shell", "--consistency", "QUORUM", "-e", &copy]);
+            command.args(["--host", &cluster.client_address(1)?]);
+            command.current_dir(&directory).env("HOME", &directory);
+            cluster.authorize(&mut command);
+            let output = tokio::process::Command::from(command).output().await?;
+            let errors = String::from_utf8_lossy(&output.stderr);
+            let mut lines = errors.lines();
+            let warns = lines.any(|line| line.contains("MAXATTEMPTS") && line.contains("QUORUM"));
+            ensure!(warns && !output.status.success(), "{errors}");
+        }
+        Ok(())
+    })
+}

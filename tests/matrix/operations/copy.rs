@@ -44,7 +44,8 @@ macro_rules! import {
     };
 }
 
-/// An import with options that decide how the rows reach the cluster.
+/// An import with options that decide how the rows reach the cluster. The default number of attempts rides out half a
+/// minute without a quorum. Six take about three seconds, after which rule 2 expects the failure.
 macro_rules! delivery {
     ($name:literal, $options:literal) => {
         Procedure {
@@ -154,10 +155,13 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     import!("resume", "$o,0,a\n", "RESUME = true", "a"),
     delivery!(
         "batches",
-        "CHUNKSIZE = 2 AND MINBATCHSIZE = 1 AND MAXBATCHSIZE = 2"
+        "CHUNKSIZE = 2 AND MINBATCHSIZE = 1 AND MAXBATCHSIZE = 2 AND MAXATTEMPTS = 6"
     ),
     delivery!("attempts", "MAXATTEMPTS = 1 AND MAXINSERTERRORS = -1"),
-    delivery!("pace", "NUMPROCESSES = 1 AND INGESTRATE = 100"),
+    delivery!(
+        "pace",
+        "NUMPROCESSES = 1 AND INGESTRATE = 100 AND MAXATTEMPTS = 6"
+    ),
     Procedure {
         name: "from_counters",
         set_up: &[&[
@@ -166,7 +170,9 @@ pub(super) const PROCEDURES: &[Procedure] = &[
             ),
             Move::File("in", "$o,1\n"),
         ]],
-        action: Action::Run("shell --consistency QUORUM -e `COPY m.copy_counters FROM 'in'`"),
+        action: Action::Run(
+            "shell --consistency QUORUM -e `COPY m.copy_counters FROM 'in' WITH MAXATTEMPTS = 6`",
+        ),
         effects: &[Counts("SELECT v FROM m.copy_counters WHERE k = '$o'")],
         ..Procedure::TOOL
     },

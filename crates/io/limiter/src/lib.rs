@@ -86,6 +86,15 @@ impl Limiter {
         lock(&self.state).in_flight
     }
 
+    /// Returns an error if all attempts have been failing for the time limit, whether or not the window has room.
+    pub fn check_progress(&self) -> Result<(), Stalled> {
+        let outage = lock(&self.state).outage;
+        match outage.map(|outage| outage.last_failure.duration_since(outage.first_failure)) {
+            Some(time) if time >= self.stall_limit => Err(Stalled(time)),
+            _ => Ok(()),
+        }
+    }
+
     /// Waits for room. `started_at` is the time before the request's first attempt.
     pub async fn acquire(&self, amount: u64, started_at: Instant) -> Result<Permit<'_>, Stalled> {
         let _head = self.head.lock().await;

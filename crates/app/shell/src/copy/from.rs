@@ -281,7 +281,11 @@ async fn load(
                 }
                 None => is_read = true,
             },
+            text = loader.pacer.outage_warning() => {
+                outcome.progress.suspend(|| output.note(&escape_controls(&text)))?;
+            }
             _ = updates.tick() => {
+                outcome.stopped_by = outcome.stopped_by.take().or_else(|| loader.pacer.stalled());
                 outcome.retries = loader.pacer.retries();
                 outcome.show_progress()?;
             }

@@ -1,12 +1,15 @@
 //! Sends the requests of COPY at the pace that the cluster sustains.
 
+use super::open::warning;
 use super::options::CopyOptions;
 use super::retry::outcome_of;
 use crate::errors::{ShellError, describe};
 use quorate_client::ClientError;
-use quorate_limiter::{Limiter, Limits, Stalled};
+use quorate_limiter::{Limiter, Limits, Outcome, Stalled};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
@@ -16,7 +19,7 @@ const WRITE_LATENCY: Duration = Duration::from_millis(500);
 const PAGE_LATENCY: Duration = Duration::from_millis(2_500);
 const FIRST_WRITES: u64 = 16;
 const PAGE_ROWS_MIN: u64 = 10;
-/// Queued requests outlast an outage of at least this length.
+/// A COPY outlasts an outage of at least this length.
 const STALL_TIMEOUT_MIN: Duration = Duration::from_mins(1);
 
 /// The reason why a request has finally failed.
@@ -51,6 +54,9 @@ pub(super) struct Pacer {
     limiter: Limiter,
     attempts_max: u32,
     retries: AtomicU64,
+    /// The first error that was retried, and that a slower pace cannot avoid.
+    first_outage: OnceLock<String>,
+    outage_began: Notify,
 }
 
 impl Pacer {
@@ -88,12 +94,30 @@ impl Pacer {
             limiter: Limiter::new(limits, stall_timeout),
             attempts_max: options.attempts_max,
             retries: AtomicU64::new(0),
+            first_outage: OnceLock::new(),
+            outage_began: Notify::new(),
         }
     }
 
     /// Returns the number of retried requests.
     pub(super) fn retries(&self) -> u64 {
         self.retries.load(Ordering::Relaxed)
+    }
+
+    /// Waits for the first outage, and returns a warning that says what the requests wait for. It returns only once.
+    pub(super) async fn outage_warning(&self) -> String {
+        self.outage_began.notified().await;
+        let cause = self.first_outage.get().map_or("", String::as_str);
+        warning(&format!(
+            "retrying each request for up to {} attempts (MAXATTEMPTS) after this error: {cause}",
+            self.attempts_max
+        ))
+    }
+
+    /// Returns the reason to give up, if all requests have been failing for too long.
+    pub(super) fn stalled(&self) -> Option<String> {
+        let stalled = self.limiter.check_progress().err()?;
+        Some(format!("Stopped because {stalled}."))
     }
 
     /// Sends a request, and repeats it after the errors that `can_retry` accepts. `request` is given its share of the
@@ -105,6 +129,7 @@ impl Pacer {
         can_retry: fn(&ClientError) -> bool,
         request: impl Fn(u32) -> F,
     ) -> Result<T, Failure> {
+        self.limiter.check_progress().map_err(Failure::Stalled)?;
         let started_at = Instant::now();
         let mut last_error = None;
         let mut attempts = 0;
@@ -118,7 +143,8 @@ impl Pacer {
                 }
             };
             let result = request(amount as u32).await;
-            permit.finish(outcome_of(result.as_ref().err()));
+            let outcome = outcome_of(result.as_ref().err());
+            permit.finish(outcome);
             let error = match result {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
@@ -126,6 +152,9 @@ impl Pacer {
             attempts += 1;
             if !can_retry(&error) || attempts >= self.attempts_max {
                 return Err(Failure::Request(error));
+            }
+            if outcome == Outcome::Failed && self.first_outage.set(describe(&error)).is_ok() {
+                self.outage_began.notify_one();
             }
             last_error = Some(error);
             self.retries.fetch_add(1, Ordering::Relaxed);

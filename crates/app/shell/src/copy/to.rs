@@ -152,7 +152,15 @@ impl Session {
             writer(&mut self.output, &mut file),
             &export.encoder.header(),
         )?;
-        while let Some(piece) = pieces.recv().await {
+        loop {
+            let piece = tokio::select! {
+                piece = pieces.recv() => piece,
+                text = export.pacer.outage_warning() => {
+                    progress.suspend(|| self.output.note(&escape_controls(&text)))?;
+                    continue;
+                }
+            };
+            let Some(piece) = piece else { break };
             match piece {
                 WorkerMessage::Rows { page, rows } => {
                     let bytes = export
