@@ -28,6 +28,10 @@ fn a_backup_from_the_surviving_datacenter_is_marked_and_restores() -> anyhow::Re
         for key in 0..30 {
             cql(cluster, &format!("INSERT INTO k.t (k) VALUES ({key})")).await?;
         }
+        cluster.wait_until_ready().await?;
+        for expected in ["--datacenter", &cluster.internode_address(east)?] {
+            admin_fails(cluster, "backup run main k --detach", expected).await?;
+        }
         admin(cluster, "backup run main k --datacenter dc1").await?;
         admin_fails(
             cluster,

@@ -71,6 +71,8 @@ fn a_truncated_table_stays_empty_through_replay_and_hints() -> anyhow::Result<()
             .await
             .expect_err("a majority must do it");
         ensure!(refused.code() == Some(0x1000), "{refused}");
+        let missing = cluster.internode_address(3)?;
+        ensure!(refused.to_string().contains(&missing), "{refused}");
         Ok(())
     })
 }

@@ -122,7 +122,7 @@ pub(crate) enum Needs {
     Coordinator,
     /// A majority of the replicas that publish a feed.
     FeedLog,
-    /// A majority in each datacenter, because it must find the writes that were acknowledged at `LOCAL_QUORUM`.
+    /// A majority in each datacenter, because it must find or stop the writes that are acknowledged at `LOCAL_QUORUM`.
     EachDatacenter,
     /// A majority without the node that it stops. Otherwise it must refuse.
     Spare,

@@ -2,7 +2,7 @@
 
 use super::tables::{Table, TableKind};
 use crate::cell::Cell;
-use crate::operation::{Levels, Operation, Profile, Schedule, Seen, Sighting, Step};
+use crate::operation::{Levels, Needs, Operation, Profile, Schedule, Seen, Sighting, Step};
 use crate::request::{Attempt, Reply, send};
 use crate::site::Site;
 use std::rc::Rc;
@@ -32,6 +32,7 @@ impl Operation for Truncate {
     fn profile(&self) -> Profile {
         Profile {
             levels: Levels::Quorum,
+            needs: Needs::EachDatacenter,
             schedule: Schedule::Metadata,
             ..Profile::default()
         }

@@ -15,7 +15,7 @@ use quorate_cluster::{
 use quorate_gossip::ApplicationState;
 use quorate_repository::{ReadAhead, Repository};
 use quorate_types::{Epoch, HostId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -148,7 +148,8 @@ impl<W: World> BackupService<W> {
         let change = self.start_of(task);
         // Check first, so that a refused backup leaves nothing in the repository.
         let metadata = self.latest_metadata().await;
-        metadata.preview(&Transformation::Backup(change.clone()))?;
+        let (started, _) = metadata.preview(&Transformation::Backup(change.clone()))?;
+        check_sources_are_up(&self.context, &started)?;
         if options.is_full {
             // A node of release 0.4.0 would ignore the marker.
             if metadata.level < Level::JOURNALS {
@@ -513,6 +514,60 @@ impl<W: World> BackupService<W> {
             _ => Err(BackupError::Interrupted),
         }
     }
+}
+
+/// Rejects the backup that has just `started` if it would have to wait for replicas that are down.
+fn check_sources_are_up<W: World>(
+    context: &NodeContext<W>,
+    started: &Metadata,
+) -> Result<(), BackupError> {
+    let task = started
+        .backups
+        .jobs
+        .get(&started.epoch)
+        .map(|job| &job.task);
+    let Some(Task::Backup {
+        tables,
+        datacenters,
+        ..
+    }) = task
+    else {
+        return Ok(());
+    };
+    let is_up = context.liveness_check();
+    if started.present_nodes().all(|node| is_up(node.host_id)) {
+        return Ok(());
+    }
+    let schemas = tables
+        .iter()
+        .filter_map(|table| started.table_by_id(table.id));
+    // A transactional table is read from a snapshot, whose drain makes its own check.
+    for table in schemas.filter(|table| !table.is_transactional()) {
+        let (mut down, mut read) = (BTreeSet::new(), BTreeSet::new());
+        for (_, replicas) in started.ranges_of(table) {
+            if replicas.intersects_local_quorums(datacenters, &is_up) {
+                continue;
+            }
+            for replica in replicas.natural.iter().filter(|one| one.is_in(datacenters)) {
+                read.insert(replica.datacenter.clone());
+                down.extend((!is_up(replica.host_id)).then_some(replica.host_id));
+            }
+        }
+        if down.is_empty() {
+            continue;
+        }
+        let advice = if read.len() > 1 {
+            ", or name the datacenters to read with `backup run --datacenter`"
+        } else {
+            ""
+        };
+        return Err(BackupError::Unavailable(format!(
+            "too few replicas of {} are up, so nothing was backed up; start {}{advice}",
+            table.full_name(),
+            context.cluster.list_nodes(&Vec::from_iter(down))
+        )));
+    }
+    Ok(())
 }
 
 /// Rejects the restore that has just `started` if it could not be published without the nodes that are down.

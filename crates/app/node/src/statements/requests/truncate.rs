@@ -2,6 +2,9 @@
 
 use super::Executor;
 use crate::World;
+use crate::context::NodeContext;
+use crate::context::links::is_responsive;
+use crate::coordinator::recorder::Recorder;
 use crate::membership::metadata_log::CommitError;
 use crate::services::feed::drain;
 use futures_util::StreamExt;
@@ -29,6 +32,36 @@ fn commit_failure(error: CommitError, consequence: &str) -> RequestError {
         } => error.into(),
         unknown => RequestError::Truncate(format!("{unknown}; {consequence}")),
     }
+}
+
+/// Explains an `Unavailable`, whose level the client has not chosen, and names the replicas that do not answer.
+pub(super) fn explain_failure<W: World>(
+    context: &NodeContext<W>,
+    recorder: &Recorder,
+    table: &TableSchema,
+    error: &RequestError,
+) {
+    let RequestError::Unavailable {
+        level: ConsistencyLevel::EachQuorum,
+        ..
+    } = error
+    else {
+        return;
+    };
+    let mut hosts = BTreeSet::new();
+    for (_, replicas) in context.current_metadata().ranges_of(table) {
+        hosts.extend(replicas.all().map(|replica| replica.host_id));
+    }
+    hosts.retain(|host| !is_responsive(context, *host));
+    let nodes = if hosts.is_empty() {
+        "the nodes that `quorate admin doctor` reports".to_owned()
+    } else {
+        context.cluster.list_nodes(&Vec::from_iter(hosts))
+    };
+    recorder.explain(&format!(
+        "At any level, TRUNCATE needs a quorum of the replicas in each datacenter, because one that is cut off would \
+         lose the writes that it acknowledges meanwhile. Start {nodes}, or replace or remove those that are lost."
+    ));
 }
 
 impl<W: World> Executor<W> {

@@ -3,6 +3,7 @@
 
 use super::Checks;
 use crate::World;
+use crate::statements::requests::truncate::explain_failure;
 use crate::statements::requests::{Executor, Request};
 use quorate_cluster::{
     Change, Guardrail, ReplicationStrategy, SchemaChange, TableChange, TableSchema, Transformation,
@@ -35,7 +36,9 @@ impl<W: World> Executor<W> {
         let mut warnings = Vec::new();
         self.checks(request, &mut warnings)
             .not_allowed(Guardrail::DropTruncateTable, "TRUNCATE")?;
-        self.truncate(request.options, table).await?;
+        self.truncate(request.options, table)
+            .await
+            .inspect_err(|error| explain_failure(&self.context, &request.recorder, table, error))?;
         warnings.extend(
             self.snapshot_warning(request, &table.keyspace, &table.name)
                 .await,
