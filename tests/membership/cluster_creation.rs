@@ -176,6 +176,29 @@ fn renew_metadata_replaces_a_corrupt_log_and_keeps_the_rows() -> anyhow::Result<
 }
 
 #[test]
+#[ignore = "release tier: process"]
+fn renew_metadata_names_the_replica_that_it_needs() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        cluster.stop(2).await?;
+        cluster.kill(3)?;
+        std::fs::write(
+            find(&cluster.data_directory(2)?, "metadata-log")?,
+            "damaged",
+        )?;
+        cluster.start_with(2, &["--renew-metadata"])?;
+        let missing = cluster.internode_address(3)?;
+        until("the probe names node 3", WITHIN, async || {
+            let (_, page) = cluster.page(2, "/ready").await?;
+            ensure!(page.contains(&missing), "{page}");
+            Ok(())
+        })
+        .await?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await
+    })
+}
+
+#[test]
 fn only_seed_does_not_create_a_cluster_to_replace_itself() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(2), async |cluster| {
         let only_seed = format!("seeds=[\"{}\"]", cluster.host(1));

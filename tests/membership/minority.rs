@@ -70,3 +70,36 @@ fn copy_without_a_quorum_says_what_it_waits_for() -> anyhow::Result<()> {
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "release tier: process"]
+fn joining_node_keeps_naming_the_nodes_that_it_needs() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        run(cluster, &KEYSPACE.replace('3', "2")).await?;
+        run(cluster, "CREATE TABLE shop.stock (k int PRIMARY KEY)").await?;
+        cluster.kill(3)?;
+        cluster.wait_until_ready().await?;
+        let (new, missing) = (cluster.add()?, cluster.internode_address(3)?);
+        until("the probe names node 3", WAIT, async || {
+            let (_, page) = cluster.page(new, "/ready").await?;
+            ensure!(
+                page.contains("cannot start bootstrapping") && page.contains(&missing),
+                "{page}"
+            );
+            Ok(())
+        })
+        .await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn verification_does_not_wait_for_a_hung_node() -> anyhow::Result<()> {
+    let setup = Setup::nodes(3).without_silence_detection();
+    with_cluster(setup.set("read_timeout_ms=600000"), async |cluster| {
+        create_table_and_kill(cluster, &[]).await?;
+        cluster.pause(3)?;
+        let verified = tokio::time::timeout(WAIT, cluster.admin(1, &["verify"])).await?;
+        fails_with(verified, &cluster.host(3))
+    })
+}

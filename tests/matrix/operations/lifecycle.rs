@@ -337,7 +337,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: Serve(2, "--renew-metadata"),
         effects: &[Probe(2, 200)],
         keeps: &[ROW],
-        // Only the other metadata replicas together know what the node has voted for.
+        // Of three metadata replicas, only the other two together know what the node has voted for.
         ..APART.needing(Needs::EveryNode)
     },
     Procedure {

@@ -1,5 +1,6 @@
 //! `quorate serve --renew-metadata`: asks the other nodes for the metadata log before the engine opens.
 
+use crate::monitor::Monitor;
 use crate::world::load_blob;
 use anyhow::{Context, ensure};
 use quorate_internode::{
@@ -23,6 +24,7 @@ pub(crate) async fn renew_metadata(
     config: &NodeConfig,
     peers: &Peers,
     blobs: &BlobStore,
+    monitor: &Monitor,
 ) -> anyhow::Result<()> {
     if quorate_node::recorded_metadata(|name| load_blob(blobs, name)).is_ok() {
         tracing::info!("the metadata log is intact; ignoring --renew-metadata");
@@ -38,6 +40,7 @@ pub(crate) async fn renew_metadata(
         !seeds.is_empty(),
         "--renew-metadata needs a seed other than this node; add one with --set seeds=HOST"
     );
+    monitor.starts_step("fetching the metadata log");
     let mut tries = 0_u32;
     loop {
         let missing = match renewal.missing() {
@@ -48,20 +51,27 @@ pub(crate) async fn renew_metadata(
                 .map(|(host, address)| (Some(host), address))
                 .collect(),
         };
-        if tries.is_multiple_of(10) {
-            let nodes: Vec<String> = missing.iter().map(|(_, at)| at.to_string()).collect();
-            tracing::info!(
-                nodes = nodes.join(", "),
-                "fetching the metadata log; waiting for each of these nodes to respond with an intact copy"
-            );
-        }
+        let mut unanswered = Vec::new();
         for (host, address) in missing {
             let call = |timeout, request| ask(peers, host, &address, timeout, request);
             if let Some(state) = fetch_snapshot(call).await {
                 renewal
                     .record_reply(host, &state)
                     .with_context(|| format!("cannot use the metadata from {address}"))?;
+            } else {
+                unanswered.push(address.to_string());
             }
+        }
+        if !unanswered.is_empty() {
+            let what = format!(
+                "fetching the metadata log, and waiting for an intact copy from {}; start these nodes, or see \
+                 `quorate admin recover --help` if they are permanently lost",
+                unanswered.join(", ")
+            );
+            if tries.is_multiple_of(10) {
+                tracing::info!("{what}");
+            }
+            monitor.starts_step(&what);
         }
         tries += 1;
         tokio::time::sleep(RETRY_PAUSE).await;

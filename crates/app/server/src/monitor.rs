@@ -67,7 +67,7 @@ pub(crate) struct Monitor {
 /// The lifecycle stage of the process.
 enum Stage {
     /// Starting, with a description of the current step.
-    Opening(&'static str),
+    Opening(String),
     Open(Node<RealWorld>),
     Over,
 }
@@ -104,17 +104,20 @@ impl Monitor {
             workers: OnceLock::new(),
             started: Instant::now(),
             started_at: SystemTime::now(),
-            stage: Mutex::new(Stage::Opening("starting: resolving this node's address")),
+            stage: Mutex::new(Stage::Opening(
+                "starting: resolving this node's address".to_owned(),
+            )),
             memory: OnceLock::new(),
             heartbeats: OnceLock::new(),
             metrics_text: Mutex::default(),
         }
     }
 
-    pub(crate) fn opens_files(&self) {
-        let what = "starting: opening data files and replaying the commit log";
-        *self.stage() = Stage::Opening(what);
+    /// Shows what the process does before the node is open.
+    pub(crate) fn starts_step(&self, step: &str) {
+        let what = format!("starting: {step}");
         systemd::notify(&format!("STATUS={what}"));
+        *self.stage() = Stage::Opening(what);
     }
 
     pub(crate) fn watch_node(self: &Arc<Self>, node: &Node<RealWorld>) -> NodeGuard {
@@ -124,7 +127,7 @@ impl Monitor {
 
     pub(crate) fn node(&self) -> Result<Node<RealWorld>, String> {
         match &*self.stage() {
-            Stage::Opening(what) => Err((*what).to_owned()),
+            Stage::Opening(what) => Err(what.clone()),
             Stage::Open(node) => Ok(node.clone()),
             Stage::Over => Err("the node is shutting down".to_owned()),
         }

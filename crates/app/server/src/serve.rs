@@ -408,10 +408,10 @@ async fn open(
         compression: settings.compression()?,
     };
     let peers = Peers::with_options(peers_config, options);
-    monitor.opens_files();
     if args.renew_metadata {
-        renew_metadata(&identity, &config, &peers, &blobs).await?;
+        renew_metadata(&identity, &config, &peers, &blobs, monitor).await?;
     }
+    monitor.starts_step("opening data files and replaying the commit log");
     let engine = open_engine(settings, files, &blobs, host_id)?;
     let mut suspicions = peers.suspicions();
     let sandbox = settings.user_functions.then(Interpreter::default);

@@ -169,6 +169,29 @@ impl<W: World> NodeContext<W> {
     }
 }
 
+/// Waits for `work`, which needs a peer. Returns `None` instead if the peer is hung, or once it is.
+pub(crate) async fn unless_hung<W: World, T>(
+    context: &NodeContext<W>,
+    host: HostId,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let silence = &context.silence;
+    let mut work = pin!(work);
+    if let Some(result) = silence
+        .unless(work.as_mut(), || silence.contains(host))
+        .await
+    {
+        return Some(result);
+    }
+    while !silence.is_hung(host) {
+        let pause = pin!(context.world.sleep(context.config.probe_interval));
+        if let Either::Left((result, _)) = select(work.as_mut(), pause).await {
+            return Some(result);
+        }
+    }
+    None
+}
+
 /// Every release replies to a read without a command, if only with an error, so probes need no format level.
 const fn probe_request() -> PeerRequest {
     PeerRequest::ReadDigest(Bytes::new())

@@ -131,7 +131,7 @@ impl<L: LivenessView> Planner<'_, L> {
         if let Some(host) = hosts.iter().find(is_alive).filter(|_| are_dead) {
             return Err(PlanError::NodeAlive(*host));
         }
-        let dead = if are_dead {
+        let dead = if are_dead || hosts.is_empty() {
             hosts.clone()
         } else {
             self.metadata

@@ -2,8 +2,8 @@
 //!
 //! The lost records still bind the node: it may have accepted a value for an undecided slot, and it may have been the
 //! first to learn the last entry. Every entry that it knew was accepted by a majority, so another metadata replica
-//! knows the entry before it. The node therefore asks all metadata replicas, adopts the newest state, and does not vote
-//! in the next two slots (it is *silent*).
+//! knows the entry before it. The node therefore asks enough other metadata replicas to have one of every majority,
+//! adopts the newest state, and does not vote in the next two slots (it is *silent*).
 //!
 //! If any two majorities share two nodes, the other node remembers, and silence is unnecessary. That is the case if the
 //! number of voters is even, or if another node is already silent, so a second renewal does not stop the log.
@@ -89,10 +89,16 @@ impl Renewal {
         Ok(())
     }
 
-    /// Returns the metadata replicas that have not replied yet, or `None` before the first reply has named
-    /// them.
+    /// Returns the metadata replicas that have not replied yet, or none of them if enough have. Returns `None` before
+    /// the first reply has named them.
     pub fn missing(&self) -> Option<Vec<(HostId, Endpoint)>> {
         let newest = self.newest.as_ref()?;
+        let replicas = &newest.metadata_replicas;
+        let answered = replicas.intersection(&self.answered).count();
+        // The others, together with this node, cannot have decided an entry.
+        if replicas.len() - answered <= replicas.len() / 2 {
+            return Some(Vec::new());
+        }
         let missing = newest
             .metadata_replicas
             .iter()
@@ -102,7 +108,7 @@ impl Renewal {
         Some(missing.collect())
     }
 
-    /// Returns the other voters, each with a request that tests whether it is silent. The request is a
+    /// Returns the voters that have replied, each with a request that tests whether it is silent. The request is a
     /// prepare that binds no acceptor, and a silent node fails it.
     pub fn voters(&self) -> Vec<(HostId, Endpoint, PeerRequest)> {
         let Some(newest) = &self.newest else {
@@ -114,7 +120,7 @@ impl Renewal {
         };
         let others = newest.metadata_replicas.iter();
         others
-            .filter(|host| **host != self.me)
+            .filter(|host| self.answered.contains(host))
             .filter_map(|host| newest.nodes.get(host))
             .map(|node| {
                 let question = PeerRequest::Metadata(question.clone());

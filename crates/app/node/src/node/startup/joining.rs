@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
 use quorate_cluster::{NodeChange, NodeState, Transformation};
 use quorate_internode::{Answered, CallError, PeerReply, PeerRequest};
-use quorate_types::{ClusterId, Endpoint, Epoch};
+use quorate_types::{ClusterId, Endpoint, Epoch, RequestError};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
@@ -234,7 +234,10 @@ impl<W: World> Startup<W> {
                     | CommitError::Unconfirmed(_)
                     | CommitError::Disk(_)),
                 ) => {
-                    tracing::warn!(target: LOG_TARGET, %error, "failed to join the cluster; will retry");
+                    context.log_wait(
+                        &mut last_logged,
+                        format!("this node cannot join the cluster yet: {error}"),
+                    );
                     context.world.sleep(RETRY_PAUSE).await;
                 }
                 Err(_) if context.current_metadata().nodes.contains_key(&context.me()) => {}
@@ -249,7 +252,7 @@ impl<W: World> Startup<W> {
         heartbeats: &mut HeartbeatWatch,
     ) -> Result<(), StartError> {
         let context = &self.context;
-        let mut last_logged = None;
+        let (mut last_logged, mut obstacle) = (None, None::<RequestError>);
         loop {
             let moved = pin!(self.metadata_service.log().moved.notified());
             let metadata = context.current_metadata();
@@ -258,17 +261,19 @@ impl<W: World> Startup<W> {
                 Some(NodeState::Left) | None => return Err(self.end_as_left().await),
                 Some(NodeState::Normal | NodeState::Leaving) => return Ok(()),
             }
-            let what = match &metadata.movement {
-                Some(movement) => format!(
+            obstacle = obstacle.filter(|_| metadata.movement.is_none());
+            let what = match (&metadata.movement, &obstacle) {
+                (Some(movement), _) => format!(
                     "this node is bootstrapping: range movement {} is in step '{}' and is waiting for {} of the nodes",
                     movement.id,
                     movement.step.name(),
                     movement.waits_for.len()
                 ),
-                None if context.config.replaces.is_some() => {
+                (None, Some(error)) => format!("this node cannot start bootstrapping yet: {error}"),
+                (None, None) if context.config.replaces.is_some() => {
                     "waiting to confirm that the node to be replaced is down".to_owned()
                 }
-                None => "this node is about to start bootstrapping".to_owned(),
+                (None, None) => "this node is about to start bootstrapping".to_owned(),
             };
             context.log_wait(&mut last_logged, what);
             let pause = pin!(context.world.sleep(RANGES_PAUSE));
@@ -314,12 +319,11 @@ impl<W: World> Startup<W> {
                 hosts: BTreeSet::new(),
                 are_dead: false,
             };
-            if let Err(error) = self.movements.change_layout(&nobody_leaves, None).await {
-                context.log_wait(
-                    &mut last_logged,
-                    format!("this node cannot start bootstrapping yet: {error}"),
-                );
+            let started = self.movements.change_layout(&nobody_leaves, None).await;
+            if started.is_err() && obstacle.is_none() {
+                last_logged = None;
             }
+            obstacle = started.err();
         }
     }
 

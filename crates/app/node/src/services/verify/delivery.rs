@@ -24,7 +24,7 @@ type Undelivered = BTreeMap<HostId, Obstacle>;
 
 impl<W: World> Verifier<W> {
     /// Waits until the watermarks of every node have passed `started`, and returns the nodes whose
-    /// watermarks have not. Returns at once if a node is down, because it holds back all others.
+    /// watermarks have not. Returns at once if a node is down or hung, because it holds back all others.
     pub(crate) async fn wait_for_delivery(
         &self,
         metadata: &Metadata,
@@ -33,10 +33,10 @@ impl<W: World> Verifier<W> {
     ) -> Undelivered {
         let mut waiting = members(metadata);
         loop {
-            if let Some(down) = members(metadata)
-                .into_iter()
-                .find(|host| !self.context.is_peer_up(*host))
-            {
+            if let Some(down) = members(metadata).into_iter().find(|host| {
+                let is_hung = *host != self.context.me() && self.context.silence.is_hung(*host);
+                is_hung || !self.context.is_peer_up(*host)
+            }) {
                 return waiting
                     .into_iter()
                     .map(|host| (host, self.unanswered(down)))
