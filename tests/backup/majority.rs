@@ -153,3 +153,20 @@ fn a_restore_without_a_majority_fails_at_once_and_names_the_node() -> anyhow::Re
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "release tier: process"]
+fn an_undrop_leaves_out_a_hung_node_before_it_counts_as_stalled() -> anyhow::Result<()> {
+    let setup = shop::setup(3).without_silence_detection();
+    with_cluster(setup, async |cluster| {
+        create(cluster, 3).await?;
+        cql(cluster, "DROP TABLE k.t").await?;
+        cluster.wait_until_ready().await?;
+        cluster.pause(3)?;
+        // A node that merely makes no progress is left out after a minute.
+        let patience = std::time::Duration::from_secs(50);
+        tokio::time::timeout(patience, admin(cluster, "undrop k.t")).await??;
+        assert_eq!(count(cluster, 1, "k.t", Quorum).await?, 4);
+        Ok(())
+    })
+}

@@ -14,7 +14,7 @@ pub(super) const TABLE: &[Move] = &[
 ];
 pub(super) const ROW: Evidence = Returns("SELECT to_json(l) FROM m.$o WHERE k = 0", "[1]");
 pub(super) const REPOSITORY: &[Move] = &[Move::Repository, Move::Run(1, "admin backup init $o")];
-pub(super) const BACKUP: &[Move] = &[Move::Keep(
+const BACKUP: &[Move] = &[Move::Keep(
     "admin backup run $o m.$o --output json",
     "/backup",
 )];

@@ -2,7 +2,7 @@
 //!
 //! A procedure that needs node 3 for an outage of its own runs under no further condition.
 
-use super::admin::{BACKUP, REPOSITORY, ROW, TABLE};
+use super::admin::{REPOSITORY, ROW, TABLE};
 use super::procedure::Action::{Run, RunOn, Serve};
 use super::procedure::Evidence::{
     Logs, Member, Mentions, Omits, On, Prints, Probe, Returns, Stores, Transient,
@@ -58,11 +58,17 @@ const HELD_MOVEMENT: &[Move] = &[
 const MOVEMENT: &str = "admin movement --output json";
 const OLD_REPLICATION: Evidence = Mentions("DESCRIBE KEYSPACE $o", "'dc1': '1'");
 
-/// A restore that waits for the hung node 3.
+/// A restore that waits for the hung node 3, which is the only replica of some ranges.
 const HELD_JOB: &[Move] = &[
+    Cql(
+        "CREATE KEYSPACE IF NOT EXISTS $o WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}",
+    ),
+    Cql("CREATE TABLE IF NOT EXISTS $o.t (k int PRIMARY KEY, l list<int>)"),
+    Cql("INSERT INTO $o.t (k, l) VALUES (0, [1])"),
+    Move::Run(1, "admin backup run $o $o.t"),
     Hang(3),
     Keep(
-        "admin restore $o m.$o --as $o_copy --detach --output json",
+        "admin restore $o $o.t --as restored --detach --output json",
         "/job",
     ),
 ];
@@ -190,7 +196,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     },
     Procedure {
         name: "job_pause",
-        set_up: &[TABLE, REPOSITORY, BACKUP, HELD_JOB],
+        set_up: &[REPOSITORY, HELD_JOB],
         action: Run("admin job pause $id"),
         // A node may finish its part before it learns of the pause.
         effects: &[Transient(&Prints(JOBS, "paused"))],
@@ -198,24 +204,18 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     },
     Procedure {
         name: "job_resume",
-        set_up: &[
-            TABLE,
-            REPOSITORY,
-            BACKUP,
-            HELD_JOB,
-            &[Move::Run(1, "admin job pause $id")],
-        ],
+        set_up: &[REPOSITORY, HELD_JOB, &[Move::Run(1, "admin job pause $id")]],
         action: Run("admin job resume $id"),
-        effects: &[Returns("SELECT to_json(l) FROM m.$o_copy", "[1]")],
+        effects: &[Returns("SELECT to_json(l) FROM $o.restored", "[1]")],
         is_deferred: true,
         ..ALONE
     },
     Procedure {
         name: "job_cancel",
-        set_up: &[TABLE, REPOSITORY, BACKUP, HELD_JOB],
+        set_up: &[REPOSITORY, HELD_JOB],
         action: Run("admin job cancel $id"),
         effects: &[Prints(JOBS, "cancel")],
-        keeps: &[Returns("SELECT k FROM m.$o_copy", "")],
+        keeps: &[Returns("SELECT k FROM $o.restored", "")],
         ..ALONE
     },
     Procedure {

@@ -50,6 +50,19 @@ pub(crate) fn leads_jobs<W: World>(
     table.job_leader(live.into_iter(), &metadata.metadata_replicas) == Some(context.me())
 }
 
+/// Returns whether a node lacks working links, in both directions, to a majority of the metadata replicas.
+pub(crate) fn is_cut_off<W: World>(
+    context: &NodeContext<W>,
+    metadata: &Metadata,
+    host: HostId,
+) -> bool {
+    let (links, replicas) = (&context.links, &metadata.metadata_replicas);
+    let linked = replicas
+        .iter()
+        .filter(|other| links.reaches(host, **other) && links.reaches(**other, host));
+    linked.count() <= replicas.len() / 2
+}
+
 /// Returns whether a node is up, and is not silent.
 pub(crate) fn is_responsive<W: World>(context: &NodeContext<W>, host: HostId) -> bool {
     context.is_peer_up(host) && !context.silence.contains(host)

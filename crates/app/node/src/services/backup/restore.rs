@@ -53,7 +53,15 @@ impl<W: World> Worker<W> {
         // A node that restarts while the others still load a backup resumes its work, and need not be left out.
         let is_due =
             matches!(plan.source, RestoreSource::Snapshot { .. }) || !state.waits_for.contains(&me);
-        if is_due && Box::pin(absence::leave_out_failed(self, metadata, state)).await? {
+        if is_due
+            && Box::pin(absence::leave_out_failed(
+                self,
+                metadata,
+                &plan.source,
+                state,
+            ))
+            .await?
+        {
             return Ok(());
         }
         let _guard = self.service.restore_lock.lock().await;

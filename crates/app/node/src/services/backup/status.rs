@@ -164,7 +164,9 @@ impl<W: World> BackupService<W> {
             if host == context.me() {
                 return (host, Some(self.local_status(until_secs).await));
             }
+            // A request to archive is worth waiting for.
             if context.is_peer_up(host)
+                && (until_secs > 0 || !context.silence.is_hung(host))
                 && let Ok(PeerReply::BackupStatus(status)) = context
                     .ask_peer(host, PeerRequest::BackupStatus(epoch, until_secs), deadline)
                     .await

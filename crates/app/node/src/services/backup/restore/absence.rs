@@ -1,8 +1,11 @@
-//! Finds the nodes that are down or make no progress in a restore, and proposes to leave them out.
+//! Finds the nodes that are down, cut off or without progress in a restore, and proposes to leave them out.
 
 use crate::World;
+use crate::context::links::is_cut_off;
 use crate::services::backup::{BackupError, Worker};
-use quorate_cluster::{BackupChange, Change, Level, Metadata, RestoreState, RestoreStep};
+use quorate_cluster::{
+    BackupChange, Change, Level, Metadata, RestoreSource, RestoreState, RestoreStep,
+};
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, Monotonic};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +13,8 @@ use std::time::Duration;
 
 /// A node that is up is left out after this time without progress.
 const STALL: Duration = Duration::from_mins(1);
+/// A node that is cut off is left out after this time. The links also report nodes that are only busy for a moment.
+const CUT_OFF: Duration = Duration::from_secs(3);
 /// The shortest interval at which the nodes are asked for their progress.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -23,9 +28,20 @@ pub(in crate::services::backup) struct StallWatch {
     polled: Option<((Epoch, RestoreStep), Monotonic)>,
     /// The last progress of each node, and the time at which it was first seen.
     nodes: BTreeMap<HostId, (Option<Done>, Monotonic)>,
+    /// The time since which each node has been seen to be cut off.
+    cut_off: BTreeMap<HostId, Monotonic>,
 }
 
 impl StallWatch {
+    /// Records the nodes that are cut off now, and returns those that have been for long enough.
+    fn observe_cuts(&mut self, hosts: &BTreeSet<HostId>, now: Monotonic) -> BTreeSet<HostId> {
+        self.cut_off.retain(|host, _| hosts.contains(host));
+        let hosts = hosts.iter().copied();
+        hosts
+            .filter(|host| now.since(*self.cut_off.entry(*host).or_insert(now)) >= CUT_OFF)
+            .collect()
+    }
+
     /// Returns whether to ask the nodes now. The watch begins again in a new step, and after a pause.
     fn begin_poll(&mut self, step: (Epoch, RestoreStep), now: Monotonic) -> bool {
         match self.polled {
@@ -58,6 +74,7 @@ impl StallWatch {
 pub(super) async fn leave_out_failed<W: World>(
     worker: &Worker<W>,
     metadata: &Metadata,
+    source: &RestoreSource,
     state: &RestoreState,
 ) -> Result<bool, BackupError> {
     let context = worker.context();
@@ -84,7 +101,18 @@ pub(super) async fn leave_out_failed<W: World>(
             }
         }
     }
-    let has_failed = |host| stalled.contains(&host) || !context.is_peer_up(host);
+    let hosts = metadata.present_nodes().map(|node| node.host_id);
+    let cut_off = hosts
+        .filter(|host| is_cut_off(context, metadata, *host))
+        .collect();
+    stalled.extend(lock(&worker.stalls).observe_cuts(&cut_off, context.now()));
+    // A node loads a backup by itself, but the replicas of a snapshot must reach one another.
+    let needs_peers = matches!(source, RestoreSource::Snapshot { .. });
+    let has_failed = |host| {
+        stalled.contains(&host)
+            || !context.is_peer_up(host)
+            || needs_peers && context.silence.is_hung(host)
+    };
     let Some(absent) = metadata.nodes_to_leave_out(has_failed) else {
         return Ok(false);
     };
