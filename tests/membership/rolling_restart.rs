@@ -99,6 +99,18 @@ fn admin_commands_do_not_take_away_the_last_majority() -> anyhow::Result<()> {
     })
 }
 
+#[test]
+#[ignore = "release tier: process"]
+fn nodes_can_be_drained_in_turn_to_stop_the_cluster() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(4), async |cluster| {
+        cluster.stop(4).await?;
+        for number in 1..=3 {
+            cluster.admin(number, &["drain"]).await?;
+        }
+        Ok(())
+    })
+}
+
 /// Every request must succeed within the default timeouts.
 #[cfg(test)]
 mod real_time {

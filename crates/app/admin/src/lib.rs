@@ -195,9 +195,10 @@ pub enum Verb {
     },
     /// Stop serving requests and flush the memtables, so that the node can be stopped
     ///
-    /// The command refuses if other nodes are down and a quorum depends on this one.
+    /// The command refuses if another node has failed and a quorum depends on this one. If the
+    /// other nodes were drained or stopped on purpose, it only warns.
     Drain {
-        /// Drain the node even if requests will fail, for example to stop the whole cluster
+        /// Drain the node even if a quorum depends on it after a failure
         #[arg(long)]
         force: bool,
     },

@@ -25,13 +25,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Finds the reason to keep waiting in a node's status.
 type Obstacle = fn(&proto::StatusResponse) -> Option<String>;
 
-/// Drains the connected node.
+/// Drains the connected node. Scripts drain every node in turn to stop a cluster, so only a failure prevents it.
 pub(crate) async fn drain(service: &mut Service, is_forced: bool) -> Result<Report, Status> {
-    if !is_forced {
-        let status = service.status(proto::StatusRequest::default()).await?;
-        let obstacle = status.into_inner().stop_obstacle;
-        if let Some(why) = obstacle.filter(|why| !why.is_empty()) {
-            return Err(refusal(&why, "drained", "use --force"));
+    // A node that cannot report its status may still be drained.
+    if !is_forced && let Ok(status) = service.status(proto::StatusRequest::default()).await {
+        let status = status.into_inner();
+        if !status.drain_obstacle.is_empty() {
+            return Err(refusal(&status.drain_obstacle, "drained", "use --force"));
+        }
+        if let Some(why) = status.stop_obstacle.filter(|why| !why.is_empty()) {
+            terminal::note(&terminal::printable(&format!(
+                "warning: {why}. None of them has failed, so this node is drained too"
+            )));
         }
     }
     service.drain(proto::DrainRequest {}).await?;

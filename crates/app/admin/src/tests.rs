@@ -131,6 +131,7 @@ impl Admin for Node {
             level: 2,
             build_level: 2,
             stop_obstacle: None,
+            drain_obstacle: String::new(),
         }))
     }
 

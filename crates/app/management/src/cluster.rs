@@ -2,7 +2,7 @@
 
 use crate::hosts::id_bytes;
 use crate::{AdminApi, AdminError};
-use quorate_cluster::{Level, Metadata, create_keyspace_cql};
+use quorate_cluster::{Level, MajorityLoss, Metadata, create_keyspace_cql};
 use quorate_diagnostics::SILENT;
 use quorate_gossip::ApplicationState;
 use quorate_node::{Condition, NodeStatus, World};
@@ -19,6 +19,7 @@ impl<W: World> AdminApi<W> {
             return Err(AdminError::UnknownKeyspace(keyspace.to_owned()));
         }
         let wanted = (!keyspace.is_empty()).then_some(keyspace);
+        let (stop_obstacle, drain_obstacle) = self.stop_obstacles(&metadata);
         Ok(proto::StatusResponse {
             nodes: self
                 .node
@@ -37,16 +38,17 @@ impl<W: World> AdminApi<W> {
                 .unwrap_or_default(),
             level: metadata.level.0.into(),
             build_level: Level::NEWEST.0.into(),
-            stop_obstacle: Some(self.stop_obstacle(&metadata)),
+            stop_obstacle: Some(stop_obstacle),
+            drain_obstacle,
         })
     }
 
-    /// Returns the reason why stopping this node would take away a quorum, or an empty text.
-    fn stop_obstacle(&self, metadata: &Metadata) -> String {
+    /// Returns the reason why stopping this node would take away a quorum, and the same for only those quorums that
+    /// have lost a node to a failure. Either text may be empty.
+    fn stop_obstacles(&self, metadata: &Metadata) -> (String, String) {
         let hosts = metadata.present_nodes().map(|node| node.host_id);
-        let available: BTreeSet<HostId> = hosts
-            .filter(|host| self.answers(*host) && self.node.is_ready(*host))
-            .filter(|host| !self.node.is_full(*host))
+        let healthy: BTreeSet<HostId> = hosts
+            .filter(|host| self.answers(*host) && !self.node.is_full(*host))
             .filter(|host| {
                 !self
                     .node
@@ -54,12 +56,22 @@ impl<W: World> AdminApi<W> {
                     .contains(&Condition::DiskStalled)
             })
             .collect();
+        let mut available = healthy.clone();
+        available.retain(|host| self.node.is_ready(*host));
+        let states = self.node.gossip_states().into_iter();
+        let stopped: BTreeSet<HostId> = states
+            .filter(|(_, state, _)| state.is_shut_down() || state.is_draining())
+            .map(|(host, ..)| host)
+            .collect();
+        let is_available = |host: HostId| available.contains(&host);
+        let has_failed = |host: HostId| !healthy.contains(&host) && !stopped.contains(&host);
         let me = self.node.identity().host_id;
-        let checked = metadata.check_stop(me, |host| available.contains(&host));
-        checked
-            .err()
-            .map(|loss| loss.to_string())
-            .unwrap_or_default()
+        let text =
+            |loss: Option<MajorityLoss>| loss.map(|loss| loss.to_string()).unwrap_or_default();
+        (
+            text(metadata.check_stop(me, is_available).err()),
+            text(metadata.check_drain(me, is_available, has_failed).err()),
+        )
     }
 
     fn status_node(&self, status: NodeStatus) -> proto::status_response::Node {

@@ -27,13 +27,27 @@ impl Metadata {
         host: HostId,
         is_available: impl Fn(HostId) -> bool,
     ) -> Result<(), MajorityLoss> {
+        self.check_drain(host, &is_available, |other| !is_available(other))
+    }
+
+    /// Like [`Self::check_stop`], but only for replica sets with a node that `has_failed`. An operator who has stopped
+    /// all the missing nodes may mean to stop the cluster.
+    ///
+    /// # Errors
+    /// The first such loss.
+    pub fn check_drain(
+        &self,
+        host: HostId,
+        is_available: impl Fn(HostId) -> bool,
+        has_failed: impl Fn(HostId) -> bool,
+    ) -> Result<(), MajorityLoss> {
         if !is_available(host) || self.present_nodes().all(|node| is_available(node.host_id)) {
             return Ok(());
         }
         let is_lost = |replicas: &[HostId], quorum: usize| {
             let available = replicas.iter().filter(|one| is_available(**one)).count();
             replicas.contains(&host)
-                && available < replicas.len()
+                && replicas.iter().any(|one| has_failed(*one))
                 && (available == quorum || available == 1)
         };
         for keyspace in self.keyspaces.values() {
@@ -129,6 +143,15 @@ mod tests {
             assert_eq!(loss.subject, "keyspace k");
             assert!(loss.to_string().contains("10.0.0.2"), "{loss}");
         }
+    }
+
+    #[test]
+    fn drain_is_refused_only_if_a_missing_node_has_failed() {
+        let check = |failed| {
+            replicated(3).check_drain(host(1), |one| one == host(1), |one| one == host(failed))
+        };
+        assert_eq!(check(9), Ok(()));
+        assert_eq!(check(2).unwrap_err().subject, "keyspace k");
     }
 
     #[test]
