@@ -51,8 +51,10 @@ async fn expect_rows_at_all(cluster: &Cluster, expected: usize) -> anyhow::Resul
 async fn wait_for_movement_end(cluster: &Cluster) -> anyhow::Result<()> {
     until("nothing moves", WAIT, async || {
         let output = cluster.admin(1, &["movement"]).await?;
+        let lines = output.trim().lines();
+        let mut lines = lines.filter(|line| !line.starts_with("Handover owed"));
         ensure!(
-            output.trim() == "No range movement is in progress",
+            lines.all(|line| line == "No range movement is in progress"),
             "{output}"
         );
         Ok(())
@@ -88,6 +90,13 @@ fn node_joins_while_another_is_down_which_hands_over_its_rows_later() -> anyhow:
             let new = cluster.add()?;
             cluster.wait_until_ready().await?;
             ensure!(count(cluster, new, Quorum).await? == 0);
+            let owed = format!("Handover owed by {}", cluster.internode_address(3)?);
+            let output = cluster.admin(new, &["movement"]).await?;
+            ensure!(output.contains(&owed), "{output}");
+            fails_with(
+                cluster.admin(new, &["doctor"]).await,
+                "has yet to hand over",
+            )?;
             cluster.start(3)?;
             expect_rows_at_all(cluster, 50).await
         },

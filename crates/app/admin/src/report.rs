@@ -124,9 +124,18 @@ pub(crate) struct Movement {
     pub(crate) pending_modes: Vec<PendingMode>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) queued: Vec<QueuedChange>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) handovers: Vec<Handover>,
     /// The message to print once the movement has finished.
     #[serde(skip)]
     pub(crate) end: Option<String>,
+}
+
+/// The tables of which a node has yet to hand over ranges that moved in its absence.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct Handover {
+    pub(crate) address: String,
+    pub(crate) tables: Vec<String>,
 }
 
 /// A schema change that waits for a movement of its own.
@@ -342,7 +351,12 @@ impl Report {
             option: change.option,
             obstacle: Some(change.obstacle).filter(|obstacle| !obstacle.is_empty()),
         });
+        let handovers = answer.handovers.into_iter().map(|owed| Handover {
+            address: owed.address,
+            tables: owed.tables,
+        });
         Self::Movement(Movement {
+            handovers: handovers.collect(),
             queued: queued.collect(),
             pending_modes: pending_modes.collect(),
             id: Some(answer.id).filter(|id| *id != 0),

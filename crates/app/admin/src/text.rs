@@ -190,9 +190,18 @@ pub(crate) fn movement_summary(movement: &Movement) -> String {
             None => format!("\n{}", printable(&line)),
         }
     });
+    let handovers = movement.handovers.iter().map(|owed| {
+        let line = format!(
+            "Handover owed by {}: {}",
+            owed.address,
+            owed.tables.join(", ")
+        );
+        format!("\n{}", printable(&line))
+    });
     std::iter::once(movement_state(movement))
         .chain(modes)
         .chain(queued)
+        .chain(handovers)
         .collect()
 }
 

@@ -49,7 +49,15 @@ impl<W: World> AdminApi<W> {
                 obstacle: obstacle.map(|error| error.to_string()).unwrap_or_default(),
             }
         });
+        let handovers = metadata.owed_handovers().into_iter();
+        let handovers = handovers.filter_map(|(host, tables)| {
+            Some(proto::movement_response::Handover {
+                address: metadata.nodes.get(&host)?.internode.to_string(),
+                tables: tables.into_iter().collect(),
+            })
+        });
         proto::MovementResponse {
+            handovers: handovers.collect(),
             queued: queued.collect(),
             pending_modes: pending_modes.collect(),
             is_paused: movement.is_some_and(|movement| movement.is_paused),

@@ -19,7 +19,7 @@ mod table;
 mod task;
 
 pub use cluster::{
-    BlockedChange, ClusterSummary, DatacenterReplication, KeyspaceSummary, Margin,
+    BlockedChange, ClusterSummary, DatacenterReplication, KeyspaceSummary, Margin, OwedHandover,
     RepositorySummary, RingToken,
 };
 pub use feed::{FeedBlocker, FeedReport, OutboxAge};

@@ -161,6 +161,21 @@ fn add_record(
 }
 
 impl Metadata {
+    /// Returns the nodes that owe a handover, each with the full names of the tables.
+    pub fn owed_handovers(&self) -> BTreeMap<HostId, BTreeSet<String>> {
+        let mut owed: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for handover in &self.absences.handovers {
+            let tables = handover
+                .tables
+                .iter()
+                .filter_map(|id| self.table_by_id(*id));
+            owed.entry(handover.host)
+                .or_default()
+                .extend(tables.map(|table| table.full_name()));
+        }
+        owed
+    }
+
     /// Returns what `host` misses of a table if the current movement ends without it and the excused nodes.
     pub(super) fn missed_by(&self, host: HostId, table: &TableSchema) -> Missed {
         let is_present = |other| other != host && !self.absences.is_excused(other);

@@ -1,6 +1,6 @@
 //! Checks of background work: hints, repair, range movements and backups.
 
-use super::text::{period, quoted, shortened};
+use super::text::{listed, period, quoted, shortened};
 use super::{ARCHIVE_LAG_SECS, BACKUP_INTERVALS, Findings, REPAIR_INTERVALS, measured};
 use crate::Report;
 
@@ -14,6 +14,7 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
     losses(report, findings);
     repairs(report, findings);
     movements(report, findings);
+    handovers(report, findings);
     backups(report, findings);
 }
 
@@ -113,6 +114,24 @@ fn movements(report: &Report, findings: &mut Findings) {
                 .warning("movement_stuck", "cluster", message)
                 .fix(advice, "quorate admin movement");
         }
+    }
+}
+
+fn handovers(report: &Report, findings: &mut Findings) {
+    for owed in report.cluster.iter().flat_map(|cluster| &cluster.handovers) {
+        let message = format!(
+            "The node has yet to hand over ranges of {} that moved while it was absent. Until then, their tombstones \
+             are not purged, and reads at ALL need the node.",
+            listed(&owed.tables)
+        );
+        let advice = format!(
+            "Start the node, which then hands them over by itself. If it is lost, run `quorate admin remove {}`, which \
+             gives up the writes that only it has. To follow the handover:",
+            quoted(&owed.host_id)
+        );
+        findings
+            .warning("handover_owed", &owed.node, message)
+            .fix(&advice, "quorate admin movement");
     }
 }
 

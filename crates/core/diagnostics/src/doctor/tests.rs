@@ -104,6 +104,7 @@ repair_overdue     /tables/0/repair_age_secs=300000
 repair_overdue     /tables/0/ranges_never_repaired=1
 movement_stuck     /tasks/0/stalled_secs=1000
 change_blocked     /cluster/blocked_changes=[{"subject":"shop","option":"replication"}]
+handover_owed      /cluster/handovers=[{"node":"a","host_id":"1","tables":["shop.carts"]}]
 hot_partition      /hot_partitions/0/writes_per_second=900
 large_partition    /large_partitions/0/bytes=104857600
 large_partition    /large_partitions/0/tombstones=100000

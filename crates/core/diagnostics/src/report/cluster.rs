@@ -24,6 +24,20 @@ pub struct ClusterSummary {
     pub repositories: Vec<RepositorySummary>,
     /// The queued schema changes that cannot start.
     pub blocked_changes: Vec<BlockedChange>,
+    /// The nodes that have yet to hand over ranges that moved in their absence.
+    pub handovers: Vec<OwedHandover>,
+}
+
+/// The rows that a node has yet to hand over after a range movement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OwedHandover {
+    /// The node's address.
+    pub node: String,
+    /// Its host ID.
+    pub host_id: String,
+    /// The tables, each with its keyspace.
+    pub tables: Vec<String>,
 }
 
 /// A schema change that was accepted, but whose range movement cannot start.

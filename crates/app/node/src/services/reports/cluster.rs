@@ -5,7 +5,9 @@ use crate::World;
 use crate::context::conditions::Condition;
 use crate::services::movement::queue_obstacle;
 use quorate_cluster::{Level, Metadata};
-use quorate_diagnostics::{BlockedChange, ClusterSummary, RepositorySummary, RingToken};
+use quorate_diagnostics::{
+    BlockedChange, ClusterSummary, OwedHandover, RepositorySummary, RingToken,
+};
 use quorate_types::HostId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +54,14 @@ impl<W: World> LocalReporter<W> {
                 obstacle: obstacle.to_string(),
             })
         });
+        let handovers = metadata.owed_handovers().into_iter();
+        let handovers = handovers.map(|(host, tables)| OwedHandover {
+            node: self.shown_address(host),
+            host_id: host.to_string(),
+            tables: tables.into_iter().collect(),
+        });
         ClusterSummary {
+            handovers: handovers.collect(),
             blocked_changes: blocked_changes.collect(),
             name: metadata.cluster_name.clone(),
             epoch: metadata.epoch.0,
