@@ -62,7 +62,8 @@ pub(crate) async fn renew_metadata(
                 unanswered.push(address.to_string());
             }
         }
-        if !unanswered.is_empty() {
+        let has_enough = renewal.missing().is_some_and(|missing| missing.is_empty());
+        if !has_enough && !unanswered.is_empty() {
             let what = format!(
                 "fetching the metadata log, and waiting for an intact copy from {}; start these nodes, or see \
                  `quorate admin recover --help` if they are permanently lost",

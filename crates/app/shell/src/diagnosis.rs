@@ -71,7 +71,7 @@ fn diagnose(
                 diagnosis.message,
                 " (replicas required: {required}, alive: {alive})"
             );
-            diagnosis.hint = Some("Check the keyspace's replication and `quorate admin status`, or lower the level with CONSISTENCY.".to_owned());
+            diagnosis.hint = Some(unavailable_hint(cql, view));
         }
         RequestError::ReadTimeout {
             level, block_for, ..
@@ -88,6 +88,25 @@ fn diagnose(
         _ => {}
     }
     diagnosis
+}
+
+/// The driver keeps only the numbers of an `Unavailable`, so the shell names the nodes itself.
+fn unavailable_hint(cql: &str, view: &ClusterView) -> String {
+    let keyword = cql.split_whitespace().next().unwrap_or_default();
+    if !keyword.eq_ignore_ascii_case("TRUNCATE") {
+        return "Check the keyspace's replication and `quorate admin status`, or lower the level with CONSISTENCY.".to_owned();
+    }
+    let down = view.nodes.iter().filter(|node| !node.up);
+    let down: Vec<&str> = down.map(|node| node.internode_address.as_str()).collect();
+    let nodes = if down.is_empty() {
+        "the nodes that `quorate admin doctor` reports".to_owned()
+    } else {
+        printable(down.join(", "))
+    };
+    format!(
+        "At any level, TRUNCATE needs a quorum of the replicas in each datacenter. Start {nodes}, or replace or remove \
+         those that are lost."
+    )
 }
 
 impl Diagnosis {

@@ -131,7 +131,7 @@ fn handovers(report: &Report, findings: &mut Findings) {
         );
         findings
             .warning("handover_owed", &owed.node, message)
-            .fix(&advice, "quorate admin movement");
+            .fix(advice, "quorate admin movement");
     }
 }
 

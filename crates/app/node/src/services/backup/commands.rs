@@ -148,8 +148,10 @@ impl<W: World> BackupService<W> {
         let change = self.start_of(task);
         // Check first, so that a refused backup leaves nothing in the repository.
         let metadata = self.latest_metadata().await;
-        let (started, _) = metadata.preview(&Transformation::Backup(change.clone()))?;
-        check_sources_are_up(&self.context, &started)?;
+        check_sources_are_up(
+            &self.context,
+            &metadata.preview(&Transformation::Backup(change.clone()))?.0,
+        )?;
         if options.is_full {
             // A node of release 0.4.0 would ignore the marker.
             if metadata.level < Level::JOURNALS {

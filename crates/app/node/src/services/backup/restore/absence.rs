@@ -102,7 +102,7 @@ pub(super) async fn leave_out_failed<W: World>(
         }
     }
     let hosts = metadata.present_nodes().map(|node| node.host_id);
-    let cut_off = hosts
+    let cut_off: BTreeSet<HostId> = hosts
         .filter(|host| is_cut_off(context, metadata, *host))
         .collect();
     stalled.extend(lock(&worker.stalls).observe_cuts(&cut_off, context.now()));
