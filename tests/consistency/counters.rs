@@ -93,3 +93,41 @@ fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
     })
     .with_context(|| format!("seed {seed}"))
 }
+
+#[test]
+#[ignore = "release tier: process"]
+fn counter_is_deleted_beside_a_hung_replica_and_counts_again_afterwards() -> anyhow::Result<()> {
+    let setup = Setup::nodes(3)
+        .production_timing()
+        .set("hinted_handoff=false");
+    with_cluster(setup, async |cluster| {
+        let client = cluster.client().await?;
+        let table = "CREATE TABLE shop.counts (k int PRIMARY KEY, n counter)";
+        for statement in [KEYSPACE, table] {
+            client.execute(statement, ()).await?;
+        }
+        cluster.wait_until_ready().await?;
+        let node = cluster.direct(1)?;
+        // Each node leads some of the keys.
+        let add_to_all = async || {
+            for key in 0..30 {
+                let add = format!("UPDATE shop.counts SET n = n + 1 WHERE k = {key}");
+                node.execute(&add, vec![], Consistency::All).await?;
+            }
+            anyhow::Ok(())
+        };
+        add_to_all().await?;
+        cluster.pause(3)?;
+        for key in 0..30 {
+            let delete = format!("DELETE FROM shop.counts WHERE k = {key}");
+            node.execute(&delete, vec![], Consistency::One).await?;
+        }
+        cluster.resume(3)?;
+        cluster.wait_until_ready().await?;
+        add_to_all().await?;
+        let select = "SELECT n FROM shop.counts";
+        let rows = node.read_all_pages(select, Consistency::All, 100).await?;
+        ensure!(rows == vec![[quorate_tests::integer(1)]; 30], "{rows:?}");
+        Ok(())
+    })
+}

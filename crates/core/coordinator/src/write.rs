@@ -18,6 +18,7 @@
 //! * **CW3** Every replica of the plan either acknowledges the write or is passed to hinted handoff.
 //! * **CW4** A write needs no retry (`needs_no_retry`) only when it is durable somewhere, and every replica that is not
 //!   left to repair has the write or a stored hint.
+//! * **CW5** A write that awaits all live replicas succeeds only when each has acknowledged it or has been excused.
 
 use crate::{Answer, BlockFor, Coverage, ReplicaReceipt, Replicas, Tally};
 use quorate_cluster::{Replica, ReplicaSet, ReplicationStrategy};
@@ -114,6 +115,8 @@ pub enum Input {
     Failed(HostId, FailureReason),
     /// The replica rejected the write because its metadata is newer than the plan's.
     Stale(HostId),
+    /// The replica does not answer, so the write [awaits](Write::await_live_replicas) it only for its level.
+    Excused(HostId),
     /// A hint for this replica is stored durably.
     HintStored(HostId),
     /// The hint policy stores no hints for this replica, so it depends on read repair and anti-entropy repair.
@@ -162,6 +165,8 @@ struct Contact {
     replica: Arc<Replica>,
     progress: Progress,
     hint: HintProgress,
+    /// Whether success needs this replica's acknowledgement, even if the level does not (**CW5**).
+    is_awaited: bool,
     took: Duration,
     trailer: ReplyTrailer,
 }
@@ -172,6 +177,7 @@ impl Contact {
             replica,
             progress,
             hint,
+            is_awaited: false,
             took: Duration::ZERO,
             trailer: ReplyTrailer::NONE,
         }
@@ -223,6 +229,23 @@ impl Write {
         (write, effects)
     }
 
+    /// Makes success wait for every live replica until that is [excused](Input::Excused). Call it before any input.
+    pub fn await_live_replicas(&mut self) {
+        for contact in &mut self.contacts {
+            contact.is_awaited = contact.progress == Progress::Pending;
+        }
+    }
+
+    /// Returns the replicas that have to acknowledge the write or be excused before it succeeds (**CW5**).
+    pub fn awaited(&self) -> impl Iterator<Item = HostId> {
+        let awaited = self.contacts.iter().filter(|contact| contact.is_awaited);
+        awaited.map(|contact| contact.replica.host_id)
+    }
+
+    fn awaits_any(&self) -> bool {
+        self.contacts.iter().any(|contact| contact.is_awaited)
+    }
+
     /// Handles an event that occurred `elapsed` after the start of the request, and returns the resulting effects.
     pub fn on(&mut self, elapsed: Duration, input: Input) -> Vec<Effect> {
         let mut effects = Vec::new();
@@ -239,9 +262,13 @@ impl Write {
             }
             Input::HintStored(host) => {
                 self.hinted(host, HintProgress::Stored);
-                if self.block_for.level() == ConsistencyLevel::Any {
-                    self.answer(Ok(()), &mut effects);
+                self.succeed_if_due(&mut effects);
+            }
+            Input::Excused(host) => {
+                for contact in &mut self.contacts {
+                    contact.is_awaited &= contact.replica.host_id != host;
                 }
+                self.succeed_if_due(&mut effects);
             }
             Input::HintRefused(host) => self.hinted(host, HintProgress::Refused),
             Input::HintFailed(host) => self.hinted(host, HintProgress::Failed),
@@ -262,9 +289,20 @@ impl Write {
             return;
         };
         contact.progress = Progress::Acknowledged;
+        contact.is_awaited = false;
         contact.took = elapsed;
         self.tally.count(&contact.replica);
-        if !self.answered && self.tally.is_satisfied() {
+        self.succeed_if_due(effects);
+    }
+
+    fn succeed_if_due(&mut self, effects: &mut Vec<Effect>) {
+        if self.answered {
+            return;
+        }
+        let has_level = self.tally.is_satisfied()
+            || self.block_for.level() == ConsistencyLevel::Any
+                && self.contacts.iter().any(Contact::has_write_or_hint);
+        if has_level && !self.awaits_any() {
             self.answer(Ok(()), effects);
         }
     }
@@ -283,7 +321,10 @@ impl Write {
         contact.hint = HintProgress::Requested;
         contact.took = elapsed;
         effects.push(Effect::Hint(host));
-        if self.block_for.level() != ConsistencyLevel::Any && self.cannot_succeed() {
+        // A replica that refuses the write is within reach, and so will not be excused.
+        let has_refused = contact.is_awaited
+            && !matches!(reason, FailureReason::Timeout | FailureReason::NodeDown);
+        if has_refused || self.block_for.level() != ConsistencyLevel::Any && self.cannot_succeed() {
             let error = self.failure();
             self.answer(Err(error), effects);
         }
@@ -297,7 +338,7 @@ impl Write {
                 effects.push(Effect::Hint(contact.replica.host_id));
             }
         }
-        if self.block_for.level() != ConsistencyLevel::Any {
+        if self.block_for.level() != ConsistencyLevel::Any || self.awaits_any() {
             let error = self.timeout();
             self.answer(Err(error), effects);
         }
@@ -340,7 +381,7 @@ impl Write {
         {
             return self.timeout();
         }
-        let (received, block_for) = self.tally.numbers();
+        let (received, block_for) = self.numbers();
         RequestError::WriteFailure {
             level: self.block_for.level(),
             received,
@@ -350,9 +391,18 @@ impl Write {
         }
     }
 
+    /// Returns the received and the required acknowledgements for an error.
+    fn numbers(&self) -> (u32, u32) {
+        if self.tally.is_satisfied() && self.awaits_any() {
+            let received = self.holders().count() as u32;
+            return (received, received + self.awaited().count() as u32);
+        }
+        self.tally.numbers()
+    }
+
     /// Returns the timeout error for the current state.
     pub fn timeout(&self) -> RequestError {
-        let (received, block_for) = self.tally.numbers();
+        let (received, block_for) = self.numbers();
         RequestError::WriteTimeout {
             level: self.block_for.level(),
             // An acknowledgement may race with the deadline; never report a timeout with enough responses.
@@ -398,10 +448,11 @@ impl Write {
         contacts.any(|one| one.replica.host_id == host && one.is_outstanding())
     }
 
-    /// Returns whether no response is outstanding and no hint is being stored (**CW3**).
+    /// Returns whether no response is outstanding and no hint is being stored (**CW3**), and the answer does not wait
+    /// for a replica to be excused.
     #[inline]
     pub fn is_over(&self) -> bool {
-        !self.contacts.iter().any(Contact::is_outstanding)
+        !self.contacts.iter().any(Contact::is_outstanding) && (self.answered || !self.awaits_any())
     }
 
     /// Returns whether the write needs no retry to reach its replicas (**CW4**). Replicas that get no hints need

@@ -2,6 +2,9 @@
 //!
 //! A silent node is the last choice, but is never treated as down. A false alarm therefore makes no consistency level
 //! unavailable and causes no hints.
+//!
+//! A node that was down learns from gossip's `Echo` that it may have missed writes. A silent node that a write has
+//! stopped waiting for is sent the same message with each probe, until it replies.
 
 use super::NodeContext;
 use crate::World;
@@ -10,6 +13,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 use quorate_coordinator::{ProbeRound, SilenceDetector};
 use quorate_engine::Engine;
+use quorate_gossip::Message;
 use quorate_internode::PeerRequest;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, HostId, Monotonic};
@@ -41,6 +45,8 @@ pub(crate) struct Silence {
     used: ArcSwap<BTreeMap<HostId, AtomicBool>>,
     /// The start of the write to the metadata log that is in progress.
     metadata_write: Mutex<Option<Monotonic>>,
+    /// The nodes that have yet to learn that they may have missed writes, each with the time of the last such write.
+    uninformed: ArcSwap<BTreeMap<HostId, Monotonic>>,
 }
 
 /// Marks a write to the metadata log as in progress until it is dropped.
@@ -125,8 +131,35 @@ impl Silence {
         })
     }
 
+    /// Notes that a write may succeed without a node, which must be told so.
+    pub(crate) fn note_missed_write(&self, host: HostId, now: Monotonic) {
+        self.uninformed.rcu(|uninformed| {
+            let mut uninformed = BTreeMap::clone(uninformed);
+            uninformed.insert(host, now);
+            uninformed
+        });
+    }
+
+    /// Notes that a node has been told, unless it has missed another write since the one at `missed`.
+    fn note_informed(&self, host: HostId, missed: Monotonic) {
+        self.uninformed.rcu(|uninformed| {
+            let mut uninformed = BTreeMap::clone(uninformed);
+            uninformed.retain(|other, last| (*other, *last) != (host, missed));
+            uninformed
+        });
+    }
+
+    /// Returns whether a node has yet to learn that it may have missed a write.
+    pub(crate) fn is_uninformed(&self, host: HostId) -> bool {
+        self.uninformed.load().contains_key(&host)
+    }
+
     /// Ends the silence of a node that was down, without waiting for the next round.
     pub(crate) fn on_peer_up(&self, host: HostId) {
+        // It has answered gossip's own `Echo`.
+        if let Some(missed) = self.uninformed.load().get(&host) {
+            self.note_informed(host, *missed);
+        }
         self.hosts.rcu(|hosts| {
             hosts
                 .iter()
@@ -191,6 +224,7 @@ pub(crate) async fn probe_rounds<W: World>(context: Arc<NodeContext<W>>) {
         // Gossip from a third node can mark a node down before it has missed enough probes.
         publish(&context, [&silent[..], &round.departed].concat());
         for host in round.targets {
+            inform(&context, host);
             probe(&context, host, round.number);
         }
         context.world.sleep(context.config.probe_interval).await;
@@ -222,6 +256,27 @@ pub(crate) fn publish<W: World>(context: &NodeContext<W>, silent: Vec<HostId>) {
     silence.hosts.store(Arc::new(silent));
     silence.has_hosts.store(has_hosts, Ordering::Release);
     silence.changed.notify_waiters();
+}
+
+/// Tells a node that it may have missed writes, if it has yet to learn that.
+fn inform<W: World>(context: &Arc<NodeContext<W>>, host: HostId) {
+    let Some(missed) = context.silence.uninformed.load().get(&host).copied() else {
+        return;
+    };
+    let request = PeerRequest::Gossip {
+        progress: None,
+        from: context.identity().internode.clone(),
+        wall_micros: context.clock.gossiped_micros(),
+        message: Message::Echo,
+    };
+    let deadline = Deadline(context.now().after(PROBE_TIMEOUT));
+    let reply = context.ask_peer(host, request, deadline);
+    let silence = Arc::clone(&context.silence);
+    context.world.spawn(async move {
+        if reply.await.is_ok() {
+            silence.note_informed(host, missed);
+        }
+    });
 }
 
 fn probe<W: World>(context: &Arc<NodeContext<W>>, host: HostId, round: u64) {

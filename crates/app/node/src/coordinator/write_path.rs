@@ -31,6 +31,7 @@ use in_flight::WriteKind;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_coordinator::write::WritePlan;
 use quorate_coordinator::{Receipt, is_past_gc_grace};
+use quorate_data::counter::may_delete;
 use quorate_data::{EncodedMutation, Mutation};
 use quorate_lwt::accept::{has_no_local_replica, needs_quorum_too};
 use quorate_types::{
@@ -93,6 +94,9 @@ pub(crate) struct PlannedWrite {
     pub(crate) mutation: EncodedMutation,
     pub(crate) plan: WritePlan,
     kind: WriteKind,
+    /// Whether the write awaits all live replicas. Any of them may lead the next increment, and would lose it in a
+    /// shard that the others have deleted.
+    deletes_counters: bool,
 }
 
 /// Returns the error for a request that was planned under another transactional mode, and has written nothing. The
@@ -453,7 +457,10 @@ impl<W: World> Writer<W> {
             created_millis,
             gc_grace_secs: self.replica.grace_secs(table),
         };
+        let deletes_counters =
+            table.is_counter() && matches!(kind, WriteKind::New) && may_delete(&mutation);
         Ok(PlannedWrite {
+            deletes_counters,
             hint,
             mutation,
             plan,
@@ -550,6 +557,7 @@ impl<W: World> Writer<W> {
             mutation: decided,
             plan: plan.or_else(|_| plan_at(Requirement::Delivery))?,
             kind: WriteKind::Decided(votes.map(Arc::downgrade).unwrap_or_default()),
+            deletes_counters: false,
         };
         Ok((InFlightWrite::begin(self, request, planned), can_meet_level))
     }
@@ -570,6 +578,7 @@ impl<W: World> Writer<W> {
             mutation: counted,
             plan: planned.plan.clone(),
             kind: WriteKind::Counted,
+            deletes_counters: false,
         };
         self.write_as_planned(request, planned)
             .map(|(result, _)| result)

@@ -498,10 +498,12 @@ fn leaders<'p, W: World>(
     };
     let mut leaders: Vec<&Arc<Replica>> = planned.plan.contacts.iter().filter(can_lead).collect();
     let links = &service.context.links;
+    let silence = &service.context.silence;
     leaders.sort_by_key(|replica| {
         (
+            silence.is_uninformed(replica.host_id), // CO4
             service.context.health.is_impaired(replica.host_id),
-            service.context.silence.contains(replica.host_id),
+            silence.contains(replica.host_id),
             links.has_faults() && !reaches_level(links, replica.host_id, planned),
             replica.datacenter != *here,
         )

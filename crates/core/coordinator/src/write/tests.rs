@@ -201,3 +201,37 @@ fn down_replica_is_hinted_only_once_its_hint_is_stored() {
         assert_eq!(write.replica_receipts()[2].answer, answer, "{script}");
     }
 }
+
+#[test]
+fn a_write_that_awaits_live_replicas_succeeds_once_they_acknowledge_or_are_excused() {
+    use ConsistencyLevel::{All, One};
+    let [a, b, c] = ['a', 'b', 'c'].map(host);
+    let play = |level, down, last: &[Input]| {
+        let (mut write, _) = Write::new(plan(level, down).unwrap(), WriteType::Simple);
+        write.await_live_replicas();
+        assert_eq!(write.on(Duration::ZERO, Input::Acknowledged(a)), []);
+        let mut effects = write.on(Duration::ZERO, Input::Acknowledged(b));
+        for input in last {
+            assert!(!write.is_over());
+            effects.extend(write.on(Duration::ZERO, *input));
+        }
+        describe(effects).join("; ")
+    };
+    assert_eq!(play(One, "c", &[]), "ok");
+    assert_eq!(play(One, "", &[]), "");
+    assert_eq!(play(One, "", &[Input::Acknowledged(c)]), "ok");
+    assert_eq!(play(One, "", &[Input::Excused(c)]), "ok");
+    assert_eq!(play(All, "", &[Input::Excused(c)]), "");
+    let cut_off = [
+        Input::Failed(c, FailureReason::NodeDown),
+        Input::HintStored(c),
+        Input::Excused(c),
+    ];
+    assert_eq!(play(One, "", &cut_off), "hint c; ok");
+    assert_eq!(
+        play(One, "", &[Input::DeadlinePassed]),
+        "hint c; WriteTimeout: Operation timed out - received only 2 responses."
+    );
+    let refused = play(One, "", &[Input::Failed(c, FailureReason::Unknown)]);
+    assert!(refused.starts_with("hint c; WriteFailure"), "{refused}");
+}

@@ -5,6 +5,7 @@ mod forwarded;
 use super::{PlannedWrite, ProposalVotes, WriteRequest, Writer};
 use crate::World;
 use crate::context::in_progress::{AttemptError, InProgress};
+use crate::context::links::is_responsive;
 use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::hints::PendingHint;
 use crate::coordinator::sampling;
@@ -99,7 +100,10 @@ impl<W: World> InFlightWrite<W> {
         };
         let can_forward = writer.context.forwarding.is_enabled();
         let routes = can_forward.then(|| forwarded::plan_routes(&writer.context, &planned));
-        let (machine, mut effects) = Write::new(planned.plan, request.write_type);
+        let (mut machine, mut effects) = Write::new(planned.plan, request.write_type);
+        if planned.deletes_counters {
+            machine.await_live_replicas();
+        }
         let running = Arc::new(Self {
             writer: writer.clone(),
             hint: planned.hint,
@@ -358,6 +362,23 @@ impl<W: World> InFlightWrite<W> {
             .spawn(async move { running.on_input(kept.await) });
     }
 
+    /// Excuses the replicas that the deletion of a counter awaits, once all of them are silent or down. The others have
+    /// the deletion by then, so an excused replica finds it when it fetches their tombstones.
+    fn excuse_unresponsive(self: &Arc<Self>) {
+        let context = &self.writer.context;
+        let awaited: Vec<HostId> = self.lock().machine.awaited().collect();
+        if awaited
+            .iter()
+            .any(|host| *host == context.me() || is_responsive(context, *host))
+        {
+            return;
+        }
+        for host in awaited {
+            context.silence.note_missed_write(host, context.now());
+            self.on_input(Input::Excused(host));
+        }
+    }
+
     /// Decodes the mutation.
     pub(super) fn mutation(&self) -> Result<Mutation, RequestError> {
         Mutation::decode(self.hint.mutation.clone())
@@ -439,6 +460,8 @@ impl<W: World> InProgress for InFlightWrite<W> {
         };
         if !is_over && is_due {
             self.on_input(Input::DeadlinePassed);
+        } else if has_client {
+            self.excuse_unresponsive();
         }
         !is_over
     }

@@ -537,3 +537,38 @@ fn no_shard_is_cached_between_a_deletion_and_its_completion() {
         assert_eq!(era(), era());
     });
 }
+
+#[test]
+fn deletion_succeeds_beside_a_silent_replica_which_then_learns_that_it_missed_it() {
+    let mut config = crate::NodeConfig::default();
+    config.hints.enabled = false;
+    crate::testing::with_config(3, 0, &config, async |cluster| {
+        create_counters(cluster);
+        let one = ConsistencyLevel::One;
+        let add_on_third = async || {
+            cluster.set_up(1, false);
+            cluster.set_up(2, false);
+            cluster.execute(3, ADD, one).await.unwrap();
+            cluster.set_up(1, true);
+            cluster.set_up(2, true);
+        };
+        add_on_third().await;
+        let node = cluster.node(1);
+        let context = node.context();
+        let probes = crate::context::silence::probe_rounds(context.clone());
+        context.world.spawn(probes);
+        let third = cluster.node(3).me();
+
+        cluster.silence(3, true);
+        let delete = "DELETE FROM ks.n WHERE k = 1";
+        cluster.execute(1, delete, one).await.unwrap();
+        cluster.sleep(Duration::from_secs(5)).await;
+        assert!(context.silence.is_uninformed(third));
+        cluster.silence(3, false);
+        cluster.sleep(Duration::from_secs(1)).await;
+        assert!(!context.silence.is_uninformed(third));
+
+        add_on_third().await;
+        assert_eq!(value(cluster).await, Some(1), "CO4");
+    });
+}

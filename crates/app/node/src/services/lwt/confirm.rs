@@ -8,7 +8,7 @@ use crate::World;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
 use futures_util::future::{Either, select};
 use quorate_data::paxos_state::PaxosInstance;
-use quorate_types::{HostId, Token, TokenRange};
+use quorate_types::{Epoch, HostId, Token, TokenRange};
 use std::pin::pin;
 
 impl<W: World> LwtService<W> {
@@ -16,6 +16,26 @@ impl<W: World> LwtService<W> {
     /// reached in time. `holders` are known to have the write between them; without any, each majority has.
     #[cold]
     pub(crate) async fn confirm_level(
+        &self,
+        request: &SerialRequest,
+        instance: &PaxosInstance,
+        holders: &[HostId],
+    ) -> Option<Vec<HostId>> {
+        let silence = &self.context.silence;
+        loop {
+            let epoch = self.context.epoch();
+            let hosts = self.participants(request, instance, holders)?;
+            let can_leave_out = |host: &HostId| !holders.contains(host) && silence.contains(*host);
+            let repair = pin!(self.repair_partition(request, instance, epoch, hosts.clone()));
+            let has_silent_host = || hosts.iter().any(can_leave_out);
+            if let Some(is_repaired) = silence.unless(repair, has_silent_host).await {
+                return is_repaired.then(|| hosts.clone());
+            }
+        }
+    }
+
+    /// Returns the `holders` and the other replicas that answer, if they have the write and satisfy the level.
+    fn participants(
         &self,
         request: &SerialRequest,
         instance: &PaxosInstance,
@@ -47,22 +67,33 @@ impl<W: World> LwtService<W> {
         {
             return None;
         }
+        Some(hosts)
+    }
+
+    /// Returns whether the repair has ended by the request's deadline.
+    async fn repair_partition(
+        &self,
+        request: &SerialRequest,
+        instance: &PaxosInstance,
+        epoch: Epoch,
+        hosts: Vec<HostId>,
+    ) -> bool {
+        let context = &self.context;
         let session = RepairSession {
             comparer: &self.comparer,
             table: instance.table,
-            epoch: metadata.epoch,
+            epoch,
             hosts,
             read_only: Vec::new(),
             trigger: RepairTrigger::Requested,
         };
-        let mut left = Some(TokenRange::only(token));
+        let mut left = Some(TokenRange::only(Token::of_key(&instance.key)));
         let repair = Box::pin(session.repair(&mut left, None));
         let timeout = pin!(
             context
                 .world
                 .sleep(request.deadline.remaining(context.now()))
         );
-        let is_repaired = matches!(select(repair, timeout).await, Either::Left((Ok(_), _)));
-        is_repaired.then_some(session.hosts)
+        matches!(select(repair, timeout).await, Either::Left((Ok(_), _)))
     }
 }

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
-use quorate_data::counter::may_delete;
 use quorate_query::{
     Budget, Found, LOAD_ROWS_MAX, LoadClock, LoadPlan, LoadRow, RejectedRow, prepare_load,
 };
@@ -101,8 +100,7 @@ impl<W: World> Executor<W> {
         }
         self.context.clock.check_time_is_known()?;
         request.started = self.context.now();
-        self.write_accepted(&request, accepted, table.is_counter())
-            .await?;
+        self.write_accepted(&request, accepted).await?;
         Ok(loaded)
     }
 
@@ -227,7 +225,6 @@ impl<W: World> Executor<W> {
         &self,
         request: &Request<'_>,
         accepted: Accepted,
-        is_counter: bool,
     ) -> Result<(), RequestError> {
         let bytes_max = self.context.config.mutation_bytes_max;
         let plain: Vec<Mutation> = accepted
@@ -240,10 +237,7 @@ impl<W: World> Executor<W> {
                 mutation.pieces(bytes_max.saturating_sub(reserved))
             })
             .collect();
-        let mut write = self.write_request(request, WriteType::UnloggedBatch, &[]);
-        if is_counter && plain.iter().any(may_delete) {
-            self.raise_level_of_counter_deletion(&mut write, &plain);
-        }
+        let write = self.write_request(request, WriteType::UnloggedBatch, &[]);
         let mut logged = Vec::with_capacity(accepted.logged.len());
         for batch in accepted.logged {
             logged.push(self.writer.write_logged(&write, batch));

@@ -3,7 +3,6 @@
 use super::{Executor, Request};
 use crate::World;
 use crate::coordinator::read_path::{Freshness, ReadRequest};
-use crate::coordinator::recorder::Recorder;
 use crate::coordinator::write_path::WriteRequest;
 use quorate_cluster::Setting;
 use quorate_coordinator::{Guarantee, Receipt};
@@ -109,7 +108,6 @@ impl<W: World> Executor<W> {
             (false, false) => WriteType::UnloggedBatch,
         };
         let mut write = self.write_request(request, write_type, &mutations);
-        self.raise_level_of_counter_deletion(&mut write, &mutations);
         let observation = if increments.is_empty() {
             self.history.observe_write(
                 &request.metadata,
@@ -232,28 +230,6 @@ impl<W: World> Executor<W> {
             found.add(&command, &reply)?;
         }
         Ok(found)
-    }
-
-    /// Raises the level of a counter deletion to `ALL` if all replicas are up. Any replica may lead the next
-    /// increment, and one that missed the deletion would continue from the old value.
-    pub(super) fn raise_level_of_counter_deletion(
-        &self,
-        write: &mut WriteRequest,
-        mutations: &[Mutation],
-    ) {
-        let first = mutations.first();
-        let table = first.and_then(|first| write.metadata.table_by_id(first.table));
-        if !table.is_some_and(|table| table.is_counter()) {
-            return;
-        }
-        let trial = WriteRequest {
-            level: ConsistencyLevel::All,
-            recorder: Recorder::default(),
-            ..write.clone()
-        };
-        if self.writer.plan_writes(&trial, mutations.to_vec()).is_ok() {
-            write.level = trial.level;
-        }
     }
 
     pub(super) fn write_request(
