@@ -245,6 +245,18 @@ impl<E: Clone> Coordinator<E> {
         self.phase = self.fail(error);
     }
 
+    /// Replaces the unknown outcome of a single partition by another attempt if `is_worthwhile`. That attempt settles it
+    /// as a client's retry would (**TC3**). Call it after [`Self::on_replies`].
+    pub fn retry_unknown(&mut self, is_worthwhile: impl FnOnce() -> bool) {
+        if self.members.len() == 1
+            && matches!(self.phase, Phase::Answer(Outcome::Unknown(_), _))
+            && is_worthwhile()
+        {
+            self.has_doubt = true;
+            self.phase = Phase::Idle;
+        }
+    }
+
     /// Returns the next task.
     pub fn action(&self) -> Action<E> {
         let attempt = &self.attempt;

@@ -144,6 +144,7 @@ impl<W: World> TransactionService<W> {
                     run.identity.was_sent = coordinator.has_doubt();
                     coordinator.on_replies(run.send_all(calls).await);
                     coordinator.check_expiry(context.clock.now_in_seconds());
+                    coordinator.retry_unknown(|| run.is_outdated_key());
                 }
                 Action::Answer {
                     mut outcome,
@@ -249,6 +250,14 @@ struct Run<'a, W: World> {
 }
 
 impl<W: World> Run<'_, W> {
+    /// Returns whether the request has an idempotency key, and a drain or a change of mode has outdated its attempt. A
+    /// leader then cannot say whether an earlier attempt was applied.
+    fn is_outdated_key(&self) -> bool {
+        let (table, epoch) = (self.serial.instance.table, self.serial.metadata.epoch);
+        let metadata = self.service.context.current_metadata();
+        self.identity.is_clients && metadata.transactions.is_fenced(table, epoch)
+    }
+
     /// Waits for the drains of the transaction's tables, and checks that an attempt can succeed before it locks anything.
     async fn prepare_attempt(
         &mut self,
@@ -287,9 +296,11 @@ impl<W: World> Run<'_, W> {
             let table = metadata
                 .table_by_id(member.instance.table)
                 .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
-            // A single partition takes no lock, so its leader can still settle an earlier attempt.
-            let settles_doubt = members.len() == 1 && coordinator.has_doubt();
-            if !table.is_transactional() && !settles_doubt {
+            // A single partition takes no lock, so its leader can still settle an earlier attempt and record an
+            // idempotency key. A plain write could do neither.
+            let needs_record =
+                members.len() == 1 && (coordinator.has_doubt() || self.identity.is_clients);
+            if !table.is_transactional() && !needs_record {
                 return Err(mode_has_changed(table));
             }
             if members.len() > 1 {
