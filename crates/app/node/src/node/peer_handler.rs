@@ -199,7 +199,7 @@ impl<W: World> PeerHandler<W> {
             .wait_for_plan_epoch(from, command.epoch, table)
             .await?;
         behind::check_for_peer(&self.context, from, (command.table, command.epoch))?;
-        let reply = if is_long(&command) {
+        let mut reply = if is_long(&command) {
             let read = || {
                 self.replica
                     .read_for(ReadOrigin::peer(from), command.clone())
@@ -214,6 +214,7 @@ impl<W: World> PeerHandler<W> {
                 .read_for(ReadOrigin::peer(from), command.clone())
                 .await?
         };
+        behind::lower_for_recovery(&self.context, &command, &mut reply)?;
         Ok((command, reply))
     }
 

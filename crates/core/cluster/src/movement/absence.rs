@@ -26,7 +26,8 @@ pub struct Absences {
     /// The ranges that nodes gained while they were excused, oldest first. A node may have old rows there.
     pub gains: Vec<MissedRanges>,
     /// For each table that became transactional without a node, a timestamp that precedes its transactional writes.
-    /// Earlier writes that arrive later are lowered to it.
+    /// Earlier writes that arrive later are lowered to it. A table whose handover is owed has one in advance, because
+    /// it may become transactional first.
     pub ceilings: BTreeMap<TableId, i64>,
 }
 
@@ -215,10 +216,17 @@ impl Metadata {
                 }
             }
         }
-        if let Some(table) = self.table_gaining_mode()
-            && let Some(micros) = self.absences.excused.values().min()
-        {
-            absences.ceilings.entry(table.id).or_insert(*micros);
+        if let Some(micros) = self.absences.excused.values().min().copied() {
+            let gaining = self.table_gaining_mode().map(|table| table.id);
+            let keyspaces = self.keyspaces.values();
+            for table in keyspaces.flat_map(|keyspace| keyspace.tables.values()) {
+                let gains_mode = gaining == Some(table.id);
+                if !table.is_transactional() && (gains_mode || absences.is_owed(table.id)) {
+                    absences.ceilings.insert(table.id, micros);
+                } else if gains_mode {
+                    absences.ceilings.entry(table.id).or_insert(micros);
+                }
+            }
         }
         self.absences = absences;
         behind
@@ -239,22 +247,38 @@ impl Metadata {
             .map(|table| (table.id, table.is_transactional()))
             .collect();
         let absences = &mut self.absences;
-        absences
-            .ceilings
-            .retain(|table, _| modes.get(table) == Some(&true));
         for records in [&mut absences.handovers, &mut absences.gains] {
             records.retain_mut(|record| {
                 record.tables.retain(|table| modes.contains_key(table));
                 !record.tables.is_empty()
             });
         }
+        let mut ceilings = std::mem::take(&mut absences.ceilings);
+        ceilings.retain(|table, _| modes.get(table) == Some(&true) || absences.is_owed(*table));
+        absences.ceilings = ceilings;
+    }
+
+    /// Returns the ceiling of a transactional table, if it has one.
+    pub fn ceiling_of(&self, table: TableId) -> Option<i64> {
+        let ceiling = self.absences.ceilings.get(&table)?;
+        self.table_by_id(table)?
+            .is_transactional()
+            .then_some(*ceiling)
+    }
+
+    /// Returns the ceiling if `host` has yet to hand over a part of a range, and so may have plain writes there that no
+    /// transaction has seen.
+    pub fn ceiling_on(&self, host: HostId, table: TableId, range: TokenRange) -> Option<i64> {
+        let ceiling = self.ceiling_of(table)?;
+        let mut debtors = self.absences.debtors(table, range);
+        debtors.any(|debtor| debtor == host).then_some(ceiling)
     }
 
     /// Returns the timestamp to which a plain write that was planned at `epoch` must be lowered, if the table became
     /// transactional afterwards without some node.
     pub fn ceiling_for(&self, table: TableId, epoch: Epoch) -> Option<i64> {
-        let ceiling = self.absences.ceilings.get(&table)?;
+        let ceiling = self.ceiling_of(table)?;
         let period = self.transactions.periods.get(&table)?.last()?;
-        (epoch < period.from).then_some(*ceiling)
+        (epoch < period.from).then_some(ceiling)
     }
 }

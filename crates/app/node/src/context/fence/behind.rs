@@ -6,6 +6,8 @@
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
+use quorate_data::{DataReply, ReadCommand};
+use quorate_repair::ceiling::lower_to_ceiling;
 use quorate_types::{Epoch, FailureReason, HostId, TableId};
 
 /// Fails if this node is behind on the table of a request that was planned at `epoch`.
@@ -43,4 +45,28 @@ pub(crate) fn check_for_peer<W: World>(
         }
         checked => checked,
     }
+}
+
+/// Lowers the future timestamps in a page that a recovery has read from this node, if the node has missed the start of
+/// the table's `transactional_mode` and is still behind.
+///
+/// The node cannot first find out which of its rows the others lack, because that needs the fenced replica. It has taken
+/// part in no transaction, so another source has the original of every row that a majority has seen, and that wins.
+#[inline]
+pub(crate) fn lower_for_recovery<W: World>(
+    context: &NodeContext<W>,
+    command: &ReadCommand,
+    page: &mut DataReply,
+) -> Result<(), PeerFailure> {
+    let ceiling = context.cluster.with_metadata(|metadata| {
+        metadata.catch_up.record(command.table, context.me())?;
+        metadata.ceiling_on(context.me(), command.table, command.target.tokens())
+    });
+    let Some(ceiling) = ceiling else {
+        return Ok(());
+    };
+    for partition in &mut page.partitions {
+        lower_to_ceiling(&mut partition.entries, ceiling).map_err(PeerFailure::corrupt)?;
+    }
+    Ok(())
 }

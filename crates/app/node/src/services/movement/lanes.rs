@@ -5,6 +5,7 @@ use super::MovementService;
 use super::delivery::wait_for_earlier_writes;
 use super::error::MovementError;
 use crate::World;
+use crate::services::repair::session::unseen::lower_in_regained_ranges;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Metadata, MovementStep, TableSchema};
@@ -45,6 +46,9 @@ impl<W: World> MovementService<W> {
         movement: Epoch,
         host: HostId,
     ) -> Result<(), MovementError> {
+        Box::pin(lower_in_regained_ranges(&self.comparer))
+            .await
+            .map_err(MovementError::Replica)?;
         let ranges = metadata.assigned_ranges(MovementStep::Copying, host);
         let round_trips = self.round_trips(metadata, &ranges, 1).await;
         let is_distant = round_trips.values().any(|time| *time >= DISTANT_ROUND_TRIP);

@@ -242,12 +242,18 @@ impl<W: World> RepairSession<'_, W> {
         host: HostId,
         command: &ReadCommand,
     ) -> Result<DataReply, PeerFailure> {
+        let context = &self.comparer.context;
         let read = self
             .comparer
             .replica()
             .read_from(host, command, self.deadline())
             .await;
-        read.map_err(|failure| self.comparer.context.name_peer_in(host, failure))
+        let mut page = read.map_err(|failure| context.name_peer_in(host, failure))?;
+        if host == context.me() && self.trigger == RepairTrigger::Requested {
+            // This node may be both fenced and behind.
+            behind::lower_for_recovery(context, command, &mut page)?;
+        }
+        Ok(page)
     }
 
     pub(crate) async fn ask(

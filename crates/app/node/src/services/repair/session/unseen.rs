@@ -9,6 +9,7 @@ use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use quorate_cluster::ReplicaSet;
 use quorate_data::read::merge_replies;
 use quorate_data::{DataReply, Entry, Position, ReadCommand, ReadTarget};
 use quorate_internode::RangeCommand;
@@ -25,10 +26,39 @@ pub(crate) async fn lower_in_own_ranges<W: World>(
     comparer: &RangeComparer<W>,
     table: TableId,
 ) -> Result<(), PeerFailure> {
+    lower_where(comparer, table, |_, set| {
+        set.contains(comparer.context.me())
+    })
+    .await
+}
+
+/// Lowers the unseen data in the ranges that this node gains again before it has handed them over. It keeps its rows
+/// there (**AB2**), and the repair of the movement would spread them.
+pub(crate) async fn lower_in_regained_ranges<W: World>(
+    comparer: &RangeComparer<W>,
+) -> Result<(), PeerFailure> {
+    let (metadata, me) = (comparer.context.current_metadata(), comparer.context.me());
+    for table in metadata.absences.ceilings.keys().copied() {
+        let is_regained = |range: TokenRange, set: &ReplicaSet| {
+            set.gaining().any(|replica| replica.host_id == me)
+                && metadata.ceiling_on(me, table, range).is_some()
+                // Otherwise there are no others to compare with, and the movement must still end.
+                && set.has_majority(|host| !metadata.is_declared_dead(host))
+        };
+        lower_where(comparer, table, is_regained).await?;
+    }
+    Ok(())
+}
+
+async fn lower_where<W: World>(
+    comparer: &RangeComparer<W>,
+    table: TableId,
+    is_chosen: impl Fn(TokenRange, &ReplicaSet) -> bool,
+) -> Result<(), PeerFailure> {
     let (context, me) = (&comparer.context, comparer.context.me());
     let metadata = context.current_metadata();
     for (range, set) in metadata.ranges_by_id(table) {
-        if !set.contains(me) {
+        if !is_chosen(range, &set) {
             continue;
         }
         let mut hosts: Vec<HostId> = set.natural.iter().map(|replica| replica.host_id).collect();
@@ -54,7 +84,7 @@ pub(crate) async fn lower_unseen_writes<W: World>(
 ) -> Result<(), PeerFailure> {
     let context = &session.comparer.context;
     let metadata = context.current_metadata();
-    let Some(ceiling) = metadata.absences.ceilings.get(&session.table).copied() else {
+    let Some(ceiling) = metadata.ceiling_of(session.table) else {
         return Ok(());
     };
     let mut others = session.hosts.clone();
