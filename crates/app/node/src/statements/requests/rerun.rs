@@ -91,3 +91,59 @@ pub(super) async fn statement<W: World>(
         };
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::World;
+    use crate::testing::with_nodes;
+    use futures_util::future::join;
+    use quorate_request::{Operation, Outcome};
+    use quorate_types::ConsistencyLevel::Quorum;
+    use std::time::Duration;
+    use uuid::{NoContext, Timestamp, Uuid};
+
+    #[test]
+    fn keyed_write_that_waits_while_the_mode_is_turned_off_is_applied_once() {
+        for is_first in [true, false] {
+            with_nodes(3, async |cluster| {
+                cluster.finalize();
+                for text in [
+                    "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+                    "CREATE TABLE ks.t (k int PRIMARY KEY, items list<int>) WITH transactional_mode = 'full'",
+                ] {
+                    cluster.publish(&cluster.changed(text));
+                }
+                cluster.set_latency(Duration::from_millis(5));
+                let node = cluster.node(1);
+                let table = node.current_metadata().table("ks", "t").unwrap().id;
+                let seconds = node.world().unix_micros() as u64 / 1_000_000;
+                let key = Operation {
+                    id: Uuid::new_v1(Timestamp::from_unix(NoContext, seconds, 0), &[1; 6]),
+                    is_repeated: false,
+                    may_repeat_silently: true,
+                    is_first,
+                };
+                let write = async {
+                    let mut polls = 0;
+                    while !node.current_metadata().transactions.is_frozen(table) {
+                        polls += 1;
+                        assert!(polls < 10_000, "the table is never frozen");
+                        cluster.sleep(Duration::from_millis(1)).await;
+                    }
+                    let append = "UPDATE ks.t SET items = items + [1] WHERE k = 1";
+                    cluster.execute_named(1, append, Quorum, Some(key)).await
+                };
+                let alter = "ALTER TABLE ks.t WITH transactional_mode = 'off'";
+                let (altered, written) = join(cluster.execute(1, alter, Quorum), write).await;
+                altered.unwrap();
+                written.unwrap();
+                let select = "SELECT collection_count(items) FROM ks.t WHERE k = 1";
+                let response = cluster.execute(1, select, Quorum).await.unwrap();
+                let Outcome::Rows(rows) = response.outcome else {
+                    panic!("no rows");
+                };
+                assert_eq!(rows.rows[0][0].as_deref(), Some(&[0, 0, 0, 1][..]));
+            });
+        }
+    }
+}
