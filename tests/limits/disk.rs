@@ -4,7 +4,7 @@ use crate::MINUTE;
 use crate::rows::Rows;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::{Cluster, Setup, skipped, until, with_cluster};
+use quorate_tests::{Cluster, Random, Setup, skipped, until, wire, with_cluster};
 use std::fs;
 use std::fs::File;
 use std::io::Write;
@@ -14,6 +14,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 const VALUE_BYTES: usize = 64 << 10;
+const OUTBOX_FULL: &str = "quorate_feed_outbox_full{keyspace=\"shop\",table=\"log\"}";
 
 /// A 192 MiB file system: ext4, or tmpfs if loop devices are unavailable.
 struct Disk(TempDir);
@@ -502,5 +503,89 @@ fn a_full_node_is_not_ready_and_full_replicas_do_not_block_a_join() -> anyhow::R
         let counted = client.execute("SELECT count(*) FROM shop.t", ()).await?;
         assert_eq!(counted.single::<i64>()?, 50);
         Ok(())
+    })
+}
+
+/// Fills the first node's disk with the changes of a feed that cannot publish without the other two nodes.
+async fn fill_with_changes(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let node = cluster.direct(1)?;
+    for statement in [
+        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+        "CREATE TABLE shop.log (k int PRIMARY KEY, v blob) WITH cdc = true",
+    ] {
+        node.execute(statement, vec![], Consistency::One).await?;
+    }
+    cluster.stop(1).await?;
+    cluster.set(1, "hinted_handoff=false")?;
+    cluster.start(1)?;
+    cluster.wait_until_ready().await?;
+    cluster.stop(2).await?;
+    cluster.stop(3).await?;
+    cluster.wait_until_ready().await?;
+    let node = cluster.direct(1)?;
+    // The writes replace one row, so only their changes need space.
+    let insert = "INSERT INTO shop.log (k, v) VALUES (1, ?)";
+    let (mut written, mut refusals) = (0, 0);
+    // A compaction takes space only while it runs.
+    while refusals < 10 {
+        ensure!(written < 100_000, "writes are never refused");
+        let value = wire(Random::new(written).bytes(VALUE_BYTES));
+        let pause_millis = match node.execute(insert, vec![value], Consistency::One).await {
+            Ok(_) => {
+                (written, refusals) = (written + 1, 0);
+                1
+            }
+            Err(error) => {
+                ensure!(error.to_string().contains("DISK_FULL"), "{error}");
+                refusals += 1;
+                300
+            }
+        };
+        tokio::time::sleep(Duration::from_millis(pause_millis)).await;
+    }
+    // That is far more than a quarter of the free space, which only raises an alert.
+    ensure!(written > 700, "only {written} writes succeeded");
+    ensure!(cluster.metric(1, OUTBOX_FULL).await? > 0.0);
+    Ok(())
+}
+
+async fn disable_feed_and_write(cluster: &Cluster) -> anyhow::Result<()> {
+    let node = cluster.direct(1)?;
+    for statement in [
+        "ALTER TABLE shop.log WITH cdc = false",
+        "INSERT INTO shop.log (k, v) VALUES (2, 0x00)",
+    ] {
+        until(statement, MINUTE, async || {
+            Ok(node.execute(statement, vec![], Consistency::All).await?)
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn stalled_feed_takes_writes_until_the_disk_is_full_and_then_publishes() -> anyhow::Result<()> {
+    on_small_disk("a feed that fills the disk", 3, async |cluster, _| {
+        fill_with_changes(cluster).await?;
+        cluster.start(2)?;
+        cluster.start(3)?;
+        until("the outboxes are emptied", MINUTE * 2, async || {
+            ensure!(cluster.metric(1, OUTBOX_FULL).await? < 1.0);
+            Ok(())
+        })
+        .await?;
+        disable_feed_and_write(cluster).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn disabling_a_feed_frees_the_disk_of_its_unpublished_changes() -> anyhow::Result<()> {
+    on_small_disk("a feed on a full disk", 3, async |cluster, _| {
+        fill_with_changes(cluster).await?;
+        cluster.start(2)?;
+        cluster.start(3)?;
+        disable_feed_and_write(cluster).await
     })
 }

@@ -59,6 +59,8 @@ pub(crate) struct Outboxes {
     batches: AtomicU64,
     /// Whether the table has ever had a change. Otherwise, its commit batches need not take the lock.
     is_used: AtomicBool,
+    /// The number of the last batch that has deleted a stored change, or 0 if that has been reported.
+    deleted_in: AtomicU64,
 }
 
 impl Outboxes {
@@ -90,6 +92,7 @@ impl Outboxes {
                 recent.remove((outbox, id));
                 if spans.may_have(outbox, id) {
                     batch.delete_cf(family, outbox.key(id));
+                    self.deleted_in.store(number, Release);
                 }
             }
         });
@@ -98,6 +101,13 @@ impl Outboxes {
     /// Records that all staged changes have become visible. Called only in commit batches.
     pub(crate) fn publish(&self) {
         self.batches.store(self.batches.load(Acquire) + 1, Release);
+    }
+
+    /// Returns whether stored changes have been deleted since the last call that returned `true`.
+    pub(crate) fn take_deletions(&self) -> bool {
+        let visible = 1..=self.batches.load(Acquire);
+        let take = |number: u64| visible.contains(&number).then_some(0);
+        self.deleted_in.fetch_update(Release, Acquire, take).is_ok()
     }
 
     /// Forgets all changes, because the table has been emptied.

@@ -190,7 +190,7 @@ fn check_space(state: &State, has_reserve: &mut bool) -> bool {
         let (free, mark) = (space.free_bytes, space.mark(config));
         let for_compactions = space.for_compactions(config);
         state.shared.allow_compactions(for_compactions);
-        if for_compactions < compacted_bytes_max(state) {
+        if for_compactions < compacted_bytes_max(state) || before < DiskAdmission::Everything {
             state.stepwise.signal.request();
         }
         let is_starved = mark_starved_tables(state, for_compactions);

@@ -12,6 +12,7 @@ use crate::table::Table;
 use crate::{Space, error, sweep};
 use plan::{File, Step, has_much_to_merge, next_step};
 use quorate_engine::{DiskAdmission, EngineError};
+use quorate_types::TableId;
 use quorate_types::sync::lock;
 use rocksdb::{CompactionOptions, ErrorKind};
 use std::collections::BTreeSet;
@@ -51,7 +52,10 @@ pub(crate) fn spawn(state: Arc<State>) -> io::Result<JoinHandle<()>> {
         .name("stepwise".to_owned())
         .spawn(move || {
             let signal = &state.stepwise.signal;
-            while signal.wait(Duration::from_hours(1)) && signal.pause(run_round(&state)) {}
+            let mut reclaiming = BTreeSet::new();
+            while signal.wait(Duration::from_hours(1))
+                && signal.pause(run_round(&state, &mut reclaiming))
+            {}
         })
 }
 
@@ -67,8 +71,9 @@ pub(crate) fn space_needed(state: &State, table: &Table, pending_bytes: u64) -> 
     )
 }
 
-/// Runs one step for each table that needs it, and returns the pause before the next round.
-fn run_round(state: &State) -> Duration {
+/// Runs one step for each table that needs it, and returns the pause before the next round. `reclaiming` has the
+/// tables with flushed deletions from their outboxes that may not have reached the lowest level.
+fn run_round(state: &State, reclaiming: &mut BTreeSet<TableId>) -> Duration {
     let space = available_bytes(state);
     let is_full = state.health.disk_admission() < DiskAdmission::Everything;
     let shortfall =
@@ -76,11 +81,19 @@ fn run_round(state: &State) -> Duration {
     let mut has_advanced = false;
     let mut pause = BUSY_PAUSE;
     for table in state.all_tables() {
+        // These deletions are far smaller than the changes that they free, so no size shows that they are worth merging.
+        if is_full && !reclaiming.contains(&table.id) && table.outboxes.take_deletions() {
+            reclaiming.insert(table.id);
+            if let Err(error) = state.flush(&table) {
+                tracing::warn!(table = %table.id, %error, "failed to flush a table on a nearly full disk");
+            }
+        }
         let (_, pending_bytes) = compaction_backlog(state, &table);
         // A full node gets no more flushes, so RocksDB might never find a compaction due.
         let may_free_space = is_full
-            && table_stats(state, &table).bytes_on_disk > space / 4
-            && has_much_to_merge(&files_of(state, &table), shortfall);
+            && (reclaiming.contains(&table.id)
+                || table_stats(state, &table).bytes_on_disk > space / 4
+                    && has_much_to_merge(&files_of(state, &table), shortfall));
         if space_needed(state, &table, pending_bytes) <= space && !may_free_space
             || table.corrupt_file().is_some()
         {
@@ -88,7 +101,10 @@ fn run_round(state: &State) -> Duration {
         }
         match run_step(state, &table, u64::MAX, &BTreeSet::new()) {
             Ok(Outcome::Advanced) => has_advanced = true,
-            Ok(Outcome::Busy | Outcome::NoSpace | Outcome::Done) => {}
+            Ok(Outcome::Done) => {
+                reclaiming.remove(&table.id);
+            }
+            Ok(Outcome::Busy | Outcome::NoSpace) => {}
             Err(error) => {
                 tracing::warn!(table = %table.id, %error, "failed to compact a table on a nearly full disk; will retry");
                 pause = FAILURE_PAUSE;
@@ -200,16 +216,31 @@ fn run_step(
     let Some(family) = table.handle(&state.db) else {
         return Ok(Outcome::Done);
     };
-    let mut options = CompactionOptions::default();
-    options.set_output_file_size_limit(step.file_bytes);
-    let names = step.inputs.iter().map(|file| file.name.as_str());
-    match state
-        .db
-        .compact_files_cf(&family, &options, names, step.level)
-    {
-        Ok(result) if is_due && step.is_split() && result.output_files.len() == 1 => Err(
-            EngineError::DiskFull("a file is too large to merge and cannot be split".to_owned()),
-        ),
+    let rewrite = |names: &[String], file_bytes: u64| {
+        let mut options = CompactionOptions::default();
+        options.set_output_file_size_limit(file_bytes);
+        let names = names.iter().map(String::as_str);
+        let result = state
+            .db
+            .compact_files_cf(&family, &options, names, step.level);
+        result.map(|result| result.output_files)
+    };
+    let is_unsplit = |outputs: &[String]| is_due && step.is_split() && outputs.len() == 1;
+    let names: Vec<String> = step.inputs.iter().map(|file| file.name.clone()).collect();
+    let mut result = rewrite(&names, step.file_bytes);
+    // One block can have most of a file's bytes, or all of its deletions. These limits cut at each block, and at each key.
+    for file_bytes in [1, 0] {
+        result = match result {
+            Ok(outputs) if is_unsplit(&outputs) && file_bytes < step.file_bytes => {
+                rewrite(&outputs, file_bytes)
+            }
+            other => other,
+        };
+    }
+    match result {
+        Ok(outputs) if is_unsplit(&outputs) => Err(EngineError::DiskFull(
+            "a file is too large to merge and cannot be split".to_owned(),
+        )),
         Ok(_) => Ok(Outcome::Advanced),
         Err(error) if error.kind() == ErrorKind::Aborted => Ok(Outcome::Busy),
         Err(error) if error.kind() == ErrorKind::CompactionTooLarge => Ok(Outcome::NoSpace),
