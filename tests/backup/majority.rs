@@ -139,6 +139,31 @@ fn a_node_that_hung_during_a_restore_serves_only_complete_rows() -> anyhow::Resu
 
 #[test]
 #[ignore = "release tier: process"]
+fn a_restore_ends_although_a_node_is_killed_in_the_middle() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    let setup = shop::setup(3).set(&repository.setting());
+    with_cluster(setup.production_timing(), async |cluster| {
+        create(cluster, 3).await?;
+        admin(cluster, "backup init main").await?;
+        admin(cluster, "backup run main").await?;
+        // The restore begins with node 3, and waits for node 2 until node 3 has been killed.
+        cluster.pause(2)?;
+        let job = admin_field(cluster, "restore main k --as copy --detach", "/job").await?;
+        cluster.kill(3)?;
+        cluster.resume(2)?;
+        admin(cluster, &format!("job wait {job}")).await?;
+        assert_eq!(count(cluster, 1, "copy.t", Quorum).await?, 4);
+
+        start(cluster, &[3]).await?;
+        shop::wait_until_caught_up(cluster).await?;
+        kill(cluster, &[1, 2]).await?;
+        assert_eq!(count(cluster, 3, "copy.t", One).await?, 4);
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
 fn a_restore_without_a_majority_fails_at_once_and_names_the_node() -> anyhow::Result<()> {
     with_cluster(shop::setup(3), async |cluster| {
         create(cluster, 3).await?;

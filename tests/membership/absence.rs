@@ -1,6 +1,7 @@
 //! Tests range movements and changes of table options while a node is down or hung.
 
 use crate::KEYSPACE;
+use crate::movement::host_id;
 use anyhow::ensure;
 use futures_util::future::{try_join, try_join_all};
 use quorate_client::proto::Consistency::{self, All, One, Quorum};
@@ -138,38 +139,137 @@ fn minimum_write_level_is_set_while_a_node_hangs() -> anyhow::Result<()> {
     })
 }
 
+/// Leaves node 3 down with future writes to the keys 1 and 2, and then updates key 1 in a transaction.
+async fn transact_without_future_writes(cluster: &mut Cluster) -> anyhow::Result<()> {
+    create_table(cluster, TABLE).await?;
+    isolate_third(cluster).await?;
+    let future = jiff::Timestamp::now().as_microsecond() + 1_800_000_000;
+    for key in [1, 2] {
+        let insert =
+            format!("INSERT INTO shop.stock (k, v) VALUES ({key}, 1) USING TIMESTAMP {future}");
+        run(cluster, 3, &insert, One).await?;
+    }
+    swap_third_for_others(cluster).await?;
+    let alter = "ALTER TABLE shop.stock WITH transactional_mode = 'mixed_reads'";
+    run(cluster, 1, alter, One).await?;
+    wait_for_movement_end(cluster).await?;
+    let update = "BEGIN TRANSACTION UPDATE shop.stock SET v = 2 WHERE k = 1; COMMIT TRANSACTION";
+    run(cluster, 1, update, Quorum).await
+}
+
+async fn expect_transaction_to_win(cluster: &Cluster) -> anyhow::Result<()> {
+    expect_rows_at_all(cluster, 2).await?;
+    for (key, value) in [(1, 2), (2, 1)] {
+        let select = format!("SELECT v FROM shop.stock WHERE k = {key}");
+        let rows = rows_of(cluster.direct(1)?.execute(&select, vec![], All).await?);
+        ensure!(rows == [[integer(value)]], "key {key}: {rows:?}");
+    }
+    Ok(())
+}
+
 #[test]
 #[ignore = "release tier: process"]
 fn future_write_on_an_absent_node_does_not_override_a_transaction() -> anyhow::Result<()> {
     with_cluster(
         Setup::nodes(3).set("hinted_handoff=false"),
         async |cluster| {
-            create_table(cluster, TABLE).await?;
-            isolate_third(cluster).await?;
-            let future = jiff::Timestamp::now().as_microsecond() + 1_800_000_000;
-            for key in [1, 2] {
-                let insert = format!(
-                    "INSERT INTO shop.stock (k, v) VALUES ({key}, 1) USING TIMESTAMP {future}"
-                );
-                run(cluster, 3, &insert, One).await?;
-            }
-            swap_third_for_others(cluster).await?;
-            let alter = "ALTER TABLE shop.stock WITH transactional_mode = 'mixed_reads'";
-            run(cluster, 1, alter, One).await?;
-            wait_for_movement_end(cluster).await?;
-            let update =
-                "BEGIN TRANSACTION UPDATE shop.stock SET v = 2 WHERE k = 1; COMMIT TRANSACTION";
-            run(cluster, 1, update, Quorum).await?;
+            transact_without_future_writes(cluster).await?;
             cluster.start(3)?;
-            expect_rows_at_all(cluster, 2).await?;
-            for (key, value) in [(1, 2), (2, 1)] {
-                let select = format!("SELECT v FROM shop.stock WHERE k = {key}");
-                let rows = rows_of(cluster.direct(1)?.execute(&select, vec![], All).await?);
-                ensure!(rows == [[integer(value)]], "key {key}: {rows:?}");
-            }
-            Ok(())
+            expect_transaction_to_win(cluster).await
         },
     )
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn recovery_from_a_node_that_is_behind_spreads_no_future_write() -> anyhow::Result<()> {
+    with_cluster(
+        Setup::nodes(3).set("hinted_handoff=false"),
+        async |cluster| {
+            transact_without_future_writes(cluster).await?;
+            // Node 2 is fenced and needs node 3, which cannot catch up without it.
+            cluster.kill(2)?;
+            std::fs::remove_dir_all(cluster.data_directory(2)?.join("commitlog"))?;
+            cluster.start(2)?;
+            cluster.start(3)?;
+            expect_transaction_to_win(cluster).await
+        },
+    )
+}
+
+async fn set_factor(cluster: &Cluster, factor: u8) -> anyhow::Result<()> {
+    let alter = format!(
+        "ALTER KEYSPACE shop WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
+    );
+    run(cluster, 1, &alter, One).await?;
+    wait_for_movement_end(cluster).await
+}
+
+/// Writes 50 rows to five replicas each, and kills the nodes 4 and 5. Returns the ID of node 5.
+async fn lose_two_of_five_replicas(cluster: &mut Cluster) -> anyhow::Result<String> {
+    run(cluster, 1, KEYSPACE, One).await?;
+    set_factor(cluster, 5).await?;
+    run(cluster, 1, TABLE, One).await?;
+    cluster.wait_until_ready().await?;
+    insert(cluster, 1, 0..50).await?;
+    expect_rows_at_all(cluster, 50).await?;
+    let dead = host_id(cluster, 5).await?;
+    cluster.kill(4)?;
+    cluster.kill(5)?;
+    cluster.wait_until_ready().await?;
+    Ok(dead)
+}
+
+/// Starts node 4, which must have the 50 rows by the time it serves them.
+async fn expect_fourth_to_catch_up(cluster: &mut Cluster) -> anyhow::Result<()> {
+    ensure!(count(cluster, 1, Quorum).await? == 50);
+    cluster.start(4)?;
+    cluster.wait_until_ready().await?;
+    ensure!(count(cluster, 4, One).await? == 50);
+    expect_rows_at_all(cluster, 50).await
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn node_is_replaced_while_another_is_down() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(5), async |cluster| {
+        let dead = lose_two_of_five_replicas(cluster).await?;
+        let new = cluster.add_with(&["--replace", &dead, "--set", "rack=rack5"])?;
+        cluster.wait_until_ready().await?;
+        wait_for_movement_end(cluster).await?;
+        ensure!(count(cluster, new, One).await? == 50);
+        expect_fourth_to_catch_up(cluster).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn node_is_removed_while_another_is_down() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(6), async |cluster| {
+        let dead = lose_two_of_five_replicas(cluster).await?;
+        until("node 5 is removed", WAIT, async || {
+            cluster.admin(1, &["remove", &dead]).await
+        })
+        .await?;
+        wait_for_movement_end(cluster).await?;
+        expect_fourth_to_catch_up(cluster).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn replication_factor_rises_while_a_node_is_down() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(4), async |cluster| {
+        create_table(cluster, TABLE).await?;
+        insert(cluster, 1, 0..50).await?;
+        expect_rows_at_all(cluster, 50).await?;
+        cluster.kill(4)?;
+        cluster.wait_until_ready().await?;
+        set_factor(cluster, 4).await?;
+        // Every range now has three live replicas.
+        ensure!(count(cluster, 1, Consistency::Three).await? == 50);
+        expect_fourth_to_catch_up(cluster).await
+    })
 }
 
 #[test]
