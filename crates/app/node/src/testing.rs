@@ -11,8 +11,8 @@ use futures_util::future::{BoxFuture, Either, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_cluster::{
-    Level, Metadata, MovementChange, Node as ClusterNode, NodeChange, NodeState, SchemaChange,
-    TableSchema, Transformation,
+    DrainChange, DrainStep, Level, Metadata, MovementChange, Node as ClusterNode, NodeChange,
+    NodeState, SchemaChange, TableSchema, Transformation,
 };
 use quorate_data::memory::MemoryTable;
 use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
@@ -319,6 +319,26 @@ impl TestCluster {
             _ => panic!("a schema statement"),
         };
         metadata.apply(&transformation).unwrap().0
+    }
+
+    /// Publishes a drain of the table `ks.t` at a step, and starts one if there is none.
+    pub(crate) fn drain_to(&self, step: DrainStep) {
+        let publish = |change| {
+            let metadata = self.node(1).current_metadata();
+            self.publish(&metadata.apply(&Transformation::Drain(change)).unwrap().0);
+        };
+        let drain = || {
+            let metadata = self.node(1).current_metadata();
+            metadata.transactions.drains.keys().next().copied()
+        };
+        if drain().is_none() {
+            publish(DrainChange::Start {
+                tables: [self.table().id].into(),
+                owner: self.node(1).me(),
+            });
+        }
+        let drain = drain().unwrap();
+        publish(DrainChange::Advance { drain, step });
     }
 
     /// Returns the metadata after the current movement has finished.

@@ -11,6 +11,7 @@ use super::drain::{commit_after_drain, has_confirmed_drain};
 use super::majority::{check_can_decide, check_may_decide, no_majority};
 use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
+use crate::context::NodeContext;
 use crate::context::fence::clones;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
@@ -35,6 +36,26 @@ const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause before a change fails because too many replicas are down. It lets a replica that has just started be
 /// marked up, and it paces callers that retry.
 const MAJORITY_PAUSE: Duration = Duration::from_millis(500);
+
+fn broadcast_decision<W: World>(context: &NodeContext<W>, slot: Epoch, value: &Bytes) {
+    let metadata = context.current_metadata();
+    for node in metadata
+        .present_nodes()
+        .filter(|node| node.host_id != context.me())
+    {
+        if let Some(to) = context.cluster.destination_of(node.host_id) {
+            let request = Request::Learn {
+                slot,
+                value: value.clone(),
+            };
+            context.world.send(
+                &to,
+                context.message_header(),
+                PeerRequest::Metadata(request),
+            );
+        }
+    }
+}
 
 impl<W: World> MetadataService<W> {
     /// Fetches missing entries from every live metadata replica, so that a change is validated against the
@@ -292,7 +313,7 @@ impl<W: World> MetadataService<W> {
                 Action::Chosen { value, .. } => {
                     attempts.seen = proposer.ballot_max();
                     // Applying an entry can take seconds, so let all nodes do it at the same time.
-                    self.broadcast_decision(slot, &value);
+                    broadcast_decision(&self.context, slot, &value);
                     self.learn(slot, value).await?;
                     return Ok(Proposed::Decided);
                 }
@@ -318,26 +339,6 @@ impl<W: World> MetadataService<W> {
                 Some((_, None)) => Action::Wait,
                 None => proposer.on_timeout(),
             };
-        }
-    }
-
-    fn broadcast_decision(&self, slot: Epoch, value: &Bytes) {
-        let metadata = self.context.current_metadata();
-        for node in metadata
-            .present_nodes()
-            .filter(|node| node.host_id != self.context.me())
-        {
-            if let Some(to) = self.context.cluster.destination_of(node.host_id) {
-                let request = Request::Learn {
-                    slot,
-                    value: value.clone(),
-                };
-                self.context.world.send(
-                    &to,
-                    self.context.message_header(),
-                    PeerRequest::Metadata(request),
-                );
-            }
         }
     }
 

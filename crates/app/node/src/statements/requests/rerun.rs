@@ -97,6 +97,7 @@ mod tests {
     use crate::World;
     use crate::testing::with_nodes;
     use futures_util::future::join;
+    use quorate_cluster::DrainStep;
     use quorate_request::{Operation, Outcome};
     use quorate_types::ConsistencyLevel::Quorum;
     use std::time::Duration;
@@ -115,7 +116,6 @@ mod tests {
                 }
                 cluster.set_latency(Duration::from_millis(5));
                 let node = cluster.node(1);
-                let table = node.current_metadata().table("ks", "t").unwrap().id;
                 let seconds = node.world().unix_micros() as u64 / 1_000_000;
                 let key = Operation {
                     id: Uuid::new_v1(Timestamp::from_unix(NoContext, seconds, 0), &[1; 6]),
@@ -123,19 +123,16 @@ mod tests {
                     may_repeat_silently: true,
                     is_first,
                 };
-                let write = async {
-                    let mut polls = 0;
-                    while !node.current_metadata().transactions.is_frozen(table) {
-                        polls += 1;
-                        assert!(polls < 10_000, "the table is never frozen");
-                        cluster.sleep(Duration::from_millis(1)).await;
-                    }
-                    let append = "UPDATE ks.t SET items = items + [1] WHERE k = 1";
-                    cluster.execute_named(1, append, Quorum, Some(key)).await
+                cluster.drain_to(DrainStep::Frozen);
+                let append = "UPDATE ks.t SET items = items + [1] WHERE k = 1";
+                let write = cluster.execute_named(1, append, Quorum, Some(key));
+                let alter = async {
+                    cluster.sleep(Duration::from_millis(50)).await;
+                    cluster.drain_to(DrainStep::Confirmed);
+                    let alter = "ALTER TABLE ks.t WITH transactional_mode = 'off'";
+                    cluster.publish(&cluster.changed(alter));
                 };
-                let alter = "ALTER TABLE ks.t WITH transactional_mode = 'off'";
-                let (altered, written) = join(cluster.execute(1, alter, Quorum), write).await;
-                altered.unwrap();
+                let (written, ()) = join(write, alter).await;
                 written.unwrap();
                 let select = "SELECT collection_count(items) FROM ks.t WHERE k = 1";
                 let response = cluster.execute(1, select, Quorum).await.unwrap();

@@ -7,6 +7,7 @@ use crate::services::repair::session::{RepairSession, RepairTrigger};
 use crate::testing::CallFault;
 use futures_util::StreamExt;
 use futures_util::future::join;
+use quorate_cluster::DrainStep;
 use quorate_data::paxos_state::Message;
 use quorate_internode::RangeCommand;
 use quorate_repair::{RepairTotals, WatermarkReport};
@@ -248,7 +249,8 @@ fn restore_discards_undecided_proposals_of_a_formerly_transactional_table() {
             ask(cluster, 1, &text, All).await.unwrap();
         }
         let disable = "ALTER TABLE ks.t WITH transactional_mode = 'off'";
-        ask(cluster, 1, disable, All).await.unwrap();
+        cluster.drain_to(DrainStep::Confirmed);
+        cluster.publish(&cluster.changed(disable));
         abandon_inserts(cluster, 1, Serial).await;
         repair_as_a_restore_does(cluster).await;
         assert_eq!(values(cluster, 1, Serial).await, ["", ""]);
