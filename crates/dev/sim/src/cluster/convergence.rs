@@ -58,7 +58,9 @@ pub(crate) fn check_converged(cluster: &Cluster) -> Result<(), String> {
         if let Some(movement) = &metadata.movement {
             return Err(format!("ranges move: {movement:?}"));
         }
-        if !metadata.catch_up.is_empty() {
+        // A node that never returns keeps its records.
+        let host = cluster.host(index);
+        if metadata.catch_up.of_node(host).next().is_some() {
             return Err(format!("replicas are behind: {:?}", metadata.catch_up));
         }
         if !metadata.queue.is_empty() {
