@@ -12,12 +12,14 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Fields that are never set, as pairs of method and field. They would make a verb wait or fail.
-const UNSET: [(&str, &str); 5] = [
+const UNSET: [(&str, &str); 7] = [
     ("Apply", "id"),
     ("GetJob", "progress"),
     ("Status", "full"),
     ("Status", "conditions"),
     ("Status", "not_ready"),
+    ("Status", "stop_obstacle"),
+    ("Status", "drain_obstacle"),
 ];
 
 /// The amount of data in the responses. Lists of messages have one element in both cases.
