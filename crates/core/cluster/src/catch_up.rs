@@ -84,6 +84,9 @@ impl BehindReason {
 
 impl Behind {
     /// Returns whether the node `me` catches up on a range by a repair with `sources`, which must be up to date.
+    ///
+    /// Pending replicas do not count, because their movement may be waiting for this node. The current replicas have
+    /// every acknowledged write until it ends, and this node's own writes stay with it or are handed over.
     pub fn can_catch_up(&self, replicas: &ReplicaSet, me: HostId, sources: &[HostId]) -> bool {
         let is_alone = replicas.natural.iter().all(|replica| replica.host_id == me);
         // Each replica that is up to date has all restored rows. Other work must also reach a majority from this node.
@@ -91,8 +94,8 @@ impl Behind {
             .reasons
             .iter()
             .all(|reason| *reason == BehindReason::Restore);
-        let has_majority = || replicas.has_majority(|host| host == me || sources.contains(&host));
-        is_alone || !sources.is_empty() && (is_restore || has_majority())
+        let has = |host| host == me || sources.contains(&host);
+        is_alone || !sources.is_empty() && (is_restore || replicas.has_current_majority(has))
     }
 }
 
@@ -156,6 +159,12 @@ impl ReplicaSet {
             let (having, all) = side.count(None, &has);
             all == 0 || having > all / 2
         })
+    }
+
+    /// Like [`Self::has_majority`], but ignores the pending replicas.
+    pub fn has_current_majority(&self, has: impl Fn(HostId) -> bool) -> bool {
+        let (having, all) = self.current_side().count(None, &has);
+        all == 0 || having > all / 2
     }
 }
 

@@ -384,7 +384,8 @@ impl<W: World> MovementService<W> {
                 continue;
             }
             let compared = match self.repair_participants(&metadata, &set) {
-                Ok(mut hosts) => {
+                Ok(hosts) => {
+                    let mut hosts = metadata.without_behind(table.id, &set, hosts);
                     // Of the replicas with equal digests, the first one sends its rows.
                     let here = &self.context.identity().datacenter;
                     hosts.sort_by_key(|host| {

@@ -3,7 +3,7 @@
 use super::{LivenessView, PlanError};
 use crate::quorum::Side;
 use crate::{Access, Level, Metadata, Replica, ReplicaSet};
-use quorate_types::{ConsistencyLevel, HostId, ProtocolBug};
+use quorate_types::{ConsistencyLevel, HostId, ProtocolBug, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -251,6 +251,28 @@ impl Metadata {
         }
         let all = set.all().map(|one| one.host_id);
         Ok(all.filter(|host| is_up(*host)).collect())
+    }
+
+    /// Removes the replicas that are [behind](crate::CatchUp) from the `hosts` of a post-streaming repair, if it could do
+    /// without them if they were down. Otherwise the repair fails until they have caught up.
+    pub fn without_behind(
+        &self,
+        table: TableId,
+        set: &ReplicaSet,
+        hosts: Vec<HostId>,
+    ) -> Vec<HostId> {
+        let is_excused = |host| self.absences.is_excused(host);
+        let is_needed = |host| {
+            let mut changing = set.gaining().chain(set.losing());
+            !is_excused(host)
+                && (self.table_gaining_mode().is_some() || changing.any(|one| one.host_id == host))
+        };
+        let mut ready = hosts.clone();
+        ready.retain(|host| !self.catch_up.is_behind(table, *host) || is_needed(*host));
+        let is_ready = |host| ready.contains(&host);
+        let suffices = self.datacenter_without_majority(set, is_ready).is_none()
+            && self.needed_by_policy(set, &is_ready, &is_excused).is_none();
+        if suffices { ready } else { hosts }
     }
 }
 

@@ -227,6 +227,22 @@ fn post_streaming_repair_waits_for_majorities_and_gaining_replicas() {
 }
 
 #[test]
+fn post_streaming_repair_leaves_out_a_replica_that_is_behind_unless_it_needs_it() {
+    let moving = started(&cluster(4, "3"), &replicate(4));
+    let table = moving.table("k", "t").unwrap().id;
+    let (set, all) = last_range(&moving);
+    let participants = |behind: HostId, up: &[HostId]| {
+        let mut metadata = moving.clone();
+        let reason = crate::BehindReason::ModeChange;
+        metadata.catch_up.add(table, behind, moving.epoch, reason);
+        metadata.without_behind(table, &set, up.to_vec())
+    };
+    assert_eq!(participants(all[0], &all), all[1..]);
+    assert_eq!(participants(all[1], &all[1..]), all[1..], "a majority");
+    assert_eq!(participants(all[3], &all), all, "the gaining replica");
+}
+
+#[test]
 fn post_streaming_repair_waits_for_a_losing_replica_until_the_timeout() {
     let metadata = started(&cluster(3, "3"), &replicate(2));
     let (set, all) = last_range(&metadata);

@@ -69,7 +69,7 @@ pub(crate) async fn lower_unseen_writes<W: World>(
         return Ok(());
     }
     let replicas = metadata.replicas_in(session.table, range.end());
-    if replicas.is_some_and(|set| !set.has_majority(|host| search.others.contains(&host))) {
+    if replicas.is_some_and(|set| !set.has_current_majority(|host| search.others.contains(&host))) {
         return Err(PeerFailure::new(
             FailureReason::NodeDown,
             "this node has rows that the other live replicas lack, and needs a majority of others to check them",
