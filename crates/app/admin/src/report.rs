@@ -135,6 +135,7 @@ pub(crate) struct Movement {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Handover {
     pub(crate) address: String,
+    pub(crate) host_id: String,
     pub(crate) tables: Vec<String>,
 }
 
@@ -353,6 +354,7 @@ impl Report {
         });
         let handovers = answer.handovers.into_iter().map(|owed| Handover {
             address: owed.address,
+            host_id: owed.host_id,
             tables: owed.tables,
         });
         Self::Movement(Movement {

@@ -192,8 +192,9 @@ pub(crate) fn movement_summary(movement: &Movement) -> String {
     });
     let handovers = movement.handovers.iter().map(|owed| {
         let line = format!(
-            "Handover owed by {}: {}",
+            "Handover owed by {} (host ID {}): {}",
             owed.address,
+            owed.host_id,
             owed.tables.join(", ")
         );
         format!("\n{}", printable(&line))

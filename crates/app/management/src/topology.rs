@@ -53,6 +53,7 @@ impl<W: World> AdminApi<W> {
         let handovers = handovers.filter_map(|(host, tables)| {
             Some(proto::movement_response::Handover {
                 address: metadata.nodes.get(&host)?.internode.to_string(),
+                host_id: host.to_string(),
                 tables: tables.into_iter().collect(),
             })
         });

@@ -55,6 +55,8 @@ impl ErrorForm {
                 && (self.is_retry || !failure.error.blames_request())
         {
             body.message = failure.message_with(outcome);
+        } else if failure.explanation.is_some() {
+            body.message = failure.message();
         }
         Response::Error(body)
     }
