@@ -212,6 +212,8 @@ pub enum MovementChange {
         host: HostId,
         /// The ID of the last movement that the report covers.
         through: Epoch,
+        /// The epoch at which the handover began. The report is ignored if one of its tables has a newer view.
+        planned: Epoch,
     },
 }
 

@@ -351,6 +351,7 @@ impl<W: World> DataServices<W> {
             &comparer,
             &verifier,
             &feeds,
+            &views,
         );
         let recovery = RecoveryService::new(
             context,

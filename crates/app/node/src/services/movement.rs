@@ -35,6 +35,7 @@ use crate::services::feed::{FeedService, outboxes, upkeep};
 use crate::services::movement_progress::ProgressTracker;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use crate::services::verify::Verifier;
+use crate::services::views::ViewService;
 use crate::{Condition, World};
 use error::MovementError;
 use futures_util::future::{Either, select};
@@ -76,6 +77,7 @@ pub struct MovementService<W: World> {
     comparer: Arc<RangeComparer<W>>,
     verifier: Verifier<W>,
     feeds: Arc<FeedService<W>>,
+    views: Arc<ViewService<W>>,
     /// Whether this node has left the cluster and delivered all its hints and batches.
     has_retired: AtomicBool,
     stalls: liveness::Stalls,
@@ -98,6 +100,7 @@ impl<W: World> MovementService<W> {
         comparer: &Arc<RangeComparer<W>>,
         verifier: &Verifier<W>,
         feeds: &Arc<FeedService<W>>,
+        views: &Arc<ViewService<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
@@ -110,6 +113,7 @@ impl<W: World> MovementService<W> {
             comparer: comparer.clone(),
             verifier: verifier.clone(),
             feeds: feeds.clone(),
+            views: views.clone(),
             has_retired: AtomicBool::new(false),
             stalls: liveness::Stalls::default(),
             distances: distance::Distances::default(),

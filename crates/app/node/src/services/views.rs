@@ -15,9 +15,10 @@
 //! # Invariants
 //!
 //! * **VN1** However a row reaches a base replica, its entries are written, are in a batch log, or will be written by
-//!   the build or by that replica's catch-up.
+//!   the build, by that replica's catch-up, or by the node that hands the row over.
 //! * **VN2** A write is acknowledged only when its entries are acknowledged at its consistency level.
-//! * **VN3** A view is read only at levels that the base table can meet without the replicas that the build left out.
+//! * **VN3** A view is read only at levels that the base table can meet without the replicas that the build left out,
+//!   and without the former replicas that owe a handover.
 
 mod backfill;
 mod build;

@@ -50,8 +50,13 @@ impl Metadata {
                 host,
                 micros,
             } => self.excuse(*movement, *host, *micros),
-            MovementChange::HandedOver { host, through } => {
-                Ok(if self.absences.remove(*host, *through) {
+            MovementChange::HandedOver {
+                host,
+                through,
+                planned,
+            } => {
+                let is_complete = !self.has_missed_view(*host, *planned);
+                Ok(if is_complete && self.absences.remove(*host, *through) {
                     Change::Nodes
                 } else {
                     Change::None

@@ -39,7 +39,7 @@ coded_enum!(MovementChange, "movement change" {
     77 => StartQueued { change },
     78 => CancelQueued { changes },
     91 => Excuse { movement, host, micros },
-    92 => HandedOver { host, through },
+    92 => HandedOver { host, through, planned },
 });
 
 coded_enum!(QueuedChange, "queued change" {

@@ -176,6 +176,15 @@ impl Metadata {
         owed
     }
 
+    /// Returns whether a table that `host` has to hand over has a view that was created after `epoch`.
+    pub fn has_missed_view(&self, host: HostId, epoch: Epoch) -> bool {
+        let handovers = self.absences.handovers.iter();
+        handovers
+            .filter(|handover| handover.host == host)
+            .flat_map(|handover| &handover.tables)
+            .any(|table| self.views_since(*table, epoch).next().is_some())
+    }
+
     /// Returns what `host` misses of a table if the current movement ends without it and the excused nodes.
     pub(super) fn missed_by(&self, host: HostId, table: &TableSchema) -> Missed {
         let is_present = |other| other != host && !self.absences.is_excused(other);

@@ -413,6 +413,7 @@ fn excused_node_keeps_its_lost_ranges_until_it_has_handed_them_over() {
     let report = MovementChange::HandedOver {
         host: host(2),
         through,
+        planned: after.epoch,
     };
     let done = applied(&after, &Transformation::Movement(report)).unwrap();
     assert_eq!(done.absences, Absences::default());

@@ -54,6 +54,19 @@ fn awaits_handover<W: World>(
 }
 
 impl<W: World> Reader<W> {
+    /// Fails a read at `ALL` if a former replica owes a handover of any range of its table (**AB3**).
+    pub(crate) fn check_handovers(&self, request: &ReadRequest) -> Result<(), RequestError> {
+        let (metadata, table) = (&request.metadata, &request.table);
+        if request.level == ConsistencyLevel::All && metadata.absences.is_owed(table.id) {
+            for (_, replicas) in metadata.ranges_of(table) {
+                if let Some(debtor) = replicas.outside_debtor() {
+                    return Err(awaits_handover(&self.context, request, &replicas, debtor));
+                }
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn read_part(
         self: &Arc<Self>,
         request: &ReadRequest,

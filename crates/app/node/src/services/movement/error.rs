@@ -26,6 +26,8 @@ pub(super) enum MovementError {
     DiskStalled { name: String },
     #[error("the handover of earlier ranges waits for the current range movement")]
     HandoverInterrupted,
+    #[error("a materialized view was created during the handover, which must start over")]
+    ViewCreated,
     #[error("this node must catch up on the table first")]
     NotCaughtUp,
     #[error("{}", .0.message)]

@@ -1,7 +1,8 @@
 //! Hands over the ranges in which this node may hold the only copy of a write, because a movement ended without it.
 //!
 //! The handover is a repair with the current replicas, in which this node is only read. The others have purged no
-//! tombstone of the range meanwhile (**AB1**), so it is as safe as the repair of a replica that was down.
+//! tombstone of the range meanwhile (**AB1**), so it is as safe as the repair of a replica that was down. The
+//! node also writes the view entries of the range, because a view may have been built without its rows.
 
 use super::error::MovementError;
 use super::{MovementService, RETRY_PAUSE};
@@ -10,7 +11,7 @@ use crate::services::recovery::discard_if_outdated;
 use crate::services::repair::session::unseen::lower_unseen_writes;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
 use quorate_cluster::{Metadata, MovementChange, ReplicaSet, Transformation};
-use quorate_repair::{first_part, remainder};
+use quorate_repair::{first_part, remainder, repaired_part};
 use quorate_types::{HostId, TableId, TokenRange};
 use std::sync::Arc;
 
@@ -29,13 +30,24 @@ pub(super) async fn hand_over<W: World>(service: &MovementService<W>) -> Result<
             }
         }
     }
-    let report = Transformation::Movement(MovementChange::HandedOver { host, through });
+    let report = Transformation::Movement(MovementChange::HandedOver {
+        host,
+        through,
+        planned: metadata.epoch,
+    });
     while let Err(error) = service.metadata_service.commit(report.clone()).await {
         if service.context.current_metadata().movement.is_some() {
             return Err(MovementError::HandoverInterrupted);
         }
         tracing::warn!(%error, "failed to record the handover of ranges; will retry");
         service.context.world.sleep(RETRY_PAUSE).await;
+    }
+    if service
+        .context
+        .current_metadata()
+        .has_missed_view(host, metadata.epoch)
+    {
+        return Err(MovementError::ViewCreated);
     }
     tracing::info!("this node has handed over the ranges that moved while it was absent");
     Ok(())
@@ -108,6 +120,11 @@ async fn hand_over_first_part<W: World>(
     let repaired = session
         .repair_around_corruption(&mut left_of_part, |host| host == me)
         .await;
+    if let Some(done) = repaired_part(part, left_of_part) {
+        Box::pin(service.views.add_sent_rows(table, done))
+            .await
+            .map_err(MovementError::Replica)?;
+    }
     *left = remainder(rest, part, left_of_part);
     repaired.map_err(MovementError::Replica)
 }

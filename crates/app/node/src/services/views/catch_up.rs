@@ -1,17 +1,22 @@
 //! The work of a replica that a view build has left out: it writes the entries for its own rows, some of which no other
 //! replica may have. The entries that it lacks itself arrive by repair, as for any table on which a replica is behind.
+//!
+//! A handover and the late part of a restore also bring rows that a build has missed, to other replicas.
 
 use super::ViewService;
 use super::backfill::Cursor;
 use super::read::dropped;
 use crate::World;
+use crate::context::peer_calls::PeerFailure;
 use futures_util::future::join_all;
 use quorate_cluster::{BehindReason, Metadata, QuorumPolicy, TableSchema};
 use quorate_coordinator::BlockFor;
 use quorate_engine::Engine;
 use quorate_query::view::ViewMapping;
 use quorate_repair::first_part;
-use quorate_types::{ConsistencyLevel, HostId, RequestError, TableId, Token, TokenRange};
+use quorate_types::{
+    ConsistencyLevel, FailureReason, HostId, RequestError, TableId, Token, TokenRange,
+};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -40,6 +45,36 @@ impl<W: World> ViewService<W> {
                 }
             }
         }
+    }
+
+    /// Writes the entries of all views of a table for a range whose rows this node has just sent to a majority (**VN1**).
+    ///
+    /// The rows are read from the replicas, because this node may have sent other versions than it stores.
+    pub(crate) async fn add_sent_rows(
+        &self,
+        base: TableId,
+        range: TokenRange,
+    ) -> Result<(), PeerFailure> {
+        let metadata = self.context.current_metadata();
+        let views = metadata.views_of(base);
+        let Some(base) = metadata.table_by_id(base).filter(|_| !views.is_empty()) else {
+            return Ok(());
+        };
+        let failed = |error: RequestError| {
+            let message = format!("failed to write the entries of a materialized view: {error}");
+            PeerFailure::new(FailureReason::Unknown, &message)
+        };
+        let absent = self.absent_peers(&metadata, base).map_err(failed)?;
+        for view in views {
+            let mut left = Some(Cursor::at_start_of(range));
+            while let Some(cursor) = left {
+                left = self
+                    .backfill_page(view.id, &cursor, &absent)
+                    .await
+                    .map_err(failed)?;
+            }
+        }
+        Ok(())
     }
 
     async fn add_own_page(

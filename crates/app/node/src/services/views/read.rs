@@ -49,6 +49,8 @@ impl<W: World> ViewService<W> {
             (level, _) => level,
         };
         self.check_entries_cover(&metadata, mapping, of_view.level)?;
+        // VN3. The entries of a row may belong anywhere in the view.
+        self.reader.check_handovers(&of_base)?;
         // The view's replicas can neither filter nor count rows.
         command.choice = None;
         let limits = &mut command.limits;
