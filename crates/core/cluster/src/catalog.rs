@@ -78,6 +78,15 @@ impl Metadata {
         catalog
     }
 
+    /// Adds to the catalog of a snapshot the records of the nodes that have missed work on its tables. They determine
+    /// whose exports are incomplete, and which of their rows a restore may use.
+    pub(crate) fn keep_absences_of(&mut self, source: &Self) {
+        self.absences = source.absences.clone();
+        self.catch_up.tables.clone_from(&source.catch_up.tables);
+        self.follow_absences();
+        self.follow_catch_up();
+    }
+
     /// Returns the catalog of all tables that is stored in the commit log archive.
     #[must_use]
     pub fn archive_catalog(&self) -> Self {

@@ -14,7 +14,8 @@
 //!
 //! # Invariants
 //!
-//! * **CU1** An entry leaves a node behind only if a majority of the replicas of each of its ranges stays up to date.
+//! * **CU1** An entry leaves a node behind only if a majority of the replicas of each of its ranges stays up to date. A
+//!   node that has taken part in a restore, and has only its [`LatePart`] to add, counts as up to date here.
 //! * **CU2** A node removes a record only by naming its epoch, so work that it missed in the meantime is not forgotten.
 //! * **CU3** Every record names an existing table and a node that has not left.
 //! * **CU4** While a table has a [`LatePart`], the snapshot is kept and none of the table's tombstones is purged. A
@@ -31,7 +32,7 @@ pub struct CatchUp {
     pub tables: BTreeMap<TableId, BTreeMap<HostId, Behind>>,
     /// The nodes without which the current attempt of the restore proceeds. They will be behind on its tables.
     pub left_out: BTreeSet<HostId>,
-    /// The restored tables to which the nodes that were left out have yet to add their own part of a snapshot.
+    /// The restored tables to which the nodes that are behind have yet to add their own part of a snapshot.
     pub late_parts: BTreeMap<TableId, LatePart>,
 }
 
@@ -140,6 +141,17 @@ impl CatchUp {
         });
         behind.epoch = epoch;
         behind.reasons.insert(reason);
+    }
+
+    /// Makes the nodes that are loading late parts of a table start over, because it has a new view (**CU2**).
+    pub(crate) fn renew_late_parts(&mut self, table: TableId, epoch: Epoch) {
+        if self.late_parts.contains_key(&table)
+            && let Some(hosts) = self.tables.get_mut(&table)
+        {
+            for behind in hosts.values_mut() {
+                behind.epoch = epoch;
+            }
+        }
     }
 
     /// Keeps only the records that satisfy `is_kept`.

@@ -97,10 +97,12 @@ impl Metadata {
     }
 
     /// Returns whether the nodes that satisfy `has` hold every write to a table that a quorum has acknowledged.
+    /// Those that are behind on the table do not count.
     pub fn is_covered(&self, table: TableId, has: impl Fn(HostId) -> bool) -> bool {
+        let has = |host| has(host) && !self.catch_up.is_behind(table, host);
         let ranges = self.ranges_by_id(table);
         ranges
             .iter()
-            .all(|(_, replicas)| replicas.intersects_every_quorum(&has))
+            .all(|(_, replicas)| replicas.intersects_every_quorum(has))
     }
 }

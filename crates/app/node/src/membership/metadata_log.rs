@@ -781,10 +781,13 @@ impl<W: World> MetadataService<W> {
                 {
                     snapshot.tables.clear();
                 }
-                snapshot.tables.retain(|(table, _)| {
-                    !known.catch_up.is_behind(*table, me)
-                        && !metadata.catch_up.is_behind(*table, me)
-                });
+                // The catalog of any other snapshot says who was behind. Such a node exports only for its late part.
+                if record.is_some_and(|record| record.cause == SnapshotCause::Backup) {
+                    snapshot.tables.retain(|(table, _)| {
+                        !known.catch_up.is_behind(*table, me)
+                            && !metadata.catch_up.is_behind(*table, me)
+                    });
+                }
             }
             self.context.engine().set_snapshots(snapshots).await;
         }

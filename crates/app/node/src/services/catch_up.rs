@@ -16,7 +16,7 @@ use futures_util::future::select;
 use quorate_cluster::{Access, Behind, BehindReason, Metadata, TableSchema, Transformation};
 use quorate_repair::{first_part, remainder};
 use quorate_types::{Epoch, FailureReason, HostId, Monotonic, TableId, TokenRange};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,8 @@ pub(crate) struct CatchUpService<W: World> {
 struct Remaining {
     /// The record's epoch, the layout and the number of fences under which the other work was done.
     basis: (Epoch, Epoch, u64),
-    reasons: Vec<BehindReason>,
+    /// These are done in order. The late part of a restore comes first, because the other work depends on its rows.
+    reasons: BTreeSet<BehindReason>,
     ranges: Option<TokenRange>,
 }
 
@@ -163,13 +164,13 @@ impl<W: World> CatchUpService<W> {
             );
             Remaining {
                 basis,
-                reasons: behind.reasons.iter().copied().collect(),
+                reasons: behind.reasons.clone(),
                 ranges: Some(TokenRange::FULL),
             }
         });
-        while let Some(reason) = work.reasons.last().copied() {
+        while let Some(reason) = work.reasons.first().copied() {
             self.make_up_for(reason, table.id).await?;
-            work.reasons.pop();
+            work.reasons.remove(&reason);
         }
         self.repair(table.id, behind, &mut work.ranges).await?;
         Ok(true)
@@ -178,7 +179,9 @@ impl<W: World> CatchUpService<W> {
     /// Does the work that is specific to a reason. The repair follows, and spreads whatever this writes locally.
     async fn make_up_for(&self, reason: BehindReason, table: TableId) -> Result<(), PeerFailure> {
         match reason {
-            BehindReason::Restore => late_part::load(&self.comparer, table).await,
+            BehindReason::Restore => {
+                Box::pin(late_part::load(&self.comparer, &self.views, table)).await
+            }
             BehindReason::ViewBuild => {
                 let added = Box::pin(self.views.add_own_rows(table)).await;
                 added.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))

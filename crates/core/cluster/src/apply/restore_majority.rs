@@ -6,10 +6,10 @@
 
 use super::invalid;
 use crate::{
-    BehindReason, Change, LatePart, Level, Metadata, Refused, RestorePlan, RestoreSource,
-    RestoreState, RestoreStep, SnapshotCopy, StagingTable,
+    BehindReason, Change, LatePart, Level, Metadata, Refused, ReplicaSet, RestorePlan,
+    RestoreSource, RestoreState, RestoreStep, SnapshotCopy, StagingTable,
 };
-use quorate_types::{Epoch, HostId};
+use quorate_types::{Epoch, HostId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Metadata {
@@ -52,7 +52,11 @@ impl Metadata {
         // A read at QUORUM must find every write at QUORUM as soon as the tables are published.
         let (catalog, present) = (self.snapshot_catalog(epoch)?, &self.owners() - absent);
         for table in tables {
-            let has = |host| present.contains(&host) && !table.missing_on.contains(&host);
+            let has = |host| {
+                present.contains(&host)
+                    && !table.missing_on.contains(&host)
+                    && !catalog.catch_up.is_behind(table.source, host)
+            };
             for (_, replicas) in catalog.ranges_by_id(table.source) {
                 if !replicas.intersects_global_quorums(has) {
                     needed.extend(
@@ -138,52 +142,66 @@ impl Metadata {
         Ok(self.advance_restore(job, &plan, state, now_secs))
     }
 
-    /// Records, in the entry that publishes a restore, that the nodes that it has left out are behind.
+    /// Records, in the entry that publishes a restore, that the nodes that it has left out are behind. So are those
+    /// with a part of the snapshot that it could not use, because they were behind or owed a handover at that time.
     pub(super) fn record_left_out(
         &mut self,
         plan: &RestorePlan,
         state: &RestoreState,
     ) -> Result<(), Refused> {
         let absent = std::mem::take(&mut self.catch_up.left_out);
-        if absent.is_empty() {
-            return Ok(());
-        }
         let snapshot = match plan.source {
-            RestoreSource::Snapshot { epoch, .. } => Some((epoch, self.snapshot_catalog(epoch)?)),
-            RestoreSource::Backup { .. } | RestoreSource::Backups { .. } => None,
+            RestoreSource::Snapshot { epoch, .. } if self.level >= Level::CATCH_UP => {
+                Some((epoch, self.snapshot_catalog(epoch)?))
+            }
+            _ if absent.is_empty() => return Ok(()),
+            _ => None,
         };
-        let mut placements = BTreeMap::new();
+        let (owners, mut placements) = (self.owners(), BTreeMap::new());
         for (table, copy) in state.tables.iter().zip(SnapshotCopy::ids(self.epoch)) {
             let current = placements
                 .entry(&table.keyspace)
                 .or_insert_with(|| self.staging_ranges(table));
-            let mut former = Vec::new();
-            // A transactional table has no acknowledged write that a majority lacks.
-            if let Some((epoch, catalog)) = &snapshot
-                && catalog
-                    .table_by_id(table.source)
-                    .is_some_and(|schema| !schema.is_transactional())
-            {
-                former = catalog.ranges_by_id(table.source);
+            let mut behind = absent.clone();
+            behind.retain(|host| current.iter().any(|(_, set)| set.contains(*host)));
+            if let Some((epoch, catalog)) = &snapshot {
+                let is_late = |host: HostId| {
+                    let mut debtors = catalog.absences.debtors(table.source, TokenRange::FULL);
+                    (absent.contains(&host)
+                        || catalog.catch_up.is_behind(table.source, host)
+                        || debtors.any(|debtor| debtor == host))
+                        && !catalog.late_ranges(table.source, host).is_empty()
+                };
                 let part = LatePart {
                     snapshot: *epoch,
                     source: table.source,
                     copy,
                     published: self.epoch,
                 };
-                self.catch_up.late_parts.insert(table.id, part);
-            }
-            for host in &absent {
-                if current
-                    .iter()
-                    .chain(&former)
-                    .any(|(_, set)| set.contains(*host))
-                {
-                    self.catch_up
-                        .add(table.id, *host, self.epoch, BehindReason::Restore);
+                for host in owners.iter().copied().filter(|host| is_late(*host)) {
+                    if absent.contains(&host) || leaves_a_source(current, &behind, host) {
+                        behind.insert(host);
+                        self.catch_up.late_parts.insert(table.id, part);
+                    }
                 }
+            }
+            for host in behind {
+                self.catch_up
+                    .add(table.id, host, self.epoch, BehindReason::Restore);
             }
         }
         Ok(())
     }
+}
+
+/// Returns whether each range that `host` shares with others keeps a replica to catch up from if `host` is behind too.
+fn leaves_a_source(
+    ranges: &[(TokenRange, ReplicaSet)],
+    behind: &BTreeSet<HostId>,
+    host: HostId,
+) -> bool {
+    let is_source = |other: HostId| other != host && !behind.contains(&other);
+    ranges.iter().all(|(_, set)| {
+        set.natural.len() <= 1 || set.natural.iter().any(|replica| is_source(replica.host_id))
+    })
 }

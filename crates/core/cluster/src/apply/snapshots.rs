@@ -39,11 +39,13 @@ impl Metadata {
             return invalid(format!("snapshot {name} already exists"));
         }
         self.check_selection(selection, "the cluster")?;
+        let mut catalog = self.catalog(selection, |_| true);
+        catalog.keep_absences_of(self);
         let snapshot = Snapshot {
             name: name.to_owned(),
             created_secs: Some(now_secs),
             ttl_secs,
-            ..self.snapshot_of(self.catalog(selection, |_| true), SnapshotCause::Manual)
+            ..self.snapshot_of(catalog, SnapshotCause::Manual)
         };
         Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
         if self.has_too_many_snapshots(true) {
@@ -104,6 +106,7 @@ impl Metadata {
         if catalog.keyspaces.is_empty() {
             return;
         }
+        catalog.keep_absences_of(before);
         let snapshot = self.snapshot_of(catalog, cause);
         Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
         while self.has_too_many_snapshots(false)

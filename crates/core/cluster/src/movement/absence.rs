@@ -176,6 +176,37 @@ impl Metadata {
         owed
     }
 
+    /// Returns, for the catalog of a snapshot, the ranges of a table that make up the [late part](crate::LatePart) of
+    /// `host`. Its rows in other ranges are on a majority, or may be leftovers whose tombstones have been purged.
+    pub fn late_ranges(&self, table: TableId, host: HostId) -> Vec<TokenRange> {
+        let mut ranges = Vec::new();
+        // A transactional table has no acknowledged write that a majority lacks, except in a handover.
+        if self
+            .table_by_id(table)
+            .is_some_and(|table| !table.is_transactional())
+        {
+            for (range, set) in self.ranges_by_id(table) {
+                if set.is_natural(host) {
+                    add_range(&mut ranges, range);
+                }
+            }
+        }
+        let absences = &self.absences;
+        for owed in &absences.handovers {
+            if owed.host == host && owed.tables.contains(&table) {
+                ranges = without(&ranges, &owed.ranges);
+                ranges.extend(&owed.ranges);
+            }
+        }
+        // The node may have taken its export before it deleted its old rows.
+        for (movement, gained) in absences.missed_gains(host, Epoch::NONE) {
+            if let Some(old) = absences.ranges_to_clear(host, movement, gained).get(&table) {
+                ranges = without(&ranges, old);
+            }
+        }
+        ranges
+    }
+
     /// Returns whether a table that `host` has to hand over has a view that was created after `epoch`.
     pub fn has_missed_view(&self, host: HostId, epoch: Epoch) -> bool {
         let handovers = self.absences.handovers.iter();

@@ -420,6 +420,29 @@ fn excused_node_keeps_its_lost_ranges_until_it_has_handed_them_over() {
 }
 
 #[test]
+fn late_part_has_the_ranges_that_a_node_owes_but_not_those_that_it_has_gained() {
+    let is_covered_without_first = |from: &str, to| {
+        let moving = started(&at_newest_level(cluster(4, from)), &replicate(to));
+        let after = finished_without(&moving, host(2));
+        let table = after.table("k", "t").unwrap().id;
+        let mut catalog = after.catalog(&crate::Selection::default(), |_| true);
+        catalog.keep_absences_of(&after);
+        let catalog = Metadata::decode(&catalog.encode()).unwrap();
+        let late = catalog.late_ranges(table, host(2));
+        for (range, set) in moving.ranges_by_id(table) {
+            let is_late = late.iter().any(|late| late.intersection(range).is_some());
+            assert_eq!(is_late, set.is_natural(host(2)));
+        }
+        catalog.is_covered(table, |other| other != host(1))
+    };
+    assert!(is_covered_without_first("4", 3));
+    assert!(
+        !is_covered_without_first("3", 4),
+        "a node that is behind does not count"
+    );
+}
+
+#[test]
 fn removing_ranges_keeps_the_parts_between_them() {
     let range = |start, end| TokenRange::new(start, Token::new(end)).unwrap();
     let removed = [range(-5, 2), range(4, 6), range(20, 30)];

@@ -1,18 +1,21 @@
 //! Adds this node's part of a snapshot to a table that was restored without it. The part may have the only copy of a row.
 //!
 //! The rows are written as repair data, so newer writes and deletions win (**CU4**), and a TRUNCATE rejects them.
+//! Their timestamps are lowered if the table has become transactional without this node.
 
 use super::waiting_for;
 use crate::World;
 use crate::context::fence::write_liveness;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::repair::session::RangeComparer;
+use crate::services::views::ViewService;
 use futures_util::future::try_join_all;
 use quorate_cluster::{LatePart, Metadata};
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, EngineError};
 use quorate_repair::PAGE_TIMEOUT;
-use quorate_types::{Deadline, HostId, TableId, TokenRange};
+use quorate_repair::ceiling::lower_to_ceiling;
+use quorate_types::{Deadline, Epoch, HostId, TableId, TokenRange};
 
 /// The limits of a page, whose partitions are written concurrently.
 const PAGE_BYTES: u32 = 256 << 10;
@@ -21,6 +24,7 @@ const PAGE_ROWS: u32 = 256;
 /// Loads the part, if the table has one.
 pub(super) async fn load<W: World>(
     comparer: &RangeComparer<W>,
+    views: &ViewService<W>,
     table: TableId,
 ) -> Result<(), PeerFailure> {
     let context = &comparer.context;
@@ -44,15 +48,16 @@ pub(super) async fn load<W: World>(
         }
         Err(error) => return Err(error.into()),
     }
-    // Rows in other ranges may be leftovers whose tombstones have been purged.
     let mut ranges = Vec::new();
-    for (range, former) in catalog.ranges_by_id(part.source) {
-        if former.is_natural(context.me()) {
-            ranges.extend(metadata.parts_of(range));
-        }
+    for range in catalog.late_ranges(part.source, context.me()) {
+        ranges.extend(metadata.parts_of(range));
     }
+    let saved_ceiling = catalog.ceiling_for(part.source, Epoch::NONE);
     for range in ranges {
-        copy_range(comparer, table, part, range).await?;
+        // The catch-up of each view covers the rows that stay here.
+        if copy_range(comparer, table, part, range, saved_ceiling).await? {
+            Box::pin(views.add_sent_rows(table, range)).await?;
+        }
     }
     Ok(comparer.replica().sync_log().await?)
 }
@@ -85,12 +90,15 @@ fn recipients<W: World>(
     }
 }
 
+/// Copies the rows of a range, and returns whether it has sent any to other nodes. `saved_ceiling` is that of the table in
+/// the snapshot.
 async fn copy_range<W: World>(
     comparer: &RangeComparer<W>,
     table: TableId,
     part: LatePart,
     range: TokenRange,
-) -> Result<(), PeerFailure> {
+    saved_ceiling: Option<i64>,
+) -> Result<bool, PeerFailure> {
     let context = &comparer.context;
     let target = ReadTarget::Range(range);
     let mut command = ReadCommand::all_of(
@@ -100,24 +108,31 @@ async fn copy_range<W: World>(
         PAGE_BYTES,
     );
     (command.purge_before_secs, command.limits.rows) = (0, PAGE_ROWS);
+    let mut has_sent = false;
     loop {
         // The rows are planned at an epoch that has the part, so any later TRUNCATE rejects them.
         let metadata = context.current_metadata();
         if !metadata.catch_up.late_parts.contains_key(&table) {
-            return Ok(());
+            return Ok(has_sent);
         }
         let hosts = recipients(comparer, &metadata, table, range)?;
         let read_at = context.clock.expiry_time();
         let page = match context.engine().read(command.clone()).await {
             Err(error @ EngineError::Corrupt { .. }) => {
                 warn_unreadable(table, &error);
-                return Ok(());
+                return Ok(has_sent);
             }
             page => page?,
         };
         let deadline = Deadline(context.now().after(PAGE_TIMEOUT));
         let mut writes = Vec::new();
-        for partition in page.partitions {
+        let ceilings = [saved_ceiling, metadata.ceiling_for(table, part.published)];
+        let ceiling = ceilings.into_iter().flatten().min();
+        for mut partition in page.partitions {
+            if let Some(ceiling) = ceiling {
+                lower_to_ceiling(&mut partition.entries, ceiling).map_err(PeerFailure::corrupt)?;
+            }
+            has_sent |= hosts != [context.me()];
             let rows = Mutation::of_copy(table, metadata.epoch, partition);
             for host in &hosts {
                 writes.push(
@@ -130,7 +145,7 @@ async fn copy_range<W: World>(
         try_join_all(writes).await?;
         command.after = page.stopped_at;
         if command.after.is_none() {
-            return Ok(());
+            return Ok(has_sent);
         }
     }
 }

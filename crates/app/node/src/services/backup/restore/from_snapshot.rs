@@ -33,6 +33,12 @@ impl<W: World> Step<'_, W> {
         let catalog = self.metadata.snapshot_catalog(snapshot)?;
         progress.begin(0, self.state.tables.len() as u64, context.now());
         for table in &self.state.tables {
+            if catalog.catch_up.is_behind(table.source, context.me()) {
+                // The export is incomplete. It is loaded as a late part.
+                self.checkpoint.missing.insert(table.id);
+                progress.advance(1, 0);
+                continue;
+            }
             let imported = context.engine().import_snapshot(
                 snapshot,
                 table.source,
