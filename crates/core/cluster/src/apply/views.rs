@@ -124,9 +124,8 @@ impl Metadata {
         }));
         let columns = table.columns().iter();
         let columns = columns.filter_map(|own| Some(as_kind(base.column(&own.name)?, own.kind)));
-        let base_id = base.id;
         self.put_table(TableSchema::new(head, columns.collect()));
-        self.catch_up.renew_late_parts(base_id, self.epoch);
+        self.catch_up.renew_late_parts(base.id, self.epoch);
         Ok(Change::TableCreated {
             keyspace,
             name: table.name.clone(),

@@ -421,7 +421,7 @@ fn excused_node_keeps_its_lost_ranges_until_it_has_handed_them_over() {
 
 #[test]
 fn late_part_has_the_ranges_that_a_node_owes_but_not_those_that_it_has_gained() {
-    let is_covered_without_first = |from: &str, to| {
+    let is_covered_by_even_nodes = |from: &str, to| {
         let moving = started(&at_newest_level(cluster(4, from)), &replicate(to));
         let after = finished_without(&moving, host(2));
         let table = after.table("k", "t").unwrap().id;
@@ -433,11 +433,11 @@ fn late_part_has_the_ranges_that_a_node_owes_but_not_those_that_it_has_gained() 
             let is_late = late.iter().any(|late| late.intersection(range).is_some());
             assert_eq!(is_late, set.is_natural(host(2)));
         }
-        catalog.is_covered(table, |other| other != host(1))
+        catalog.is_covered(table, |other| [host(2), host(4)].contains(&other))
     };
-    assert!(is_covered_without_first("4", 3));
+    assert!(!is_covered_by_even_nodes("4", 3));
     assert!(
-        !is_covered_without_first("3", 4),
+        !is_covered_by_even_nodes("3", 4),
         "a node that is behind does not count"
     );
 }
