@@ -8,8 +8,8 @@ use super::NodeContext;
 use crate::World;
 use quorate_internode::thread_number;
 use quorate_types::sync::lock;
-use quorate_types::{HostId, Monotonic, RequestError};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use quorate_types::{Deadline, HostId, Monotonic, RequestError};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -17,6 +17,9 @@ use std::time::Duration;
 const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of tables. Additional threads share them.
 const TABLES: usize = 16;
+/// The limits of the interval at which pending writes are polled. Polling adds no work to the write path.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(16);
 
 /// A read or write in progress.
 pub(crate) trait InProgress: Send + Sync {
@@ -96,6 +99,45 @@ impl Requests {
         pending.retain(|write| !write.is_over_for(replica));
         pending
     }
+}
+
+/// Waits until each write begun so far is acknowledged by `replica`, hinted or lost. Returns `false` after the write
+/// timeout.
+pub(crate) async fn wait_for_writes<W: World>(context: &NodeContext<W>, replica: HostId) -> bool {
+    let deadline = Deadline(context.now().after(context.config.write_timeout));
+    let changes = context.lag.changes_in_progress();
+    if !wait_for_all(context, changes, deadline, |group| {
+        group.strong_count() == 0
+    })
+    .await
+    {
+        return false;
+    }
+    let writes = context.requests.writes_pending_for(replica);
+    wait_for_all(context, writes, deadline, |write| {
+        write.is_over_for(replica)
+    })
+    .await
+}
+
+async fn wait_for_all<W: World, T>(
+    context: &NodeContext<W>,
+    mut pending: Vec<T>,
+    deadline: Deadline,
+    has_ended: impl Fn(&T) -> bool,
+) -> bool {
+    let mut pause = POLL_INTERVAL_MIN;
+    while !pending.is_empty() {
+        if deadline.has_passed(context.now()) {
+            return false;
+        }
+        context.world.sleep(pause).await;
+        pause = POLL_INTERVAL_MAX.min(2 * pause);
+        pending.retain(|one| !has_ended(one));
+    }
+    // Reading a reference count does not synchronize with the thread that released the reference.
+    fence(Ordering::Acquire);
+    true
 }
 
 /// Returns the requests that have not finished.

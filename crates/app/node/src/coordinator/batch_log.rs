@@ -17,7 +17,7 @@ mod rebuild;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::in_progress::AttemptError;
+use crate::context::in_progress::{AttemptError, wait_for_writes};
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
@@ -27,7 +27,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_cluster::{NodeState, batches_table_id};
+use quorate_cluster::{BehindReason, Metadata, NodeState, batches_table_id};
 use quorate_coordinator::{Receipt, batch_log_replicas};
 use quorate_data::read::live_rows;
 use quorate_data::{
@@ -509,26 +509,27 @@ impl<W: World> BatchReplayer<W> {
         self.find_batch(&mut scan, |_| true).await
     }
 
-    /// Returns whether this node's log has no write to a table that has been transactional since `movement` began.
+    /// Returns whether this node's log has no write to a table that has been transactional since the movement at `epoch`
+    /// began. Nor may the node have a late part of a restore to add to the table.
     ///
     /// No such write can be added (**BL4**), so the calls of one movement share one scan, and a call that is cancelled
-    /// keeps its progress. If the movement has excused a node, the hints for all others must be delivered too.
+    /// keeps its progress. If the movement has excused a node, the writes and hints for all others must be delivered too.
     pub(crate) async fn has_replayed(
         &self,
         table: TableId,
-        movement: Epoch,
+        epoch: Epoch,
     ) -> Result<bool, BatchLogError> {
         let metadata = self.context.current_metadata();
-        let absences = &metadata.absences;
-        if !absences.excused.is_empty()
-            && self
-                .context
-                .engine()
-                .hint_summary()
-                .into_iter()
-                .any(|backlog| backlog.hints > 0 && !absences.is_excused(backlog.target))
+        let movement = metadata
+            .movement
+            .as_ref()
+            .map_or(epoch, |movement| movement.id.min(epoch));
+        let behind = metadata.catch_up.record(table, self.context.me());
+        let is_restoring =
+            behind.is_some_and(|behind| behind.reasons.contains(&BehindReason::Restore));
+        if is_restoring
+            || !metadata.absences.excused.is_empty() && !self.has_delivered(&metadata).await
         {
-            self.writer.hint_store.hints().dispatch_soon();
             return Ok(false);
         }
         let mut search = self.search.lock().await;
@@ -550,6 +551,27 @@ impl<W: World> BatchReplayer<W> {
             has_write(row, |written, _| written == table)
         });
         Ok(!found.await?)
+    }
+
+    /// Returns whether the writes that this node has begun so far have reached all nodes that are not excused (**TD3**).
+    async fn has_delivered(&self, metadata: &Metadata) -> bool {
+        let (context, absences) = (&self.context, &metadata.absences);
+        let mut hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
+        hosts.retain(|host| !absences.is_excused(*host));
+        // A write that is planned again ends the first wait once it is answered, which may take only one replica.
+        for host in hosts.repeat(2) {
+            if !wait_for_writes(context, host).await {
+                return false;
+            }
+        }
+        // The hints come last, because a write that has failed is a hint by now.
+        let mut backlogs = context.engine().hint_summary().into_iter();
+        let has_hints =
+            backlogs.any(|backlog| backlog.hints > 0 && !absences.is_excused(backlog.target));
+        if has_hints {
+            self.writer.hint_store.hints().dispatch_soon();
+        }
+        !has_hints
     }
 
     /// Waits until every batch that this node has admitted so far is readable.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Node;
-use crate::testing::{Faults, TestCluster, TestWorld, with_nodes};
+use crate::testing::{Faults, TestCluster, TestWorld, host, with_nodes};
 use futures_util::future::{Either, select};
 use quorate_data::key::header_suffix;
 use quorate_data::{Cell, CellState, Tombstone};
@@ -511,6 +511,25 @@ fn search_passes_neither_a_read_error_nor_an_unfinished_batch() {
         cluster.sleep(MINUTE).await;
         node.batch_replayer().replay_once().await.unwrap();
         assert!(search().await.unwrap());
+    });
+}
+
+#[test]
+fn search_waits_for_a_write_in_flight_if_a_node_is_excused() {
+    with_nodes(3, async |cluster| {
+        let (table, node) = (cluster.create_table(3, WEEK), cluster.node(1));
+        let mut metadata = Metadata::clone(&node.current_metadata());
+        metadata.absences.excused.insert(host(3), 0);
+        cluster.publish(&metadata);
+        let search = || node.batch_replayer().has_replayed(table.id, Epoch(1));
+        assert!(search().await.unwrap());
+        cluster.silence(2, true);
+        let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1)";
+        cluster
+            .execute(1, insert, ConsistencyLevel::One)
+            .await
+            .unwrap();
+        assert!(!search().await.unwrap(), "TD3");
     });
 }
 

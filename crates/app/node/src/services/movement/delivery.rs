@@ -31,7 +31,7 @@ pub(super) async fn wait_for_earlier_writes<W: World>(
     let (step, started_at) = ((movement, MovementStep::Settling), context.now());
     while let Some((metadata, _)) = service.moving(step, table, TokenRange::FULL)? {
         if !metadata.absences.excused.is_empty() {
-            // An absent node holds back every delivery watermark, so each node now answers for its own hints.
+            // An absent node holds back every delivery watermark, so each node now answers for its own writes and hints.
             return wait_for_batch_logs(service, movement, table).await;
         }
         let deadline = Deadline(context.now().after(RETRY_PAUSE));
@@ -72,7 +72,13 @@ async fn wait_for_batch_logs<W: World>(
         {
             let name = context.cluster.named(host);
             let error = if context.is_peer_up(host) {
-                match has_replayed(service, host, table.id, movement).await {
+                // The node must know who is excused before it answers.
+                let epoch = if metadata.absences.excused.is_empty() {
+                    movement
+                } else {
+                    metadata.epoch
+                };
+                match has_replayed(service, host, table.id, epoch).await {
                     Ok(true) => break,
                     Ok(false) => MovementError::Undelivered {
                         name,
