@@ -1,5 +1,7 @@
 //! Tests range movements and changes of table options while a node is down or hung.
 
+mod combinations;
+
 use crate::KEYSPACE;
 use anyhow::ensure;
 use futures_util::future::{try_join, try_join_all};

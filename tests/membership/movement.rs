@@ -15,7 +15,7 @@ use uuid::Uuid;
 const STRICT_TABLE: &str =
     "CREATE TABLE shop.strict (k int PRIMARY KEY) WITH consistency = {'min_write_level': 'ALL'}";
 
-async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
+pub(crate) async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
     let status = cluster.direct(number)?.status().await?;
     let address = cluster.internode_address(number)?;
     let mut nodes = status.nodes.iter();
