@@ -262,8 +262,9 @@ fn node_that_crashed_while_leaving_is_named_until_it_hands_over() -> anyhow::Res
 #[ignore = "release tier: process"]
 fn node_catches_up_while_a_movement_waits_for_it() -> anyhow::Result<()> {
     let gate = ReplyGate::default();
-    let setup = without_hints(6)
-        .in_datacenters(&["dc1", "dc1", "dc1", "east", "east", "east"])
+    // Seven nodes have five metadata replicas, so that any two may be down.
+    let setup = without_hints(7)
+        .in_datacenters(&["dc1", "dc1", "dc1", "east", "east", "east", "east"])
         .with_gate(&gate, 1..=3);
     with_cluster(setup, async |cluster| {
         let keyspace = |verb: &str, more: &str| {
