@@ -1,5 +1,7 @@
 //! Tests range movements and changes of table options while a node is down or hung.
 
+mod combinations;
+
 use crate::KEYSPACE;
 use crate::movement::host_id;
 use anyhow::ensure;

@@ -14,7 +14,8 @@
 //!
 //! # Invariants
 //!
-//! * **CU1** An entry leaves a node behind only if a majority of the replicas of each of its ranges stays up to date.
+//! * **CU1** An entry leaves a node behind only if a majority of the replicas of each of its ranges stays up to date. A
+//!   node that has taken part in a restore, and has only its [`LatePart`] to add, counts as up to date here.
 //! * **CU2** A node removes a record only by naming its epoch, so work that it missed in the meantime is not forgotten.
 //! * **CU3** Every record names an existing table and a node that has not left.
 //! * **CU4** While a table has a [`LatePart`], the snapshot is kept and none of the table's tombstones is purged. A
@@ -31,7 +32,7 @@ pub struct CatchUp {
     pub tables: BTreeMap<TableId, BTreeMap<HostId, Behind>>,
     /// The nodes without which the current attempt of the restore proceeds. They will be behind on its tables.
     pub left_out: BTreeSet<HostId>,
-    /// The restored tables to which the nodes that were left out have yet to add their own part of a snapshot.
+    /// The restored tables to which the nodes that are behind have yet to add their own part of a snapshot.
     pub late_parts: BTreeMap<TableId, LatePart>,
 }
 
@@ -84,6 +85,9 @@ impl BehindReason {
 
 impl Behind {
     /// Returns whether the node `me` catches up on a range by a repair with `sources`, which must be up to date.
+    ///
+    /// Pending replicas do not count, because their movement may be waiting for this node. The current replicas have
+    /// every acknowledged write until it ends, and this node's own writes stay with it or are handed over.
     pub fn can_catch_up(&self, replicas: &ReplicaSet, me: HostId, sources: &[HostId]) -> bool {
         let is_alone = replicas.natural.iter().all(|replica| replica.host_id == me);
         // Each replica that is up to date has all restored rows. Other work must also reach a majority from this node.
@@ -91,8 +95,8 @@ impl Behind {
             .reasons
             .iter()
             .all(|reason| *reason == BehindReason::Restore);
-        let has_majority = || replicas.has_majority(|host| host == me || sources.contains(&host));
-        is_alone || !sources.is_empty() && (is_restore || has_majority())
+        let has = |host| host == me || sources.contains(&host);
+        is_alone || !sources.is_empty() && (is_restore || replicas.has_current_majority(has))
     }
 }
 
@@ -139,6 +143,17 @@ impl CatchUp {
         behind.reasons.insert(reason);
     }
 
+    /// Makes the nodes that are loading late parts of a table start over, because it has a new view (**CU2**).
+    pub(crate) fn renew_late_parts(&mut self, table: TableId, epoch: Epoch) {
+        if self.late_parts.contains_key(&table)
+            && let Some(hosts) = self.tables.get_mut(&table)
+        {
+            for behind in hosts.values_mut() {
+                behind.epoch = epoch;
+            }
+        }
+    }
+
     /// Keeps only the records that satisfy `is_kept`.
     fn retain(&mut self, is_kept: impl Fn(TableId, HostId) -> bool) {
         self.tables.retain(|table, hosts| {
@@ -156,6 +171,12 @@ impl ReplicaSet {
             let (having, all) = side.count(None, &has);
             all == 0 || having > all / 2
         })
+    }
+
+    /// Like [`Self::has_majority`], but ignores the pending replicas.
+    pub fn has_current_majority(&self, has: impl Fn(HostId) -> bool) -> bool {
+        let (having, all) = self.current_side().count(None, &has);
+        all == 0 || having > all / 2
     }
 }
 

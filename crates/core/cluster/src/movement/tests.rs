@@ -227,6 +227,22 @@ fn post_streaming_repair_waits_for_majorities_and_gaining_replicas() {
 }
 
 #[test]
+fn post_streaming_repair_leaves_out_a_replica_that_is_behind_unless_it_needs_it() {
+    let moving = started(&cluster(4, "3"), &replicate(4));
+    let table = moving.table("k", "t").unwrap().id;
+    let (set, all) = last_range(&moving);
+    let participants = |behind: HostId, up: &[HostId]| {
+        let mut metadata = moving.clone();
+        let reason = crate::BehindReason::ModeChange;
+        metadata.catch_up.add(table, behind, moving.epoch, reason);
+        metadata.without_behind(table, &set, up.to_vec())
+    };
+    assert_eq!(participants(all[0], &all), all[1..]);
+    assert_eq!(participants(all[1], &all[1..]), all[1..], "a majority");
+    assert_eq!(participants(all[3], &all), all, "the gaining replica");
+}
+
+#[test]
 fn post_streaming_repair_waits_for_a_losing_replica_until_the_timeout() {
     let metadata = started(&cluster(3, "3"), &replicate(2));
     let (set, all) = last_range(&metadata);
@@ -397,9 +413,33 @@ fn excused_node_keeps_its_lost_ranges_until_it_has_handed_them_over() {
     let report = MovementChange::HandedOver {
         host: host(2),
         through,
+        planned: after.epoch,
     };
     let done = applied(&after, &Transformation::Movement(report)).unwrap();
     assert_eq!(done.absences, Absences::default());
+}
+
+#[test]
+fn late_part_has_the_ranges_that_a_node_owes_but_not_those_that_it_has_gained() {
+    let is_covered_by_even_nodes = |from: &str, to| {
+        let moving = started(&at_newest_level(cluster(4, from)), &replicate(to));
+        let after = finished_without(&moving, host(2));
+        let table = after.table("k", "t").unwrap().id;
+        let mut catalog = after.catalog(&crate::Selection::default(), |_| true);
+        catalog.keep_absences_of(&after);
+        let catalog = Metadata::decode(&catalog.encode()).unwrap();
+        let late = catalog.late_ranges(table, host(2));
+        for (range, set) in moving.ranges_by_id(table) {
+            let is_late = late.iter().any(|late| late.intersection(range).is_some());
+            assert_eq!(is_late, set.is_natural(host(2)));
+        }
+        catalog.is_covered(table, |other| [host(2), host(4)].contains(&other))
+    };
+    assert!(!is_covered_by_even_nodes("4", 3));
+    assert!(
+        !is_covered_by_even_nodes("3", 4),
+        "a node that is behind does not count"
+    );
 }
 
 #[test]
