@@ -10,7 +10,7 @@ mod window;
 pub use effects::{Effect, PendingEffects};
 pub use history::{WriteHistory, WriteSummary};
 pub use log_rows::LogLayout;
-pub use lookup::{clipped_after, lacks, touched_slices};
+pub use lookup::{clipped_to_page, lacks, touched_slices};
 pub use window::Window;
 
 use crate::Budget;

@@ -1,10 +1,13 @@
 //! The read of the rows that a change affects.
 
-use quorate_data::key::{as_clustering, range_tombstone_suffix, split_range_tombstone};
+use quorate_cluster::{Column, TableSchema};
+use quorate_data::key::{
+    ONLY_ROW_SUFFIX, as_clustering, range_tombstone_suffix, split_range_tombstone, static_suffix,
+};
 use quorate_data::memory::MemoryTable;
 use quorate_data::{
-    Bound, DataReply, Entry, EntryKind, FragmentView, Mutation, Position, ReadCommand, Slice,
-    partition,
+    Bound, DataReply, Entry, EntryKind, FragmentView, Mutation, PartitionData, Position,
+    ReadCommand, Slice, partition,
 };
 
 /// Returns the rows that these entries write or delete, as the slices of a read.
@@ -32,29 +35,80 @@ pub fn touched_slices(entries: &[Entry]) -> Vec<Slice> {
     slices
 }
 
-/// Returns the entries of a page that continues a partition after a position, with their deletions limited to the later
-/// rows. Each page repeats its tombstones in full, and a sink would delete the rows of earlier pages.
-pub fn clipped_after(entries: &[Entry], after: &Position) -> Vec<Entry> {
-    // A read can also stop at the bound of a range tombstone.
-    let start = match after.suffix.strip_prefix(&[EntryKind::Row.byte()]) {
-        Some(position) if as_clustering(position) == position => Slice::point(position).end,
-        Some(position) => Bound(after.suffix.slice_ref(position)),
-        None => Slice::everything().start,
+/// Returns the bound between the rows before a position and those after it.
+fn bound_at(position: &Position) -> Bound {
+    if position.suffix == Position::END || position.suffix[..] == ONLY_ROW_SUFFIX {
+        return Bound::TOP;
+    }
+    match position.suffix.strip_prefix(&[EntryKind::Row.byte()]) {
+        Some(row) if as_clustering(row) == row => Slice::point(row).end,
+        // A read can also stop at the bound of a range tombstone.
+        Some(bound) => Bound(position.suffix.slice_ref(bound)),
+        None => Bound::BOTTOM,
+    }
+}
+
+/// Returns the entries of a partition in the page between two positions, with their deletions limited to the rows of that
+/// page. Each page has its tombstones in full, so a sink would delete rows that only other pages restore.
+///
+/// If the partition spans pages, its deletion becomes that of a range and of the static row.
+pub fn clipped_to_page(
+    table: &TableSchema,
+    partition: &PartitionData,
+    after: Option<&Position>,
+    stopped_at: Option<&Position>,
+) -> Vec<Entry> {
+    let bound = |position: Option<&Position>| {
+        position
+            .filter(|position| position.key == partition.key)
+            .map(bound_at)
     };
-    let clip = |entry: &Entry| match EntryKind::of_suffix(&entry.suffix) {
-        Some(EntryKind::Header) if !after.suffix.is_empty() => None,
-        Some(EntryKind::RangeTombstone)
-            if let Ok(mut slice) = split_range_tombstone(&entry.suffix) =>
-        {
-            slice.start = slice.start.max(start.clone());
-            (!slice.is_empty()).then(|| Entry {
+    let page = Slice {
+        start: bound(after).unwrap_or(Bound::BOTTOM),
+        end: bound(stopped_at).unwrap_or(Bound::TOP),
+    };
+    if page == Slice::everything() {
+        return partition.entries.clone();
+    }
+    let mut entries = Vec::new();
+    let mut static_deletion = None;
+    for entry in &partition.entries {
+        let mut slice = match EntryKind::of_suffix(&entry.suffix) {
+            Some(EntryKind::Header) => {
+                static_deletion = FragmentView::parse(&entry.fragment)
+                    .is_ok_and(|view| view.deletion().is_some())
+                    .then_some(&entry.fragment);
+                Slice::everything()
+            }
+            Some(EntryKind::RangeTombstone)
+                if let Ok(slice) = split_range_tombstone(&entry.suffix) =>
+            {
+                slice
+            }
+            _ => {
+                entries.push(entry.clone());
+                continue;
+            }
+        };
+        slice.start = slice.start.max(page.start.clone());
+        slice.end = slice.end.min(page.end.clone());
+        if !slice.is_empty() {
+            entries.push(Entry {
                 suffix: range_tombstone_suffix(&slice),
                 fragment: entry.fragment.clone(),
-            })
+            });
         }
-        _ => Some(entry.clone()),
-    };
-    entries.iter().filter_map(clip).collect()
+    }
+    // A static row that has survived the deletion replaces the sink's.
+    let suffix = static_suffix();
+    if let Some(fragment) = static_deletion.cloned()
+        && table.columns().iter().any(Column::is_static)
+        && entries.iter().all(|entry| entry.suffix != suffix)
+    {
+        let index = entries.partition_point(|entry| entry.suffix < suffix);
+        entries.insert(index, Entry { suffix, fragment });
+    }
+    entries
 }
 
 /// Returns whether one page of a read of those slices lacks a part of the write. The rows of other pages do not count.

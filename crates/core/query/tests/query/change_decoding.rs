@@ -3,9 +3,10 @@
 use crate::support::TestDb;
 use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema};
-use quorate_data::{Mutation, ReadCommand, ReadTarget};
+use quorate_data::{Mutation, ReadCommand, ReadTarget, Slice};
 use quorate_query::changes::{
-    CellChange, ChangeDecoder, Element, PartitionChange, clipped_after, lacks, touched_slices,
+    CellChange, ChangeDecoder, Element, PartitionChange, RangeBound, clipped_to_page, lacks,
+    touched_slices,
 };
 use quorate_query::{Found, Plan, RowPlan};
 use quorate_types::NowInSeconds;
@@ -304,28 +305,71 @@ fn each_page_of_a_lookup_is_compared_with_its_own_part_of_the_write() {
     }
 }
 
+/// Reads a partition in pages of one row, and returns them as a rescan delivers them.
+fn clipped_pages(db: &TestDb, write: &Mutation) -> Vec<PartitionChange> {
+    let (table, decoder, _) = decode(db, write);
+    let mut command = lookup(db, write);
+    command.slices = vec![Slice::everything()];
+    command.purge_before_secs = 0;
+    command.limits.rows = 1;
+    let mut pages = Vec::new();
+    loop {
+        let reply = db.reply(&command);
+        for stored in &reply.partitions {
+            let (after, stopped_at) = (command.after.as_ref(), reply.stopped_at.as_ref());
+            let entries = clipped_to_page(table, stored, after, stopped_at);
+            pages.push(decoder.decode(&write.key, &entries).unwrap());
+        }
+        command.after = reply.stopped_at;
+        if command.after.is_none() {
+            return pages;
+        }
+    }
+}
+
 #[test]
-fn deletions_of_a_later_page_spare_the_rows_of_earlier_ones() {
+fn deletions_of_a_page_spare_the_rows_of_other_pages() {
     let mut db = TestDb::with(&[
-        "CREATE TABLE t (k int, c int, v int, PRIMARY KEY (k, c))",
+        "CREATE TABLE t (k int, c int, s int STATIC, v int, PRIMARY KEY (k, c))",
         "DELETE FROM t USING TIMESTAMP 1 WHERE k = 1",
         "DELETE FROM t USING TIMESTAMP 2 WHERE k = 1 AND c >= 0 AND c <= 9",
     ]);
     let write = mutation(&mut db, "UPDATE t SET v = 1 WHERE k = 1 AND c IN (1, 2)");
     db.apply(std::slice::from_ref(&write));
-    let mut command = lookup(&db, &write);
-    command.purge_before_secs = 0;
-    command.limits.rows = 1;
-    let after = db.reply(&command).stopped_at.unwrap();
-    command.after = Some(after.clone());
-    let entries = clipped_after(&db.reply(&command).partitions[0].entries, &after);
-    let table = db.metadata.table_by_id(write.table).unwrap();
-    let decoder = ChangeDecoder::new(&db.metadata, table, None);
-    let page = decoder.decode(&write.key, &entries).unwrap();
-    assert_eq!(page.deleted_at, None);
-    let start = &page.ranges[0].start;
-    assert_eq!(start.prefix, [Some(Bytes::from_static(&[0, 0, 0, 1]))]);
-    assert!(!start.is_inclusive);
+    let pages = clipped_pages(&db, &write);
+    let text = |bound: &RangeBound| match bound.prefix.first() {
+        Some(Some(value)) if bound.is_inclusive => value[3].to_string(),
+        Some(Some(value)) => format!("({})", value[3]),
+        _ => String::new(),
+    };
+    let mut ranges = Vec::new();
+    for page in &pages {
+        assert_eq!(page.deleted_at, None);
+        for range in &page.ranges {
+            ranges.push(format!("{}..{}", text(&range.start), text(&range.end)));
+        }
+    }
+    assert_eq!(
+        ranges,
+        ["..1", "0..1", "(1)..2", "(1)..2", "(2)..", "(2)..9"]
+    );
+    let static_row = &pages[0].rows[0];
+    assert!(static_row.clustering.is_none());
+    assert_eq!(static_row.deleted_at, Some(1));
+}
+
+#[test]
+fn deletion_is_not_repeated_after_the_only_row_of_a_partition() {
+    let mut db = TestDb::with(&[
+        "CREATE TABLE t (k int PRIMARY KEY, v int)",
+        "DELETE FROM t USING TIMESTAMP 1 WHERE k = 1",
+    ]);
+    let write = mutation(&mut db, "UPDATE t SET v = 1 WHERE k = 1");
+    db.apply(std::slice::from_ref(&write));
+    for page in clipped_pages(&db, &write) {
+        assert!(page.ranges.is_empty());
+        assert!(page.deleted_at.is_none() || !page.rows.is_empty());
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::services::feed::log::Log;
 use futures_util::future::try_join_all;
 use quorate_data::{DataReply, PartitionData, Position};
 use quorate_feed::{Cursor, FeedError, Follower, Next, Record, Resume, Segment};
-use quorate_query::changes::{ChangeDecoder, PartitionChange, clipped_after};
+use quorate_query::changes::{ChangeDecoder, PartitionChange, clipped_to_page};
 use quorate_request::{ChangeEvent, LoggedChange, Reservation, Share, Subscription};
 use quorate_types::{RequestError, Token};
 use std::time::Duration;
@@ -117,18 +117,18 @@ impl<'a, W: World> PageBuilder<'a, W> {
         };
         let reply = self.reads.rescan(rescan).await?;
         self.reserve(reply.bytes())?;
-        for PartitionData { key, entries } in &reply.partitions {
+        for stored in &reply.partitions {
             // A sink already has rows, so it needs the deletions that only the absent replica had.
-            let mut partition = match &rescan.after {
-                Some(after) if self.wants_rows && after.key == *key => {
-                    self.decoder.decode(key, &clipped_after(entries, after))?
-                }
-                _ => self.decoder.decode(key, entries)?,
-            };
-            if self.wants_rows {
+            let partition = if self.wants_rows {
+                let (after, stopped_at) = (rescan.after.as_ref(), reply.stopped_at.as_ref());
+                let clipped = clipped_to_page(self.log.base, stored, after, stopped_at);
+                let mut partition = self.decoder.decode(&stored.key, &clipped)?;
                 self.decoder
-                    .add_current(&mut partition, entries, self.reads.now)?;
-            }
+                    .add_current(&mut partition, &stored.entries, self.reads.now)?;
+                partition
+            } else {
+                self.decoder.decode(&stored.key, &stored.entries)?
+            };
             self.push_stored(partition);
         }
         rescan.after = reply.stopped_at;
