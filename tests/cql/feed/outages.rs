@@ -116,6 +116,63 @@ fn scan_ends_without_a_replica_and_gets_its_writes_when_it_returns() -> anyhow::
 
 #[test]
 #[ignore = "release tier: process"]
+fn no_page_of_a_rescan_removes_the_rows_of_another() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        shop(cluster, 3, &[&NOTES.replace("true", "false")]).await?;
+        cluster.wait_until_ready().await?;
+        let delete = "DELETE FROM shop.notes USING TIMESTAMP 1 WHERE k = 1";
+        execute(cluster, 1, delete, All).await?;
+        for c in 0..40 {
+            execute(cluster, 1, &insert(1, c, &"x".repeat(20_000)), All).await?;
+        }
+        execute(cluster, 1, "ALTER TABLE shop.notes WITH cdc = true", All).await?;
+        cluster.stop(3).await?;
+        cluster.wait_until_ready().await?;
+        let mut events = printed(cluster, MIRROR).await?;
+        let (scanned, pages) = (events.len(), count(&events, "stored"));
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        until("the rescan has several pages", WITHIN, async || {
+            resume(cluster, &mut events).await?;
+            ensure!(count(&events, "stored") > pages + 1);
+            Ok(())
+        })
+        .await?;
+        for end in scanned..=events.len() {
+            let mirror = Mirror::of(events.split_at(end).0);
+            mirror.check(cluster, "shop.notes").await?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn cursor_expires_if_tombstones_are_purged_before_its_rescan() -> anyhow::Result<()> {
+    let setup = Setup::nodes(3).set("hint_window_ms=1000");
+    with_cluster(setup, async |cluster| {
+        shop(cluster, 3, &[&format!("{NOTES} AND gc_grace_seconds = 1")]).await?;
+        cluster.wait_until_ready().await?;
+        execute(cluster, 1, &insert(1, 0, "stored"), All).await?;
+        cluster.stop(3).await?;
+        cluster.wait_until_ready().await?;
+        let events = printed(cluster, MIRROR).await?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        // A tombstone is kept for at least a minute, and repairs raise the watermark only once a minute.
+        until("the cursor has expired", 2 * WITHIN, async || {
+            cluster.admin(1, &["repair", "shop.notes"]).await?;
+            fails_with(
+                resume(cluster, &mut events.clone()).await,
+                "may have been purged",
+            )
+        })
+        .await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
 fn feed_is_enabled_scanned_truncated_and_disabled_while_a_node_hangs() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         shop(cluster, 3, &[&NOTES.replace("true", "false")]).await?;

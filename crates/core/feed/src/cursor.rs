@@ -46,6 +46,8 @@ pub struct Cursor {
     pub lookup: Option<Resume>,
     /// The rows that are delivered again when all replicas answer, from format level 6.
     pub rescans: Trailing<Vec<Rescan>>,
+    /// The highest repair watermark at which the rescans find all deletions. It must be zero if there are no rescans.
+    pub watermark_max_secs: Trailing<u64>,
 }
 
 /// Rows that were read without a replica, which may have a write for which no further change will come.
@@ -69,7 +71,7 @@ pub struct Resume {
 }
 
 fields! {
-    Cursor { table, feed, epoch, truncated, streams, scan, lookup, rescans }
+    Cursor { table, feed, epoch, truncated, streams, scan, lookup, rescans, watermark_max_secs }
     Rescan { stream, token, after }
     Resume { stream, after }
 }

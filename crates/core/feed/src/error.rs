@@ -23,6 +23,11 @@ pub enum FeedError {
         /// The earliest time from which the feed can be read, in microseconds since 1970.
         oldest_micros: u64,
     },
+    /// A rescan may miss deletions, because their tombstones have been purged.
+    #[error(
+        "this position has expired: rows were read while a replica was down, and deletions that only that replica had may have been purged since (gc_grace_seconds); start again with an initial scan"
+    )]
+    RescanExpired,
     /// The cursor belongs to another table or feed.
     #[error(
         "the cursor belongs to another change feed: it was made for another table, or this table has been recreated or restored, or its feed has been disabled since; start again with an initial scan"

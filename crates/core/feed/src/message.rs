@@ -1,6 +1,6 @@
 //! The messages between a sequencer and the nodes whose outboxes it empties.
 
-use crate::{ChangeId, Head};
+use crate::{ChangeId, Head, Repairs};
 use bytes::Bytes;
 use quorate_data::field::{ByteReader, DecodeError, Field, Trailing, fields};
 use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery};
@@ -58,6 +58,8 @@ pub struct Reply {
     pub is_drained: bool,
     /// For each surveyed table, a time such that the node has no copy of a change that was published earlier.
     pub copies_since: Trailing<Vec<u64>>,
+    /// For each surveyed table, the repairs of the node's ranges.
+    pub repairs: Trailing<Vec<Repairs>>,
 }
 
 /// A node's contribution to a batch.
@@ -73,6 +75,6 @@ fields! {
     Request { epoch, heads, pulls, barrier, precedes_scan, surveyed }
     Announcement { log, stream, head }
     Pull { table, outbox, release, query }
-    Reply { epoch, offers, is_drained, copies_since }
+    Reply { epoch, offers, is_drained, copies_since, repairs }
     Offer { page, wants_head }
 }

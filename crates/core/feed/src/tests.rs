@@ -92,6 +92,7 @@ fn first_cursor(streams: u8) -> Cursor {
         scan: None,
         lookup: None,
         rescans: quorate_data::field::Trailing::default(),
+        watermark_max_secs: quorate_data::field::Trailing::default(),
     }
 }
 

@@ -35,6 +35,7 @@ pub(crate) fn feed_status(error: &FeedError) -> Status {
             }
             (Code::OutOfRange, FeedReason::Expired)
         }
+        FeedError::RescanExpired => (Code::OutOfRange, FeedReason::Expired),
         FeedError::MalformedCursor => (Code::InvalidArgument, FeedReason::MalformedCursor),
         FeedError::ForeignCursor => (Code::FailedPrecondition, FeedReason::ForeignCursor),
         FeedError::Diverged => (Code::FailedPrecondition, FeedReason::Diverged),

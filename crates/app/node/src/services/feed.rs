@@ -16,6 +16,7 @@ mod late_writes;
 pub(crate) mod log;
 mod lookback;
 pub(crate) mod outboxes;
+mod repairs;
 mod replicas;
 pub(crate) mod sequencer;
 pub(crate) mod status;

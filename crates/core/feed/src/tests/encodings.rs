@@ -133,6 +133,7 @@ fn messages_round_trip_and_fail_if_cut_or_extended() {
         offers: vec![None, Some(offer_of(changes, 7, 0))],
         is_drained: true,
         copies_since: Trailing::default(),
+        repairs: Trailing::default(),
     });
 }
 
@@ -153,6 +154,7 @@ fn cursor_keeps_its_rescans_and_merges_many_into_their_stream() {
     cursor.rescan_partition(2, Token::new(-1));
     cursor.rescan_partition(2, Token::new(-1));
     assert_eq!(cursor.rescans.0.len(), 1);
+    cursor.watermark_max_secs.0 = 1_000;
     assert_eq!(Cursor::decode(&cursor.encode()).as_ref(), Ok(&cursor));
     for token in 0..1_000 {
         cursor.rescan_partition(63, Token::new(token));

@@ -2,13 +2,13 @@
 
 mod page;
 
-use super::FeedService;
 use super::base_reads::BaseReads;
 use super::heads::HEAD_AGE_MAX;
 use super::log::{Log, StoredHead};
 use super::replicas::Source;
 use super::sequencer::SKEW_MICROS;
 use super::status::blocker;
+use super::{FeedService, repairs};
 use crate::World;
 use crate::context::clocks::CLOCK_SKEW_TRUSTED;
 use futures_util::future::{join_all, select, try_join_all};
@@ -97,13 +97,17 @@ async fn build_page<W: World>(
         } else {
             let mut failure = refresh(log, &mut follower).await?;
             page.add_next(&mut follower).await?;
-            if !is_rescan_due(log, &follower.cursor) {
+            if is_rescan_due(log, &follower.cursor) {
+                match Box::pin(page.add_rescan(&mut follower)).await {
+                    Err(FeedError::Request(error)) if subscription.stops_at_end => {
+                        failure = Some(error);
+                    }
+                    // Any other subscription goes on with its changes, and tries again with a later page.
+                    Ok(()) | Err(FeedError::Request(_)) => {}
+                    Err(error) => return Err(error),
+                }
+            } else {
                 follower.is_rescanning = false;
-            } else if let Err(error) = Box::pin(page.add_rescan(&mut follower)).await
-                && subscription.stops_at_end
-            {
-                // Any other subscription goes on with its changes, and tries again with a later page.
-                failure = Some(error);
             }
             // A stream without a majority does not hold up the others.
             if page.events.is_empty()
@@ -116,6 +120,7 @@ async fn build_page<W: World>(
     } else {
         open(log, subscription).await?
     };
+    repairs::update_limit(log, &mut follower.cursor).await?;
     let complete_before = follower.complete_before();
     if let Some(time) = follower
         .oldest_pending()
@@ -300,6 +305,7 @@ async fn new_cursor<W: World>(
         scan: None,
         lookup: None,
         rescans: Trailing::default(),
+        watermark_max_secs: Trailing::default(),
     };
     let mut has_all_replicas = true;
     if *start == Start::InitialScan {

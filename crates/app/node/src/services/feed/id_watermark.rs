@@ -2,8 +2,8 @@
 //!
 //! A copy of a published change can be in an outbox, a hint, a logged batch or an undecided Paxos proposal.
 
-use super::FeedService;
 use super::upkeep::{commit, first_feed, is_record_keeper};
+use super::{FeedService, repairs};
 use crate::World;
 use futures_util::future::try_join_all;
 use quorate_cluster::{FeedChange, Level, Metadata, TableSchema};
@@ -144,22 +144,12 @@ fn proposals_since<W: World>(
     metadata: &Metadata,
     table: &TableSchema,
 ) -> u64 {
-    let FeedService {
-        context, replica, ..
-    } = service;
     // A single replica has no such proposal. Without background repair, waiting for one could keep the IDs forever.
-    if metadata.can_purge_by_age(table) || context.live.repair_interval().is_none() {
+    if metadata.can_purge_by_age(table) || service.context.live.repair_interval().is_none() {
         return u64::MAX;
     }
-    let grace_secs = replica.grace_secs(table);
-    let ranges = metadata.ranges_of(table).into_iter();
-    ranges
-        .filter(|(_, replicas)| replicas.contains(context.me()))
-        .map(|(range, _)| {
-            let watermark = replica.newest_watermark(table.id, range);
-            // The sum is the start of the repair, unless `gc_grace_seconds` has been raised since.
-            let started_secs = watermark.purge_before_secs.saturating_add(grace_secs);
-            u64::from(started_secs.min(watermark.received_at.0)) * 1_000_000
-        })
+    repairs::of_ranges(service, metadata, table)
+        .iter()
+        .map(|range| range.repaired_secs * 1_000_000)
         .fold(u64::MAX, u64::min)
 }

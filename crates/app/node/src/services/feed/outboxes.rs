@@ -93,6 +93,10 @@ pub(super) async fn answer<W: World>(
     if !request.surveyed.0.is_empty() {
         reply.copies_since.0 =
             super::id_watermark::copies_since(service, &request.surveyed.0).await;
+        let tables = request.surveyed.0.iter();
+        reply.repairs.0 = tables
+            .map(|table| super::repairs::of_table(service, *table))
+            .collect();
     }
     reply.epoch = context.epoch();
     Ok(reply)

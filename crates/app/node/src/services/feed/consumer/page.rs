@@ -4,6 +4,7 @@ use super::lacks_epoch;
 use crate::World;
 use crate::services::feed::base_reads::{BaseReads, CurrentRows};
 use crate::services::feed::log::Log;
+use crate::services::feed::repairs;
 use futures_util::future::try_join_all;
 use quorate_data::{DataReply, PartitionData, Position};
 use quorate_feed::{Cursor, FeedError, Follower, Next, Record, Resume, Segment};
@@ -102,7 +103,7 @@ impl<'a, W: World> PageBuilder<'a, W> {
     }
 
     /// Adds the next page of the rows that were read without some replica.
-    pub(super) async fn add_rescan(&mut self, follower: &mut Follower) -> Result<(), RequestError> {
+    pub(super) async fn add_rescan(&mut self, follower: &mut Follower) -> Result<(), FeedError> {
         // A failure makes the next attempt begin with the barrier.
         let has_passed_barrier = std::mem::take(&mut follower.is_rescanning);
         let rescans = &mut follower.cursor.rescans.0;
@@ -116,6 +117,9 @@ impl<'a, W: World> PageBuilder<'a, W> {
             return Ok(());
         };
         let reply = self.reads.rescan(rescan).await?;
+        if reply.stopped_at.is_none() {
+            repairs::check_limit(self.log, follower.cursor.watermark_max_secs.0).await?;
+        }
         self.reserve(reply.bytes())?;
         for stored in &reply.partitions {
             // A sink already has rows, so it needs the deletions that only the absent replica had.
