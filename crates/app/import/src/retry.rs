@@ -88,7 +88,13 @@ impl<'a> Backoff<'a> {
         window: &'w Limiter,
         amount: usize,
     ) -> anyhow::Result<Permit<'w>> {
-        let permit = window.acquire(amount as u64, self.started_at).await;
+        let permit = if self.failures == 0 {
+            window.acquire(amount as u64, self.started_at).await
+        } else {
+            window
+                .acquire_for_retry(amount as u64, self.started_at)
+                .await
+        };
         permit.with_context(|| format!("{action} could not start in time (--retry-for)"))
     }
 

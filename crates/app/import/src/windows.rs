@@ -15,6 +15,7 @@ const READS: Limits = Limits {
     max: 8,
     target: Duration::from_secs(2),
     target_max: Duration::from_secs(8),
+    follows_distance: true,
     growth_interval: Duration::from_secs(2),
 };
 
@@ -46,6 +47,7 @@ impl Windows {
             max: concurrency * REQUEST_ROWS as u64,
             target: Duration::from_millis(750),
             target_max: Duration::from_millis(1_500),
+            follows_distance: true,
             growth_interval: Duration::from_millis(750),
         };
         Self {

@@ -11,6 +11,7 @@ const LIMITS: Limits = Limits {
     max: 512,
     target: Duration::from_millis(500),
     target_max: Duration::from_millis(1_500),
+    follows_distance: true,
     growth_interval: Duration::from_millis(500),
 };
 
@@ -42,6 +43,7 @@ struct Model {
     now: u64,
     /// The latency of a request without a queue, in milliseconds.
     distance: u64,
+    timeout: u64,
 }
 
 impl Model {
@@ -52,6 +54,7 @@ impl Model {
             requests: Vec::new(),
             now: 0,
             distance: 0,
+            timeout: TIMEOUT_MILLIS,
         }
     }
 
@@ -102,7 +105,7 @@ impl Model {
                 counts.replies += 1;
                 self.window
                     .on_reply(&request.used, 1, Duration::from_millis(took));
-            } else if took >= TIMEOUT_MILLIS {
+            } else if took >= self.timeout {
                 counts.timeouts += 1;
                 self.window.on_overload(&request.used);
                 request.is_abandoned = true;
@@ -166,6 +169,52 @@ fn latency_that_no_queue_causes_does_not_keep_the_window_small() {
     model.distance = 700;
     model.run(40_000, 100_000);
     assert_eq!(model.window.size(), LIMITS.max);
+}
+
+/// Returns a model of a server whose own timeout does not include the distance.
+fn distant_server(distance: u64) -> Model {
+    Model {
+        distance,
+        timeout: distance + TIMEOUT_MILLIS,
+        ..Model::new(Bottleneck::Server, LIMITS)
+    }
+}
+
+#[test]
+fn distance_beyond_the_highest_target_does_not_shrink_the_window() {
+    for distance in [1_300, 1_600, 4_000] {
+        let mut model = distant_server(distance);
+        assert!(model.run(14 * distance, 1_000_000).replies >= 500);
+        model.run(10 * distance, 1_000_000);
+        assert_eq!(model.window.size(), LIMITS.max, "{distance} ms");
+    }
+}
+
+#[test]
+fn distant_server_is_not_overloaded() {
+    for distance in [1_300, 1_600, 4_000] {
+        let mut model = distant_server(distance);
+        assert_eq!(model.run(120_000, 20).timeouts, 0, "{distance} ms");
+        let counts = model.run(60_000, 20);
+        assert!(
+            counts.timeouts == 0 && counts.replies >= 1_100,
+            "{counts:?}"
+        );
+    }
+}
+
+#[test]
+fn target_follows_a_change_of_distance_in_both_directions() {
+    let mut model = distant_server(1_600);
+    model.distance = 0;
+    model.run(1_000, 100_000);
+    model.distance = 1_600;
+    model.run(90_000, 100_000);
+    assert_eq!(model.window.size(), LIMITS.max);
+    model.distance = 0;
+    model.run(3_000, 100_000);
+    model.run(120_000, 20);
+    assert!(model.window.size() <= 10);
 }
 
 #[test]

@@ -10,6 +10,8 @@ use std::time::Duration;
 const GROWTH_MAX: f64 = 2.0;
 /// The smallest fraction of the window that one round leaves.
 const SHRINKAGE_MAX: f64 = 0.125;
+/// The lowest target, as a multiple of the latency at the smallest window. It leaves the window room to grow.
+const HEADROOM: f64 = 1.25;
 /// The smallest window for pages, in bytes.
 const PAGE_BYTES_MIN: u64 = 16 << 10;
 
@@ -26,6 +28,9 @@ pub struct Limits {
     pub target: Duration,
     /// The target rises up to this if requests are slow even without a queue, as they are with a distant server.
     pub target_max: Duration,
+    /// Whether the target stays above the latency at the smallest window, even beyond `target_max`. Set it if the smallest
+    /// window cannot fill a link. Otherwise that latency is the time of the transfer, and a larger window gains nothing.
+    pub follows_distance: bool,
     /// The time between two increases, once the window has had to shrink. The quick replies of one server would
     /// otherwise undo the reduction that a slow server has caused.
     pub growth_interval: Duration,
@@ -48,6 +53,8 @@ pub struct Window {
     size: f64,
     /// The latency without a queue of this transfer's own requests.
     unloaded: Option<Duration>,
+    /// The same, once the smallest window has measured it. `unloaded` begins with a reply that may have been queued.
+    distance: Option<Duration>,
     has_shrunk: bool,
     round: Round,
 }
@@ -59,6 +66,7 @@ impl Window {
             limits,
             size: 0.0,
             unloaded: None,
+            distance: None,
             has_shrunk: false,
             round: Round::default(),
         };
@@ -75,6 +83,7 @@ impl Window {
             max: bytes_max,
             target: timeout / 3,
             target_max: timeout * 2 / 3,
+            follows_distance: false,
             growth_interval: Duration::ZERO,
         })
     }
@@ -119,6 +128,22 @@ impl Window {
         if used.is_smallest() {
             self.unloaded = Some(unloaded.max(took));
         }
+        if self.limits.follows_distance {
+            let is_unexplained =
+                self.distance.is_none() && unloaded.mul_f64(HEADROOM) > self.limits.target_max;
+            if used.is_smallest() {
+                self.distance = self.distance.max(Some(took));
+                // The first window had no queue either.
+                if is_unexplained && took.mul_f64(HEADROOM) >= unloaded {
+                    self.resize(self.limits.initial as f64);
+                }
+            } else if is_unexplained {
+                // No round has been quick. Only the smallest window can tell distance from load.
+                self.resize(0.0);
+                self.has_shrunk = true;
+                return;
+            }
+        }
         let target = self.target();
         if took > target {
             self.shrink(used, target.div_duration_f64(took));
@@ -138,7 +163,11 @@ impl Window {
 
     fn target(&self) -> Duration {
         let distant = self.unloaded.unwrap_or_default() * 2;
-        distant.min(self.limits.target_max).max(self.limits.target)
+        let floor = self.distance.unwrap_or_default().mul_f64(HEADROOM);
+        distant
+            .min(self.limits.target_max)
+            .max(self.limits.target)
+            .max(floor)
     }
 
     fn shrink(&mut self, used: &Self, factor: f64) {
@@ -155,6 +184,7 @@ impl Window {
         }
         let slowest = std::mem::take(&mut self.round).slowest;
         self.unloaded = self.unloaded.map(|unloaded| unloaded.min(slowest));
+        self.distance = self.distance.map(|distance| distance.min(slowest));
         let factor = self.target().div_duration_f64(slowest).min(GROWTH_MAX);
         self.resize(self.size.max(used.size * factor));
     }

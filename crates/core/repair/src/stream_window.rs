@@ -135,6 +135,7 @@ impl StreamWindow {
             max: bytes_max as u64,
             target: 2 * round_trip,
             target_max: 2 * round_trip,
+            follows_distance: false,
             growth_interval: Duration::ZERO,
         });
         Self { round_trip, window }

@@ -22,6 +22,7 @@ const UPLOADS: Limits = Limits {
     max: 256 << 20,
     target: Duration::from_secs(10),
     target_max: Duration::from_secs(20),
+    follows_distance: false,
     growth_interval: Duration::from_secs(10),
 };
 

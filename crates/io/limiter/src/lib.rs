@@ -1,4 +1,4 @@
-//! Makes the requests of a bulk client wait for room in a [`Window`], in the order of their arrival.
+//! Makes the requests of a bulk client wait for room in a [`Window`], in the order of their arrival. Retries go first.
 //!
 //! Each attempt takes a [`Permit`] and reports its [`Outcome`]. The time in the queue does not count toward a request's
 //! timeout. If the server hangs, the window shrinks to one request, and the others would each wait for their own
@@ -32,7 +32,9 @@ pub struct Stalled(Duration);
 #[derive(Debug)]
 pub struct Limiter {
     state: Mutex<State>,
-    /// Held by the first request in the queue. The lock is fair, so small requests cannot starve a large one.
+    /// Held by the earliest request that waits for its first attempt.
+    entrance: tokio::sync::Mutex<()>,
+    /// Held by the request that is sent next. The lock is fair, so small requests cannot starve a large one.
     head: tokio::sync::Mutex<()>,
     released: Notify,
     stall_limit: Duration,
@@ -70,6 +72,7 @@ impl Limiter {
                 in_flight: 0,
                 outage: None,
             }),
+            entrance: tokio::sync::Mutex::new(()),
             head: tokio::sync::Mutex::new(()),
             released: Notify::new(),
             stall_limit,
@@ -97,6 +100,17 @@ impl Limiter {
 
     /// Waits for room. `started_at` is the time before the request's first attempt.
     pub async fn acquire(&self, amount: u64, started_at: Instant) -> Result<Permit<'_>, Stalled> {
+        let _entrance = self.entrance.lock().await;
+        self.acquire_for_retry(amount, started_at).await
+    }
+
+    /// Waits for room behind earlier retries and at most one other request. The idempotency key of a retry could expire
+    /// in the whole queue.
+    pub async fn acquire_for_retry(
+        &self,
+        amount: u64,
+        started_at: Instant,
+    ) -> Result<Permit<'_>, Stalled> {
         let _head = self.head.lock().await;
         loop {
             if let Some(permit) = self.try_acquire(amount, started_at)? {
@@ -165,17 +179,22 @@ mod tests {
     use std::sync::Arc;
     use tokio::task::JoinSet;
 
-    /// Sends 100 requests that each end after `took`. Returns the number that were sent, and the total time.
-    async fn send(max: u64, took: Duration, outcome: Outcome) -> (usize, Duration) {
+    fn limiter(max: u64) -> Arc<Limiter> {
         let limits = Limits {
             min: 1,
             initial: 1,
             max,
             target: Duration::from_secs(1),
             target_max: Duration::from_secs(1),
+            follows_distance: false,
             growth_interval: Duration::ZERO,
         };
-        let limiter = Arc::new(Limiter::new(limits, Duration::from_mins(1)));
+        Arc::new(Limiter::new(limits, Duration::from_mins(1)))
+    }
+
+    /// Sends 100 requests that each end after `took`. Returns the number that were sent, and the total time.
+    async fn send(max: u64, took: Duration, outcome: Outcome) -> (usize, Duration) {
+        let limiter = limiter(max);
         let started_at = Instant::now();
         let mut requests = JoinSet::new();
         for _ in 0..100 {
@@ -198,6 +217,22 @@ mod tests {
         let (sent, time) = send(16, Duration::from_millis(100), Outcome::Replied).await;
         assert_eq!(sent, 100);
         assert!(time < Duration::from_secs(2), "{time:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn retry_overtakes_the_queue() {
+        let (limiter, started_at) = (limiter(1), Instant::now());
+        let mut requests = JoinSet::new();
+        for _ in 0..100 {
+            let limiter = limiter.clone();
+            requests.spawn(async move {
+                let _permit = limiter.acquire(1, started_at).await;
+                tokio::time::sleep(Duration::from_secs(10)).await;
+            });
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let _permit = limiter.acquire_for_retry(1, started_at).await.unwrap();
+        assert_eq!(started_at.elapsed().as_secs(), 20);
     }
 
     #[tokio::test(start_paused = true)]

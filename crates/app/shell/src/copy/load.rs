@@ -13,6 +13,7 @@ use super::retry::{is_transient, was_not_applied};
 use super::table::Writes;
 use quorate_client::{Batch, Client, ClientError, Operation, RequestOptions};
 use std::collections::HashMap;
+use std::sync::OnceLock;
 use tokio::sync::oneshot;
 
 /// The number of queues over which conflict keys are spread. Unrelated rows that share one only lose concurrency.
@@ -97,8 +98,10 @@ impl Loader {
     async fn try_write(&self, rows: &[ImportRow]) -> Result<(), Failure> {
         // Without a key, an attempt with an unknown outcome could take effect after the next row of its queue.
         let has_key = rows.iter().any(|row| row.conflict_key.is_some());
-        let options = RequestOptions {
-            operation: has_key.then(Operation::new),
+        // A key expires, so the first attempt creates it, after its wait in the queue.
+        let key = OnceLock::new();
+        let options = || RequestOptions {
+            operation: has_key.then(|| key.get_or_init(Operation::new).clone()),
             ..self.options.clone()
         };
         // CL3
@@ -109,7 +112,7 @@ impl Loader {
                 was_not_applied
             };
         let seed = rows.first().map_or(0, |row| row.index);
-        let request = |_| self.request(rows, options.clone());
+        let request = |_| self.request(rows, options());
         self.pacer.send(1, seed, can_retry, request).await
     }
 

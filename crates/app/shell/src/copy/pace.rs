@@ -69,6 +69,7 @@ impl Pacer {
             target: WRITE_LATENCY.min(request_timeout / 4),
             // By default, this is 1.5 s. A user whose nodes have a longer write timeout raises the shell's too.
             target_max: request_timeout / 20 * 3,
+            follows_distance: true,
             growth_interval: WRITE_LATENCY,
         };
         Self::new(limits, options)
@@ -83,6 +84,7 @@ impl Pacer {
             max: rows,
             target: PAGE_LATENCY.min(request_timeout / 4),
             target_max: request_timeout / 2,
+            follows_distance: true,
             growth_interval: PAGE_LATENCY,
         };
         Self::new(limits, options)
@@ -120,8 +122,8 @@ impl Pacer {
         Some(format!("Stopped because {stalled}."))
     }
 
-    /// Sends a request, and repeats it after the errors that `can_retry` accepts. `request` is given its share of the
-    /// window, which is at most `amount_max`. `seed` spreads the retries of different requests.
+    /// Sends a request, and repeats it after the errors that `can_retry` accepts. `request` is called after the wait,
+    /// with its share of the window, which is at most `amount_max`. `seed` spreads the retries of different requests.
     pub(super) async fn send<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         amount_max: u32,
@@ -135,7 +137,12 @@ impl Pacer {
         let mut attempts = 0;
         loop {
             let amount = self.limiter.size().min(amount_max.into());
-            let permit = match self.limiter.acquire(amount, started_at).await {
+            let acquired = if attempts == 0 {
+                self.limiter.acquire(amount, started_at).await
+            } else {
+                self.limiter.acquire_for_retry(amount, started_at).await
+            };
+            let permit = match acquired {
                 Ok(permit) => permit,
                 // An earlier attempt may have been applied, and only its error says so.
                 Err(stalled) => {
