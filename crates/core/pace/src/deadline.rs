@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The slowest rate at which buffered bytes are expected to arrive.
 const BYTES_PER_SECOND_MIN: u64 = 8 << 10;
-/// The longest wait for buffered bytes. It bounds the time in which a hung server is detected.
+/// The longest wait for the buffered bytes of one window. It bounds the time in which a hung server is detected.
 const GRACE_MAX: Duration = Duration::from_mins(5);
 
 /// The time at which a transfer counts as stalled.
@@ -13,7 +13,11 @@ const GRACE_MAX: Duration = Duration::from_mins(5);
 pub struct StallDeadline {
     limit: Duration,
     last_progress: Monotonic,
-    grace: Duration,
+    /// The most bytes that have been in flight at once.
+    backlog: u64,
+    /// The rate at which those bytes are expected to arrive.
+    bytes_per_second: u64,
+    is_shared: bool,
 }
 
 impl StallDeadline {
@@ -22,7 +26,9 @@ impl StallDeadline {
         Self {
             limit,
             last_progress: now,
-            grace: Duration::ZERO,
+            backlog: 0,
+            bytes_per_second: BYTES_PER_SECOND_MIN,
+            is_shared: false,
         }
     }
 
@@ -34,14 +40,30 @@ impl StallDeadline {
     /// Allows for bytes whose progress cannot be observed. Socket buffers and proxies accept megabytes at once, so a
     /// reply can come long after the last byte was written. Pass the bytes of all requests that share the link.
     pub fn on_backlog(&mut self, bytes: u64) {
-        let grace = Duration::from_secs(bytes / BYTES_PER_SECOND_MIN).min(GRACE_MAX);
         // A request that ends has used the link in the meantime, so its time is not taken back.
-        self.grace = self.grace.max(grace);
+        self.backlog = self.backlog.max(bytes);
+    }
+
+    /// Allows for a second window on the link, which halves the rate of each.
+    pub const fn on_second_window(&mut self) {
+        self.is_shared = true;
+    }
+
+    /// Records the rate of a transfer that began later on the same link, and has completed. The link is at least that fast.
+    pub fn on_later_transfer(&mut self, bytes_per_second: u64) {
+        self.bytes_per_second = BYTES_PER_SECOND_MIN.max(bytes_per_second / 2);
+    }
+
+    /// Returns the time without progress.
+    pub const fn idle_time(&self, now: Monotonic) -> Duration {
+        now.since(self.last_progress)
     }
 
     /// Returns whether the transfer has stalled.
     pub fn has_passed(&self, now: Monotonic) -> bool {
-        now.since(self.last_progress) >= self.limit.saturating_add(self.grace)
+        let grace = Duration::from_secs(self.backlog / self.bytes_per_second).min(GRACE_MAX);
+        let windows = if self.is_shared { 2 } else { 1 };
+        self.idle_time(now) >= self.limit.saturating_add(grace * windows)
     }
 }
 

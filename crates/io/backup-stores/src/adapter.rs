@@ -155,7 +155,7 @@ impl Adapter {
             Traffic::Download => Some((&self.link.downloads, 1)),
             Traffic::Control => None,
         };
-        let permit = match window {
+        let mut permit = match window {
             None => None,
             Some((limiter, amount)) => tokio::select! {
                 // The queue of a cancelled job would otherwise occupy a slow link for minutes.
@@ -163,7 +163,11 @@ impl Adapter {
                 permit = limiter.acquire(amount, Instant::now()) => Some(permit.map_err(unavailable)?),
             },
         };
-        let result = match self.link.watch(request).await {
+        let result = match (traffic, &mut permit) {
+            (Traffic::Upload(_), Some(permit)) => self.link.watch_upload(permit, request).await,
+            _ => self.link.watch(request).await,
+        };
+        let result = match result {
             Some(result) => result.map_err(|error| self.classify(&error)),
             None => Err(StoreError::Unavailable(
                 "the request timed out without progress".to_owned(),
@@ -264,7 +268,9 @@ impl Store for Adapter {
             if let Some(root) = root {
                 return put_file(root, &path, bytes, true).await;
             }
-            store.put(&path, bytes.into()).await.map(drop)
+            store.put(&path, bytes.into()).await?;
+            Progress::current().on_stored();
+            Ok(())
         })
     }
 
@@ -287,7 +293,7 @@ impl Store for Adapter {
                     }),
                     found => found.map(drop),
                 },
-                created => created.map(drop),
+                created => created.map(|_| Progress::current().on_stored()),
             }
         })
     }

@@ -144,6 +144,17 @@ impl Limiter {
 }
 
 impl Permit<'_> {
+    /// Returns the amount that counts against the window.
+    pub const fn amount(&self) -> u64 {
+        self.amount
+    }
+
+    /// Frees the room while the attempt goes on. Its outcome can still shrink the window.
+    pub fn release(&mut self) {
+        lock(&self.limiter.state).in_flight -= std::mem::take(&mut self.amount);
+        self.limiter.released.notify_one();
+    }
+
     /// Adapts the window to the result of the attempt, and frees its room.
     pub fn finish(self, outcome: Outcome) {
         let now = Instant::now();
@@ -168,8 +179,7 @@ impl Permit<'_> {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        lock(&self.limiter.state).in_flight -= self.amount;
-        self.limiter.released.notify_one();
+        self.release();
     }
 }
 
