@@ -4,10 +4,11 @@ use super::lacks_epoch;
 use crate::World;
 use crate::services::feed::base_reads::{BaseReads, CurrentRows};
 use crate::services::feed::log::Log;
+use crate::services::feed::repairs;
 use futures_util::future::try_join_all;
 use quorate_data::{DataReply, PartitionData, Position};
 use quorate_feed::{Cursor, FeedError, Follower, Next, Record, Resume, Segment};
-use quorate_query::changes::{ChangeDecoder, PartitionChange, clipped_after};
+use quorate_query::changes::{ChangeDecoder, PartitionChange, clipped_to_page};
 use quorate_request::{ChangeEvent, LoggedChange, Reservation, Share, Subscription};
 use quorate_types::{RequestError, Token};
 use std::time::Duration;
@@ -102,7 +103,7 @@ impl<'a, W: World> PageBuilder<'a, W> {
     }
 
     /// Adds the next page of the rows that were read without some replica.
-    pub(super) async fn add_rescan(&mut self, follower: &mut Follower) -> Result<(), RequestError> {
+    pub(super) async fn add_rescan(&mut self, follower: &mut Follower) -> Result<(), FeedError> {
         // A failure makes the next attempt begin with the barrier.
         let has_passed_barrier = std::mem::take(&mut follower.is_rescanning);
         let rescans = &mut follower.cursor.rescans.0;
@@ -116,19 +117,22 @@ impl<'a, W: World> PageBuilder<'a, W> {
             return Ok(());
         };
         let reply = self.reads.rescan(rescan).await?;
+        if reply.stopped_at.is_none() {
+            repairs::check_limit(self.log, follower.cursor.watermark_max_secs.0).await?;
+        }
         self.reserve(reply.bytes())?;
-        for PartitionData { key, entries } in &reply.partitions {
+        for stored in &reply.partitions {
             // A sink already has rows, so it needs the deletions that only the absent replica had.
-            let mut partition = match &rescan.after {
-                Some(after) if self.wants_rows && after.key == *key => {
-                    self.decoder.decode(key, &clipped_after(entries, after))?
-                }
-                _ => self.decoder.decode(key, entries)?,
-            };
-            if self.wants_rows {
+            let partition = if self.wants_rows {
+                let (after, stopped_at) = (rescan.after.as_ref(), reply.stopped_at.as_ref());
+                let clipped = clipped_to_page(self.log.base, stored, after, stopped_at);
+                let mut partition = self.decoder.decode(&stored.key, &clipped)?;
                 self.decoder
-                    .add_current(&mut partition, entries, self.reads.now)?;
-            }
+                    .add_current(&mut partition, &stored.entries, self.reads.now)?;
+                partition
+            } else {
+                self.decoder.decode(&stored.key, &stored.entries)?
+            };
             self.push_stored(partition);
         }
         rescan.after = reply.stopped_at;
