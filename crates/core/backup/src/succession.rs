@@ -9,19 +9,25 @@ pub struct LaterBackup<'a> {
     pub needs_other_cluster: bool,
 }
 
+impl LaterBackup<'_> {
+    /// Returns whether this backup may have started after another, if different clusters took them.
+    pub fn may_follow(&self, other: &str) -> bool {
+        // Within one second, IDs are ordered by epoch, which is not comparable between clusters.
+        self.id >= other.split('-').next().unwrap_or(other)
+    }
+}
+
 /// Returns the backups that may have started after `backup`, newest first. `ids` must be in ascending order.
 pub fn later_backups<'a>(ids: &'a [String], backup: &str) -> Vec<LaterBackup<'a>> {
-    // Within one second, IDs are ordered by epoch, which says nothing about the backups of two clusters.
-    let second = backup.split('-').next().unwrap_or(backup);
     ids.iter()
         .map(String::as_str)
         .rev()
-        .take_while(|id| *id >= second)
         .filter(|id| *id != backup)
         .map(|id| LaterBackup {
             id,
             needs_other_cluster: id < backup,
         })
+        .take_while(|candidate| candidate.may_follow(backup))
         .collect()
 }
 
@@ -46,5 +52,6 @@ mod tests {
             });
         assert_eq!(later_backups(&ids, &ids[2]), expected);
         assert_eq!(later_backups(&ids, &ids[4]), []);
+        assert!(expected[2].may_follow(&ids[3]) && !expected[1].may_follow(&ids[4]));
     }
 }

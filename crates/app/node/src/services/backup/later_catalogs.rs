@@ -47,13 +47,18 @@ impl LaterCatalogs {
             Some(ids) => ids,
             None => repository.backup_ids().await?,
         };
-        let mut used = Vec::new();
+        let mut used: Vec<String> = Vec::new();
         // A table that was created again hides the last record of its predecessor.
         let mut unseen: Vec<_> = unknown.iter().map(|table| table.id).collect();
+        let wanted = unknown.clone();
         // The newest backup of each cluster that has adopted the repository and has some of the tables.
         let mut successors = BTreeMap::new();
         for candidate in later_backups(&ids, backup) {
             let id = candidate.id;
+            let is_complete = unknown.is_empty() && unseen.is_empty();
+            if is_complete && used.last().is_some_and(|last| !candidate.may_follow(last)) {
+                break;
+            }
             let later = match self.of_backups.entry(id.to_owned()) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
@@ -65,7 +70,7 @@ impl LaterCatalogs {
             };
             let has = |table: &Arc<TableSchema>| later.table(&table.keyspace, &table.name).is_ok();
             if later.cluster_id != cluster {
-                if later.cluster_id != live.cluster_id && unknown.iter().any(has) {
+                if later.cluster_id != live.cluster_id && wanted.iter().any(has) {
                     successors
                         .entry(later.cluster_id)
                         .or_insert_with(|| id.to_owned());
@@ -80,9 +85,6 @@ impl LaterCatalogs {
             unseen.retain(|id| later.table_by_id(*id).is_none());
             if used.is_empty() || unknown.len() + unseen.len() < count {
                 used.push(id.to_owned());
-            }
-            if unknown.is_empty() && unseen.is_empty() {
-                break;
             }
         }
         self.backup_ids = Some(ids);
