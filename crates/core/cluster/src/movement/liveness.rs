@@ -14,6 +14,11 @@ pub trait LivenessView {
     /// Returns whether a node's heartbeats still arrive, possibly through other nodes if this one cannot reach it.
     fn has_heartbeats(&self, host: HostId) -> bool;
 
+    /// Returns whether a node and some other node that is up cannot reach each other.
+    fn has_broken_link(&self, _host: HostId) -> bool {
+        false
+    }
+
     /// Returns how long a node has been down, or zero if it is up.
     fn down_for(&self, host: HostId) -> Duration;
 

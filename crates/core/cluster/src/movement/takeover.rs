@@ -27,7 +27,8 @@ pub struct Takeovers(BTreeSet<HostId>);
 
 impl Takeovers {
     /// Returns the part that the node `me` must perform now. Its own part comes first. Any node can repair the
-    /// replicas of another, so the first live member then takes over the repairs of nodes that are down.
+    /// replicas of another, so the first live member then takes over the repairs of nodes that are down. A node with a
+    /// broken link may be unable to finish, so a member without one helps it.
     pub fn next_assignment(
         &mut self,
         metadata: &Metadata,
@@ -41,16 +42,20 @@ impl Takeovers {
                 yields: false,
             });
         }
-        let mut nodes = metadata.nodes.values();
-        let first =
-            nodes.find(|node| node.state == NodeState::Normal && liveness.is_up(node.host_id))?;
+        let first = metadata
+            .nodes
+            .values()
+            .filter(|node| node.state == NodeState::Normal && liveness.is_up(node.host_id))
+            .min_by_key(|node| liveness.has_broken_link(node.host_id))?;
         if movement.step != MovementStep::Settling || first.host_id != me {
             return None;
         }
-        let host = *movement
-            .waits_for
-            .iter()
-            .find(|host| !liveness.is_up(**host))?;
+        let waiting = || movement.waits_for.iter().copied();
+        let Some(host) = waiting().find(|host| !liveness.is_up(*host)) else {
+            let host = waiting().find(|host| liveness.has_broken_link(*host))?;
+            let yields = false;
+            return Some(Assignment { host, yields });
+        };
         // A node that has just started considers all others down, so it yields when the peer comes up. It yields
         // only once, because a flapping peer might never finish.
         let yields = self.0.insert(host);

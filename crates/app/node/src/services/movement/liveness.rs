@@ -94,6 +94,15 @@ impl<W: World, F: Fn(HostId) -> bool> LivenessView for LocalView<'_, W, F> {
         known.is_some_and(|(.., verdict)| verdict.phi < self.context.config.phi_threshold)
     }
 
+    fn has_broken_link(&self, host: HostId) -> bool {
+        let (links, metadata) = (&self.context.links, self.context.current_metadata());
+        let mut peers = metadata.present_nodes().map(|node| node.host_id);
+        links.has_faults()
+            && peers.any(|peer| {
+                self.is_up(peer) && !links.reaches(host, peer) && !links.reaches(peer, host)
+            })
+    }
+
     fn down_for(&self, host: HostId) -> Duration {
         let now = self.context.now();
         match self.stopped.get(&host) {
