@@ -80,6 +80,7 @@ impl Consumer {
                 .await;
             let has_cursor = matches!(lock(&self.state).0, Start::Cursor(_));
             if let Err(error) = result
+                && !self.starts_again_after(&error)
                 && is_fatal(&error, has_cursor)
             {
                 return self.cluster.record_failure(format!(
@@ -91,9 +92,27 @@ impl Consumer {
         }
     }
 
+    /// Discards the mirror and returns to an initial scan, as the error tells a user to, if a rescan has expired in a
+    /// run that purges tombstones within seconds.
+    fn starts_again_after(&self, error: &FeedError) -> bool {
+        let is_expected = matches!(error, FeedError::RescanExpired)
+            && self.cluster.plan().gc_grace < CATCH_UP_TIMEOUT;
+        if is_expected {
+            let (start, delivery) = &mut *lock(&self.state);
+            *start = Start::InitialScan;
+            delivery.events.clear();
+        }
+        is_expected
+    }
+
     /// Reads to the end of the feed.
     pub(crate) async fn catch_up(&self, node: NodeIndex) -> Result<(), String> {
-        match self.read(node, u64::MAX, true, CATCH_UP_TIMEOUT).await {
+        let read = || self.read(node, u64::MAX, true, CATCH_UP_TIMEOUT);
+        let result = match read().await {
+            Err(error) if self.starts_again_after(&error) => read().await,
+            result => result,
+        };
+        match result {
             Ok(true) => Ok(()),
             other => Err(format!(
                 "a consumer of {}.{} on node {node} did not reach the end: {other:?}",
