@@ -162,7 +162,8 @@ async fn transact_without_future_writes(cluster: &mut Cluster) -> anyhow::Result
     }
     swap_third_for_others(cluster).await?;
     let alter = "ALTER TABLE shop.stock WITH transactional_mode = 'mixed_reads'";
-    run(cluster, 1, alter, One).await?;
+    // After a restart of the majority, the metadata waits for the third node for a minute.
+    until(alter, WAIT, async || run(cluster, 1, alter, One).await).await?;
     wait_for_movement_end(cluster).await?;
     let update = "BEGIN TRANSACTION UPDATE shop.stock SET v = 2 WHERE k = 1; COMMIT TRANSACTION";
     run(cluster, 1, update, Quorum).await

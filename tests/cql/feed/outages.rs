@@ -7,6 +7,7 @@ use quorate_client::ChangeStart;
 use quorate_tests::proto::Consistency::{self, All, LocalQuorum, One, Quorum};
 use quorate_tests::{Cluster, Setup, fails_with, until, with_cluster};
 use serde_json::Value;
+use std::time::Duration;
 
 const MIRROR: &str = "shop.notes --initial-scan --rows --print-cursors";
 
@@ -100,7 +101,12 @@ fn scan_ends_without_a_replica_and_gets_its_writes_when_it_returns() -> anyhow::
             cluster.start(1)?;
             cluster.start(2)?;
             cluster.wait_until_ready().await?;
-            execute(cluster, 1, "ALTER TABLE shop.notes WITH cdc = true", Quorum).await?;
+            // After a restart of the majority, the metadata waits for the third node for a minute.
+            let enable = "ALTER TABLE shop.notes WITH cdc = true";
+            until(enable, Duration::from_mins(2), async || {
+                execute(cluster, 1, enable, Quorum).await
+            })
+            .await?;
 
             let mut events = printed(cluster, MIRROR).await?;
             ensure!(

@@ -265,6 +265,7 @@ fn node_catches_up_while_a_movement_waits_for_it() -> anyhow::Result<()> {
     // Seven nodes have five metadata replicas, so that any two may be down.
     let setup = without_hints(7)
         .in_datacenters(&["dc1", "dc1", "dc1", "east", "east", "east", "east"])
+        .set("internode_compression=none")
         .with_gate(&gate, 1..=3);
     with_cluster(setup, async |cluster| {
         let keyspace = |verb: &str, more: &str| {
