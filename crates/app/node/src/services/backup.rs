@@ -45,6 +45,7 @@ use progress::Progress;
 use quorate_cluster::{
     BackupChange, Change, Job, JobOutcome, Metadata, ReplicaSet, Task, Transformation,
 };
+use quorate_engine::EngineError;
 use quorate_repository::{ReadAhead, Repository};
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, Monotonic, TokenRange};
@@ -255,7 +256,11 @@ impl<W: World> Worker<W> {
                 return;
             };
             match self.work(&metadata, job, &mut upload).await {
-                Ok(()) | Err(BackupError::Interrupted) => self.progress.clear_obstacle(),
+                // A restore that starts over empties its staging tables, which rejects the writes of the last attempt.
+                Ok(())
+                | Err(BackupError::Interrupted | BackupError::Engine(EngineError::Stale(_))) => {
+                    self.progress.clear_obstacle();
+                }
                 Err(error) => {
                     self.service.note_failure(&job.task, &error).await;
                     self.handle_error(&error).await;

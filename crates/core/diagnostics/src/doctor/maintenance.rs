@@ -120,7 +120,7 @@ fn movements(report: &Report, findings: &mut Findings) {
 fn handovers(report: &Report, findings: &mut Findings) {
     for owed in report.cluster.iter().flat_map(|cluster| &cluster.handovers) {
         let message = format!(
-            "The node has yet to hand over ranges of {} that moved while it was absent. Until then, their tombstones \
+            "The node has yet to hand over its rows of {}, because it missed a range movement or a change of options. Until then, their tombstones \
              are not purged, and reads at ALL need the node.",
             listed(&owed.tables)
         );

@@ -334,9 +334,14 @@ impl<W: World> BackupService<W> {
                 .filter(|host| !self.context.is_peer_up(**host))
             {
                 let name = self.context.cluster.named(*host);
-                status.obstacles.push(format!(
-                    "waiting for node {name}, which is down; start, replace or remove it"
-                ));
+                let advice = if metadata.level < Level::CATCH_UP {
+                    "start, replace or remove it"
+                } else {
+                    "the restore will continue without it if the others are a majority"
+                };
+                status
+                    .obstacles
+                    .push(format!("waiting for node {name}, which is down; {advice}"));
             }
         }
         status
