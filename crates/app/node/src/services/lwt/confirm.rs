@@ -1,14 +1,15 @@
 //! Brings a write that an earlier attempt has applied to the consistency level of its retry.
 //!
 //! The replicas remember only the outcome of a request, and not its rows. The partition is therefore repaired, which
-//! gives every participant whatever one of them has.
+//! gives every participant whatever one of them has. The view entries of its rows are then written again.
 
 use super::{LwtService, SerialRequest, shortfall};
 use crate::World;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
 use futures_util::future::{Either, select};
 use quorate_data::paxos_state::PaxosInstance;
-use quorate_types::{Epoch, HostId, Token, TokenRange};
+use quorate_data::{Mutation, ReadTarget};
+use quorate_types::{ConsistencyLevel, Epoch, HostId, Token, TokenRange};
 use std::pin::pin;
 
 impl<W: World> LwtService<W> {
@@ -43,10 +44,6 @@ impl<W: World> LwtService<W> {
     ) -> Option<Vec<HostId>> {
         let context = &self.context;
         let metadata = context.current_metadata();
-        // A repair of the base table would not bring the entries of its views to the level.
-        if !metadata.views_of(instance.table).is_empty() {
-            return None;
-        }
         let token = Token::of_key(&instance.key);
         let set = metadata.replicas_in(instance.table, token)?;
         let is_up = context.liveness_for(instance.table);
@@ -88,12 +85,47 @@ impl<W: World> LwtService<W> {
             trigger: RepairTrigger::Requested,
         };
         let mut left = Some(TokenRange::only(Token::of_key(&instance.key)));
-        let repair = Box::pin(session.repair(&mut left, None));
+        let repair = Box::pin(async {
+            session.repair(&mut left, None).await.ok()?;
+            self.write_view_entries(&session, instance, request.level)
+                .await
+        });
         let timeout = pin!(
             context
                 .world
                 .sleep(request.deadline.remaining(context.now()))
         );
-        matches!(select(repair, timeout).await, Either::Left((Ok(_), _)))
+        matches!(select(repair, timeout).await, Either::Left((Some(()), _)))
+    }
+
+    /// Writes the view entries of a repaired partition. Returns `None` unless they reach `level`.
+    async fn write_view_entries(
+        &self,
+        session: &RepairSession<'_, W>,
+        instance: &PaxosInstance,
+        level: ConsistencyLevel,
+    ) -> Option<()> {
+        let metadata = self.context.current_metadata();
+        if metadata.views_of(instance.table).is_empty() {
+            return Some(());
+        }
+        let range = TokenRange::only(Token::of_key(&instance.key));
+        let mut command = session.command(ReadTarget::Range(range));
+        let host = *session.hosts.first()?;
+        loop {
+            let read = self.replica.read_from(host, &command, session.deadline());
+            let page = read.await.ok()?;
+            for partition in page.partitions {
+                let rows = Mutation::of_copy(instance.table, metadata.epoch, partition);
+                let written = self
+                    .writer
+                    .write_entries_for_proposal(&metadata, instance, &rows, level);
+                written.await.ok()?.then_some(())?;
+            }
+            command.after = page.stopped_at;
+            if command.after.is_none() {
+                return Some(());
+            }
+        }
     }
 }
