@@ -174,14 +174,28 @@ impl Silence {
     }
 
     /// Waits for `work`. Returns `None` instead once some node is silent and `has_better_choice` holds.
-    pub(crate) async fn unless<T>(
+    pub(crate) fn unless<T>(
+        &self,
+        work: Pin<&mut impl Future<Output = T>>,
+        has_better_choice: impl Fn() -> bool,
+    ) -> impl Future<Output = Option<T>> {
+        self.unless_or_links(work, move || !self.is_empty() && has_better_choice())
+    }
+
+    /// Wakes the callers of [`Self::unless_or_links`], because a node's links have changed.
+    pub(crate) fn note_changed_links(&self) {
+        self.changed.notify_waiters();
+    }
+
+    /// Like [`Self::unless`], but also calls `has_better_choice` while no node is silent, and when links change.
+    pub(crate) async fn unless_or_links<T>(
         &self,
         mut work: Pin<&mut impl Future<Output = T>>,
         has_better_choice: impl Fn() -> bool,
     ) -> Option<T> {
         loop {
             let changed = pin!(self.changed.notified());
-            if !self.is_empty() && has_better_choice() {
+            if has_better_choice() {
                 return None;
             }
             if let Either::Left((result, _)) = select(work.as_mut(), changed).await {

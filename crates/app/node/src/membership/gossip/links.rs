@@ -54,4 +54,5 @@ pub(super) fn receive<W: World>(context: &NodeContext<W>, host: HostId, value: &
     let peers = value.split(' ').filter_map(|id| id.parse().ok());
     let peers = peers.map(HostId).collect();
     context.links.update(|table| table.set(host, peers));
+    context.silence.note_changed_links();
 }

@@ -393,6 +393,14 @@ impl<'a, W: World> LwtCall<'a, W> {
             || links.has_faults() && !self.is_served_by(|host| links.reaches(leader, host))
     }
 
+    /// Returns whether a leader that has the request has turned out to reach too few replicas, unlike another.
+    fn is_stranded(&self, leader: HostId) -> bool {
+        self.lwt.context.links.has_faults()
+            && !self.is_sent_once
+            && self.lacks_links(leader)
+            && matches!(self.next_leader(), Ok(Some(next)) if !self.lacks_links(next))
+    }
+
     /// Returns whether some replicas are a quorum of the voters, and satisfy the request's level.
     #[cold]
     fn is_served_by(&self, is_included: impl Fn(HostId) -> bool) -> bool {
@@ -426,8 +434,10 @@ impl<'a, W: World> LwtCall<'a, W> {
         let until = Deadline(self.request.deadline.0.after(REPLY_MARGIN));
         let message = PeerRequest::Lwt(Message::Request(leader_request).encode());
         let call = pin!(lwt.context.ask_peer(leader, message, until));
-        let can_bypass = || lwt.can_bypass(&self.request.instance, leader, &self.tried);
-        let reply = lwt.context.silence.unless(call, can_bypass).await;
+        let can_bypass = || {
+            lwt.can_bypass(&self.request.instance, leader, &self.tried) || self.is_stranded(leader)
+        };
+        let reply = lwt.context.silence.unless_or_links(call, can_bypass).await;
         match reply.unwrap_or_else(|| {
             Err(PeerFailure::new(
                 FailureReason::Timeout,

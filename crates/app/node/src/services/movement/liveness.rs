@@ -1,6 +1,7 @@
 //! Presents this node's failure detector to movement planning as a [`LivenessView`].
 
 use crate::context::NodeContext;
+use crate::context::links::is_cut_off;
 use crate::{Condition, World};
 use quorate_cluster::{Level, LivenessView};
 use quorate_gossip::EndpointState;
@@ -33,7 +34,9 @@ impl Stalls {
         let metadata = context.current_metadata();
         for host in metadata.nodes.keys().copied() {
             // The heartbeats of a node that does not answer this one may still arrive through others.
-            let is_hung = metadata.level >= Level::ABSENCES && context.silence.is_hung(host);
+            let is_hung = metadata.level >= Level::ABSENCES
+                && (context.silence.is_hung(host)
+                    || host != context.me() && is_cut_off(context, &metadata, host));
             let is_reported = context.health.has_condition(host, Condition::DiskStalled);
             let is_running = context.gossip().is_up(host);
             // The process cannot exit before its disk has taken the last flush.
