@@ -118,7 +118,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     Exception {
         kind: Limit,
         breaches: &[Refused, Stalled],
-        conditions: &[FLAGGED_RETRY],
+        conditions: &[FLAGGED_RETRY, "unmarked_retry_in_other_datacenter"],
         operations: TRANSACTIONS,
         levels: &["LOCAL_*"],
         reason: TRANSACTION,

@@ -52,7 +52,8 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure {
         name: "initial_scan",
         action: Run("changes m.reader --stop-at-end --initial-scan --retry-timeout 3"),
-        prints: &[("\"stored\"", 1), ("scan_finished", 1)],
+        // The row precedes the end of the scan. If a replica was missing, a rescan may repeat it.
+        prints: &[("}]}\n{\"type\":\"scan_finished", 1), ("scan_finished", 1)],
         ..READER
     },
     Procedure {

@@ -240,7 +240,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         name: "drain",
         set_up: &[TABLE],
         action: RunOn(2, "admin drain"),
-        effects: &[Transient(&Probe(2, 503))],
+        effects: &[Transient(&Evidence::Drained(2))],
         clean_up: &[Kill(2), Revive(2)],
         ..APART.needing(Needs::Spare)
     },

@@ -34,7 +34,7 @@ macro_rules! changes {
                 effect: Effect::Appears("DESCRIBE TABLE m.$o", $moving_shown),
                 result: Some($result),
                 schedule: Schedule::Alone,
-                needs: Needs::Level,
+                needs: Needs::EachDatacenter,
             },)+
         ]
     }};

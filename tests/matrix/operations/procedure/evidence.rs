@@ -39,6 +39,8 @@ pub(crate) enum Evidence {
     Member(u8, bool),
     /// The node's probe of readiness has this status.
     Probe(u8, u16),
+    /// The node's probe of readiness reports that it has stopped serving.
+    Drained(u8),
     /// The log of the node's present process contains the text.
     Logs(u8, &'static str),
 }
@@ -158,6 +160,10 @@ impl Stage<'_> {
             Evidence::Probe(node, wanted) => {
                 let page = site.cluster().await.page(node, "/ready").await;
                 page.is_ok_and(|(status, _)| status == wanted)
+            }
+            Evidence::Drained(node) => {
+                let page = site.cluster().await.page(node, "/ready").await;
+                page.is_ok_and(|(status, body)| status == 503 && body.contains("no longer accepts"))
             }
             Evidence::Logs(node, text) => site
                 .cluster()
