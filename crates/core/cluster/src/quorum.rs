@@ -257,6 +257,13 @@ impl ReplicaSet {
         self.policy.debtor.filter(|host| !self.is_natural(*host))
     }
 
+    /// Returns whether a node that no read asks may have the only copy of a write: a pending replica before the
+    /// movement settles, or a former replica before its handover.
+    pub fn has_unread_holder(&self) -> bool {
+        self.outside_debtor().is_some()
+            || self.pending_side(Access::Read).is_none() && self.gaining().next().is_some()
+    }
+
     /// Returns whether a write that is known only to be on a majority of a scope, as a chosen LWT is, counts as a
     /// quorum write and satisfies the minimum level.
     pub fn majority_satisfies_policy(&self, datacenter: Option<&str>) -> bool {

@@ -377,6 +377,18 @@ fn absent_node_is_excused_after_a_wait() {
 }
 
 #[test]
+fn pending_replica_is_an_unread_holder_until_the_movement_settles() {
+    let before = at_newest_level(cluster(4, "3"));
+    let table = before.table("k", "t").unwrap().id;
+    let set_in = |metadata: &Metadata| metadata.replicas_in(table, Token::MAX).unwrap();
+    assert!(!set_in(&before).has_unread_holder());
+    let mut set = set_in(&started(&before, &replicate(4)));
+    assert!(set.has_unread_holder());
+    Arc::make_mut(set.next.as_mut().unwrap()).is_settling = true;
+    assert!(!set.has_unread_holder());
+}
+
+#[test]
 fn excused_node_catches_up_on_the_ranges_that_it_gains() {
     let moving = started(&at_newest_level(cluster(4, "3")), &replicate(4));
     let id = moving.movement.as_ref().unwrap().id;
@@ -402,6 +414,7 @@ fn excused_node_keeps_its_lost_ranges_until_it_has_handed_them_over() {
     let token = lost[&table][0].end();
     let set = after.replicas_in(table, token).unwrap();
     assert_eq!(set.outside_debtor(), Some(host(2)), "AB3");
+    assert!(set.has_unread_holder());
     assert!(
         !set.intersects_allowed_writes(|other| other != host(2)),
         "AB3"

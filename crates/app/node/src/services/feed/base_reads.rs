@@ -1,7 +1,8 @@
 //! A consumer's reads of the base table: the initial scan, and the current rows of changes.
 //!
 //! A replica that does not answer may be the only one with a write for which the consumer will get no further change. The
-//! reads then go on at a quorum, and the cursor lists their rows for a *rescan* of all replicas.
+//! reads then go on at a quorum, and the cursor lists their rows for a *rescan* of all replicas. The same holds for a node that
+//! reads do not ask because of a range movement.
 
 use super::log::Log;
 use super::outboxes::barrier_request;
@@ -83,6 +84,11 @@ impl<'a, W: World> BaseReads<'a, W> {
         self.log.metadata.level >= Level::FEED_RESCANS
     }
 
+    /// Returns whether a range movement makes a rescan necessary, even if a read of all replicas has succeeded.
+    fn must_rescan_after_movement(&self) -> bool {
+        self.can_rescan() && self.log.has_unread_holder()
+    }
+
     /// Waits until the replicas that answer know the feed and have applied the writes that predate it. Returns whether those
     /// are all replicas.
     pub(super) async fn pass_barrier(&self) -> Result<bool, RequestError> {
@@ -146,12 +152,20 @@ impl<'a, W: World> BaseReads<'a, W> {
     ) -> Result<DataReply, RequestError> {
         let range = self.log.feed.id.tokens_of(resume.stream);
         let command = self.scan_of(range, resume.after.clone());
-        if cursor.rescans.0.is_empty() {
+        let has_rescan = !cursor.rescans.0.is_empty();
+        if !has_rescan || self.log.absent_replicas().is_empty() {
             let result = self.read_all_replicas(command.clone()).await;
-            if result.is_ok() || !self.can_rescan() || self.log.absent_replicas().is_empty() {
+            if !has_rescan {
+                let lacks_replica =
+                    result.is_err() && self.can_rescan() && !self.log.absent_replicas().is_empty();
+                if !lacks_replica && !self.must_rescan_after_movement() {
+                    return result;
+                }
+                cursor.rescan_rest_of_scan();
+            }
+            if result.is_ok() {
                 return result;
             }
-            cursor.rescan_rest_of_scan();
         }
         self.read(self.log.scan_level(range), command).await
     }
@@ -309,7 +323,7 @@ impl<'a, W: World> BaseReads<'a, W> {
             service
                 .write_late(&write, created_millis, self.log.datacenter())
                 .await?;
-        } else if !repaired? && self.can_rescan() {
+        } else if self.must_rescan_after_movement() || !repaired? && self.can_rescan() {
             return Ok(Presence::Unknown);
         }
         Ok(Presence::Restored)

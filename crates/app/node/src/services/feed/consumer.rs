@@ -143,9 +143,9 @@ async fn build_page<W: World>(
     })
 }
 
-/// Returns whether rows were read without some replica, and all replicas answer again.
+/// Returns whether rows were read without some replica, and a read can now reach all replicas.
 fn is_rescan_due<W: World>(log: &Log<'_, W>, cursor: &Cursor) -> bool {
-    !cursor.rescans.0.is_empty() && log.absent_replicas().is_empty()
+    !cursor.rescans.0.is_empty() && log.absent_replicas().is_empty() && !log.has_unread_holder()
 }
 
 /// Returns the error for a subscription that waits for a stream that does not advance.

@@ -88,6 +88,19 @@ impl<W: World> Log<'_, W> {
         absent
     }
 
+    /// Returns whether a range movement keeps some write of the base table out of reach of a read of all replicas.
+    pub(super) fn has_unread_holder(&self) -> bool {
+        // A read can be planned again with newer metadata than that of the page.
+        let current = self.service.context.current_metadata();
+        [self.metadata, &current].into_iter().any(|metadata| {
+            (metadata.movement.is_some() || metadata.absences.is_owed(self.base.id))
+                && metadata
+                    .ranges_of(self.base)
+                    .iter()
+                    .any(|(_, set)| set.has_unread_holder())
+        })
+    }
+
     /// Returns whether the replicas that answer can decide a Paxos round on a partition of the log.
     pub(super) fn has_majority(&self, key: &Bytes) -> bool {
         Voters::of(self.metadata, &self.instance_of(key.clone())).is_ok_and(|voters| {
