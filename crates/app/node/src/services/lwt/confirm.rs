@@ -6,7 +6,7 @@
 use super::{LwtService, SerialRequest, shortfall};
 use crate::World;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
-use futures_util::future::{Either, select};
+use futures_util::future::{BoxFuture, Either, select};
 use quorate_data::paxos_state::PaxosInstance;
 use quorate_data::{Mutation, ReadTarget};
 use quorate_types::{ConsistencyLevel, Epoch, HostId, Token, TokenRange};
@@ -85,7 +85,7 @@ impl<W: World> LwtService<W> {
             trigger: RepairTrigger::Requested,
         };
         let mut left = Some(TokenRange::only(Token::of_key(&instance.key)));
-        let repair = Box::pin(async {
+        let repair: BoxFuture<'_, _> = Box::pin(async {
             session.repair(&mut left, None).await.ok()?;
             self.write_view_entries(&session, instance, request.level)
                 .await
