@@ -99,16 +99,16 @@ pub(super) fn choose_source<W: World>(
     if is_responsive(context, from) {
         return from;
     }
-    let sources: Vec<HostId> = context
+    let mut peers: Vec<(HostId, Option<Epoch>)> = context
         .gossip()
         .peers()
-        .filter(|(_, state, _)| state.epoch() >= Some(epoch))
-        .map(|(host, ..)| host)
+        .map(|(host, state, _)| (host, state.epoch()))
         .collect();
-    sources
-        .into_iter()
-        .find(|host| is_responsive(context, *host))
-        .unwrap_or(from)
+    peers.retain(|(host, _)| is_responsive(context, *host));
+    // Gossip can lag, so a peer that seems to be behind may have the epoch too.
+    let any = || peers.get((context.world.random() as usize).checked_rem(peers.len())?);
+    let source = peers.iter().find(|(_, known)| *known >= Some(epoch));
+    source.or_else(any).map_or(from, |(host, _)| *host)
 }
 
 /// Catches up with a peer, or starts a transfer that will.
