@@ -30,7 +30,7 @@ fn a_backup_from_the_surviving_datacenter_is_marked_and_restores() -> anyhow::Re
         }
         cluster.wait_until_ready().await?;
         for expected in ["--datacenter", &cluster.internode_address(east)?] {
-            admin_fails(cluster, "backup run main k --detach", expected).await?;
+            admin_fails(cluster, "backup run main k", expected).await?;
         }
         admin(cluster, "backup run main k --datacenter dc1").await?;
         admin_fails(

@@ -249,10 +249,8 @@ async fn exercise_backups(
     .await?;
 
     seen.scrape(cluster, 3).await?;
-    // The backup starts only while the node counts as up.
-    cluster.pause(3)?;
-    admin(cluster, "backup run main --detach").await?;
     cluster.kill(3)?;
+    admin(cluster, "backup run main --detach").await?;
     admin(cluster, "backup schedule main --every 365d --keep 1").await?;
     seen.until(cluster, 1, "quorate_jobs_running 1").await?;
     std::fs::remove_dir_all(cluster.data_directory(3)?.join("commitlog"))?;

@@ -120,6 +120,7 @@ async fn backup(service: &mut Service, command: BackupCommand) -> Result<Outcome
                 repository,
                 datacenters,
                 full,
+                require_replicas: !job.detach,
                 selection: tables.map(selection),
             };
             run(service, request, !job.detach).await?

@@ -73,6 +73,7 @@ impl<W: World> BackupAdmin for AdminService<W> {
             let options = BackupOptions {
                 datacenters: request.datacenters,
                 is_full: request.full,
+                requires_replicas: request.require_replicas,
             };
             let (job, backup) = service
                 .start_backup_with(&request.repository, selection, options)

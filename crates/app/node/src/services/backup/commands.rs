@@ -26,6 +26,8 @@ pub struct BackupOptions {
     pub datacenters: Vec<String>,
     /// Whether to read and upload all rows, without reusing an earlier backup.
     pub is_full: bool,
+    /// Whether to fail if too few replicas are up. The job otherwise waits for them.
+    pub requires_replicas: bool,
 }
 
 /// A request to restore tables.
@@ -148,10 +150,10 @@ impl<W: World> BackupService<W> {
         let change = self.start_of(task);
         // Check first, so that a refused backup leaves nothing in the repository.
         let metadata = self.latest_metadata().await;
-        check_sources_are_up(
-            &self.context,
-            &metadata.preview(&Transformation::Backup(change.clone()))?.0,
-        )?;
+        let (started, _) = metadata.preview(&Transformation::Backup(change.clone()))?;
+        if options.requires_replicas {
+            check_sources_are_up(&self.context, &started)?;
+        }
         if options.is_full {
             // A node of release 0.4.0 would ignore the marker.
             if metadata.level < Level::JOURNALS {

@@ -553,6 +553,8 @@ fn deletion_succeeds_beside_a_silent_replica_which_then_learns_that_it_missed_it
             cluster.set_up(2, true);
         };
         add_on_third().await;
+        // The deletion must have a later timestamp.
+        cluster.sleep(Duration::from_secs(1)).await;
         let node = cluster.node(1);
         let context = node.context();
         let probes = crate::context::silence::probe_rounds(context.clone());
