@@ -8,6 +8,7 @@ pub(super) use snapshot::JobSnapshot;
 use super::own_parts::OwnParts;
 use super::{BackupError, Worker, ranges_of};
 use crate::World;
+use crate::context::links::is_cut_off;
 use quorate_backup::{Header, Manifest, Part, TableBackup, TableVersion};
 use quorate_cluster::{Level, Metadata, ReplicaSet, SavedTable, Selection};
 use quorate_engine::Engine;
@@ -317,10 +318,12 @@ impl<W: World> Worker<W> {
             .iter()
             .map(|replica| replica.host_id)
             .partition(|host| is_up(*host));
-        // The first one does the work, so it must reach enough of the others.
+        // The first one does the work, so it must reach enough of the others, and the metadata log.
+        let metadata = context.current_metadata();
         live.sort_by_key(|host| {
             let is_reached = |other| context.links.reaches(*host, other);
-            !replicas.intersects_local_quorums(task.datacenters, is_reached)
+            let lacks_replicas = !replicas.intersects_local_quorums(task.datacenters, is_reached);
+            (lacks_replicas, is_cut_off(context, &metadata, *host))
         });
         let intact: Vec<HostId> = live
             .iter()
