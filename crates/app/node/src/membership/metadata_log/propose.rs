@@ -133,6 +133,14 @@ impl<W: World> MetadataService<W> {
                     is_proposed: false, ..
                 }) if has_time && !has_paused => {
                     has_paused = true;
+                    // The others may have moved on without this node, which no round will now reveal.
+                    let mut others = context.current_metadata().metadata_replicas.clone();
+                    others.remove(&context.me());
+                    for host in others {
+                        let service = self.clone();
+                        let fetch = async move { service.catch_up_with(host).await };
+                        context.world.spawn(fetch);
+                    }
                     MAJORITY_PAUSE
                 }
                 _ => return outcome,
