@@ -53,7 +53,7 @@ pub(crate) struct Attempt {
     pub(crate) patience: Duration,
 }
 
-/// What an attempt with a key says about earlier ones.
+/// The mark of an attempt with a key: first, retry or none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
     First,

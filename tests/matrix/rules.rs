@@ -29,7 +29,7 @@ pub(crate) enum Breach {
     Stalled,
     /// An action lacked nodes that were known to be down, and waited before it failed.
     FailedLate,
-    /// The error of such an action does not say what it needs.
+    /// The error of such an action does not name what it needs.
     NeedUnnamed,
     /// A command stopped a node that the majority needed.
     TookMajority,

@@ -781,7 +781,7 @@ impl<W: World> MetadataService<W> {
                 {
                     snapshot.tables.clear();
                 }
-                // The catalog of any other snapshot says who was behind. Such a node exports only for its late part.
+                // The catalog of any other snapshot lists the nodes that were behind. Such a node exports only for its late part.
                 if record.is_some_and(|record| record.cause == SnapshotCause::Backup) {
                     snapshot.tables.retain(|(table, _)| {
                         !known.catch_up.is_behind(*table, me)

@@ -106,7 +106,7 @@ impl Pacer {
         self.retries.load(Ordering::Relaxed)
     }
 
-    /// Waits for the first outage, and returns a warning that says what the requests wait for. It returns only once.
+    /// Waits for the first outage, and returns a warning that names its cause. It returns only once.
     pub(super) async fn outage_warning(&self) -> String {
         self.outage_began.notified().await;
         let cause = self.first_outage.get().map_or("", String::as_str);

@@ -4,6 +4,7 @@
 use super::BackupTask;
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::links::is_cut_off;
 use crate::services::backup::status::NodeReports;
 use crate::services::backup::{BackupError, Worker};
 use quorate_cluster::{Metadata, ReplicaSet, SavedTable, SnapshotCopy};
@@ -78,8 +79,11 @@ impl JobSnapshot {
                 return Ok(Vec::new());
             }
             if replicas.intersects_global_quorums(|host| ready.contains(&host)) {
+                let metadata = context.current_metadata();
                 ready.sort_by_key(|host| {
-                    !replicas.intersects_global_quorums(|other| context.links.reaches(*host, other))
+                    let is_reached = |other| context.links.reaches(*host, other);
+                    let lacks_replicas = !replicas.intersects_global_quorums(is_reached);
+                    (lacks_replicas, is_cut_off(context, &metadata, *host))
                 });
                 return Ok(ready);
             }
