@@ -35,6 +35,24 @@ impl LinkTable {
         self.0.get(&from).is_none_or(|peers| !peers.contains(&to))
     }
 
+    /// Returns whether a node reaches a majority of `replicas`.
+    pub fn reaches_majority(&self, node: HostId, replicas: &BTreeSet<HostId>) -> bool {
+        let reached = replicas.iter().filter(|other| self.reaches(node, **other));
+        2 * reached.count() > replicas.len()
+    }
+
+    /// Returns whether a node lacks a majority of `replicas` that one of the `running` nodes has. Its clients are then
+    /// better served elsewhere. If no node has a majority, all of them may only be busy.
+    pub fn is_isolated(
+        &self,
+        node: HostId,
+        mut running: impl Iterator<Item = HostId>,
+        replicas: &BTreeSet<HostId>,
+    ) -> bool {
+        !self.reaches_majority(node, replicas)
+            && running.any(|other| self.reaches_majority(other, replicas))
+    }
+
     /// Returns the candidate that leads jobs: the first of the best connected ones that reach a majority of the
     /// metadata replicas.
     pub fn job_leader(
@@ -43,12 +61,13 @@ impl LinkTable {
         metadata_replicas: &BTreeSet<HostId>,
     ) -> Option<HostId> {
         candidates.min_by_key(|node| {
-            let replicas = metadata_replicas.iter();
-            let reached = replicas.filter(|other| self.reaches(*node, **other));
             // A link counts only if both ends report it, so a node that fails does not move the jobs of others.
             let peers = self.0.get(node).into_iter().flatten();
             let cut = peers.filter(|peer| !self.reaches(**peer, *node));
-            (2 * reached.count() <= metadata_replicas.len(), cut.count())
+            (
+                !self.reaches_majority(*node, metadata_replicas),
+                cut.count(),
+            )
         })
     }
 }
@@ -79,6 +98,21 @@ mod tests {
     #[test]
     fn node_without_a_majority_does_not_lead() {
         assert_eq!(leader(&[(1, &[2, 3])]), Some(host(2)));
+    }
+
+    #[test]
+    fn node_is_isolated_only_if_a_running_node_has_a_majority() {
+        let mut table = LinkTable::default();
+        let replicas = (1..=3).map(host).collect();
+        let is_isolated = |table: &LinkTable, running: &[u128]| {
+            table.is_isolated(host(3), running.iter().copied().map(host), &replicas)
+        };
+        table.set(host(3), [host(1)].into());
+        assert!(!is_isolated(&table, &[1, 2]));
+        table.set(host(3), [host(1), host(2)].into());
+        assert!(is_isolated(&table, &[1]) && !is_isolated(&table, &[]));
+        table.set(host(1), [host(2), host(3)].into());
+        assert!(!is_isolated(&table, &[1]));
     }
 
     #[test]

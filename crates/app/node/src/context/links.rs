@@ -9,6 +9,9 @@ use quorate_types::{HostId, ProtocolBug};
 use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// A peer whose suspicion is lower has had a heartbeat in about the last two gossip intervals, so its list is current.
+const RUNNING_PHI_MAX: f64 = 1.0;
+
 /// The links that do not work, according to gossip.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
@@ -61,6 +64,22 @@ pub(crate) fn is_cut_off<W: World>(
         .iter()
         .filter(|other| links.reaches(host, **other) && links.reaches(**other, host));
     linked.count() <= replicas.len() / 2
+}
+
+/// Returns whether this node lacks a majority of the metadata replicas that a running peer has.
+pub(super) fn is_isolated<W: World>(context: &NodeContext<W>) -> bool {
+    if !context.links.has_faults() {
+        return false;
+    }
+    let running: Vec<HostId> = context
+        .gossip()
+        .peers()
+        .filter(|(.., verdict)| verdict.up && verdict.phi < RUNNING_PHI_MAX)
+        .map(|(host, ..)| host)
+        .collect();
+    let replicas = &context.current_metadata().metadata_replicas;
+    let table = context.links.table.read().ignore_poison();
+    table.is_isolated(context.me(), running.into_iter(), replicas)
 }
 
 /// Returns whether a node is up, and is not silent.

@@ -53,8 +53,13 @@ impl Liveness {
 
     /// Records that the peer has just refused a connection.
     pub(crate) fn refused(&self, host: HostId, now: Monotonic) {
+        self.suspend(host, now.after(REFUSED_PAUSE));
+    }
+
+    /// Treats the peer as down until a time, whatever gossip says.
+    pub(super) fn suspend(&self, host: HostId, until: Monotonic) {
         if let Some(entry) = self.write().get_mut(&host) {
-            entry.refused_until = now.after(REFUSED_PAUSE);
+            entry.refused_until = until;
         }
     }
 

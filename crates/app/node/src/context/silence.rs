@@ -1,12 +1,13 @@
 //! Probes nodes, and tells requests which of them are silent. [`SilenceDetector`] has the rule.
 //!
-//! A silent node is the last choice, but is never treated as down. A false alarm therefore makes no consistency level
-//! unavailable and causes no hints.
+//! A silent node is the last choice, but is not treated as down. A false alarm therefore makes no consistency level
+//! unavailable and causes no hints. Only a node that is isolated treats its hung peers as down.
 //!
 //! A node that was down learns from gossip's `Echo` that it may have missed writes. A silent node that a write has
 //! stopped waiting for is sent the same message with each probe, until it replies.
 
 use super::NodeContext;
+use super::links::is_isolated;
 use crate::World;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -182,6 +183,11 @@ impl Silence {
         self.unless_or_links(work, move || !self.is_empty() && has_better_choice())
     }
 
+    /// Completes when the silent nodes or a node's links change.
+    pub(crate) fn changed(&self) -> impl Future<Output = ()> {
+        self.changed.notified()
+    }
+
     /// Wakes the callers of [`Self::unless_or_links`], because a node's links have changed.
     pub(crate) fn note_changed_links(&self) {
         self.changed.notify_waiters();
@@ -260,11 +266,28 @@ pub(crate) async fn probe_rounds<W: World>(context: Arc<NodeContext<W>>) {
         silent = round.silent;
         // Gossip from a third node can mark a node down before it has missed enough probes.
         publish(&context, [&silent[..], &round.departed].concat());
+        suspend_hung_peers(&context, &silent);
         for host in round.targets {
             inform(&context, host);
             probe(&context, host, round.number);
         }
         context.world.sleep(context.config.probe_interval).await;
+    }
+}
+
+/// Treats the hung peers of an isolated node as down until the next round has passed. Its requests would time out,
+/// whereas `Unavailable` makes every driver try another node.
+fn suspend_hung_peers<W: World>(context: &NodeContext<W>, silent: &[HostId]) {
+    let mut hung = silent.to_vec();
+    hung.retain(|host| *host != context.me() && context.silence.is_hung(*host));
+    if hung.is_empty() || !is_isolated(context) {
+        return;
+    }
+    let now = context.now();
+    for host in hung {
+        context.silence.note_missed_write(host, now);
+        let until = now.after(2 * context.config.probe_interval);
+        context.liveness.suspend(host, until);
     }
 }
 

@@ -11,6 +11,7 @@ use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::{CommitError, MetadataService};
 use crate::{Condition, World};
 use bytes::Bytes;
+use futures_util::future::{Either, select};
 use peer_progress::PeerProgress;
 use quorate_cluster::{Metadata, NodeChange, Transformation};
 use quorate_engine::Engine;
@@ -20,6 +21,7 @@ use quorate_types::sync::lock;
 use quorate_types::{Endpoint, Epoch, HostId};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -93,7 +95,13 @@ impl<W: World> Gossiper<W> {
         let context = &self.context;
         loop {
             self.gossip_round();
-            context.world.sleep(context.config.gossip_interval).await;
+            let mut pause = pin!(context.world.sleep(context.config.gossip_interval));
+            // Requests wait for a leader until it is known to have lost its links.
+            while let Either::Right(_) =
+                select(pause.as_mut(), pin!(context.silence.changed())).await
+            {
+                self.execute_gossip_effects(links::publish(context), None);
+            }
         }
     }
 

@@ -396,7 +396,6 @@ impl<'a, W: World> LwtCall<'a, W> {
     /// Returns whether a leader that has the request has turned out to reach too few replicas, unlike another.
     fn is_stranded(&self, leader: HostId) -> bool {
         self.lwt.context.links.has_faults()
-            && !self.is_sent_once
             && self.lacks_links(leader)
             && matches!(self.next_leader(), Ok(Some(next)) if !self.lacks_links(next))
     }
