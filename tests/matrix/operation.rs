@@ -128,6 +128,8 @@ pub(crate) enum Needs {
     Spare,
     /// Every node. Its error must name one that is missing.
     EveryNode,
+    /// Also the links between all nodes, because each sends rows that only it has.
+    EveryLink,
 }
 
 /// The consistency levels at which an operation runs.

@@ -180,7 +180,13 @@ async fn attempt(site: &Site, runs: &[&Run<'_>], coordinator: u8) -> anyhow::Res
     let apart = scheduled(runs, &[Schedule::OwnCluster]);
     for_each(&apart, 1, None, |run| Box::pin(run.act(coordinator))).await?;
     let mut may_start_late = false;
-    for run in scheduled(runs, &[Schedule::Alone]) {
+    let mut alone = scheduled(runs, &[Schedule::Alone]);
+    // A movement that needs a missing node holds up the others until the failure detector has noticed that node.
+    alone.sort_by_key(|run| {
+        let needs = run.cell.operation.profile().needs;
+        !topology.is_known() && !topology.meets(needs, run.cell.level, coordinator)
+    });
+    for run in alone {
         let was_moving = site.is_moving().await?;
         // A movement of an earlier action is a valid reason for a refusal, even if that action timed out.
         if was_moving || may_start_late {

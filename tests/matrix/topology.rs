@@ -56,6 +56,7 @@ impl Topology {
             Needs::EachDatacenter => meets(Consistency::EachQuorum),
             Needs::Spare => self.meets_level(Consistency::Quorum, coordinator, 1),
             Needs::EveryNode => meets(Consistency::All),
+            Needs::EveryLink => meets(Consistency::All) && self.cuts.is_empty(),
         }
     }
 

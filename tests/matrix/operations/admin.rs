@@ -173,7 +173,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: Run("admin apply replication $o dc1=2"),
         effects: &[Mentions("DESCRIBE KEYSPACE $o", "'dc1': '2'")],
         // Each node is the only replica of some ranges.
-        ..ALONE.needing(Needs::EveryNode)
+        ..ALONE.needing(Needs::EveryLink)
     },
     Procedure {
         name: "undrop",

@@ -133,7 +133,7 @@ fn names_need(history: &History, exchange: &Exchange, failure: &Failure) -> bool
     let says = |text: &str| failure.message.contains(text);
     let mut addresses = exchange.topology.down.values();
     addresses.any(|address| says(address))
-        || (history.profile.needs != Needs::EveryNode
+        || (!matches!(history.profile.needs, Needs::EveryNode | Needs::EveryLink)
             && (failure.is_unavailable() || NAMES_OF_NEEDS.into_iter().any(says)))
 }
 
@@ -209,6 +209,7 @@ mod tests {
         let mut cut = topology(THREE, &[]);
         cut.cuts = [(3, 1), (3, 2)].into();
         assert!(cut.meets(Needs::EveryNode, None, 1) && !cut.meets(Needs::Level, Some(Quorum), 3));
+        assert!(!cut.meets(Needs::EveryLink, None, 1));
 
         assert!(topology(THREE, &[4]).meets(Needs::Level, None, 1));
         assert!(!topology(THREE, &[3, 4]).meets(Needs::Level, None, 1));

@@ -54,7 +54,7 @@ pub(super) const CHANGES: &[Change] = &[
     Change {
         schedule: Schedule::Alone,
         // Each node is the only replica of some ranges.
-        needs: Needs::EveryNode,
+        needs: Needs::EveryLink,
         ..change(
             "raise_replication",
             &[

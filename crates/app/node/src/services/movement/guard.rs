@@ -132,9 +132,27 @@ pub(super) fn is_harmed_by_movement<W: World>(
         let liveness = &context.liveness;
         !is_up(host) && liveness.down_for(host, context.now()) > DOWN_NODE_TIMEOUT
     };
-    if is_stuck(metadata, is_gone) {
-        return true;
-    }
+    is_stuck(metadata, is_gone) || blocks_writes(context, metadata, &is_up)
+}
+
+/// Returns whether the movement makes writes unavailable on some live node because of its broken links. That node
+/// would abort the movement.
+pub(super) fn is_harmed_by_links<W: World>(context: &NodeContext<W>, metadata: &Metadata) -> bool {
+    let (links, is_up) = (&context.links, context.liveness_check());
+    let hosts = || metadata.present_nodes().map(|node| node.host_id);
+    links.has_faults()
+        && hosts()
+            .filter(|from| is_up(*from))
+            .filter(|from| hosts().any(|to| is_up(to) && !links.reaches(*from, to)))
+            .any(|from| blocks_writes(context, metadata, |to| is_up(to) && links.reaches(from, to)))
+}
+
+/// Returns whether writes fail that would succeed without the movement, if only the nodes that satisfy `is_up` answer.
+fn blocks_writes<W: World>(
+    context: &NodeContext<W>,
+    metadata: &Metadata,
+    is_up: impl Fn(HostId) -> bool,
+) -> bool {
     let here = &context.identity().datacenter;
     let mut keyspaces = metadata.keyspaces.values();
     keyspaces.any(|keyspace| {

@@ -1,7 +1,7 @@
 //! Starts and cancels queued schema changes, and says why they wait.
 
 use super::MovementService;
-use super::guard::is_harmed_by_movement;
+use super::guard::{is_harmed_by_links, is_harmed_by_movement};
 use super::layout::estimate;
 use crate::World;
 use crate::context::NodeContext;
@@ -24,7 +24,9 @@ pub(crate) fn queue_obstacle<W: World>(
     match metadata.plan_queued(change, context.liveness_check()) {
         Err(error) => Some(error),
         Ok(next) if next.movement.is_none() => None,
-        Ok(next) if is_harmed_by_movement(context, &next) => Some(PlanError::ReducesAvailability),
+        Ok(next) if is_harmed_by_movement(context, &next) || is_harmed_by_links(context, &next) => {
+            Some(PlanError::ReducesAvailability)
+        }
         Ok(next) => estimate(context, &next).err(),
     }
 }

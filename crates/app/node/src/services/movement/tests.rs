@@ -1,6 +1,6 @@
 //! Tests of range movement and cleanup.
 
-use super::guard::is_harmed_by_movement;
+use super::guard::{is_harmed_by_links, is_harmed_by_movement};
 use super::*;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use crate::testing::{Faults, TestCluster, host, with_datacenters, with_nodes};
@@ -182,6 +182,20 @@ fn abandoning_a_datacenter_does_not_count_as_harm() {
             &cluster.node(1).movements().context,
             &with_factors(cluster, "'dc1': 3")
         ));
+    });
+}
+
+#[test]
+fn movement_that_needs_a_broken_link_is_harmful_on_every_node() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(1, DAY);
+        let node = cluster.node(1);
+        let (context, raised) = (node.context(), with_replicas(cluster, 2));
+        assert!(!is_harmed_by_links(context, &raised));
+        let unreached = [host(1), host(2)].into();
+        context.links.update(|table| table.set(host(3), unreached));
+        assert!(!is_harmed_by_movement(context, &raised));
+        assert!(is_harmed_by_links(context, &raised));
     });
 }
 
