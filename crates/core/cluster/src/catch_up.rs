@@ -65,10 +65,12 @@ pub enum BehindReason {
     Restore,
     /// The table is a view, and some of it was built.
     ViewBuild,
-    /// The table's `transactional_mode` or `consistency` option changed.
+    /// The table became transactional.
     ModeChange,
     /// A range movement gave the node ranges of the table.
     RangeMovement,
+    /// The table's `consistency` option needed the node in the repair of a movement.
+    PolicyChange,
 }
 
 impl BehindReason {
@@ -77,7 +79,7 @@ impl BehindReason {
         match self {
             Self::Restore => "restore",
             Self::ViewBuild => "view build",
-            Self::ModeChange => "option change",
+            Self::ModeChange | Self::PolicyChange => "option change",
             Self::RangeMovement => "range movement",
         }
     }

@@ -186,7 +186,7 @@ impl<W: World> CatchUpService<W> {
                 let added = Box::pin(self.views.add_own_rows(table)).await;
                 added.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))
             }
-            BehindReason::ModeChange | BehindReason::RangeMovement => {
+            BehindReason::ModeChange | BehindReason::PolicyChange | BehindReason::RangeMovement => {
                 Box::pin(lower_in_own_ranges(&self.comparer, table)).await
             }
         }

@@ -26,6 +26,7 @@ impl Coded for BehindReason {
             Self::ViewBuild => 2,
             Self::ModeChange => 3,
             Self::RangeMovement => 4,
+            Self::PolicyChange => 5,
         };
         code.write(out);
     }
@@ -36,6 +37,7 @@ impl Coded for BehindReason {
             2 => Ok(Self::ViewBuild),
             3 => Ok(Self::ModeChange),
             4 => Ok(Self::RangeMovement),
+            5 => Ok(Self::PolicyChange),
             code => corrupt(format!("unknown reason {code} for being behind")),
         }
     }

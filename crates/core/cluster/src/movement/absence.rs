@@ -240,7 +240,11 @@ impl Metadata {
                 continue;
             }
             if !loses {
-                missed.behind.get_or_insert(BehindReason::ModeChange);
+                missed.behind.get_or_insert(if gains_mode {
+                    BehindReason::ModeChange
+                } else {
+                    BehindReason::PolicyChange
+                });
             }
             if set.policy.allows_single_copy() && !has_only_quorum_writes {
                 add_range(&mut missed.owed, range);
@@ -327,6 +331,22 @@ impl Metadata {
         let ceiling = self.ceiling_of(table)?;
         let mut debtors = self.absences.debtors(table, range);
         debtors.any(|debtor| debtor == host).then_some(ceiling)
+    }
+
+    /// Returns the ceiling if `host` is behind, and may have plain writes in a range that no transaction has seen. It
+    /// can have them without owing a handover, because a write that failed may have reached only this node.
+    pub fn ceiling_while_behind(
+        &self,
+        host: HostId,
+        table: TableId,
+        range: TokenRange,
+    ) -> Option<i64> {
+        let behind = self.catch_up.record(table, host)?;
+        if behind.reasons.contains(&BehindReason::ModeChange) {
+            self.ceiling_of(table)
+        } else {
+            self.ceiling_on(host, table, range)
+        }
     }
 
     /// Returns the timestamp to which a plain write that was planned at `epoch` must be lowered, if the table became

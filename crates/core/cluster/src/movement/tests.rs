@@ -433,6 +433,26 @@ fn excused_node_keeps_its_lost_ranges_until_it_has_handed_them_over() {
 }
 
 #[test]
+fn node_that_missed_a_mode_has_a_ceiling_without_a_handover() {
+    let options = testing::properties(&[(crate::TransactionalMode::NAME, "full")]);
+    let alter = testing::alter_table("t", crate::TableChange::SetOptions(options));
+    let mut moving = applied(&at_newest_level(cluster(3, "3")), &alter).unwrap();
+    while !moving.table("k", "t").unwrap().is_transactional() {
+        let next = *moving.movement.as_ref().unwrap().waits_for.first().unwrap();
+        moving = report(&moving, next);
+    }
+    let mut after = finished_without(&moving, host(2));
+    let table = after.table("k", "t").unwrap().id;
+    assert!(after.absences.handovers.is_empty());
+    // A node that has missed only a policy may have the only other copy of a transaction.
+    let reason = crate::BehindReason::PolicyChange;
+    after.catch_up.add(table, host(3), moving.epoch, reason);
+    let ceiling = |number| after.ceiling_while_behind(host(number), table, TokenRange::FULL);
+    assert_eq!([1, 2, 3].map(ceiling), [None, Some(7), None]);
+    assert_eq!(Metadata::decode(&after.encode()).unwrap(), after);
+}
+
+#[test]
 fn late_part_has_the_ranges_that_a_node_owes_but_not_those_that_it_has_gained() {
     let is_covered_by_even_nodes = |from: &str, to| {
         let moving = started(&at_newest_level(cluster(4, from)), &replicate(to));

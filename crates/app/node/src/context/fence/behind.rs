@@ -59,8 +59,9 @@ pub(crate) fn lower_for_recovery<W: World>(
     page: &mut DataReply,
 ) -> Result<(), PeerFailure> {
     let ceiling = context.cluster.with_metadata(|metadata| {
+        // Finding the tokens of a partition would slow down plain reads.
         metadata.catch_up.record(command.table, context.me())?;
-        metadata.ceiling_on(context.me(), command.table, command.target.tokens())
+        metadata.ceiling_while_behind(context.me(), command.table, command.target.tokens())
     });
     let Some(ceiling) = ceiling else {
         return Ok(());

@@ -12,6 +12,7 @@ use quorate_data::{
 };
 use quorate_engine::ReadOrigin;
 use quorate_internode::RangeCommand;
+use quorate_repair::ceiling::lower_to_ceiling;
 use quorate_repair::{ReplicaState, WatermarkReport};
 use quorate_types::{FailureReason, HostId, NowInSeconds, TokenRange};
 use std::collections::BTreeMap;
@@ -97,7 +98,11 @@ pub(crate) async fn discard_if_outdated<W: World>(
     if let Some((keeper, state)) = newest
         && state.watermark.purge_before_secs > own.purge_before_secs
     {
-        send_recent_writes(session, range, *keeper, state.watermark).await?;
+        let context = &session.comparer.context;
+        let ceiling = context
+            .current_metadata()
+            .ceiling_on(context.me(), session.table, range);
+        send_recent_writes(session, range, *keeper, state.watermark, ceiling).await?;
         let ranges = BTreeMap::from([(session.table, vec![range])]);
         let cleared = replica.clear(ranges).await;
         cleared.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))?;
@@ -106,11 +111,13 @@ pub(crate) async fn discard_if_outdated<W: World>(
 }
 
 /// Sends the writes that no purged tombstone can cover. They include those accepted since the restore.
+/// They are lowered to `ceiling`, which is given if this node has missed the start of the table's `transactional_mode`.
 async fn send_recent_writes<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
     keeper: HostId,
     missed: WatermarkReport,
+    ceiling: Option<i64>,
 ) -> Result<(), PeerFailure> {
     let comparer = session.comparer;
     let metadata = comparer.context.current_metadata();
@@ -136,6 +143,9 @@ async fn send_recent_writes<W: World>(
                 .map(|entry| written_within(entry, &timestamps));
             let recent: Result<Vec<Entry>, _> = recent.filter_map(Result::transpose).collect();
             partition.entries = recent.map_err(PeerFailure::corrupt)?;
+            if let Some(ceiling) = ceiling {
+                lower_to_ceiling(&mut partition.entries, ceiling).map_err(PeerFailure::corrupt)?;
+            }
             if !partition.entries.is_empty() {
                 mutations.push(Mutation::of_copy(command.table, command.epoch, partition));
             }
@@ -206,8 +216,10 @@ async fn clear<W: World>(
 ) -> Result<(), RecoveryError> {
     let context = &session.comparer.context;
     context.fence.prepare_to_delete_rows(&context.world).await?;
+    let metadata = context.current_metadata();
+    let ceiling = metadata.ceiling_while_behind(context.me(), session.table, range);
     // The rest of a corrupt range is unreadable either way.
-    if let Err(failure) = send_recent_writes(session, range, keeper, missed).await
+    if let Err(failure) = send_recent_writes(session, range, keeper, missed, ceiling).await
         && !failure.is_corruption()
     {
         return Err(failure.into());
