@@ -71,6 +71,9 @@ pub enum BehindReason {
     RangeMovement,
     /// The table's `consistency` option needed the node in the repair of a movement.
     PolicyChange,
+    /// Accompanies [`Self::Restore`] on the last replica of a range that has all restored rows. It lacks only its own
+    /// [`LatePart`], so it catches up first, without a source.
+    LatePart,
 }
 
 impl BehindReason {
@@ -81,6 +84,7 @@ impl BehindReason {
             Self::ViewBuild => "view build",
             Self::ModeChange | Self::PolicyChange => "option change",
             Self::RangeMovement => "range movement",
+            Self::LatePart => "own part of a snapshot",
         }
     }
 }
@@ -96,9 +100,12 @@ impl Behind {
         let is_restore = self
             .reasons
             .iter()
-            .all(|reason| *reason == BehindReason::Restore);
+            .all(|reason| matches!(reason, BehindReason::Restore | BehindReason::LatePart));
+        if is_alone || is_restore && self.reasons.contains(&BehindReason::LatePart) {
+            return true;
+        }
         let has = |host| host == me || sources.contains(&host);
-        is_alone || !sources.is_empty() && (is_restore || replicas.has_current_majority(has))
+        !sources.is_empty() && (is_restore || replicas.has_current_majority(has))
     }
 }
 

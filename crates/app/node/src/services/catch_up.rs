@@ -182,6 +182,8 @@ impl<W: World> CatchUpService<W> {
             BehindReason::Restore => {
                 Box::pin(late_part::load(&self.comparer, &self.views, table)).await
             }
+            // The work of `Restore` has loaded it.
+            BehindReason::LatePart => Ok(()),
             BehindReason::ViewBuild => {
                 let added = Box::pin(self.views.add_own_rows(table)).await;
                 added.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))

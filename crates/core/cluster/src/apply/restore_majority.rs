@@ -179,10 +179,13 @@ impl Metadata {
                     published: self.epoch,
                 };
                 for host in owners.iter().copied().filter(|host| is_late(*host)) {
-                    if absent.contains(&host) || leaves_a_source(current, &behind, host) {
-                        behind.insert(host);
-                        self.catch_up.late_parts.insert(table.id, part);
+                    if !absent.contains(&host) && !leaves_a_source(current, &behind, host) {
+                        // Otherwise the replicas of that range would all wait for each other.
+                        self.catch_up
+                            .add(table.id, host, self.epoch, BehindReason::LatePart);
                     }
+                    behind.insert(host);
+                    self.catch_up.late_parts.insert(table.id, part);
                 }
             }
             for host in behind {
@@ -202,6 +205,8 @@ fn leaves_a_source(
 ) -> bool {
     let is_source = |other: HostId| other != host && !behind.contains(&other);
     ranges.iter().all(|(_, set)| {
-        set.natural.len() <= 1 || set.natural.iter().any(|replica| is_source(replica.host_id))
+        set.natural.len() <= 1
+            || !set.is_natural(host)
+            || set.natural.iter().any(|replica| is_source(replica.host_id))
     })
 }

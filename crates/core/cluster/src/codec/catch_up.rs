@@ -27,6 +27,7 @@ impl Coded for BehindReason {
             Self::ModeChange => 3,
             Self::RangeMovement => 4,
             Self::PolicyChange => 5,
+            Self::LatePart => 6,
         };
         code.write(out);
     }
@@ -38,6 +39,7 @@ impl Coded for BehindReason {
             3 => Ok(Self::ModeChange),
             4 => Ok(Self::RangeMovement),
             5 => Ok(Self::PolicyChange),
+            6 => Ok(Self::LatePart),
             code => corrupt(format!("unknown reason {code} for being behind")),
         }
     }

@@ -684,3 +684,29 @@ fn late_part_keeps_its_snapshot_until_it_is_loaded_or_truncated() {
         assert_eq!(cluster.change(drop), Ok(Change::Backups));
     }
 }
+
+#[test]
+fn every_late_part_is_loaded_even_if_no_replica_stays_up_to_date() {
+    let mut cluster = Cluster::new();
+    let hosts = [1, 2, 3].map(|number| current_node(number).host_id);
+    for host in &hosts[..2] {
+        let owed = MissedRanges {
+            host: *host,
+            movement: cluster.0.epoch,
+            tables: [testing::table(&cluster.0, "t").id].into(),
+            ranges: vec![quorate_types::TokenRange::FULL],
+        };
+        cluster.0.absences.handovers.push(owed);
+    }
+    begin_undrop(&mut cluster);
+    assert!(leave_out(&mut cluster, &[3]));
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    let id = testing::table(&cluster.0, "t").id;
+    let (_, set) = cluster.0.ranges_by_id(id).remove(0);
+    let needs_no_source = hosts.map(|host| {
+        let behind = cluster.0.catch_up.record(id, host).unwrap();
+        assert!(behind.reasons.contains(&BehindReason::Restore));
+        behind.can_catch_up(&set, host, &[])
+    });
+    assert_eq!(needs_no_source, [false, true, false]);
+}
