@@ -153,6 +153,26 @@ fn late_part_does_not_override_a_transaction() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
+fn dead_replica_is_removed_while_another_cannot_catch_up_without_it() -> anyhow::Result<()> {
+    with_cluster(without_hints(3), async |cluster| {
+        strand_rows(cluster).await?;
+        change(cluster, SET_MODE).await?;
+        update_in_transactions(cluster).await?;
+        let dead = host_id(cluster, 2).await?;
+        cluster.kill(2)?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        until("node 2 is removed", WAIT, async || {
+            cluster.admin(1, &["remove", &dead]).await
+        })
+        .await?;
+        join(cluster).await?;
+        expect_transactions_to_win(cluster).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
 fn undrop_of_a_transactional_table_keeps_the_rows_that_a_node_owes() -> anyhow::Result<()> {
     with_cluster(without_hints(3), async |cluster| {
         strand_rows(cluster).await?;

@@ -2,7 +2,7 @@
 
 use super::{LivenessView, PlanError};
 use crate::quorum::Side;
-use crate::{Access, Level, Metadata, Replica, ReplicaSet};
+use crate::{Access, Level, Metadata, MovementStep, Replica, ReplicaSet};
 use quorate_types::{ConsistencyLevel, HostId, ProtocolBug, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -254,7 +254,8 @@ impl Metadata {
     }
 
     /// Removes the replicas that are [behind](crate::CatchUp) from the `hosts` of a post-streaming repair, if it could do
-    /// without them if they were down. Otherwise the repair fails until they have caught up.
+    /// without them if they were down. Otherwise the repair fails until they have caught up, except for those of
+    /// [`Self::repairs_while_behind`].
     pub fn without_behind(
         &self,
         table: TableId,
@@ -273,6 +274,26 @@ impl Metadata {
         let suffices = self.datacenter_without_majority(set, is_ready).is_none()
             && self.needed_by_policy(set, &is_ready, &is_excused).is_none();
         if suffices { ready } else { hosts }
+    }
+
+    /// Returns whether a replica that is behind on a table takes part in the current post-streaming repair nevertheless.
+    ///
+    /// It does if one of its ranges has no majority that is up to date and not declared dead, because it may then be
+    /// unable to catch up before the movement ends. The repair reads a majority or every survivor, and so also any replica
+    /// that is up to date. The record stays, so an abort leaves no replica that serves the table without its rows.
+    pub fn repairs_while_behind(&self, table: TableId, host: HostId) -> bool {
+        // A new policy or mode relies on the work of catching up.
+        let is_repairing = self.movement.as_ref().is_some_and(|movement| {
+            movement.step == MovementStep::Settling && movement.consistency.is_empty()
+        });
+        let is_source =
+            |other| !self.is_declared_dead(other) && !self.catch_up.is_behind(table, other);
+        is_repairing
+            && self.catch_up.is_behind(table, host)
+            && self
+                .ranges_by_id(table)
+                .iter()
+                .any(|(_, set)| set.contains(host) && !set.has_current_majority(is_source))
     }
 }
 

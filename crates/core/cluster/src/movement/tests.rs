@@ -243,6 +243,30 @@ fn post_streaming_repair_leaves_out_a_replica_that_is_behind_unless_it_needs_it(
 }
 
 #[test]
+fn replica_that_is_behind_repairs_only_if_dead_ones_leave_no_majority() {
+    let mut before = at_newest_level(cluster(4, "3"));
+    let table = before.table("k", "t").unwrap().id;
+    let (reason, epoch) = (crate::BehindReason::Restore, before.epoch);
+    before.catch_up.add(table, host(1), epoch, reason);
+    let settling = |mut metadata: Metadata| {
+        while metadata.movement.as_ref().unwrap().step == MovementStep::Copying {
+            assert!(!metadata.repairs_while_behind(table, host(1)));
+            let waits_for = &metadata.movement.as_ref().unwrap().waits_for;
+            let next = *waits_for.first().unwrap();
+            metadata = report(&metadata, next);
+        }
+        metadata
+    };
+    let growing = settling(started(&before, &replicate(4)));
+    assert!(!growing.repairs_while_behind(table, host(1)));
+
+    let removal = plan(&before, down(&[host(2)], SILENCE), &take_out(2, true));
+    let removing = settling(removal.unwrap().next.unwrap());
+    assert!(removing.repairs_while_behind(table, host(1)));
+    assert!(!removing.repairs_while_behind(table, host(3)));
+}
+
+#[test]
 fn post_streaming_repair_waits_for_a_losing_replica_until_the_timeout() {
     let metadata = started(&cluster(3, "3"), &replicate(2));
     let (set, all) = last_range(&metadata);

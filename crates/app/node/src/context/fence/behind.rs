@@ -31,15 +31,32 @@ pub(crate) fn check<W: World>(
     }
 }
 
-/// Like [`check`], but answers a peer that recovers from a fence. This node may have the only other copy of a write,
-/// and the recovery also reads a replica that is up to date, because it intersects every majority.
+/// Like [`check`], but lets a post-streaming repair go on if it cannot wait for this node to catch up.
+#[inline]
+pub(crate) fn check_for_movement<W: World>(
+    context: &NodeContext<W>,
+    planned: (TableId, Epoch),
+) -> Result<(), PeerFailure> {
+    let is_needed = || {
+        let metadata = context.current_metadata();
+        metadata.repairs_while_behind(planned.0, context.me())
+    };
+    match check(context, planned) {
+        // A coordinator that knows the record sends this node no other read, and those of clients are checked again.
+        Err(failure) if !failure.is_stale && is_needed() => Ok(()),
+        checked => checked,
+    }
+}
+
+/// Like [`check_for_movement`], but also answers a peer that recovers from a fence. This node may have the only other
+/// copy of a write, and the recovery also reads a replica that is up to date, because it intersects every majority.
 #[inline]
 pub(crate) fn check_for_peer<W: World>(
     context: &NodeContext<W>,
     from: HostId,
     planned: (TableId, Epoch),
 ) -> Result<(), PeerFailure> {
-    match check(context, planned) {
+    match check_for_movement(context, planned) {
         Err(_) if context.health.is_fenced(from) || context.is_rebuilding(from, planned.0) => {
             Ok(())
         }
@@ -47,11 +64,11 @@ pub(crate) fn check_for_peer<W: World>(
     }
 }
 
-/// Lowers the future timestamps in a page that a recovery has read from this node, if the node has missed the start of
-/// the table's `transactional_mode` and is still behind.
+/// Lowers the future timestamps in a page that a recovery or a movement has read from this node, if the node has missed
+/// the start of the table's `transactional_mode` and is still behind.
 ///
-/// The node cannot first find out which of its rows the others lack, because that needs the fenced replica. It has taken
-/// part in no transaction, so another source has the original of every row that a majority has seen, and that wins.
+/// The node cannot first find out which of its rows the others lack, because that needs a fenced or dead replica. It
+/// has taken part in no transaction, so another source has the original of every row that a majority has seen, and that wins.
 #[inline]
 pub(crate) fn lower_for_recovery<W: World>(
     context: &NodeContext<W>,

@@ -41,12 +41,11 @@ impl<W: World> MovementService<W> {
                 self.context.wait_while_paused().await;
                 continue;
             }
-            if set
-                .natural
-                .iter()
-                .all(|one| metadata.is_declared_dead(one.host_id))
-            {
-                // All replicas are dead, so there is no data to stream.
+            if set.natural.iter().all(|one| {
+                metadata.is_declared_dead(one.host_id)
+                    || metadata.catch_up.is_behind(table.id, one.host_id)
+            }) {
+                // No replica can stream. The repair copies the rows of those that are behind (MO2).
                 return Ok(());
             }
             let command = ReadCommand {

@@ -116,12 +116,17 @@ impl<W: World> RepairSession<'_, W> {
                 "the table is being rebuilt",
             ));
         }
-        if !matches!(
-            self.trigger,
-            RepairTrigger::Requested | RepairTrigger::CatchUp
-        ) && self.hosts.contains(&me)
-        {
-            behind::check(&self.comparer.context, (self.table, self.epoch))?;
+        if self.hosts.contains(&me) {
+            let planned = (self.table, self.epoch);
+            match self.trigger {
+                RepairTrigger::Requested | RepairTrigger::CatchUp => {}
+                RepairTrigger::PostStreaming => {
+                    behind::check_for_movement(&self.comparer.context, planned)?;
+                }
+                RepairTrigger::Background | RepairTrigger::Restore | RepairTrigger::Handover => {
+                    behind::check(&self.comparer.context, planned)?;
+                }
+            }
         }
         let baseline = self.exchange_watermarks(range).await?;
         let has_journals = shortcut.is_some();
@@ -249,8 +254,13 @@ impl<W: World> RepairSession<'_, W> {
             .read_from(host, command, self.deadline())
             .await;
         let mut page = read.map_err(|failure| context.name_peer_in(host, failure))?;
-        if host == context.me() && self.trigger == RepairTrigger::Requested {
-            // This node may be both fenced and behind.
+        if host == context.me()
+            && matches!(
+                self.trigger,
+                RepairTrigger::Requested | RepairTrigger::PostStreaming
+            )
+        {
+            // This node may be behind while it recovers from a fence, or while a movement needs it.
             behind::lower_for_recovery(context, command, &mut page)?;
         }
         Ok(page)

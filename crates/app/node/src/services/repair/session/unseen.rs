@@ -87,8 +87,18 @@ pub(crate) async fn lower_unseen_writes<W: World>(
     let Some(ceiling) = metadata.ceiling_of(session.table) else {
         return Ok(());
     };
+    let me = context.me();
+    let replicas = metadata.replicas_in(session.table, range.end());
+    let has_all = |set: &ReplicaSet, others: &[HostId]| {
+        let mut hosts = set.natural.iter().map(|replica| replica.host_id);
+        hosts.all(|host| host == me || others.contains(&host))
+    };
+    if replicas.as_ref().is_some_and(|set| has_all(set, &[])) {
+        // No other replica is left, so these rows are all that any transaction will see.
+        return Ok(());
+    }
     let mut others = session.hosts.clone();
-    others.retain(|host| *host != context.me());
+    others.retain(|host| *host != me);
     let search = Search {
         session,
         others,
@@ -98,8 +108,11 @@ pub(crate) async fn lower_unseen_writes<W: World>(
     if suspects.is_empty() {
         return Ok(());
     }
-    let replicas = metadata.replicas_in(session.table, range.end());
-    if replicas.is_some_and(|set| !set.has_current_majority(|host| search.others.contains(&host))) {
+    // After a removal, even all other replicas may be no majority.
+    if replicas.is_some_and(|set| {
+        !set.has_current_majority(|host| search.others.contains(&host))
+            && !has_all(&set, &search.others)
+    }) {
         return Err(PeerFailure::new(
             FailureReason::NodeDown,
             "this node has rows that the other live replicas lack, and needs a majority of others to check them",
