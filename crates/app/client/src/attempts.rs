@@ -15,6 +15,8 @@ pub(crate) struct AttemptReport {
     outcome: String,
     /// Whether the node is of a release whose `failed` covers all attempts of a flagged retry.
     covers_retries: bool,
+    /// The node's message, which may go on after that of the error.
+    message: String,
     receipt: Option<Box<proto::Receipt>>,
 }
 
@@ -30,9 +32,17 @@ impl AttemptReport {
             Box::new(Self {
                 outcome,
                 covers_retries,
+                message: error.message.clone(),
                 receipt,
             })
         })
+    }
+
+    /// Returns the sentences that the node has added to the fixed message of `error`.
+    fn explanation_of(&self, error: &RequestError) -> Option<&str> {
+        let fixed = error.to_string();
+        let rest = self.message.strip_prefix(fixed.trim_end_matches('.'))?;
+        rest.strip_prefix(". ")
     }
 }
 
@@ -47,6 +57,8 @@ pub(crate) struct Attempts {
     final_outcome: Option<Outcome>,
     /// The first receipt with an indeterminate outcome, or else the latest receipt.
     receipt: Option<Box<proto::Receipt>>,
+    /// The latest error that a node has explained, and the explanation.
+    explained: Option<Box<(RequestError, String)>>,
 }
 
 impl Attempts {
@@ -60,6 +72,7 @@ impl Attempts {
             is_flagged,
             final_outcome: None,
             receipt: None,
+            explained: None,
         }
     }
 
@@ -105,6 +118,11 @@ impl Attempts {
         } else {
             !proves_no_effect(error)
         };
+        if let Some(report) = &report
+            && let Some(explanation) = report.explanation_of(error)
+        {
+            self.explained = Some(Box::new((error.clone(), explanation.to_owned())));
+        }
         if let Some(receipt) = report.and_then(|report| report.receipt)
             && (!self.receipt.as_deref().is_some_and(is_indeterminate)
                 || self
@@ -137,7 +155,13 @@ impl Attempts {
             }
             DetailedReceipt::from_proto(*receipt, outcome, None)
         });
-        Failure::new(error, outcome, receipt)
+        let explanation = match (&error, self.explained) {
+            (ClientError::Request(last), Some(explained)) if *last == explained.0 => {
+                Some(explained.1)
+            }
+            _ => None,
+        };
+        Failure::new(error, outcome).with_details(receipt, explanation)
     }
 }
 

@@ -118,20 +118,37 @@ impl From<Response> for QueryResult {
 pub struct Failure {
     error: ClientError,
     outcome: Outcome,
-    receipt: Option<Box<DetailedReceipt>>,
+    details: Option<Box<FailureDetails>>,
+}
+
+/// The optional parts of a [`Failure`], which are boxed to keep results small.
+#[derive(Debug, Clone)]
+struct FailureDetails {
+    receipt: Option<DetailedReceipt>,
+    explanation: Option<String>,
 }
 
 impl Failure {
-    pub(crate) fn new(
-        error: ClientError,
-        outcome: Outcome,
-        receipt: Option<DetailedReceipt>,
-    ) -> Self {
+    pub(crate) const fn new(error: ClientError, outcome: Outcome) -> Self {
         Self {
             error,
             outcome,
-            receipt: receipt.map(Box::new),
+            details: None,
         }
+    }
+
+    pub(crate) fn with_details(
+        mut self,
+        receipt: Option<DetailedReceipt>,
+        explanation: Option<String>,
+    ) -> Self {
+        if receipt.is_some() || explanation.is_some() {
+            self.details = Some(Box::new(FailureDetails {
+                receipt,
+                explanation,
+            }));
+        }
+        self
     }
 
     /// Returns the failure of a request that was not sent. An earlier request with its key may still take effect.
@@ -144,7 +161,6 @@ impl Failure {
             } else {
                 Outcome::Failed
             },
-            None,
         )
     }
 
@@ -157,7 +173,7 @@ impl Failure {
             Some(false) => Outcome::Failed,
             None => Outcome::Indeterminate,
         };
-        Self::new(error, outcome, None)
+        Self::new(error, outcome)
     }
 
     /// Returns the error.
@@ -177,13 +193,25 @@ impl Failure {
     /// Returns the receipt, if one was requested and a node sent one. After retries, it describes the
     /// first attempt that may take effect, or else the last one. Its outcome covers all attempts.
     pub fn receipt(&self) -> Option<&DetailedReceipt> {
-        self.receipt.as_deref()
+        self.details.as_ref()?.receipt.as_ref()
+    }
+
+    /// Returns the node's explanation of an error with a fixed message, if it sent one. For example, it names the nodes
+    /// that a `TRUNCATE` lacks. It is meant for people, and is also displayed after the error.
+    pub fn explanation(&self) -> Option<&str> {
+        self.details.as_ref()?.explanation.as_deref()
     }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.error, f)
+        match self.explanation() {
+            Some(explanation) => {
+                let message = self.error.to_string();
+                write!(f, "{}. {explanation}", message.trim_end_matches('.'))
+            }
+            None => fmt::Display::fmt(&self.error, f),
+        }
     }
 }
 
@@ -198,6 +226,6 @@ impl From<Failure> for ClientError {
 /// The outcome is indeterminate, because an error does not describe earlier attempts.
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
-        Self::new(error, Outcome::Indeterminate, None)
+        Self::new(error, Outcome::Indeterminate)
     }
 }

@@ -31,15 +31,23 @@ struct Diagnosis {
 impl Session {
     /// Formats the error of the last statement or command, which began at line `line` of its input.
     pub(crate) fn format_error(&self, error: &ShellError, line: usize) -> String {
-        match error {
-            ShellError::Request(ClientError::Request(error)) if self.has_readable_errors => {
-                let view = self.connection.view().unwrap_or_default();
-                let keyspace = self.connection.keyspace();
-                let cql = self.running_cql.as_deref().unwrap_or_default();
-                diagnose(error, cql, &view, keyspace.as_deref()).render(cql, line)
+        let ShellError::Request(ClientError::Request(request_error)) = error else {
+            return error.to_string();
+        };
+        let view = self.connection.view().unwrap_or_default();
+        let cql = self.running_cql.as_deref().unwrap_or_default();
+        let mut diagnosis = if self.has_readable_errors {
+            let keyspace = self.connection.keyspace();
+            diagnose(request_error, cql, &view, keyspace.as_deref())
+        } else {
+            Diagnosis {
+                message: error.to_string(),
+                range: None,
+                hint: None,
             }
-            _ => error.to_string(),
-        }
+        };
+        diagnosis.add_cause(request_error, self.error_explanation.as_deref(), &view);
+        diagnosis.render(cql, line)
     }
 }
 
@@ -71,7 +79,7 @@ fn diagnose(
                 diagnosis.message,
                 " (replicas required: {required}, alive: {alive})"
             );
-            diagnosis.hint = Some(unavailable_hint(cql, view));
+            diagnosis.hint = Some("Check the keyspace's replication and `quorate admin status`, or lower the level with CONSISTENCY.".to_owned());
         }
         RequestError::ReadTimeout {
             level, block_for, ..
@@ -90,26 +98,30 @@ fn diagnose(
     diagnosis
 }
 
-/// The driver keeps only the numbers of an `Unavailable`, so the shell names the nodes itself.
-fn unavailable_hint(cql: &str, view: &ClusterView) -> String {
-    let keyword = cql.split_whitespace().next().unwrap_or_default();
-    if !keyword.eq_ignore_ascii_case("TRUNCATE") {
-        return "Check the keyspace's replication and `quorate admin status`, or lower the level with CONSISTENCY.".to_owned();
-    }
-    let down = view.nodes.iter().filter(|node| !node.up);
-    let down: Vec<&str> = down.map(|node| node.internode_address.as_str()).collect();
-    let nodes = if down.is_empty() {
-        "the nodes that `quorate admin doctor` reports".to_owned()
-    } else {
-        printable(down.join(", "))
-    };
-    format!(
-        "At any level, TRUNCATE needs a quorum of the replicas in each datacenter. Start {nodes}, or replace or remove \
-         those that are lost."
-    )
-}
-
 impl Diagnosis {
+    /// Adds a line with the server's explanation, or else with the nodes that an `Unavailable` may lack.
+    fn add_cause(&mut self, error: &RequestError, explanation: Option<&str>, view: &ClusterView) {
+        let is_unavailable = matches!(error, RequestError::Unavailable { .. });
+        if let Some(explanation) = explanation {
+            let _ = write!(self.message, "\n{}", printable(explanation.to_owned()));
+            if is_unavailable {
+                // The usual hint suggests a lower level, which may not help.
+                self.hint = None;
+            }
+        } else if is_unavailable {
+            let down: Vec<&str> = view
+                .nodes
+                .iter()
+                .filter(|node| !node.up && node.state != "Left")
+                .map(|node| node.internode_address.as_str())
+                .collect();
+            if !down.is_empty() {
+                let nodes = printable(down.join(", "));
+                let _ = write!(self.message, "\nNodes that are down: {nodes}");
+            }
+        }
+    }
+
     fn render(self, cql: &str, first_line: usize) -> String {
         let mut text = self.message;
         if let Some(range) = self.range

@@ -29,6 +29,7 @@ impl Session {
     /// Runs one unit of a text.
     pub(crate) async fn run_unit(&mut self, text: &str, unit: &Unit) -> Result<Flow, ShellError> {
         self.running_cql = None;
+        self.error_explanation = None;
         self.request_time = None;
         self.is_watching = false;
         self.expands_once = false;

@@ -96,7 +96,10 @@ impl Session {
         *self.request_time.get_or_insert_default() += started_at.elapsed();
         let receipt = match &outcome {
             Ok(response) => response.receipt(),
-            Err(failure) => failure.receipt(),
+            Err(failure) => {
+                self.error_explanation = failure.explanation().map(str::to_owned);
+                failure.receipt()
+            }
         };
         if let Some(receipt) = receipt {
             self.log_receipt(receipt)?;

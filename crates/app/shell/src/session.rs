@@ -66,6 +66,8 @@ pub(crate) struct Session {
     pub(crate) last_statement: String,
     /// The CQL that the current unit has sent, to explain its error.
     pub(crate) running_cql: Option<String>,
+    /// The server's explanation of the current unit's error.
+    pub(crate) error_explanation: Option<String>,
     /// The time that the current unit has waited for the cluster, if it has sent a statement.
     pub(crate) request_time: Option<Duration>,
     /// Whether the current unit is a WATCH, which does not pause between pages.
@@ -121,6 +123,7 @@ impl Session {
                 .collect(),
             last_statement: String::new(),
             running_cql: None,
+            error_explanation: None,
             request_time: None,
             is_watching: false,
             expands_once: false,

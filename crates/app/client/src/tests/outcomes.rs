@@ -69,6 +69,25 @@ async fn write_is_failed_only_if_every_attempt_had_no_effect() {
 }
 
 #[tokio::test]
+async fn failure_has_the_explanation_that_follows_a_fixed_message() {
+    let cluster = MockCluster::start(2, |_, _| {
+        Action::Answer(Response::Error(proto::Error {
+            message: format!("{}. Start node 3.", unavailable()),
+            outcome: "failed".to_owned(),
+            ..proto::Error::from(&unavailable())
+        }))
+    });
+    let failure = failure_of(&cluster, Query::new("TRUNCATE")).await;
+    assert_eq!(failure.error(), &ClientError::Request(unavailable()));
+    assert_eq!(failure.explanation(), Some("Start node 3."));
+    assert!(failure.to_string().ends_with("QUORUM. Start node 3."));
+
+    let cluster = failing_after(refuse(&unavailable(), "failed"));
+    let failure = failure_of(&cluster, Query::new("TRUNCATE")).await;
+    assert_eq!(failure.explanation(), None);
+}
+
+#[tokio::test]
 async fn write_is_indeterminate_if_a_connection_broke_before_the_last_attempt() {
     let mut cluster = failing_after(Action::Hang);
     let client = client(&cluster).await;

@@ -19,6 +19,21 @@ fn caret_is_under_the_error_despite_tabs_and_wide_characters() {
 }
 
 #[test]
+fn explanation_of_the_server_replaces_the_hint_of_unavailable() {
+    let error = RequestError::Unavailable {
+        level: quorate_client::ConsistencyLevel::EachQuorum,
+        required: 2,
+        alive: 1,
+        datacenter: None,
+    };
+    let view = ClusterView::default();
+    let mut diagnosis = diagnose(&error, "TRUNCATE t", &view, None);
+    diagnosis.add_cause(&error, Some("Start node 3."), &view);
+    let text = diagnosis.render("TRUNCATE t", 1);
+    assert!(text.ends_with("alive: 1)\nStart node 3."), "{text}");
+}
+
+#[test]
 fn long_line_is_shortened_around_the_error() {
     let columns = "a, ".repeat(500);
     let text = explained(&format!("SELECT {columns} b c, {columns} d FROM t"));
