@@ -168,6 +168,7 @@ impl From<CommitError> for RequestError {
             CommitError::NotDrained(unavailable) => unavailable,
             // This is the one kind of error that is definite, temporary, and shown with its message by every driver.
             CommitError::DrainTimedOut
+            | CommitError::Unconfirmed(_)
             | CommitError::NoMajority {
                 is_proposed: false, ..
             } => Self::Overloaded(error.to_string()),
@@ -880,6 +881,12 @@ mod tests {
     use uuid::Uuid;
 
     const ME: HostId = HostId(Uuid::from_u128(1));
+
+    #[test]
+    fn change_during_the_hold_after_a_restart_is_overloaded() {
+        let error = RequestError::from(CommitError::Unconfirmed("node 3".to_owned()));
+        assert!(matches!(error, RequestError::Overloaded(message) if message.contains("node 3")));
+    }
 
     fn cluster(number: u128) -> ClusterId {
         ClusterId(Uuid::from_u128(number))

@@ -27,6 +27,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 fn commit_failure(error: CommitError, consequence: &str) -> RequestError {
     match error {
         CommitError::Refused(_)
+        | CommitError::Unconfirmed(_)
         | CommitError::NoMajority {
             is_proposed: false, ..
         } => error.into(),
