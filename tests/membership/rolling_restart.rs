@@ -74,7 +74,7 @@ fn admin_rolling_restart_restarts_every_node() -> anyhow::Result<()> {
         // A drained node still responds to admin commands and exits cleanly.
         cluster.admin(3, &["drain"]).await?;
         let refused = cluster.admin(1, &["restart", "--rolling"]).await;
-        fails_with_any(refused, &["if another node stops", "is not ready"])?;
+        fails_with_any(refused, &["could make requests fail", "is not ready"])?;
         cluster.stop(3).await?;
         load.end().await?;
         Ok(())

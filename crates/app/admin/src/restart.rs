@@ -129,7 +129,7 @@ async fn restart_member(
 
 fn refusal(why: &str, action: &str, alternative: &str) -> Status {
     Status::failed_precondition(format!(
-        "{why}. Requests could fail if another node stops, so nothing was {action}. \
+        "{why}. Nothing was {action}, because that could make requests fail. \
          Bring those nodes back first, or {alternative}"
     ))
 }
