@@ -54,7 +54,8 @@ pub fn run(args: &CheckArgs) -> anyhow::Result<ExitCode> {
     findings.add(telemetry::check_filter(&settings.log_filter));
     findings.add(check_addresses(&settings));
     check_certificates(&settings, &mut findings);
-    findings.add(check_data_directory(&settings));
+    let directory = check_data_directory(&settings, &mut findings.warnings);
+    findings.add(directory);
     findings.add(check_logs(&settings));
     check_repositories(&settings, &mut findings)?;
     findings.warnings.extend(settings.security_warnings());
@@ -120,9 +121,10 @@ fn check_certificates(settings: &Settings, findings: &mut Findings) {
     }
 }
 
-fn check_data_directory(settings: &Settings) -> anyhow::Result<()> {
+fn check_data_directory(settings: &Settings, warnings: &mut Vec<String>) -> anyhow::Result<()> {
     let directory = &settings.data_directory;
-    let check_first_start = |mkdir_error| {
+    let mut check_first_start = |mkdir_error| {
+        warnings.extend(first_start::warning(settings));
         let arguments = env::args().enumerate();
         let command = arguments.map(|(index, word)| if index == 1 { "serve".into() } else { word });
         first_start::check(settings, mkdir_error, false, command)

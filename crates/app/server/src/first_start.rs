@@ -78,6 +78,17 @@ pub(crate) fn check(
     ))
 }
 
+/// Returns a warning if a first start succeeds only if another seed is already in a cluster.
+pub(crate) fn warning(settings: &Settings) -> Option<String> {
+    let may_found = settings.is_first_seed() && !settings.is_only_seed();
+    (may_found && settings.authentication && settings.superuser().is_none()).then(|| {
+        format!(
+            "this node is the first seed, and cannot create a cluster without a superuser; unless the other seeds \
+             already form one, set initial_superuser and {PASSWORD_VARIABLE}"
+        )
+    })
+}
+
 /// Redacts the internode secrets, because the error may end up in a log.
 fn without_secret(word: String) -> String {
     for setting in ["internode_secret=", "internode_secret_alternate="] {
@@ -119,6 +130,18 @@ mod tests {
         let command = "  QUORATE_INITIAL_SUPERUSER_PASSWORD='choose a password' quorate serve --set 'internode_secret=…' \
                        --set data_directory=quorate-data --set seeds=127.0.0.1 --set initial_superuser=admin";
         assert_eq!(all.lines().last(), Some(command));
+    }
+
+    #[test]
+    fn first_of_several_seeds_is_warned_without_a_superuser() {
+        let warns = |flags: &[&str]| {
+            let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
+            warning(&Settings::load(None, std::iter::empty(), &flags).unwrap()).is_some()
+        };
+        let seeds = "seeds=127.0.0.2,127.0.0.1";
+        assert!(warns(&[seeds]));
+        assert!(!warns(&[seeds, "authentication=false"]));
+        assert!(!warns(&["seeds=10.0.0.2,127.0.0.1"]), "it joins");
     }
 
     #[test]

@@ -509,6 +509,13 @@ impl Settings {
         seeds.is_ok_and(|seeds| seeds.into_iter().all(is_me))
     }
 
+    /// Returns whether this node is the seed that creates the cluster if no other seed is in one.
+    pub(crate) fn is_first_seed(&self) -> bool {
+        let seeds = self.seed_endpoints().unwrap_or_default();
+        let first = seeds.into_iter().min();
+        first.is_some_and(|seed| seed.host == self.advertised() && seed.port == self.internode_port)
+    }
+
     /// Returns the address that is advertised to clients and other nodes.
     pub fn advertised(&self) -> &str {
         if self.advertise_address.is_empty() {
