@@ -257,11 +257,10 @@ impl ReplicaSet {
         self.policy.debtor.filter(|host| !self.is_natural(*host))
     }
 
-    /// Returns whether a node that no read asks may have the only copy of a write: a pending replica before the
-    /// movement settles, or a former replica before its handover.
+    /// Returns whether the only copy of a write may be on a node that reads do not ask, or will not ask after an abort:
+    /// a pending replica, or a former replica before its handover.
     pub fn has_unread_holder(&self) -> bool {
-        self.outside_debtor().is_some()
-            || self.pending_side(Access::Read).is_none() && self.gaining().next().is_some()
+        self.outside_debtor().is_some() || self.gaining().next().is_some()
     }
 
     /// Returns whether a write that is known only to be on a majority of a scope, as a chosen LWT is, counts as a

@@ -401,7 +401,7 @@ fn absent_node_is_excused_after_a_wait() {
 }
 
 #[test]
-fn pending_replica_is_an_unread_holder_until_the_movement_settles() {
+fn pending_replica_is_an_unread_holder_while_the_movement_can_be_aborted() {
     let before = at_newest_level(cluster(4, "3"));
     let table = before.table("k", "t").unwrap().id;
     let set_in = |metadata: &Metadata| metadata.replicas_in(table, Token::MAX).unwrap();
@@ -409,7 +409,7 @@ fn pending_replica_is_an_unread_holder_until_the_movement_settles() {
     let mut set = set_in(&started(&before, &replicate(4)));
     assert!(set.has_unread_holder());
     Arc::make_mut(set.next.as_mut().unwrap()).is_settling = true;
-    assert!(!set.has_unread_holder());
+    assert!(set.has_unread_holder());
 }
 
 #[test]

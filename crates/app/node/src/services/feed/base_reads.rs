@@ -15,7 +15,9 @@ use quorate_data::reconcile::oldest_timestamp;
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget, Slice};
 use quorate_feed::{Cursor, Record, Rescan, Resume};
 use quorate_query::changes::{lacks, touched_slices};
-use quorate_types::{ConsistencyLevel, NowInSeconds, ProtocolBug, RequestError, Token, TokenRange};
+use quorate_types::{
+    ConsistencyLevel, Epoch, NowInSeconds, ProtocolBug, RequestError, Token, TokenRange,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -85,7 +87,7 @@ impl<'a, W: World> BaseReads<'a, W> {
     }
 
     /// Returns whether a range movement makes a rescan necessary, even if a read of all replicas has succeeded.
-    fn must_rescan_after_movement(&self) -> bool {
+    pub(super) fn must_rescan_after_movement(&self) -> bool {
         self.can_rescan() && self.log.has_unread_holder()
     }
 
@@ -100,7 +102,8 @@ impl<'a, W: World> BaseReads<'a, W> {
             hosts.retain(|host| is_up(*host));
         }
         let has_all = hosts.len() == replica_count;
-        if has_all && !self.log.feed.losses.is_empty() {
+        let has_aborted = self.log.metadata.layout.aborted != Epoch::NONE;
+        if has_all && (has_aborted || !self.log.feed.losses.is_empty()) {
             // Any node can hold hints and logged batches.
             let members = self.log.metadata.present_nodes().map(|node| node.host_id);
             hosts.extend(members.filter(|host| service.context.is_peer_up(*host)));

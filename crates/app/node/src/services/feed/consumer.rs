@@ -309,7 +309,9 @@ async fn new_cursor<W: World>(
     };
     let mut has_all_replicas = true;
     if *start == Start::InitialScan {
-        has_all_replicas = BaseReads::new(log).pass_barrier().await?;
+        let reads = BaseReads::new(log);
+        // The movement may be aborted before the first page.
+        has_all_replicas = reads.pass_barrier().await? && !reads.must_rescan_after_movement();
         cursor.scan = streams.first().map(|stream| Resume {
             stream: *stream,
             after: None,
