@@ -65,10 +65,15 @@ pub enum BehindReason {
     Restore,
     /// The table is a view, and some of it was built.
     ViewBuild,
-    /// The table's `transactional_mode` or `consistency` option changed.
+    /// The table became transactional.
     ModeChange,
     /// A range movement gave the node ranges of the table.
     RangeMovement,
+    /// The table's `consistency` option needed the node in the repair of a movement.
+    PolicyChange,
+    /// Accompanies [`Self::Restore`] on the last replica of a range that has all restored rows. It lacks only its own
+    /// [`LatePart`], so it catches up first, without a source.
+    LatePart,
 }
 
 impl BehindReason {
@@ -77,8 +82,9 @@ impl BehindReason {
         match self {
             Self::Restore => "restore",
             Self::ViewBuild => "view build",
-            Self::ModeChange => "option change",
+            Self::ModeChange | Self::PolicyChange => "option change",
             Self::RangeMovement => "range movement",
+            Self::LatePart => "own part of a snapshot",
         }
     }
 }
@@ -94,9 +100,12 @@ impl Behind {
         let is_restore = self
             .reasons
             .iter()
-            .all(|reason| *reason == BehindReason::Restore);
+            .all(|reason| matches!(reason, BehindReason::Restore | BehindReason::LatePart));
+        if is_alone || is_restore && self.reasons.contains(&BehindReason::LatePart) {
+            return true;
+        }
         let has = |host| host == me || sources.contains(&host);
-        is_alone || !sources.is_empty() && (is_restore || replicas.has_current_majority(has))
+        !sources.is_empty() && (is_restore || replicas.has_current_majority(has))
     }
 }
 

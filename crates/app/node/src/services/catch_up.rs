@@ -182,11 +182,13 @@ impl<W: World> CatchUpService<W> {
             BehindReason::Restore => {
                 Box::pin(late_part::load(&self.comparer, &self.views, table)).await
             }
+            // The work of `Restore` has loaded it.
+            BehindReason::LatePart => Ok(()),
             BehindReason::ViewBuild => {
                 let added = Box::pin(self.views.add_own_rows(table)).await;
                 added.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))
             }
-            BehindReason::ModeChange | BehindReason::RangeMovement => {
+            BehindReason::ModeChange | BehindReason::PolicyChange | BehindReason::RangeMovement => {
                 Box::pin(lower_in_own_ranges(&self.comparer, table)).await
             }
         }

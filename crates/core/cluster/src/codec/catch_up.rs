@@ -26,6 +26,8 @@ impl Coded for BehindReason {
             Self::ViewBuild => 2,
             Self::ModeChange => 3,
             Self::RangeMovement => 4,
+            Self::PolicyChange => 5,
+            Self::LatePart => 6,
         };
         code.write(out);
     }
@@ -36,6 +38,8 @@ impl Coded for BehindReason {
             2 => Ok(Self::ViewBuild),
             3 => Ok(Self::ModeChange),
             4 => Ok(Self::RangeMovement),
+            5 => Ok(Self::PolicyChange),
+            6 => Ok(Self::LatePart),
             code => corrupt(format!("unknown reason {code} for being behind")),
         }
     }

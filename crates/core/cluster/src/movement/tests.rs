@@ -243,6 +243,30 @@ fn post_streaming_repair_leaves_out_a_replica_that_is_behind_unless_it_needs_it(
 }
 
 #[test]
+fn replica_that_is_behind_repairs_only_if_dead_ones_leave_no_majority() {
+    let mut before = at_newest_level(cluster(4, "3"));
+    let table = before.table("k", "t").unwrap().id;
+    let (reason, epoch) = (crate::BehindReason::Restore, before.epoch);
+    before.catch_up.add(table, host(1), epoch, reason);
+    let settling = |mut metadata: Metadata| {
+        while metadata.movement.as_ref().unwrap().step == MovementStep::Copying {
+            assert!(!metadata.repairs_while_behind(table, host(1)));
+            let waits_for = &metadata.movement.as_ref().unwrap().waits_for;
+            let next = *waits_for.first().unwrap();
+            metadata = report(&metadata, next);
+        }
+        metadata
+    };
+    let growing = settling(started(&before, &replicate(4)));
+    assert!(!growing.repairs_while_behind(table, host(1)));
+
+    let removal = plan(&before, down(&[host(2)], SILENCE), &take_out(2, true));
+    let removing = settling(removal.unwrap().next.unwrap());
+    assert!(removing.repairs_while_behind(table, host(1)));
+    assert!(!removing.repairs_while_behind(table, host(3)));
+}
+
+#[test]
 fn post_streaming_repair_waits_for_a_losing_replica_until_the_timeout() {
     let metadata = started(&cluster(3, "3"), &replicate(2));
     let (set, all) = last_range(&metadata);
@@ -377,7 +401,7 @@ fn absent_node_is_excused_after_a_wait() {
 }
 
 #[test]
-fn pending_replica_is_an_unread_holder_until_the_movement_settles() {
+fn pending_replica_is_an_unread_holder_while_the_movement_can_be_aborted() {
     let before = at_newest_level(cluster(4, "3"));
     let table = before.table("k", "t").unwrap().id;
     let set_in = |metadata: &Metadata| metadata.replicas_in(table, Token::MAX).unwrap();
@@ -385,7 +409,7 @@ fn pending_replica_is_an_unread_holder_until_the_movement_settles() {
     let mut set = set_in(&started(&before, &replicate(4)));
     assert!(set.has_unread_holder());
     Arc::make_mut(set.next.as_mut().unwrap()).is_settling = true;
-    assert!(!set.has_unread_holder());
+    assert!(set.has_unread_holder());
 }
 
 #[test]
@@ -430,6 +454,26 @@ fn excused_node_keeps_its_lost_ranges_until_it_has_handed_them_over() {
     };
     let done = applied(&after, &Transformation::Movement(report)).unwrap();
     assert_eq!(done.absences, Absences::default());
+}
+
+#[test]
+fn node_that_missed_a_mode_has_a_ceiling_without_a_handover() {
+    let options = testing::properties(&[(crate::TransactionalMode::NAME, "full")]);
+    let alter = testing::alter_table("t", crate::TableChange::SetOptions(options));
+    let mut moving = applied(&at_newest_level(cluster(3, "3")), &alter).unwrap();
+    while !moving.table("k", "t").unwrap().is_transactional() {
+        let next = *moving.movement.as_ref().unwrap().waits_for.first().unwrap();
+        moving = report(&moving, next);
+    }
+    let mut after = finished_without(&moving, host(2));
+    let table = after.table("k", "t").unwrap().id;
+    assert!(after.absences.handovers.is_empty());
+    // A node that has missed only a policy may have the only other copy of a transaction.
+    let reason = crate::BehindReason::PolicyChange;
+    after.catch_up.add(table, host(3), moving.epoch, reason);
+    let ceiling = |number| after.ceiling_while_behind(host(number), table, TokenRange::FULL);
+    assert_eq!([1, 2, 3].map(ceiling), [None, Some(7), None]);
+    assert_eq!(Metadata::decode(&after.encode()).unwrap(), after);
 }
 
 #[test]
