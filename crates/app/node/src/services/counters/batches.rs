@@ -25,8 +25,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
-/// The number of tombstones at which a leader's read of its counters fails.
-const TOMBSTONES_MAX: u32 = 100_000;
 /// The number of rows at which a batch is closed. Its last request may exceed this.
 const BATCH_ROWS_MAX: usize = 1_000;
 /// The maximum number of requests queued for one partition.
@@ -531,7 +529,8 @@ fn read_command<W: World>(
             rows,
             rows_per_partition: rows,
             reply_bytes: u32::MAX,
-            tombstones: TOMBSTONES_MAX,
+            // The read visits only the rows that are written, and their tombstones must not prevent that.
+            tombstones: u32::MAX,
         },
         after: None,
     }
