@@ -11,7 +11,7 @@
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
 //! | 4 | 0.4.0 | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state; the `consistency` table option, replica lag and sessions; reports, live settings and rate limits |
 //! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; packs in backups; restores of large schemas; backups from some datacenters; SHA-512 crypt password hashes; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the bound on unknown LWT outcomes; the clocks of earlier runs; column constraints; transactions; change feeds |
-//! | 6 | 0.6.0 | version 14 of the metadata: tagged lists of table options and of snapshot sections; the queue of range movements; replicas that are behind on a table; the peers that a node does not reach; `ALTER KEYSPACE` keeps omitted factors; checkpoints of repairs that decide open LWTs; range movements without a node; commits at both `QUORUM` and another level; retries of scheduled backups; a timestamp for each partition of a transaction; kept results; idempotency keys across datacenters; expiry checks of LWTs; the start of a backup in the commit log archive; the UUID of a node's volume; the start times, earlier retention periods and ID watermarks of change feeds; the start times, earlier retention periods, ID watermarks, datacenters and rescans of change feeds |
+//! | 6 | 0.6.0 | version 14 of the metadata: tagged lists of table options and of snapshot sections; the queue of range movements; replicas that are behind on a table; the peers that a node does not reach; `ALTER KEYSPACE` keeps omitted factors; checkpoints of repairs that decide open LWTs; range movements without a node; commits at both `QUORUM` and another level; retries of scheduled backups; a timestamp for each partition of a transaction; kept results; idempotency keys across datacenters; expiry checks of LWTs; extracts in Paxos rounds; the start of a backup in the commit log archive; the UUID of a node's volume; the start times, earlier retention periods and ID watermarks of change feeds; the start times, earlier retention periods, ID watermarks, datacenters and rescans of change feeds |
 //!
 //! # Invariants
 //!
@@ -54,6 +54,8 @@ impl Level {
     pub const KEPT_RESULTS: Self = Self(6);
     /// The first level at which an LWT on a transactional table is repeated if a value expires while it waits.
     pub const LWT_EXPIRY: Self = Self(6);
+    /// The first level at which the reads of a Paxos round return timestamps and extracts instead of whole rows.
+    pub const EXTRACTS: Self = Self(6);
     /// The first level at which every repair decides the open Paxos proposals, and its checkpoint records that.
     pub const PAXOS_REPAIR: Self = Self(6);
     /// The first level at which nodes gossip the peers that they do not reach.

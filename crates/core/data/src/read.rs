@@ -3,7 +3,7 @@
 //! The replica's side is [`crate::partition::read`]; the coordinator's is [`merge_replies`]. The
 //! bytes are described in `docs/formats/read-reply.md`.
 
-use crate::{CellState, Row, Slice};
+use crate::Slice;
 use bytes::Bytes;
 use quorate_types::{Epoch, NowInSeconds, TableId, Token, TokenRange};
 
@@ -145,23 +145,29 @@ pub struct RowDigest(pub u128);
 mod codec;
 mod counts;
 pub(crate) mod digest;
+mod expiry;
+mod extract;
 mod filter;
 mod merge;
 mod nearest;
 mod points;
 mod predicate;
 mod rows;
+mod selection;
 pub(crate) mod window;
 
 pub use codec::CorruptReadMessage;
 pub use counts::{ReplyTrailer, ScanCounts};
 pub(crate) use digest::{has_same_content, put_content};
+pub use expiry::{ExpiryWindow, is_changed_by_expiry};
+pub use extract::{ExtractSummary, Extractor};
 pub use filter::{Chosen, Nearest, ReadOutput, ReplicaFilter};
 pub use merge::{MergedRead, merge_replies};
 pub use nearest::{NearestRows, Ranked};
 pub use points::Point;
 pub use predicate::{Comparison, PredicateTarget, Source, Test};
 pub use rows::{ColumnValues, LiveCells, LivePartition, live_rows};
+pub use selection::{ColumnFilter, RoundRead, Selection};
 
 /// The row limit of the unfiltered read that follows a digest mismatch on a filtered read.
 const UNFILTERED_ROWS: u32 = 1_000;
@@ -242,21 +248,6 @@ impl DataReply {
             partition.key.len() + partition.entries.iter().map(of_entry).sum::<usize>()
         });
         bytes.sum()
-    }
-
-    /// Returns whether a cell or a row marker is live at `before`, but has expired at `after`.
-    pub fn expires_between(&self, before: NowInSeconds, after: NowInSeconds) -> bool {
-        let entries = self.partitions.iter().flat_map(|one| &one.entries);
-        let mut rows = entries.filter_map(|entry| Row::decode_shared(&entry.fragment).ok());
-        rows.any(|row| {
-            let of_cells = row.cells.iter().filter_map(|cell| match cell.state {
-                CellState::Expiring(_, expiring) => Some(expiring),
-                CellState::Live(_) | CellState::Tombstone { .. } => None,
-            });
-            of_cells
-                .chain(row.liveness.and_then(|marker| marker.expiring))
-                .any(|one| !one.has_expired(before) && one.has_expired(after))
-        })
     }
 
     /// Returns a buffer capacity for the encoding or the digest input. Both add lengths and kinds to [`Self::bytes`].

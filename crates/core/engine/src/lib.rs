@@ -289,6 +289,11 @@ pub trait Engine: Send + Sync + 'static {
         i64::MAX
     }
 
+    /// Like [`Self::timestamp_bound`], for the row with this storage key.
+    fn row_timestamp_bound(&self, table: TableId, _storage_key: &[u8]) -> i64 {
+        self.timestamp_bound(table)
+    }
+
     /// Returns the size of a table's largest measured partition.
     fn max_partition_bytes(&self, _table: TableId) -> Option<u64> {
         None

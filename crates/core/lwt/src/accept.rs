@@ -250,6 +250,7 @@ pub const fn vote_in(reply: &Reply) -> Option<ProposeReply> {
         | Reply::Promise(_)
         | Reply::Verdict(_)
         | Reply::Newest(_)
+        | Reply::Page(_)
         | Reply::KeptResult(_) => None,
     }
 }

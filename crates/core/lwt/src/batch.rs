@@ -1,8 +1,8 @@
 //! Selects the requests that share a Paxos round, and collects the reads that they need.
 
 use bytes::Bytes;
-use quorate_data::ReadCommand;
 use quorate_data::paxos_state::{LeaderRequest, Reads};
+use quorate_data::read::{RoundRead, Selection};
 use quorate_types::{Epoch, RequestError};
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub fn batch_len<'a>(queue: impl Iterator<Item = &'a LeaderRequest>) -> usize {
 /// The reads of one round. Requests that need the same read share it.
 #[derive(Debug, Default)]
 pub struct ReadSet {
-    commands: Vec<ReadCommand>,
+    reads: Vec<RoundRead>,
     long_reads: usize,
 }
 
@@ -41,12 +41,12 @@ impl ReadSet {
     }
 
     /// Adds the reads of a request, and returns their indexes among those of the round.
-    pub fn add(&mut self, reads: Vec<ReadCommand>) -> Vec<usize> {
-        let indexes = reads.into_iter().map(|command| {
-            let known = self.commands.iter().position(|known| *known == command);
+    pub fn add(&mut self, reads: Vec<RoundRead>) -> Vec<usize> {
+        let indexes = reads.into_iter().map(|read| {
+            let known = self.reads.iter().position(|known| *known == read);
             known.unwrap_or_else(|| {
-                self.commands.push(command);
-                self.commands.len() - 1
+                self.reads.push(read);
+                self.reads.len() - 1
             })
         });
         indexes.collect()
@@ -54,27 +54,40 @@ impl ReadSet {
 
     /// Like [`Self::add`], for the encoded command of a serial read.
     pub fn add_serial_read(&mut self, command: Bytes) -> Result<Vec<usize>, RequestError> {
-        let command = ReadCommand::decode(command)
-            .map_err(|corruption| RequestError::Protocol(corruption.to_string()))?;
-        self.long_reads += usize::from(command.limits.rows > SHORT_ROWS_MAX);
-        Ok(self.add(vec![command]))
+        let read = self.decode(command)?;
+        Ok(self.add(vec![read]))
     }
 
     /// Like [`Self::add_serial_read`], for the commands and then the probes of a step.
     pub fn add_step_reads(&mut self, reads: &Reads) -> Result<Vec<usize>, RequestError> {
-        let mut indexes = Vec::with_capacity(reads.commands.len() + reads.probes.len());
-        for command in reads.commands.iter().chain(&reads.probes) {
-            indexes.extend(self.add_serial_read(command.clone())?);
+        let mut decoded = Vec::with_capacity(reads.commands.len() + reads.probes.len());
+        for command in &reads.commands {
+            decoded.push(self.decode(command.clone())?);
         }
-        Ok(indexes)
+        for probe in &reads.probes {
+            decoded.push(RoundRead::probe(self.decode(probe.clone())?.command));
+        }
+        Ok(self.add(decoded))
     }
 
-    /// Returns the commands, with the epoch under which the round is planned.
-    pub fn into_commands(mut self, epoch: Epoch) -> Vec<ReadCommand> {
-        for command in &mut self.commands {
-            command.epoch = epoch;
+    /// Decodes a read, and counts it if it is long.
+    fn decode(&mut self, encoded: Bytes) -> Result<RoundRead, RequestError> {
+        let read = RoundRead::decode(encoded)
+            .map_err(|corruption| RequestError::Protocol(corruption.to_string()))?;
+        self.long_reads += usize::from(read.command.limits.rows > SHORT_ROWS_MAX);
+        Ok(read)
+    }
+
+    /// Returns the reads, with the epoch under which the round is planned. They ask for whole rows unless the format
+    /// level `has_extracts`.
+    pub fn into_reads(mut self, epoch: Epoch, has_extracts: bool) -> Vec<RoundRead> {
+        for read in &mut self.reads {
+            read.command.epoch = epoch;
+            if !has_extracts {
+                read.selection = Selection::Whole;
+            }
         }
-        self.commands
+        self.reads
     }
 }
 
@@ -106,7 +119,8 @@ mod tests {
     #[test]
     fn equal_reads_are_shared_and_long_reads_are_limited() {
         let mut reads = ReadSet::default();
-        assert_eq!(reads.add(vec![read_command(1), read_command(2)]), [0, 1]);
+        let first = [1, 2].map(|rows| RoundRead::whole(read_command(rows)));
+        assert_eq!(reads.add(first.to_vec()), [0, 1]);
         assert_eq!(
             reads.add_serial_read(read_command(2).encode()).unwrap(),
             [1]
@@ -119,9 +133,9 @@ mod tests {
         }
         assert!(reads.is_full());
         let epochs: Vec<_> = reads
-            .into_commands(Epoch(7))
+            .into_reads(Epoch(7), true)
             .iter()
-            .map(|one| one.epoch)
+            .map(|read| read.command.epoch)
             .collect();
         assert_eq!(epochs, [Epoch(7); 3]);
     }

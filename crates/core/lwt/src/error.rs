@@ -20,6 +20,8 @@ pub enum RoundError {
     Outdated(HostId),
     /// The requested rows cannot be read.
     Unreadable(String),
+    /// The requested rows exceed a limit. The text names it for the client.
+    OverLimit(String),
     /// Any other failure. The text is only logged.
     Failed(String),
 }

@@ -4,6 +4,7 @@
 //! conditions, the caller evaluates them and passes the result to [`Evaluation::on_checked`]. Finally,
 //! [`Evaluation::finish`] returns the change to propose, if there is one. The steps of transactions are in `transactions`.
 
+mod rows;
 mod transactions;
 
 pub use transactions::{READ_LIMIT, TransactionGate, TransactionWrites};
@@ -17,8 +18,8 @@ use quorate_data::paxos_state::{
     Answer, LeaderRequest, LwtOutcome, LwtOutcomes, RequestId, RequestKind, StepResult,
     TransactionState,
 };
-use quorate_data::read::MergedRead;
-use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadCommand, Row, partition};
+use quorate_data::read::{ExpiryWindow, ExtractSummary, MergedRead};
+use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadCommand, Row};
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{RequestError, WriteTimestamp};
 
@@ -98,11 +99,14 @@ pub struct ConditionCheck {
     pub timestamp: WriteTimestamp,
     /// The timestamp that a transaction passes on to its other partitions, in microseconds.
     pub shared_timestamp: u64,
+    /// The time since the request's own, if it has advanced, and the result if a value that has expired meanwhile changes
+    /// the outcome (**TC6**). The caller must check that first.
+    pub expiry: Option<(ExpiryWindow, Evaluated)>,
     id: RequestId,
     was_sent: bool,
     status: RequestStatus,
     /// The result if a condition does not hold, but the round has not read the row that the reply must show.
-    retry: Option<Evaluated>,
+    retry: Option<Box<Evaluated>>,
 }
 
 /// The results of the prepare phase that an evaluation uses.
@@ -128,7 +132,7 @@ pub struct Evaluation<'r> {
     before: u64,
     /// Whether an earlier proposal is undecided and may have been chosen.
     has_undecided: bool,
-    /// The rows as the next request sees them.
+    /// The rows as the next request sees them, apart from those of extracts.
     table: MemoryTable,
     evaluated: LwtOutcomes,
     /// The writes of the applied requests.
@@ -167,6 +171,9 @@ impl<'r> Evaluation<'r> {
             clock_micros: u64::MAX,
         };
         for merged in write_reads.filter_map(|read| snapshot.merged.get(read)) {
+            if ExtractSummary::of(&merged.reply).is_some() {
+                continue;
+            }
             let partitions = merged.reply.partitions.iter();
             let entries = partitions.flat_map(|partition| &partition.entries);
             let is_row =
@@ -248,12 +255,12 @@ impl<'r> Evaluation<'r> {
                 self.record_refusal(request.id, status);
                 Evaluated::Reply(RoundReply::Invalid(reason))
             }
+            (.., None) if self.outdates_extract(candidate.reads) => {
+                Evaluated::Reply(RoundReply::Deferred)
+            }
             (.., None) => {
                 let check = self.condition_check(index, &candidate, status)?;
-                match self.check_expiry(&candidate, &check) {
-                    Some(refusal) => refusal,
-                    None => return Ok(EvaluationStep::Check(check)),
-                }
+                return Ok(EvaluationStep::Check(check));
             }
         };
         Ok(EvaluationStep::Done(evaluated))
@@ -293,7 +300,8 @@ impl<'r> Evaluation<'r> {
                 Some(_) => steps::shared_timestamp(micros, gate.now_micros, gate.timestamp_max),
                 None => micros,
             },
-            retry: self.retry_for_first_row(candidate, &tested),
+            expiry: self.expiry_check(candidate),
+            retry: self.retry_for_first_row(candidate, &tested).map(Box::new),
             tested,
             rows,
             timestamp: WriteTimestamp::saturating(i64::try_from(micros).unwrap_or(i64::MAX)),
@@ -303,7 +311,7 @@ impl<'r> Evaluation<'r> {
         })
     }
 
-    /// An LWT with only static conditions reads the first row, and shows it if they do not hold. Returns the way to
+    /// An LWT with only static conditions may read the first row, to show it if they do not hold. Returns the way to
     /// repeat that read if it has stopped before the row that is the first now.
     fn retry_for_first_row(
         &self,
@@ -325,16 +333,6 @@ impl<'r> Evaluation<'r> {
         }
         let command = self.snapshot.commands.get(read)?;
         (candidate.may_restart && is_cut_short(command, merged)).then_some(Evaluated::Restart)
-    }
-
-    /// Returns the replies to some reads of the round, after the writes that it has evaluated so far.
-    fn read_table(&self, reads: &[usize]) -> Result<Vec<DataReply>, RoundError> {
-        reads
-            .iter()
-            .filter_map(|read| self.snapshot.commands.get(*read))
-            .map(|command| partition::read(&self.table, command))
-            .collect::<Result<_, _>>()
-            .map_err(|error| RoundError::Failed(error.to_string()))
     }
 
     /// Returns the timestamp of the request at position `index`, in microseconds.
@@ -366,7 +364,7 @@ impl<'r> Evaluation<'r> {
         let reply = match written {
             Ok(Some(mutation)) => return self.on_conditions_hold(check, mutation),
             Ok(None) => match &check.retry {
-                Some(retry) => return retry.clone(),
+                Some(retry) => return Evaluated::clone(retry),
                 None => RoundReply::Rows(check.tested.encode()),
             },
             Err(error) => RoundReply::Failed(Box::new(error)),

@@ -12,6 +12,7 @@
 //! | | The ballot, the order of the replicas, and the reaction to a failed round | [`leader`] |
 //! | | Which steps of transactions skip the prepare phase | [`continuation`] |
 //! | C4 | Which replicas to ask for a promise, and when to ask more | [`prepare`] |
+//! | C4 | Whether the replicas agree on the rows that they have summarized | [`extracts`] |
 //! | C5 | The outcome of each request | [`evaluate`] |
 //! | C5 | The effect of the steps of transactions | [`steps`] |
 //! | C5 | Which earlier changes the round re-proposes | [`reproposal`] |
@@ -23,6 +24,7 @@ pub mod batch;
 pub mod continuation;
 mod error;
 pub mod evaluate;
+pub mod extracts;
 pub mod leader;
 mod outcomes;
 pub mod prepare;

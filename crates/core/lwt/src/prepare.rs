@@ -7,8 +7,8 @@
 
 use crate::{MICROS_MAX, Promises, ReplicaPromise, RequestStatus, RoundError};
 use quorate_data::paxos_state::{PaxosInstance, Reply, RequestId};
-use quorate_data::read::{MergedRead, merge_replies};
-use quorate_data::{Mutation, ReadCommand};
+use quorate_data::read::{ExtractSummary, MergedRead, merge_replies};
+use quorate_data::{DataReply, Mutation, ReadCommand};
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{Ballot, Epoch, FailureReason, HostId, TableId};
 use std::collections::BTreeMap;
@@ -59,7 +59,7 @@ pub struct PreparePhase<'r> {
     /// The highest ballot with which a replica has rejected the prepare.
     preempted_by: Option<Ballot>,
     /// The first error of a replica that was reached.
-    unreadable: Option<String>,
+    unreadable: Option<RoundError>,
     /// Whether a call has broken or timed out.
     has_lost_call: bool,
 }
@@ -117,11 +117,16 @@ impl<'r> PreparePhase<'r> {
             PrepareEvent::Reply(_, Reply::Preempted(ballot)) => {
                 self.preempted_by = self.preempted_by.max(Some(ballot));
             }
+            PrepareEvent::Failure(FailureReason::ReadTooManyTombstones, message) => {
+                self.unreadable
+                    .get_or_insert(RoundError::OverLimit(message));
+            }
             // The rows may be too large for one reply.
             PrepareEvent::Failure(reason, message)
                 if !matches!(reason, FailureReason::NodeDown | FailureReason::Timeout) =>
             {
-                self.unreadable.get_or_insert(message);
+                self.unreadable
+                    .get_or_insert(RoundError::Unreadable(message));
             }
             PrepareEvent::Failure(..) => self.has_lost_call = true,
             // `Idle` means here that the promises so far do not form a quorum of every replica set.
@@ -180,7 +185,7 @@ impl<'r> PreparePhase<'r> {
     fn failure(&mut self) -> RoundError {
         match (self.preempted_by, self.unreadable.take()) {
             (Some(ballot), _) => RoundError::Preempted(ballot),
-            (None, Some(why)) => RoundError::Unreadable(why),
+            (None, Some(error)) => error,
             (None, None) => RoundError::Failed(
                 "a majority of the replicas did not promise the Paxos ballot".to_owned(),
             ),
@@ -189,19 +194,24 @@ impl<'r> PreparePhase<'r> {
 
     /// Checks that every timestamp that was read is older than the round's writes and its ballot.
     fn check_newest(&self) -> Result<(), RoundError> {
-        let newest = u64::try_from(Promises(&self.promises).newest()?).unwrap_or(0);
-        if newest <= self.before {
-            Ok(())
-        } else if newest > MICROS_MAX {
-            Err(RoundError::EndOfTime)
-        } else {
-            Err(RoundError::Newer(newest))
-        }
+        check_older(Promises(&self.promises).newest()?, self.before)
+    }
+}
+
+/// Checks that the timestamp `newest` is older than the writes of a round with the base time `before`.
+pub fn check_older(newest: i64, before: u64) -> Result<(), RoundError> {
+    let newest = u64::try_from(newest).unwrap_or(0);
+    if newest <= before {
+        Ok(())
+    } else if newest > MICROS_MAX {
+        Err(RoundError::EndOfTime)
+    } else {
+        Err(RoundError::Newer(newest))
     }
 }
 
 /// Merges the replicas' replies to each command. Also returns the data that each replica lacks, which it must store
-/// before any result is returned.
+/// before any result is returned. No read may be [disputed](crate::extracts::disputed_reads).
 pub fn merge_reads(
     table: TableId,
     epoch: Epoch,
@@ -215,6 +225,16 @@ pub fn merge_reads(
             .iter()
             .filter_map(|one| one.rows.get(index))
             .collect();
+        if let Some(own) = replies.first()
+            && let Some(summary) = ExtractSummary::of(own)
+        {
+            merged.push(MergedRead {
+                reply: DataReply::clone(own),
+                repairs: Vec::new(),
+                live_rows: summary.live_rows,
+            });
+            continue;
+        }
         let count = replies.len();
         // Replicas usually agree, and one reply then stands for all.
         if replies
@@ -228,24 +248,48 @@ pub fn merge_reads(
         if let [repair] = &read.repairs[..] {
             read.repairs = vec![repair.clone(); count];
         }
-        for (promised, lacking) in promises.iter().zip(&read.repairs) {
-            for (key, entries) in lacking {
-                let repair = Mutation {
-                    table,
-                    epoch,
-                    key: key.clone(),
-                    entries: entries.clone(),
-                };
-                let all = match repairs.remove(&promised.host) {
-                    Some(known) => known.merge(repair),
-                    None => repair,
-                };
-                repairs.insert(promised.host, all);
-            }
-        }
+        let hosts = promises.iter().map(|promise| promise.host);
+        add_repairs(&mut repairs, (table, epoch), hosts, &read);
         merged.push(read);
     }
     Ok((merged, repairs))
+}
+
+/// Like [`merge_reads`], for the `pages` that the `hosts` have returned for one command.
+pub fn merge_page(
+    epoch: Epoch,
+    command: &ReadCommand,
+    hosts: &[HostId],
+    pages: &[DataReply],
+) -> Result<(DataReply, BTreeMap<HostId, Mutation>), RoundError> {
+    let read = merge_replies(command, pages)?;
+    let mut repairs = BTreeMap::new();
+    let hosts = hosts.iter().copied();
+    add_repairs(&mut repairs, (command.table, epoch), hosts, &read);
+    Ok((read.reply, repairs))
+}
+
+fn add_repairs(
+    repairs: &mut BTreeMap<HostId, Mutation>,
+    (table, epoch): (TableId, Epoch),
+    hosts: impl Iterator<Item = HostId>,
+    read: &MergedRead,
+) {
+    for (host, lacking) in hosts.zip(&read.repairs) {
+        for (key, entries) in lacking {
+            let repair = Mutation {
+                table,
+                epoch,
+                key: key.clone(),
+                entries: entries.clone(),
+            };
+            let all = match repairs.remove(&host) {
+                Some(known) => known.merge(repair),
+                None => repair,
+            };
+            repairs.insert(host, all);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -312,6 +356,10 @@ mod tests {
         });
         error_after(failure(unknown), failure(timeout), |error| {
             matches!(error, RoundError::Unreadable(_))
+        });
+        let tombstones = failure(FailureReason::ReadTooManyTombstones);
+        error_after(tombstones, failure(timeout), |error| {
+            matches!(error, RoundError::OverLimit(_))
         });
         error_after(failure(timeout), failure(timeout), |error| {
             matches!(error, RoundError::Failed(_))

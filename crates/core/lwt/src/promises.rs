@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_data::paxos_state::{
     Accepted, LwtOutcome, PaxosInstance, PaxosState, Promise, RequestId, TransactionState,
 };
+use quorate_data::read::ExtractSummary;
 use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{CorruptFragment, DataReply, Entry};
 use quorate_paxos::electorate::Electorate;
@@ -171,11 +172,13 @@ impl<'p> Promises<'p> {
         let accepted = self.accepted().flatten().map(Accepted::micros).max(); // TN3
         let accepted = accepted.and_then(|micros| i64::try_from(micros).ok());
         let rows = self.0.iter().flat_map(|promised| &promised.rows);
+        let summaries = rows.clone().filter_map(ExtractSummary::of);
+        let known = accepted.max(summaries.map(|summary| summary.newest).max());
         let entries = rows
             .flat_map(|reply| &reply.partitions)
             .flat_map(|one| &one.entries);
         let mut newest = entries.map(|entry| newest_timestamp(&entry.fragment));
-        newest.try_fold(accepted.unwrap_or(i64::MIN), |newest, next| {
+        newest.try_fold(known.unwrap_or(i64::MIN), |newest, next| {
             Ok(newest.max(next?))
         })
     }

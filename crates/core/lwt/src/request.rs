@@ -57,6 +57,8 @@ pub struct RequestState {
     rejection: Option<String>,
     /// The number of times that the read was cut short.
     cuts: u32,
+    /// Whether an LWT with only static conditions must read the partition's first row for its result.
+    needs_first_row: bool,
     /// The result of a step whose proposal was chosen.
     result: Option<Box<StepResult>>,
     /// Whether the request has found the partition locked, and must return to the queue.
@@ -78,6 +80,7 @@ impl RequestState {
             report: RoundReport::default(),
             rejection: None,
             cuts: 0,
+            needs_first_row: false,
             result: None,
             is_blocked: false,
             has_waited: false,
@@ -132,6 +135,16 @@ impl RequestState {
     /// Counts a restart of a read that was cut short.
     pub const fn on_restart(&mut self) {
         self.cuts += 1;
+    }
+
+    /// Records that the result of an LWT needs the partition's first row, which the next round reads.
+    pub const fn on_first_row_needed(&mut self) {
+        self.needs_first_row = true;
+    }
+
+    /// Returns whether [`Self::on_first_row_needed`] was called.
+    pub const fn needs_first_row(&self) -> bool {
+        self.needs_first_row
     }
 
     /// Records that the request must wait for a lock.

@@ -22,7 +22,7 @@ pub use execution::SelectExecution;
 pub use message_limit::MessageLimit;
 pub use nearest::Filters;
 pub(crate) use planner::select;
-pub(crate) use transaction::PartitionRead;
+pub(crate) use transaction::{PartitionRead, no_columns};
 
 use crate::authorize::of_table;
 use crate::error::invalid;

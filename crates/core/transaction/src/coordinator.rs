@@ -8,12 +8,12 @@
 
 use crate::call::{Attempt, Call, Failure, Replies, Reply, has_finished, resolved_record};
 use bytes::Bytes;
-use quorate_data::DataReply;
 use quorate_data::field::Trailing;
 use quorate_data::paxos_state::{
     ATTEMPT_AGE_MAX_MICROS, Commit, Lock, PaxosInstance, Reads, Record, RequestId, Stamping, Step,
     StepResult, TransactionState,
 };
+use quorate_data::read::ExpiryWindow;
 use quorate_types::{Epoch, HostId, NowInSeconds, ProtocolBug};
 
 /// The number of attempts after which a transaction waits for every lock, and so can no longer find one busy.
@@ -200,17 +200,18 @@ impl<E: Clone> Coordinator<E> {
         }
     }
 
-    /// Repeats a read-only attempt if its result has a value that has expired meanwhile (**TC6**). Call it after
-    /// [`Self::on_replies`]. The primary's leader makes this check for a transaction that may write.
-    pub fn check_expiry(&mut self, now: NowInSeconds) {
+    /// Repeats a read-only attempt if values that have expired meanwhile change its result (**TC6**), as `is_changed`
+    /// determines from the rows. Call it after [`Self::on_replies`]. The primary's leader makes this check for a
+    /// transaction that may write.
+    pub fn check_expiry(
+        &mut self,
+        now: NowInSeconds,
+        is_changed: impl FnOnce(&[Vec<Bytes>], ExpiryWindow) -> bool,
+    ) {
         if let (None, Some(time)) = (&self.commit, self.time)
             && time.0 < now.0
             && let Phase::Answer(Outcome::Evaluated { rows, .. }, _) = &self.phase
-            && rows
-                .iter()
-                .flatten()
-                .filter_map(|reply| DataReply::decode(reply.clone()).ok())
-                .any(|reply| reply.expires_between(time, now))
+            && is_changed(rows, (time, now))
         {
             // Locks do not prevent expiry.
             self.last_lock_free += u32::from(self.is_lock_free());

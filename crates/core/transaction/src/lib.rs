@@ -23,8 +23,8 @@
 //! * **TC4** A step has a later ballot than the steps that it depends on. A continuation has no ballot time of its
 //!   own, and counts as simultaneous with the Commit.
 //! * **TC5** Locks are awaited in the order of the partitions, so there is no deadlock.
-//! * **TC6** An attempt is repeated if a value that it has read expires before it is evaluated. Another transaction may
-//!   have acted on that expiry meanwhile.
+//! * **TC6** An attempt is repeated if a value expires before it is evaluated, and that changes its outcome. Another
+//!   transaction may have acted on that expiry meanwhile.
 //! * **TC7** A partition whose ballots are far in the future is exempt from TC4. Its write has a timestamp of its own,
 //!   later than its lock, and no other partition inherits that time.
 

@@ -674,6 +674,11 @@ impl Engine for DiskEngine {
         table.map_or(i64::MAX, |table| table.versions().rows.newest())
     }
 
+    fn row_timestamp_bound(&self, table: TableId, storage_key: &[u8]) -> i64 {
+        let table = self.inner.state.table(table);
+        table.map_or(i64::MAX, |table| table.versions().row_bound(storage_key))
+    }
+
     fn max_partition_bytes(&self, table: TableId) -> Option<u64> {
         self.inner
             .state

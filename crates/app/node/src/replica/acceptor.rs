@@ -14,6 +14,7 @@
 
 mod newest;
 mod promise_bound;
+mod reads;
 mod stored;
 
 use super::LocalReplica;
@@ -30,13 +31,15 @@ use quorate_cluster::{Access, Metadata};
 use quorate_data::paxos_state::{
     KeptResult, LwtOutcome, LwtOutcomes, PaxosInstance, RequestId, write_promise,
 };
-use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand};
-use quorate_engine::{DiskAdmission, Engine, EngineError};
+use quorate_data::read::RoundRead;
+use quorate_data::{DataReply, EncodedMutation, Entry, Mutation};
+use quorate_engine::{DiskAdmission, EngineError};
 use quorate_lwt::continuation::successor;
 use quorate_lwt::{OutcomeCache, ResultCache};
 use quorate_paxos::partition::{Preempted, Promised};
 use quorate_types::sync::lock;
 use quorate_types::{Ballot, Epoch, HostId, Monotonic, Token, TokenRange, WriteTimestamp};
+use reads::read_for_round;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -138,7 +141,7 @@ pub(crate) struct Prepare {
     pub(crate) ballot: Ballot,
     pub(crate) knows: Ballot,
     pub(crate) requests: Vec<RequestId>,
-    pub(crate) reads: Vec<ReadCommand>,
+    pub(crate) reads: Vec<RoundRead>,
 }
 
 /// The data returned with a promise.
@@ -157,6 +160,8 @@ pub(crate) enum Refusal {
     Preempted(Ballot),
     /// This node has newer metadata that invalidates the round's plan.
     Stale(HostId),
+    /// A read exceeds a limit, which the text names for the client.
+    OverLimit(String),
     /// The step failed, and its effect is unknown.
     Failed(String),
 }
@@ -373,15 +378,10 @@ impl Acceptor {
             partition.unstored_micros = ballot.micros;
         }
         let mut rows = Vec::with_capacity(reads.len());
-        for command in reads {
-            // RA2
-            rows.push(
-                context
-                    .engine()
-                    .read(replica.limit_purge_cutoff(command))
-                    .await
-                    .map_err(failed)?,
-            );
+        // The leader reserves one microsecond for each request.
+        let before = ballot.micros.saturating_sub(requests.len().max(1) as u64);
+        for read in reads {
+            rows.push(read_for_round(replica, read, before).await?); // RA2
         }
         let last = match &paxos_state.accepted {
             Some(last) if last.is_decided && last.ballot > knows => {

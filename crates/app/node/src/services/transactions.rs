@@ -20,6 +20,7 @@ use quorate_coordinator::{
     Guarantee, PartitionReceipt, PartitionRole, Receipt, TransactionReceipt,
 };
 use quorate_data::paxos_state::{Commit, KeptResult, PaxosInstance, RequestId, Step, StepResult};
+use quorate_data::read::ExpiryWindow;
 use quorate_lwt::accept::{cleanup_level, needs_only_majority};
 use quorate_lwt::evaluate::READ_LIMIT;
 use quorate_lwt::leader::Backoff;
@@ -37,6 +38,9 @@ const READS_AT_ONCE: usize = 32;
 /// The attempts that follow each other without a pause.
 const PROMPT_ATTEMPTS: u32 = 2;
 
+/// Determines from the encoded rows of a read-only transaction whether expiry in a window changes its result.
+pub(crate) type ExpiryCheck<'a> = &'a (dyn Fn(&[Vec<Bytes>], ExpiryWindow) -> bool + Sync);
+
 /// A transaction to run.
 pub(crate) struct TransactionRequest<'a> {
     /// The parameters of its steps. The partition is the primary, and the level is that of its writes.
@@ -44,8 +48,8 @@ pub(crate) struct TransactionRequest<'a> {
     pub(crate) members: Vec<Member>,
     /// The statements of a transaction that may write, and their plans on this node.
     pub(crate) commit: Option<(Commit, &'a Statements)>,
-    /// The time at which the reads evaluate TTLs, if later attempts may advance it.
-    pub(crate) time: Option<NowInSeconds>,
+    /// The time at which the reads evaluate TTLs, if later attempts may advance it, and the check whether one must.
+    pub(crate) time: Option<(NowInSeconds, ExpiryCheck<'a>)>,
     pub(crate) client_id: Option<ClientRequestId>,
     /// Whether the client needs the rows, even if an earlier attempt has committed the transaction.
     pub(crate) needs_rows: bool,
@@ -97,6 +101,7 @@ impl<W: World> TransactionService<W> {
         context.clock.check_time_is_known()?;
         let identity = self.lwt.identity(request.client_id);
         let (commit, statements) = request.commit.unzip();
+        let (time, expiry_check) = request.time.unzip();
         let mut run = Run {
             service: self,
             serial: request.serial,
@@ -114,7 +119,7 @@ impl<W: World> TransactionService<W> {
                         "internal error: a transaction has no partition".to_owned(),
                     )
                 })?
-                .with_time(request.time);
+                .with_time(time);
         let (mut backoff, mut running) = (Backoff::default(), None);
         loop {
             match coordinator.action() {
@@ -143,7 +148,9 @@ impl<W: World> TransactionService<W> {
                 Action::Call(calls) => {
                     run.identity.was_sent = coordinator.has_doubt();
                     coordinator.on_replies(run.send_all(calls).await);
-                    coordinator.check_expiry(context.clock.now_in_seconds());
+                    if let Some(is_changed) = expiry_check {
+                        coordinator.check_expiry(context.clock.now_in_seconds(), is_changed);
+                    }
                     coordinator.retry_unknown(|| run.is_outdated_key());
                 }
                 Action::Answer {

@@ -71,6 +71,15 @@ pub enum Message {
     },
     /// Asks a replica of a transaction's primary partition for the result of that transaction.
     KeptResult(PaxosInstance, RequestId),
+    /// Asks a replica that has promised a ballot for whole rows, because its extract differs from the leader's.
+    Page {
+        /// The partition.
+        instance: PaxosInstance,
+        /// The ballot.
+        ballot: Ballot,
+        /// The encoded read command.
+        command: Bytes,
+    },
 }
 
 /// The reply to an LWT message.
@@ -90,6 +99,8 @@ pub enum Reply {
     Newest(u64),
     /// The reply to [`Message::KeptResult`].
     KeptResult(Option<KeptResult>),
+    /// The encoded data reply to [`Message::Page`].
+    Page(Bytes),
 }
 
 /// Asks a replica to reject lower ballots from now on, and to return its state.
@@ -105,7 +116,7 @@ pub struct Prepare {
     pub knows: Ballot,
     /// The requests whose outcomes the replica should report.
     pub requests: Vec<RequestId>,
-    /// Encoded read commands for the replica to execute.
+    /// The reads for the replica to execute, each an encoded [`RoundRead`](crate::read::RoundRead).
     pub reads: Vec<Bytes>,
 }
 
@@ -331,6 +342,7 @@ variants! {
         7 HasReplayed { table, epoch },
         8 Newest { instance, epoch, ranges },
         9 KeptResult(instance, request),
+        10 Page { instance, ballot, command },
     }
     Reply "Reply" {
         1 Answer(answer),
@@ -340,6 +352,7 @@ variants! {
         5 Verdict(verdict),
         6 Newest(micros),
         7 KeptResult(result),
+        8 Page(rows),
     }
     RequestKind "RequestKind" {
         1 Read(command),

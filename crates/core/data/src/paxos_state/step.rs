@@ -1,9 +1,9 @@
 //! The steps of a transaction, which its coordinator or a resolver sends to the leaders of its partitions.
 
 use super::{Lock, PaxosInstance, Record, RequestId, Statement};
-use crate::ReadCommand;
 use crate::field::{Field, Trailing, fields, variants};
 use crate::fragment::reader::{ByteReader, DecodeError};
+use crate::read::RoundRead;
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 use uuid::Uuid;
@@ -87,7 +87,7 @@ pub enum Step {
 /// The encoded read commands of a step.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Reads {
-    /// The commands whose replies are returned.
+    /// The reads whose replies are returned, each an encoded [`RoundRead`].
     pub commands: Vec<Bytes>,
     /// Commands for rows that are written but not read. They only make the round's timestamps newer than those rows.
     pub probes: Vec<Bytes>,
@@ -100,8 +100,9 @@ impl Reads {
     pub fn set_time(&mut self, now: NowInSeconds) {
         for encoded in &mut self.commands {
             // A leader rejects a command that cannot be decoded.
-            if let Ok(command) = ReadCommand::decode(encoded.clone()) {
-                *encoded = ReadCommand { now, ..command }.encode();
+            if let Ok(mut read) = RoundRead::decode(encoded.clone()) {
+                read.command.now = now;
+                *encoded = read.encode();
             }
         }
     }

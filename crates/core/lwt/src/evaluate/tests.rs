@@ -8,6 +8,7 @@ use crate::test_support::{
     accepted, host, id, instance, promised, read_command, row, serial_read, voters, write,
 };
 use crate::{ReplicaPromise, RequestState};
+use quorate_data::partition;
 use quorate_data::paxos_state::Accepted;
 use quorate_types::{Epoch, Monotonic};
 

@@ -1,15 +1,17 @@
 //! Evaluates the steps of transactions within a round, and makes other requests wait for locks. The rules are in
 //! [`crate::steps`].
 
+use super::rows::rows_of;
 use super::{Candidate, ConditionCheck, Evaluated, Evaluation, RoundReply, Snapshot, is_cut_short};
 use crate::RoundError;
 use crate::redate::postpone_purging;
 use crate::steps::{self, Admission};
 use bytes::Bytes;
 use quorate_data::paxos_state::{
-    ATTEMPT_AGE_MAX_MICROS, Answer, Commit, CommittedWrite, KeptResult, LeaderRequest, Lock, Reads,
-    Record, RequestId, RequestKind, RoundReport, Step, StepResult, TransactionState,
+    ATTEMPT_AGE_MAX_MICROS, Answer, CommittedWrite, KeptResult, LeaderRequest, Lock, Reads, Record,
+    RequestId, RequestKind, RoundReport, Step, StepResult, TransactionState,
 };
+use quorate_data::read::ExpiryWindow;
 use quorate_data::{DataReply, Mutation};
 use quorate_types::{Epoch, NowInSeconds, RequestError};
 use uuid::Uuid;
@@ -164,52 +166,30 @@ impl Evaluation<'_> {
         if let Some(unready) = self.check_reads(candidate) {
             return Ok(Some(unready));
         }
-        if let Step::Commit(commit) = step
-            && self.reads_expired_value(commit, candidate.reads)?
-        {
-            return Ok(Some(Self::unless_proposed(
-                candidate,
-                reply(StepResult::Expired(self.snapshot.gate.now())),
-            )));
-        }
         self.run_step(index, step, candidate.reads)
     }
 
-    /// Returns whether a value that a commit would read has expired since its attempt began (**TC6**).
-    fn reads_expired_value(&self, commit: &Commit, reads: &[usize]) -> Result<bool, RoundError> {
-        let now = self.snapshot.gate.now();
-        if commit.is_time_fixed || now.0 <= commit.now.0 {
-            return Ok(false);
-        }
-        let locked = commit.locked_rows.iter().flatten();
-        Ok(locked
-            .filter_map(|rows| DataReply::decode(rows.clone()).ok())
-            .chain(self.current_rows(reads, &commit.reads)?)
-            .any(|rows| rows.expires_between(commit.now, now)))
-    }
-
-    /// Returns the refusal of an LWT that would act on a value which has expired since its coordinator read the clock.
-    pub(super) fn check_expiry(
+    /// Returns [`ConditionCheck::expiry`] for an LWT or a commit.
+    pub(super) fn expiry_check(
         &self,
         candidate: &Candidate<'_>,
-        check: &ConditionCheck,
-    ) -> Option<Evaluated> {
-        let RequestKind::Write {
-            now: begun,
-            checks_expiry,
-            ..
-        } = candidate.request.kind
-        else {
-            return None;
+    ) -> Option<(ExpiryWindow, Evaluated)> {
+        let kind = &candidate.request.kind;
+        let begun = match (kind, kind.step()) {
+            (
+                RequestKind::Write {
+                    now, checks_expiry, ..
+                },
+                _,
+            ) if checks_expiry.0 => *now,
+            (_, Some(Step::Commit(commit))) if !commit.is_time_fixed => commit.now,
+            _ => return None,
         };
         let now = self.snapshot.gate.now();
-        let has_expired = checks_expiry.0
-            && begun.0 < now.0
-            && check
-                .rows
-                .iter()
-                .any(|rows| rows.expires_between(begun, now));
-        has_expired.then(|| Self::unless_proposed(candidate, reply(StepResult::Expired(now))))
+        (begun.0 < now.0).then(|| {
+            let refusal = Self::unless_proposed(candidate, reply(StepResult::Expired(now)));
+            ((begun, now), refusal)
+        })
     }
 
     /// Returns `refusal`, or an unknown outcome if it would deny a proposal that may have been chosen. An abort only
@@ -256,6 +236,12 @@ impl Evaluation<'_> {
         if kind.is_read() && self.has_undecided {
             return Some(Evaluated::Reply(RoundReply::Deferred));
         }
+        if !kind.is_read()
+            && !own.commands.is_empty()
+            && (self.has_large_writes() || self.outdates_extract(candidate.reads))
+        {
+            return Some(Evaluated::Reply(RoundReply::Deferred));
+        }
         for read in candidate.reads.iter().take(own.commands.len()) {
             let command = self.snapshot.commands.get(*read)?;
             let merged = self.snapshot.merged.get(*read)?;
@@ -292,7 +278,7 @@ impl Evaluation<'_> {
         reads
             .iter()
             .take(own.commands.len())
-            .filter_map(|read| Some(self.snapshot.merged.get(*read)?.reply.clone()))
+            .filter_map(|read| Some(rows_of(&self.snapshot.merged.get(*read)?.reply)))
             .collect()
     }
 
@@ -460,7 +446,7 @@ impl Evaluation<'_> {
 }
 
 /// The error for a transaction that reads too much.
-pub const READ_LIMIT: &str = "A transaction may read at most 4 MiB, including tombstones and unselected columns, and cannot be paged; select a narrower range of rows, or read them outside the transaction";
+pub const READ_LIMIT: &str = "A transaction may read at most 4 MiB, and cannot be paged; select fewer rows or columns, or read them outside the transaction";
 
 #[cfg(test)]
 mod tests;

@@ -11,6 +11,7 @@ use crate::term::{Bound, Context};
 use bytes::Bytes;
 use quorate_cluster::{Column, Metadata, TableSchema};
 use quorate_cql::ast;
+use quorate_data::read::ColumnFilter;
 use quorate_data::{ColumnId, DataReply, ReadTarget, Slice};
 use quorate_types::RequestError;
 use std::sync::Arc;
@@ -27,6 +28,14 @@ pub(crate) struct PartitionRead {
     pub(crate) rows: u32,
     /// The value of LIMIT.
     pub(crate) limit: Option<u64>,
+}
+
+/// Returns the filter that selects no value of a table.
+pub(crate) fn no_columns(table: &TableSchema) -> ColumnFilter {
+    ColumnFilter::omitting(
+        table.columns().iter().map(|column| column.id),
+        table.dropped_columns.iter().map(|column| column.id),
+    )
 }
 
 impl SelectPlan {
@@ -75,15 +84,23 @@ impl SelectPlan {
             && self.shape.clause.clustering_points() == self.table().clustering().len()
     }
 
+    /// Returns the columns that the query selects or filters by.
+    pub(crate) fn read_columns(&self) -> impl Iterator<Item = ColumnId> {
+        let columns = self.table().columns();
+        let positions = self.shape.selected.slots.positions().iter();
+        positions.filter_map(move |position| Some(columns.get(*position)?.id))
+    }
+
     /// Returns whether the query selects or filters by a column.
     pub(crate) fn reads_column(&self, id: ColumnId) -> bool {
-        let (columns, positions) = (
-            self.table().columns(),
-            self.shape.selected.slots.positions(),
-        );
-        positions
-            .iter()
-            .any(|at| columns.get(*at).is_some_and(|column| column.id == id))
+        self.read_columns().any(|column| column == id)
+    }
+
+    /// Returns the filter for the columns on which the result depends.
+    pub fn column_filter(&self) -> ColumnFilter {
+        let mut filter = no_columns(self.table());
+        filter.select(self.read_columns());
+        filter
     }
 
     /// Returns whether the query computes values, and reads no masked column.

@@ -5,12 +5,13 @@
 //! LWT leader binds them to evaluate the conditions and build the mutation, with a timestamp that only it
 //! knows.
 
+mod reads;
 mod result;
 
+use super::ModifyPlan;
 use super::batch::{Merged, with_values};
 use super::condition::{If, Predicate};
 use super::restamp::restamp;
-use super::{Found, ModifyPlan};
 use crate::error::invalid;
 use crate::expr::Scope;
 use crate::plan::RowPlan;
@@ -22,17 +23,12 @@ use bytes::Bytes;
 use quorate_cluster::{Column, Metadata, TableSchema};
 use quorate_cql::ast::BatchKind;
 use quorate_data::key::row_suffix;
-use quorate_data::{
-    DataReply, EntryKind, Limits, Mutation, PartitionData, ReadCommand, ReadTarget, Slice,
-};
+use quorate_data::{DataReply, EntryKind, Mutation, PartitionData, ReadCommand};
 use quorate_types::RequestError;
 use quorate_value::Scalar;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
-
-/// Tombstones after which a replica refuses to read the rows.
-const TOMBSTONES_MAX: u32 = 100_000;
 
 /// A statement with its values, and with their names if they are bound by name.
 pub type StatementWithValues<'p, 'v> = (&'p RowPlan, &'v [BoundValue], Option<&'v [String]>);
@@ -46,6 +42,7 @@ pub struct Conditional<'p> {
     first_parts: Vec<usize>,
     is_batch: bool,
     key: Bytes,
+    reads_first_row: bool,
 }
 
 #[derive(Debug)]
@@ -159,6 +156,7 @@ impl<'p> Conditional<'p> {
             first_parts,
             is_batch,
             key,
+            reads_first_row: false,
         })
     }
 
@@ -186,48 +184,6 @@ impl<'p> Conditional<'p> {
         firsts
             .map(|part| part.markers.iter().map(BoundValue::from).collect())
             .collect()
-    }
-
-    /// Returns the reads: first for the rows that conditions test, then for the other written rows, so that
-    /// the write can be made newer than their existing data. The reads purge no tombstones.
-    pub fn reads(&self, context: &Context<'_>) -> Vec<ReadCommand> {
-        let tested = self.tested_rows();
-        let written: BTreeSet<&Bytes> = self.parts.iter().filter_map(|p| p.row.as_ref()).collect();
-        let others: BTreeSet<&Bytes> = written.difference(&tested).copied().collect();
-        let table = self.table;
-        let command = |slices: Vec<Slice>, rows: u32| ReadCommand {
-            choice: None,
-            table: table.id,
-            epoch: table.epoch,
-            now: context.now,
-            purge_before_secs: 0,
-            target: ReadTarget::Partition(self.key.clone()),
-            slices,
-            reversed: false,
-            limits: Limits {
-                rows,
-                // A reply that reaches this limit counts as complete, but the leader must know whether rows may follow.
-                rows_per_partition: u32::MAX,
-                reply_bytes: u32::MAX,
-                tombstones: TOMBSTONES_MAX,
-            },
-            after: None,
-        };
-        let points = |rows: &BTreeSet<&Bytes>| {
-            let rows = rows.iter().filter_map(|row| row.get(1..));
-            rows.map(Slice::point).collect()
-        };
-        // With only static conditions, read one row to learn whether the partition exists.
-        let first = if tested.is_empty() {
-            command(vec![Slice::everything()], 1)
-        } else {
-            command(points(&tested), u32::MAX)
-        };
-        let mut reads = vec![first];
-        if !others.is_empty() {
-            reads.push(command(points(&others), u32::MAX));
-        }
-        reads
     }
 
     /// Returns a command for the ranges that each statement deletes, so that the write can be made newer than their rows.
@@ -358,10 +314,7 @@ impl<'p> Conditional<'p> {
         rows: &[DataReply],
         context: &mut Context<'_>,
     ) -> Result<Mutation, RequestError> {
-        let mut found = Found::default();
-        for (command, reply) in self.reads(context).iter().zip(rows) {
-            found.add(command, reply)?;
-        }
+        let found = self.found(rows, context)?;
         let mut merged = if self.table.is_transactional() {
             Merged::of_commit(false)
         } else {

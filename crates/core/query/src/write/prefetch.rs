@@ -9,9 +9,9 @@ use crate::term::{Bound, Context, bind_markers};
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::read::live_rows;
-use quorate_data::{DataReply, Limits, ReadCommand, ReadTarget, Row, Slice};
+use quorate_data::{Cell, ColumnId, DataReply, Limits, ReadCommand, ReadTarget, Row, Slice};
 use quorate_types::{NowInSeconds, RequestError, TableId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Tombstones after which a replica refuses to read one row.
 const TOMBSTONES_MAX: u32 = 100_000;
@@ -33,6 +33,14 @@ impl Found {
             partition.extend(rows.map(|(clustering, row)| (Some(clustering), row)));
         }
         Ok(())
+    }
+
+    /// Returns the cells of these columns in all rows.
+    pub(super) fn cells_of(self, columns: &BTreeSet<ColumnId>) -> Vec<Cell> {
+        let rows = self.0.into_values().flat_map(BTreeMap::into_values);
+        rows.flat_map(|row| row.cells)
+            .filter(|cell| columns.contains(&cell.column))
+            .collect()
     }
 
     pub(super) fn static_row(&self, table: TableId, key: &Bytes) -> Option<&Row> {
@@ -77,6 +85,14 @@ impl ModifyPlan {
     pub fn needs_rows(&self) -> bool {
         let mut assigned = self.statics.iter().chain(&self.regulars);
         self.template.is_none() && assigned.any(|assigned| assigned.change.needs_row())
+    }
+
+    /// Returns the columns whose stored values the statement needs.
+    pub(super) fn stored_inputs(&self) -> impl Iterator<Item = ColumnId> {
+        let assigned = self.statics.iter().chain(&self.regulars);
+        assigned
+            .filter(|assigned| assigned.change.needs_row())
+            .map(|assigned| assigned.column)
     }
 
     /// Returns the reads that must precede binding, one per row. Most statements need none. The caller

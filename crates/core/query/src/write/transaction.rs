@@ -167,7 +167,7 @@ impl<'p> Transaction<'p> {
                     "Partition key is present in IN clause and there is a LIMIT... this is currently not supported; SELECT statement",
                 ));
             }
-            let reads = collector.add_query(select.table(), &read, context.budget)?;
+            let reads = collector.add_query(select, &read, context.budget)?;
             self.query_reads.push(reads);
         }
         self.in_scope(Caller::Conditions, self.markers(0), context, |scope| {

@@ -10,7 +10,7 @@ use quorate_cluster::{Level, Metadata, Node, NodeChange, NodeState, SaltedHash, 
 use quorate_data::counter::{Increments, Shard};
 use quorate_data::key::partition_prefix;
 use quorate_data::partition::{PairCursor, Pairs, read};
-use quorate_data::read::merge_replies;
+use quorate_data::read::{Extractor, RoundRead, Selection, merge_replies};
 use quorate_data::reconcile::merge_fragments;
 use quorate_data::{DataReply, Mutation, ReadCommand, Row};
 use quorate_query::{
@@ -396,12 +396,21 @@ impl TestDb {
             .map(|(plan, v)| (*plan, *v, names.as_deref()))
             .collect();
         let bind = |context: &mut Context<'_>| Conditional::bind(&given, is_batch, context);
-        let conditional = self.in_context(&[], bind)?;
-        let reads = self.in_context(&[], |context| conditional.reads(context));
-        let rows: Vec<_> = reads.iter().map(|read| self.reply(read)).collect();
-        let holds =
-            |context: &mut Context<'_>| conditional.holds(&rows[0], &self.metadata, context);
-        let holds = self.in_context(&[], holds)?;
+        let mut conditional = self.in_context(&[], bind)?;
+        let (rows, holds) = loop {
+            let reads = self.in_context(&[], |context| conditional.reads(context));
+            let rows: Vec<_> = reads.iter().map(|read| self.extract(read)).collect();
+            let holds = self.in_context(&[], |context| {
+                conditional.holds(&rows[0], &self.metadata, context)
+            })?;
+            let lacks_row = |context: &mut Context<'_>| {
+                conditional.lacks_first_row(&rows[0], &self.metadata, context)
+            };
+            if holds || !self.in_context(&[], lacks_row)? {
+                break (rows, holds);
+            }
+            conditional = conditional.with_first_row(true);
+        };
         if holds {
             let written = self.in_context(&[], |context| conditional.write(&rows, context))?;
             self.apply(&[written]);
@@ -448,8 +457,31 @@ impl TestDb {
     pub(crate) fn replies(&self, transaction: &Transaction<'_>) -> Vec<Vec<DataReply>> {
         let partitions = transaction.partitions().iter();
         partitions
-            .map(|one| one.reads.iter().map(|read| self.reply(read)).collect())
+            .map(|partition| {
+                let reads = partition.reads.iter().zip(&partition.columns);
+                reads
+                    .map(|(command, columns)| {
+                        self.extract(&RoundRead {
+                            command: command.clone(),
+                            selection: Selection::Columns(columns.clone()),
+                        })
+                    })
+                    .collect()
+            })
             .collect()
+    }
+
+    /// Returns the rows that a leader evaluates if the stored ones are large.
+    fn extract(&self, read: &RoundRead) -> DataReply {
+        let mut extractor = Extractor::new(read);
+        while let Some(command) = extractor.next_page() {
+            let page = self.reply(command);
+            extractor.add(&page).unwrap();
+        }
+        DataReply {
+            chosen: None,
+            ..extractor.finish()
+        }
     }
 
     pub(crate) fn find(&self, reads: &[ReadCommand]) -> Found {

@@ -123,6 +123,7 @@ pub(super) fn describe_lwt_request(
         Ok(Message::IsDrained { .. }) => f.write_str(" is drained"),
         Ok(Message::Newest { .. }) => f.write_str(" newest"),
         Ok(Message::KeptResult(..)) => f.write_str(" kept result"),
+        Ok(Message::Page { .. }) => f.write_str(" page"),
         Ok(Message::Flush(_)) => f.write_str(" flush"),
         Ok(Message::HasReplayed { .. }) => f.write_str(" has replayed"),
         Err(_) => Ok(()),

@@ -29,6 +29,11 @@ pub(super) struct Arrival {
 }
 
 impl AllVersions {
+    /// Returns a time that no timestamp of the row with this storage key exceeds.
+    pub(crate) fn row_bound(&self, storage_key: &[u8]) -> i64 {
+        self.rows.newest_of(crc32fast::hash(storage_key))
+    }
+
     /// Records an entry, given its partition prefix.
     #[inline]
     pub(super) fn arrive(&mut self, prefix: &[u8], entry: &Entry, parsed: &ParsedEntry) -> Arrival {

@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, Either, select};
 use quorate_data::paxos_state::{
     self, Answer, LeaderRequest, Message, PaxosInstance, Promise, Propose, Reply,
 };
+use quorate_data::read::{ExtractSummary, RoundRead};
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_lwt::Voters;
 use quorate_types::{FailureReason, HostId};
@@ -90,6 +91,18 @@ impl<W: World> LwtService<W> {
                 Ok(Reply::KeptResult(result.await))
             }
             .boxed(),
+            Ok(Message::Page {
+                instance,
+                ballot,
+                command,
+            }) => async move {
+                let command = ReadCommand::decode(command).map_err(PeerFailure::corrupt)?;
+                let acceptor = self.replica.acceptor();
+                let page = acceptor.read_page(&self.replica, &instance, ballot, command);
+                page.await
+                    .map_or_else(reply_to, |page| Ok(Reply::Page(page.encode())))
+            }
+            .boxed(),
             Err(corruption) => ready(Err(PeerFailure::corrupt(corruption))).boxed(),
         }
     }
@@ -103,7 +116,7 @@ async fn promise<W: World>(
     lwt.metadata_service
         .wait_for_plan_epoch(from, message.epoch, None)
         .await?;
-    let reads = message.reads.into_iter().map(ReadCommand::decode);
+    let reads = message.reads.into_iter().map(RoundRead::decode);
     let prepare = Prepare {
         instance: message.instance,
         epoch: message.epoch,
@@ -118,12 +131,21 @@ async fn promise<W: World>(
         Ok(promise) => Ok(Reply::Promise(Promise {
             paxos_state: promise.paxos_state,
             last: promise.last,
-            rows: promise.rows.iter().map(DataReply::encode).collect(),
+            rows: promise.rows.into_iter().map(encode_for_leader).collect(),
             outcomes: promise.outcomes,
             remembers_since: promise.remembers_since,
         })),
         Err(refusal) => reply_to(refusal),
     }
+}
+
+/// Encodes a reply in a promise. The leader has an extract of its own, and compares only the summaries.
+fn encode_for_leader(mut reply: DataReply) -> Bytes {
+    if ExtractSummary::of(&reply).is_some() {
+        reply.partitions.clear();
+        reply.stopped_at = None;
+    }
+    reply.encode()
 }
 
 async fn accept<W: World>(
@@ -146,6 +168,9 @@ fn reply_to(refusal: Refusal) -> Result<Reply, PeerFailure> {
     match refusal {
         Refusal::Preempted(ballot) => Ok(Reply::Preempted(ballot)),
         Refusal::Stale(_) => Err(PeerFailure::stale()),
+        Refusal::OverLimit(why) => {
+            Err(PeerFailure::new(FailureReason::ReadTooManyTombstones, &why))
+        }
         Refusal::Failed(why) => Err(PeerFailure::new(FailureReason::Unknown, &why)),
     }
 }

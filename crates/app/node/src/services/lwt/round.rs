@@ -1,8 +1,8 @@
 //! Runs the Paxos rounds of a partition's leader (steps C4 to C8). Each round uses one ballot for a batch of requests.
 //!
 //! The decisions are made by the state machines of [`quorate_lwt`]. This module and its children send the messages,
-//! wait, and execute the decisions: `bind` binds the statements, `prepare` is step C4, `evaluate` is C5, and
-//! `propose` is C6 to C8. If a round is preempted or gets too few replies, the next round retries its requests with
+//! wait, and execute the decisions: `bind` binds the statements, `prepare` and `reconcile` are step C4, `evaluate` is
+//! C5, and `propose` is C6 to C8. If a round is preempted or gets too few replies, the next round retries its requests with
 //! the same ids. `continuation` runs the steps of transactions that need no prepare phase.
 
 mod bind;
@@ -11,6 +11,7 @@ mod deletions;
 mod evaluate;
 mod prepare;
 mod propose;
+mod reconcile;
 
 use super::request::QueuedRequest;
 use super::{LwtService, shortfall};
@@ -22,6 +23,7 @@ use quorate_cluster::{Metadata, Replica, TableSchema};
 use quorate_data::paxos_state::{Answer, Lock, PaxosInstance, RequestId, RequestKind, RoundReport};
 use quorate_lwt::accept::{AcceptPlan, only_locks};
 use quorate_lwt::evaluate::{RoundReply, Snapshot};
+use quorate_lwt::extracts::disputed_reads;
 use quorate_lwt::leader::{Backoff, LeaderState, Proximity, Reaction};
 use quorate_lwt::prepare::merge_reads;
 use quorate_lwt::steps::ends_transactions;
@@ -36,6 +38,7 @@ impl From<Refusal> for RoundError {
         match refusal {
             Refusal::Preempted(ballot) => Self::Preempted(ballot),
             Refusal::Stale(host) => Self::Outdated(host),
+            Refusal::OverLimit(why) => Self::OverLimit(why),
             Refusal::Failed(why) => Self::Failed(why),
         }
     }
@@ -266,7 +269,7 @@ impl<W: World> Rounds<W> {
             return Box::pin(self.continue_round(&round_context, proposal, only)).await;
         }
         let epoch = round_context.metadata.epoch;
-        let (items, commands) = self.bind(requests, &round_context.metadata);
+        let (items, reads) = self.bind(requests, &round_context.metadata);
         if !self.state.needs_round(items.len()) {
             return Ok(());
         }
@@ -293,9 +296,15 @@ impl<W: World> Rounds<W> {
         let ballot = round_ballot.ballot;
 
         // C4 Prepare.
-        let promises = self
-            .prepare(&round_context, round_ballot, &ids, &commands, requests)
+        let mut promises = self
+            .prepare(&round_context, round_ballot, &ids, &reads, requests)
             .await?;
+        let disputed = disputed_reads(&reads, &mut promises);
+        if !disputed.is_empty() {
+            let disputed = (reads.as_slice(), disputed.as_slice());
+            Box::pin(self.reconcile(&round_context, round_ballot, disputed, &mut promises)).await?;
+        }
+        let commands: Vec<_> = reads.into_iter().map(|read| read.command).collect();
         let needed = round_context.voters.needed();
         update_all(&items, |state| state.on_prepared(ballot, &promises, needed));
         self.step_done(&items);

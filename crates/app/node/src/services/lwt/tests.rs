@@ -3,6 +3,7 @@
 mod applied_earlier;
 mod continuations;
 mod expiry;
+mod extracts;
 mod locks;
 mod policies;
 mod purging;
@@ -990,7 +991,7 @@ fn leader_that_lacks_the_epoch_passes_the_request_on() {
 }
 
 #[test]
-fn read_limit_of_transactions_does_not_apply_to_a_plain_select() {
+fn read_limit_of_transactions_applies_neither_to_a_plain_select_nor_to_other_columns() {
     with_nodes(1, async |cluster| {
         cluster.finalize();
         cluster.create_table(1, DAY);
@@ -1005,6 +1006,9 @@ fn read_limit_of_transactions_does_not_apply_to_a_plain_select() {
         let select = "SELECT v FROM ks.large WHERE k IN (1, 2, 3, 4, 5, 6)";
         assert_eq!(result_of(cluster, 1, select).await, ["7"; 6].join(" / "));
         let transaction = format!("BEGIN TRANSACTION {select}; COMMIT TRANSACTION");
+        let selected = result_of(cluster, 1, &transaction).await;
+        assert_eq!(selected, ["7"; 6].join(" / "));
+        let transaction = transaction.replace("SELECT v", "SELECT t");
         let error = ask(cluster, 1, &transaction, Quorum).await.unwrap_err();
         assert!(error.to_string().contains("at most 4 MiB"), "{error}");
     });

@@ -6,6 +6,7 @@ use super::{Executor, Request};
 use crate::World;
 use crate::context::history::Observation;
 use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest};
+use crate::services::lwt::ROUND_READ_BYTES;
 use crate::statements::size_estimates::size_estimates;
 use crate::statements::system_tables::read_system_table;
 use crate::statements::traces;
@@ -13,6 +14,7 @@ use futures_util::future::join_all;
 use quorate_cluster::Setting;
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::memory::MemoryTable;
+use quorate_data::read::{ExpiryWindow, is_changed_by_expiry};
 use quorate_data::{DataReply, ReadCommand};
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
@@ -135,7 +137,9 @@ impl<W: World> Executor<W> {
             }
             if serial_reads == 1
                 && let now = self.context.clock.now_in_seconds()
-                && has_expired_meanwhile(request, &read, (time, now), &replies)
+                && has_expired_meanwhile(request, plan, (time, now), &replies, || {
+                    self.bind_select(request, plan, (values, names), time)
+                })
             {
                 execution = self.bind_select(request, plan, (values, names), now)?;
                 (time, receipt, serial_reads, is_unread) = (now, None, 0, true);
@@ -362,20 +366,42 @@ fn report_second_snapshot(
     Ok(())
 }
 
-/// Returns whether a value in a snapshot of a transactional table has expired between `begun` and `now`. A transaction
-/// in that snapshot may have acted on the expiry, so the read must be repeated.
+/// Returns whether values in a snapshot of a transactional table have expired in the window, and that changes the page. A
+/// transaction in that snapshot may have acted on the expiry, so the read must be repeated. `bind` starts the page again.
 fn has_expired_meanwhile(
     request: &Request<'_>,
-    read: &ReadRequest,
-    (begun, now): (NowInSeconds, NowInSeconds),
+    plan: &SelectPlan,
+    window: ExpiryWindow,
     replies: &[DataReply],
+    bind: impl Fn() -> Result<Box<SelectExecution>, RequestError>,
 ) -> bool {
-    begun.0 < now.0
-        && read.table.is_transactional()
-        && request.options.now.is_none()
-        && replies
-            .iter()
-            .any(|reply| reply.expires_between(begun, now))
+    let (begun, now) = window;
+    if now.0 <= begun.0 || !plan.table().is_transactional() || request.options.now.is_some() {
+        return false;
+    }
+    let columns = plan.column_filter();
+    let mut all = replies.iter();
+    if !all.any(|reply| columns.sees_expiry(reply, window)) {
+        return false;
+    }
+    // No memory is reserved for the pages that are compared.
+    if replies.iter().map(DataReply::bytes).sum::<usize>() > ROUND_READ_BYTES as usize {
+        return true;
+    }
+    is_changed_by_expiry(&[replies.to_vec()], window, |aged| {
+        let mut execution = bind().ok()?;
+        if execution.calls_functions() {
+            return None;
+        }
+        // The page that is returned may be larger than the default allows.
+        execution.set_page_bytes_max(usize::MAX);
+        execution.next_reads();
+        execution.feed(aged.first()?.clone()).ok()?;
+        if !execution.next_reads().is_empty() {
+            return None;
+        }
+        execution.finish().ok()
+    })
 }
 
 fn entry_count(replies: &[DataReply]) -> usize {

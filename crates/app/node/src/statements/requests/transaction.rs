@@ -9,10 +9,14 @@ use crate::coordinator::read_path::ReadRequest;
 use crate::services::lwt::{
     ClientRequestId, ROUND_READ_BYTES, SerialRequest, Statements, decode_rows, to_wire_statements,
 };
-use crate::services::transactions::{Completed, TransactionRequest, applied_without_result};
-use quorate_cluster::{Setting, TransactionalMode};
+use crate::services::transactions::{
+    Completed, ExpiryCheck, TransactionRequest, applied_without_result,
+};
+use bytes::Bytes;
+use quorate_cluster::{Level, Setting, TransactionalMode};
 use quorate_coordinator::Receipt;
 use quorate_data::paxos_state::{Commit, PaxosInstance, Reads};
+use quorate_data::read::{ExpiryWindow, RoundRead, Selection};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_lwt::accept::transactional_level;
 use quorate_query::{
@@ -79,7 +83,7 @@ pub(super) async fn run_transaction<W: World>(
     let members: Vec<Member> = transaction
         .partitions()
         .iter()
-        .map(|partition| member(partition, tombstones_max))
+        .map(|partition| member(partition, tombstones_max, metadata.level))
         .collect();
     let level = commit_level(executor, request, &members);
     let own: Vec<_> = statements
@@ -87,7 +91,20 @@ pub(super) async fn run_transaction<W: World>(
         .map(|(cached, ..)| Arc::clone(cached))
         .zip(transaction.values())
         .collect();
-    let time = request.options.now.is_none().then_some(request.now);
+    let is_changed_by_expiry = |rows: &[Vec<Bytes>], window: ExpiryWindow| {
+        // Rows that cannot be decoded are reported when the result is built.
+        decode_rows(rows).is_ok_and(|rows| {
+            executor.with_context(request, &[], None, |context| {
+                transaction.is_changed_by_expiry(&rows, window, metadata, context)
+            })
+        })
+    };
+    let expiry_check: ExpiryCheck<'_> = &is_changed_by_expiry;
+    let time = request
+        .options
+        .now
+        .is_none()
+        .then_some((request.now, expiry_check));
     let completed = match members.last() {
         Some(primary) if members.iter().any(|member| member.is_written) => {
             let (options, now_micros) = (request.options, executor.context.clock.unix_micros());
@@ -217,7 +234,7 @@ fn reserve(request: &Request<'_>, result: &ResultSet) -> Result<Reservation, Req
         .map(Share::nothing)
         .unwrap_or_default();
     let values = result.rows.iter().flatten().flatten();
-    held.resize(values.map(bytes::Bytes::len).sum())?;
+    held.resize(values.map(Bytes::len).sum())?;
     Ok(held)
 }
 
@@ -239,14 +256,25 @@ fn after_commit(
     lost
 }
 
-fn member(partition: &TransactionPartition, tombstones_max: u32) -> Member {
-    let encode = |command: &ReadCommand| {
+fn member(partition: &TransactionPartition, tombstones_max: u32, level: Level) -> Member {
+    let limited = |command: &ReadCommand| {
         let mut command = command.clone();
         // Twice the limit, so that a reply that the writes of its round have enlarged is refused and not cut short.
         command.limits.reply_bytes = 2 * READ_BYTES_MAX as u32;
         command.limits.tombstones = tombstones_max;
-        command.encode()
+        command
     };
+    let reads = partition.reads.iter().zip(&partition.columns);
+    let commands = reads.map(|(command, columns)| {
+        let mut read = RoundRead::whole(limited(command));
+        if level >= Level::EXTRACTS {
+            read.selection = Selection::Columns(columns.clone());
+        }
+        read.encode()
+    });
+    // A probe is sent as a command, which a leader of any format level understands.
+    let probes = partition.probes.iter();
+    let probes = probes.map(|command| RoundRead::probe(limited(command)).command.encode());
     Member {
         instance: PaxosInstance {
             table: partition.table.id,
@@ -254,8 +282,8 @@ fn member(partition: &TransactionPartition, tombstones_max: u32) -> Member {
             datacenter: None,
         },
         reads: Reads {
-            commands: partition.reads.iter().map(encode).collect(),
-            probes: partition.probes.iter().map(encode).collect(),
+            commands: commands.collect(),
+            probes: probes.collect(),
             is_paged: false,
         },
         deletions: partition
@@ -274,7 +302,7 @@ async fn run<W: World>(
     request: &Request<'_>,
     members: Vec<Member>,
     commit: Option<(Commit, &Statements, Option<ClientRequestId>)>,
-    time: Option<NowInSeconds>,
+    time: Option<(NowInSeconds, ExpiryCheck<'_>)>,
     deadline: Deadline,
 ) -> Result<Completed, RequestError> {
     let Some(primary) = members.last() else {

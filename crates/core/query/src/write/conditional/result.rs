@@ -105,6 +105,8 @@ impl Conditional<'_> {
         let columns = self.table.columns().iter();
         let read = columns.filter(|column| column.is_static() && self.is_read(column));
         let read: BTreeSet<ColumnId> = read.map(|column| column.id).collect();
+        let mut columns = self.table.columns().iter();
+        let has_unread = columns.any(|column| column.is_static() && !read.contains(&column.id));
         let mut rows = rows.clone();
         let partitions = rows.partitions.iter_mut();
         for entry in partitions.flat_map(|partition| &mut partition.entries) {
@@ -113,6 +115,10 @@ impl Conditional<'_> {
                     .map_err(|error| RequestError::Server(error.to_string()))?;
                 row.cells
                     .retain(|cell| read.contains(&cell.column) || cell.column == spelling::COLUMN);
+                if has_unread {
+                    // In an extract, the marker stands for the omitted cells.
+                    row.liveness = None;
+                }
                 entry.fragment = row.encode();
             }
         }

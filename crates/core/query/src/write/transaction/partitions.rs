@@ -3,7 +3,7 @@
 use crate::budget::Budget;
 use crate::error::invalid;
 use crate::expr::{Expr, Scope};
-use crate::read::PartitionRead;
+use crate::read::{PartitionRead, SelectPlan, no_columns};
 use crate::restrict::StatementKind;
 use crate::sizes::{ENTRY_BYTES, VALUE_BYTES};
 use crate::term::Bound;
@@ -12,6 +12,7 @@ use crate::write::prefetch::row_read;
 use crate::write::{Assigned, ModifyPlan};
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
+use quorate_data::read::ColumnFilter;
 use quorate_data::{ColumnId, ReadCommand, Slice};
 use quorate_types::{NowInSeconds, RequestError, TableId, Token};
 use quorate_value::CqlType;
@@ -30,6 +31,8 @@ pub struct TransactionPartition {
     pub key: Bytes,
     /// The reads that the evaluation and the result need. They purge no tombstones.
     pub reads: Vec<ReadCommand>,
+    /// The columns that are needed from each of `reads`.
+    pub columns: Vec<ColumnFilter>,
     /// The reads of the other rows that are written, so that the write can be made newer than their existing data.
     pub probes: Vec<ReadCommand>,
     /// The ranges that are deleted, for the same purpose. They are not read.
@@ -65,6 +68,8 @@ struct Collected {
     rows: BTreeMap<Bytes, bool>,
     /// Whether any write depends on stored values.
     needs_rows: bool,
+    /// The columns of those values.
+    inputs: BTreeSet<ColumnId>,
     /// The written columns of each row, or of the static row.
     columns: BTreeSet<(Option<Bytes>, ColumnId)>,
 }
@@ -82,10 +87,12 @@ impl Collector {
     /// Adds the reads of a query. Returns, for each key, the index of the read among those of its partition.
     pub(super) fn add_query(
         &mut self,
-        table: &Arc<TableSchema>,
+        select: &SelectPlan,
         read: &PartitionRead,
         budget: &Budget<'_>,
     ) -> Result<Vec<(Bytes, usize)>, RequestError> {
+        let table = select.table();
+        let filter = select.column_filter();
         let slices = &read.slices;
         // Without a limit that cannot be reached, equal reads are shared.
         let is_within_limit = slices.len() <= read.rows as usize
@@ -94,14 +101,18 @@ impl Collector {
         let bytes = command_bytes(slices);
         let mut indexes = Vec::with_capacity(read.keys.len());
         for key in &read.keys {
-            budget.charge(bytes)?;
+            budget.charge(bytes + filter.bytes())?;
             let command = command(table, key, slices, rows, self.now);
-            let reads = &mut self.partition(table, key)?.partition.reads;
+            let TransactionPartition { reads, columns, .. } =
+                &mut self.partition(table, key)?.partition;
             budget.work(reads.len().saturating_mul(bytes))?;
             let known = reads.iter().position(|known| *known == command);
             indexes.push((key.clone(), known.unwrap_or(reads.len())));
-            if known.is_none() {
+            if let Some(shared) = known.and_then(|known| columns.get_mut(known)) {
+                shared.select(select.read_columns());
+            } else {
                 reads.push(command);
+                columns.push(filter.clone());
             }
         }
         Ok(indexes)
@@ -145,6 +156,7 @@ impl Collector {
             }
             collected.partition.is_written = true;
             collected.needs_rows |= needs_rows;
+            collected.inputs.extend(plan.stored_inputs());
             scope.budget.charge_each(statics.len(), VALUE_BYTES)?;
             collected.claim(None, &statics)?;
             for row in &rows {
@@ -210,12 +222,14 @@ impl Collector {
                 table: Arc::clone(table),
                 key: key.clone(),
                 reads: Vec::new(),
+                columns: Vec::new(),
                 probes: Vec::new(),
                 deletions: Vec::new(),
                 is_written: false,
             },
             rows: BTreeMap::new(),
             needs_rows: false,
+            inputs: BTreeSet::new(),
             columns: BTreeSet::new(),
         }))
     }
@@ -263,6 +277,11 @@ impl Collected {
             |slices: &[Slice]| command(&partition.table, &partition.key, slices, u32::MAX, now);
         if !needed.is_empty() || self.needs_rows && partition.reads.is_empty() {
             partition.reads.push(read(&needed));
+            partition.columns.push(no_columns(&partition.table));
+        }
+        // The writes take a row from whichever reply has it.
+        for filter in &mut partition.columns {
+            filter.select(self.inputs.iter().copied());
         }
         if !others.is_empty() || partition.reads.is_empty() {
             partition.probes.push(read(&others));

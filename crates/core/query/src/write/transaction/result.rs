@@ -7,8 +7,10 @@ use crate::write::conditional::encode_applied;
 use crate::{EncodedRows, ResultSet};
 use bytes::Bytes;
 use quorate_cluster::Metadata;
+use quorate_data::read::{ExpiryWindow, is_changed_by_expiry};
 use quorate_data::{Cell, CellState, ColumnId, DataReply, Row};
 use quorate_types::{RequestError, TableId};
+use quorate_value::Meter;
 use std::sync::Arc;
 
 impl Transaction<'_> {
@@ -26,6 +28,26 @@ impl Transaction<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether values that expire in the window change the writes or the result. `rows` are those of
+    /// [`Self::evaluate`].
+    pub fn is_changed_by_expiry(
+        &self,
+        rows: &[Vec<DataReply>],
+        window: ExpiryWindow,
+        metadata: &Metadata,
+        context: &mut Context<'_>,
+    ) -> bool {
+        let mut kept = None;
+        is_changed_by_expiry(rows, window, |rows| {
+            let mutations = self.evaluate(rows, metadata, context).ok()?;
+            let result = self.result(rows, metadata, context).ok()?;
+            // Only the first outcome stays in memory.
+            let mark = *kept.get_or_insert(context.budget.used());
+            context.budget.free_to(mark);
+            Some((mutations, result))
+        })
     }
 
     /// Returns encoded rows that give the same [`Self::result`] as `rows`, or `None` without a SELECT.

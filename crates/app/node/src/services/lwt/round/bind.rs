@@ -6,6 +6,7 @@ use crate::services::lwt::request::QueuedRequest;
 use quorate_cluster::{Level, Metadata, Setting};
 use quorate_data::ReadCommand;
 use quorate_data::paxos_state::{Commit, RequestKind, Step};
+use quorate_data::read::RoundRead;
 use quorate_lwt::batch::ReadSet;
 use quorate_query::{
     BoundValue, Budget, Conditional, Context, StatementWithValues, TimestampLimits, Transaction,
@@ -22,7 +23,7 @@ impl<W: World> Rounds<W> {
         &self,
         requests: &'r [Arc<QueuedRequest>],
         metadata: &Metadata,
-    ) -> (Vec<Item<'r>>, Vec<ReadCommand>) {
+    ) -> (Vec<Item<'r>>, Vec<RoundRead>) {
         let (mut items, mut read_set) = (Vec::new(), ReadSet::default());
         let now = self.lwt.context.now();
         let deadline = OnceLock::new();
@@ -36,7 +37,8 @@ impl<W: World> Rounds<W> {
                 Err(error) => queued.answer(|state| state.on_bind_failed(&error)),
             }
         }
-        (items, read_set.into_commands(metadata.epoch))
+        let has_extracts = metadata.level >= Level::EXTRACTS;
+        (items, read_set.into_reads(metadata.epoch, has_extracts))
     }
 
     fn bind_item<'r>(
@@ -62,7 +64,9 @@ impl<W: World> Rounds<W> {
                 conditional = Some(bound);
                 read_set.add(reads)
             }
-            RequestKind::Swap(swap) => read_set.add(vec![swap.read(&self.instance)]),
+            RequestKind::Swap(swap) => {
+                read_set.add(vec![RoundRead::whole(swap.read(&self.instance))])
+            }
             RequestKind::Step(request) => match &request.step {
                 Step::Read { reads, .. } | Step::Lock { reads, .. } => {
                     read_set.add_step_reads(reads)?
@@ -120,16 +124,23 @@ impl<W: World> Rounds<W> {
         &self,
         queued: &'r QueuedRequest,
         deadline: &OnceLock<Deadline>,
-    ) -> Result<(Conditional<'r>, Vec<ReadCommand>, Vec<ReadCommand>), RequestError> {
+    ) -> Result<(Conditional<'r>, Vec<RoundRead>, Vec<ReadCommand>), RequestError> {
         let is_batch = matches!(
             queued.request.kind,
             RequestKind::Write { is_batch: true, .. }
         );
         let statements = plans_of(queued)?;
+        let needs_first_row = queued.with_state(|state| state.needs_first_row());
+        let tombstones_max = self.lwt.context.live.get(Setting::TombstoneFail) as u32;
         self.with_context(queued, deadline, WriteTimestamp::MIN, |context| {
-            let conditional = Conditional::bind(&statements, is_batch, context)?;
-            let conditional = conditional.of_partition(self.instance.key.clone());
-            let reads = conditional.reads(context);
+            let conditional = Conditional::bind(&statements, is_batch, context)?
+                .of_partition(self.instance.key.clone())
+                .with_first_row(needs_first_row);
+            let mut reads = conditional.reads(context);
+            for read in &mut reads {
+                let limits = &mut read.command.limits;
+                limits.tombstones = limits.tombstones.max(tombstones_max);
+            }
             let deletions = conditional.deletions(context)?;
             Ok((conditional, reads, deletions))
         })

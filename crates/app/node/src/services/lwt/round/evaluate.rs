@@ -10,6 +10,7 @@ use crate::services::lwt::decode_rows;
 use quorate_cluster::{Guardrail, Level, Metadata};
 use quorate_data::change::TransactionTag;
 use quorate_data::paxos_state::{Answer, Commit, RequestKind, Step};
+use quorate_data::read::ExpiryWindow;
 use quorate_data::{DataReply, Mutation};
 use quorate_lwt::evaluate::{
     Change, ConditionCheck, Evaluated, Evaluation, EvaluationStep, READ_LIMIT, RoundReply,
@@ -77,39 +78,7 @@ impl<W: World> Rounds<W> {
             let evaluated = match evaluation.begin(index, candidate)? {
                 EvaluationStep::Done(evaluated) => evaluated,
                 EvaluationStep::Check(check) => {
-                    match (queued.request.kind.step(), &item.transaction) {
-                        (Some(Step::Commit(commit)), Some(transaction)) => {
-                            let written = self.run_transaction(
-                                metadata,
-                                item,
-                                (commit, transaction),
-                                &check,
-                                &deadline,
-                            );
-                            match written {
-                                Err(RequestError::Unavailable {
-                                    level,
-                                    required,
-                                    alive,
-                                    ..
-                                }) => {
-                                    queued.refuse(Answer::Unavailable {
-                                        level,
-                                        required,
-                                        alive,
-                                    });
-                                    Evaluated::Reply(RoundReply::Deferred)
-                                }
-                                written => {
-                                    evaluation.on_commit_checked(&check, commit.attempt, written)
-                                }
-                            }
-                        }
-                        _ => evaluation.on_checked(
-                            &check,
-                            self.check_conditions(metadata, item, &check, &deadline),
-                        ),
-                    }
+                    self.evaluate_write(&mut evaluation, metadata, item, &check, &deadline)
                 }
             };
             replies.push(match evaluated {
@@ -131,6 +100,88 @@ impl<W: World> Rounds<W> {
         self.held = evaluation.lock().cloned();
         let change = evaluation.finish(&replies);
         Ok((replies, change))
+    }
+
+    /// Completes the evaluation of an LWT, a swap or a commit.
+    fn evaluate_write(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        metadata: &Metadata,
+        item: &Item<'_>,
+        check: &ConditionCheck,
+        deadline: &OnceLock<Deadline>,
+    ) -> Evaluated {
+        let queued = item.queued;
+        if let Some((window, refusal)) = &check.expiry
+            && self.is_changed_by_expiry(metadata, item, check, *window, deadline)
+        {
+            return refusal.clone();
+        }
+        if let (Some(Step::Commit(commit)), Some(transaction)) =
+            (queued.request.kind.step(), &item.transaction)
+        {
+            let written =
+                self.run_transaction(metadata, item, (commit, transaction), check, deadline);
+            if let Err(RequestError::Unavailable {
+                level,
+                required,
+                alive,
+                ..
+            }) = written
+            {
+                queued.refuse(Answer::Unavailable {
+                    level,
+                    required,
+                    alive,
+                });
+                return Evaluated::Reply(RoundReply::Deferred);
+            }
+            return evaluation.on_commit_checked(check, commit.attempt, written);
+        }
+        let mut written = self.check_conditions(metadata, item, check, deadline);
+        if matches!(written, Ok(None))
+            && let Some(conditional) = &item.conditional
+        {
+            let lacks_row = self.with_context(queued, deadline, check.timestamp, |context| {
+                conditional.lacks_first_row(&check.tested, metadata, context)
+            });
+            match lacks_row {
+                Ok(true) => {
+                    queued.with_state(RequestState::on_first_row_needed);
+                    return Evaluated::Reply(RoundReply::Deferred);
+                }
+                Ok(false) => {}
+                Err(error) => written = Err(error),
+            }
+        }
+        evaluation.on_checked(check, written)
+    }
+
+    /// Returns whether values that have expired while a request waited change its outcome (**TC6**).
+    #[cold]
+    fn is_changed_by_expiry(
+        &self,
+        metadata: &Metadata,
+        item: &Item<'_>,
+        check: &ConditionCheck,
+        window: ExpiryWindow,
+        deadline: &OnceLock<Deadline>,
+    ) -> bool {
+        self.with_context(item.queued, deadline, check.timestamp, |context| {
+            if let Some(conditional) = &item.conditional {
+                return conditional.is_changed_by_expiry(&check.rows, window, metadata, context);
+            }
+            let (Some(Step::Commit(commit)), Some(transaction)) =
+                (item.queued.request.kind.step(), &item.transaction)
+            else {
+                return false;
+            };
+            // The evaluation of the commit reports rows that cannot be decoded.
+            decode_rows(&commit.locked_rows).is_ok_and(|mut rows| {
+                rows.push(check.rows.clone());
+                transaction.is_changed_by_expiry(&rows, window, metadata, context)
+            })
+        })
     }
 
     /// Returns the writes of a transaction to all its partitions. There are none if its condition does not hold.

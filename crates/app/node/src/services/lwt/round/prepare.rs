@@ -10,8 +10,9 @@ use crate::services::lwt::request::QueuedRequest;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use quorate_data::Mutation;
 use quorate_data::paxos_state::{Accepted, Message, Reply, RequestId};
-use quorate_data::{Mutation, ReadCommand};
+use quorate_data::read::RoundRead;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::leader::RoundBallot;
 use quorate_lwt::prepare::{PrepareEvent, PreparePhase, RECALL_TIMEOUT, speculation_delay};
@@ -30,18 +31,18 @@ impl<W: World> Rounds<W> {
         round_context: &RoundContext,
         RoundBallot { ballot, before }: RoundBallot,
         ids: &[RequestId],
-        commands: &[ReadCommand],
+        reads: &[RoundRead],
         requests: &[Arc<QueuedRequest>],
     ) -> Result<Vec<ReplicaPromise>, RoundError> {
         let (lwt, epoch) = (&self.lwt, round_context.metadata.epoch);
-        let own = self.prepare_locally(epoch, ballot, ids, commands).await?;
+        let own = self.prepare_locally(epoch, ballot, ids, reads).await?;
         let message = Message::Prepare(quorate_data::paxos_state::Prepare {
             instance: self.instance.clone(),
             epoch,
             ballot,
             knows: own.decided_ballot(),
             requests: ids.to_vec(),
-            reads: commands.iter().map(ReadCommand::encode).collect(),
+            reads: reads.iter().map(RoundRead::encode).collect(),
         });
         let (electorate, others) = (&round_context.voters.electorate, &round_context.others);
         let (mut phase, first) =
@@ -107,7 +108,7 @@ impl<W: World> Rounds<W> {
         epoch: Epoch,
         ballot: Ballot,
         ids: &[RequestId],
-        commands: &[ReadCommand],
+        reads: &[RoundRead],
     ) -> Result<ReplicaPromise, RoundError> {
         let replica = &self.lwt.replica;
         let prepare = Prepare {
@@ -120,7 +121,7 @@ impl<W: World> Rounds<W> {
                 proposer: self.lwt.context.me(),
             },
             requests: ids.to_vec(),
-            reads: commands.to_vec(),
+            reads: reads.to_vec(),
         };
         match replica.acceptor().prepare(replica, prepare).await {
             Ok(promise) => Ok(ReplicaPromise {
@@ -135,7 +136,9 @@ impl<W: World> Rounds<W> {
                 remembers_since: promise.remembers_since,
             }),
             Err(Refusal::Failed(why)) => Err(RoundError::Unreadable(why)),
-            Err(other @ (Refusal::Preempted(_) | Refusal::Stale(_))) => Err(other.into()),
+            Err(other @ (Refusal::Preempted(_) | Refusal::Stale(_) | Refusal::OverLimit(_))) => {
+                Err(other.into())
+            }
         }
     }
 

@@ -1,9 +1,11 @@
 //! Tests of values that expire while a transaction is delayed (**TC6**).
 
+use super::continuations::message_in;
 use super::*;
 use crate::testing::CallFault;
 use futures_util::future::join;
 use quorate_coordinator::PartitionRole;
+use quorate_data::paxos_state::Message;
 
 /// Runs a transaction that begins while the first row of partition `held` is live, and reaches a leader only after it
 /// has expired. The second row has the value 2.
@@ -69,6 +71,66 @@ fn read_only_transaction_does_not_return_a_value_that_expired_while_it_waited() 
             let receipt = response.receipt.unwrap().transaction.unwrap();
             assert_eq!(receipt.attempts, if is_time_fixed { 1 } else { 2 });
             assert_eq!(receipt.partitions[0].role, PartitionRole::Snapshot);
+        });
+    }
+}
+
+/// Runs a statement that begins while column `w` of a row is live, and reaches the leader only after it has expired.
+/// Returns its result, and the number of its requests to the leader.
+async fn delayed_past_one_cell(cluster: &TestCluster, text: &str) -> (String, usize) {
+    cluster.finalize();
+    cluster.create_table(3, DAY);
+    cluster.publish(&cluster.changed(
+        "CREATE TABLE ks.h (k int PRIMARY KEY, v int, w int) WITH transactional_mode = 'full'",
+    ));
+    for change in ["SET v = 1", "USING TTL 1 SET w = 1"] {
+        let update = format!("UPDATE ks.h {change} WHERE k = 1");
+        ask(cluster, 1, &update, Quorum).await.unwrap();
+    }
+    let node = replicas(cluster, 1)[1];
+    let until_expiry = 1_000 - cluster.node(node).context().clock.unix_millis() % 1_000;
+    cluster.sleep(Duration::from_millis(until_expiry - 5)).await;
+    cluster.take_calls();
+    cluster.set_call_faults(|_, _, _| Some(CallFault::Delay(Duration::from_millis(10))));
+    let restore = async {
+        cluster.sleep(Duration::from_millis(1)).await;
+        cluster.set_call_faults(|_, _, _| None);
+    };
+    let (result, ()) = join(result_of(cluster, node, text), restore).await;
+    let calls = cluster.take_calls();
+    let requests = calls
+        .iter()
+        .filter(|(.., request)| matches!(message_in(request), Some(Message::Request(_))));
+    (result, requests.count())
+}
+
+#[test]
+fn statement_is_repeated_only_if_an_expired_value_changes_its_outcome() {
+    let transaction = |body: &str| {
+        format!(
+            "BEGIN TRANSACTION LET a = (SELECT v, w FROM ks.h WHERE k = 1); {body} COMMIT TRANSACTION"
+        )
+    };
+    let write = "UPDATE ks.h SET v = 2 WHERE k = 1";
+    for (text, expected, requests) in [
+        ("SELECT v FROM ks.h WHERE k = 1".to_owned(), "1", 1),
+        ("SELECT w FROM ks.h WHERE k = 1".to_owned(), "null", 2),
+        (format!("{write} IF v = 1"), "true", 1),
+        (format!("{write} IF v = 5 AND w = 5"), "false 1 null", 2),
+        (format!("{write} IF w != 5"), "true", 1),
+        (format!("{write} IF w = 1"), "false null", 2),
+        (transaction("SELECT a.v;"), "1", 1),
+        (transaction("SELECT a.w;"), "null", 2),
+        (transaction(&format!("SELECT a.v; {write};")), "1", 1),
+        (
+            transaction(&format!("SELECT a.v; IF a.w = 1 THEN {write}; END IF")),
+            "1",
+            2,
+        ),
+    ] {
+        with_nodes(3, async |cluster| {
+            let outcome = delayed_past_one_cell(cluster, &text).await;
+            assert_eq!(outcome, (expected.to_owned(), requests), "{text}");
         });
     }
 }

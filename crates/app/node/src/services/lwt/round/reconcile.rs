@@ -1,0 +1,92 @@
+//! Replaces the extracts on which the promising replicas differ. Their whole rows are read, merged and repaired page by
+//! page, and the extract is built from the merged pages.
+
+use super::{RoundContext, Rounds};
+use crate::World;
+use futures_util::future::try_join_all;
+use quorate_data::paxos_state::{Message, Reply};
+use quorate_data::read::{Extractor, RoundRead};
+use quorate_data::{DataReply, ReadCommand};
+use quorate_internode::{PeerReply, PeerRequest};
+use quorate_lwt::extracts::replace_reply;
+use quorate_lwt::leader::RoundBallot;
+use quorate_lwt::prepare::{check_older, merge_page};
+use quorate_lwt::{ReplicaPromise, RoundError};
+use quorate_types::{Ballot, Deadline, HostId};
+use std::pin::pin;
+
+impl<W: World> Rounds<W> {
+    /// Gives all promises the same, merged extract for the `disputed` reads.
+    pub(super) async fn reconcile(
+        &self,
+        round_context: &RoundContext,
+        RoundBallot { ballot, before }: RoundBallot,
+        (reads, disputed): (&[RoundRead], &[usize]),
+        promises: &mut [ReplicaPromise],
+    ) -> Result<(), RoundError> {
+        let context = &self.lwt.context;
+        let until = Deadline(context.now().after(context.live.longer_write_timeout()));
+        let hosts: Vec<HostId> = promises.iter().map(|promise| promise.host).collect();
+        for index in disputed {
+            let Some(read) = reads.get(*index) else {
+                continue;
+            };
+            let mut extractor = Extractor::new(read);
+            while let Some(command) = extractor.next_page().cloned() {
+                // The repairs so far remain, so the next round has less to do.
+                if until.has_passed(context.now()) {
+                    return Err(RoundError::Changed);
+                }
+                let mut calls = Vec::with_capacity(hosts.len());
+                for host in &hosts {
+                    calls.push(self.read_page(*host, ballot, &command, until));
+                }
+                let pages = try_join_all(calls).await?;
+                let epoch = round_context.metadata.epoch;
+                let (page, repairs) = merge_page(epoch, &command, &hosts, &pages)?;
+                drop(pages);
+                self.repair(repairs).await?;
+                extractor.add(&page)?;
+                check_older(extractor.newest(), before)?;
+            }
+            replace_reply(promises, *index, &extractor.finish());
+        }
+        Ok(())
+    }
+
+    async fn read_page(
+        &self,
+        host: HostId,
+        ballot: Ballot,
+        command: &ReadCommand,
+        until: Deadline,
+    ) -> Result<DataReply, RoundError> {
+        let lwt = &self.lwt;
+        if host == lwt.context.me() {
+            let acceptor = lwt.replica.acceptor();
+            let page = acceptor.read_page(&lwt.replica, &self.instance, ballot, command.clone());
+            return Ok(page.await?);
+        }
+        let message = Message::Page {
+            instance: self.instance.clone(),
+            ballot,
+            command: command.encode(),
+        };
+        let request = PeerRequest::Lwt(message.encode());
+        let call = pin!(lwt.context.ask_peer(host, request, until));
+        let can_bypass = || lwt.can_bypass(&self.instance, host, &[]);
+        let reply = match lwt.context.silence.unless(call, can_bypass).await {
+            Some(Ok(PeerReply::Lwt(reply))) => Reply::decode(&reply).ok(),
+            Some(Err(failure)) if failure.is_stale => return Err(RoundError::Outdated(host)),
+            _ => None,
+        };
+        match reply {
+            Some(Reply::Page(page)) => {
+                DataReply::decode(page).map_err(|_| RoundError::Behind(vec![host]))
+            }
+            Some(Reply::Preempted(ballot)) => Err(RoundError::Preempted(ballot)),
+            // The next round asks this replica last.
+            _ => Err(RoundError::Behind(vec![host])),
+        }
+    }
+}
