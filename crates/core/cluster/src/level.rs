@@ -74,6 +74,8 @@ impl Level {
     pub(crate) const FEED_DATACENTER: Self = Self(6);
     /// The first level at which a consumer's cursor lists the rows that it must read again from all replicas.
     pub const FEED_RESCANS: Self = Self(6);
+    /// The first level at which nodes wake the sequencer of an idle stream, and offer it stubs for large changes.
+    pub const FEED_WAKEUPS: Self = Self(6);
     /// The first level at which rows store the written form of their keys ([`quorate_data::spelling`]).
     pub const SPELLINGS: Self = Self(5);
     /// The first level at which a dropped column can be added again with a different type.

@@ -1,16 +1,17 @@
 //! Turns a batch into the rows of one append, without the changes that the log already has.
 //!
 //! The caller reads the head if [`Appender::head`] is unknown, then the IDs of [`Appender::missing_seconds`], both at
-//! `SERIAL` and in that order (**CF3**). It writes the bodies of [`Appender::plan`] at `QUORUM`, and then runs its swap.
+//! `SERIAL` and in that order (**CF3**). It fetches the new changes that are stubs, writes the bodies of
+//! [`Appender::plan`] at `QUORUM`, and then runs its swap.
 
 use crate::log::{RowName, deletion_before};
-use crate::{Batch, ChangeId, Head, Place, Segment, Truncation};
+use crate::{Batch, ChangeId, Head, Place, Segment, Truncation, stub};
 use bytes::Bytes;
 use quorate_data::Entry;
 use quorate_data::change::Change;
 use quorate_data::field::Field;
 use quorate_data::paxos_state::Swap;
-use quorate_types::{Epoch, ProtocolBug};
+use quorate_types::{Epoch, ProtocolBug, murmur3_h1};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The size at which a segment ends. A consumer holds whole segments in memory.
@@ -20,6 +21,10 @@ const INLINE_BYTES_MAX: usize = 2 << 10;
 /// Segments outlive the retention period by this much, so that a consumer can start at the oldest. Bodies outlive their
 /// segments by as much.
 const GRACE_SECS: u32 = 15;
+/// A retry does not write a part again for this long. It is less than [`GRACE_SECS`], so the part outlives its segment.
+const REUSE_MICROS: u64 = 10_000_000;
+/// The size at which a group of parts ends.
+const GROUP_BYTES: usize = 2 << 20;
 /// The number of recent seconds whose IDs stay cached.
 const CACHED_SECONDS: u64 = 5;
 
@@ -38,14 +43,12 @@ pub struct AppendContext {
     pub id_watermark: Option<u64>,
     /// The size of one part of a body.
     pub part_bytes: usize,
-    /// Random bytes for the keys of the bodies.
-    pub nonce: [u8; 16],
 }
 
 /// The writes of one append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Append {
-    /// The parts of the bodies, each with its partition key.
+    /// The parts of the bodies that are not stored yet, each with its partition key.
     pub bodies: Vec<(Bytes, Entry)>,
     /// The write to the stream's partition.
     pub swap: Swap,
@@ -61,6 +64,8 @@ pub struct Appender {
     head: Option<Head>,
     /// For some seconds, the sorted IDs of all changes up to that head.
     published: BTreeMap<u64, Vec<ChangeId>>,
+    /// The parts that were stored since the last append, by partition key and suffix, with the time of their plan.
+    stored: BTreeMap<(Bytes, Bytes), u64>,
 }
 
 impl Appender {
@@ -112,7 +117,7 @@ impl Appender {
     /// Returns the append for a batch, or `None` if there is nothing to write.
     ///
     /// # Panics
-    /// If the head or the IDs have not been read.
+    /// If the head or the IDs have not been read, or a new change has not been fetched.
     pub fn plan(&self, batch: &Batch, context: AppendContext) -> Option<Append> {
         let before = self.head.expect("CF3: the head has been read");
         let mut head = Head {
@@ -137,6 +142,8 @@ impl Appender {
             .iter()
             .filter(|(id, change)| self.is_new(*id) && !is_truncated(change, head.truncation))
             .collect();
+        let has_stub = changes.iter().any(|(_, change)| stub::is_stub(change));
+        assert!(!has_stub, "CF2: a stub must not replace its change");
         if changes.is_empty() && !batch.wants_head && head.truncation == before.truncation {
             return None;
         }
@@ -151,20 +158,32 @@ impl Appender {
         };
         let mut bytes = 0;
         let mut first_time = head.time;
-        for run in changes.split_inclusive(|(_, change)| {
-            bytes = if bytes >= SEGMENT_BYTES { 0 } else { bytes }
-                + size_of::<ChangeId>()
-                + change.len();
-            bytes >= SEGMENT_BYTES
+        for run in changes.chunk_by(|(_, change), (_, next)| {
+            bytes += size_of::<ChangeId>() + change.len();
+            // A large change is alone in its segment, so that its body is the same in every batch.
+            let continues = bytes < SEGMENT_BYTES && next.len() < SEGMENT_BYTES;
+            if !continues {
+                bytes = 0;
+            }
+            continues
         }) {
             append.add_segment(run, first_time, context);
             first_time = append.head.time + 1;
         }
         append.add_ids_and_head(context);
+        let time = append.head.time;
+        append.bodies.retain(|(key, part)| {
+            let stored_at = self.stored.get(&(key.clone(), part.suffix.clone()));
+            stored_at.is_none_or(|micros| time >= micros + REUSE_MICROS)
+        });
         Some(append)
     }
 
-    fn is_new(&self, id: ChangeId) -> bool {
+    /// Returns whether the log lacks a change of the batch.
+    ///
+    /// # Panics
+    /// If the IDs have not been read.
+    pub fn is_new(&self, id: ChangeId) -> bool {
         let published = self.published.get(&id.second());
         published
             .expect("CF3: the IDs have been read")
@@ -172,8 +191,19 @@ impl Appender {
             .is_err()
     }
 
+    /// Records that a quorum has some parts of the append that was planned with `context`.
+    pub fn on_stored(&mut self, parts: &[(Bytes, Entry)], context: AppendContext) {
+        self.stored
+            .retain(|_, micros| context.now_micros < *micros + REUSE_MICROS);
+        for (key, part) in parts {
+            self.stored
+                .insert((key.clone(), part.suffix.clone()), context.now_micros);
+        }
+    }
+
     /// Records that an append has been applied.
     pub fn on_applied(&mut self, append: Append) {
+        self.stored.clear();
         self.head = Some(append.head);
         self.on_ids(append.ids);
     }
@@ -202,7 +232,24 @@ fn by_second(sorted: &[ChangeId]) -> impl Iterator<Item = (u64, &[ChangeId])> {
         .filter_map(|run| Some((run.first()?.second(), run)))
 }
 
+/// Returns the partition key of a body, so that retries and other sequencers overwrite the same rows. It includes whatever
+/// else decides the values and the lifetime of those rows.
+fn body_key(first_id: ChangeId, body: &[u8], context: AppendContext) -> Bytes {
+    let layout = (context.ttl_secs, context.part_bytes as u64);
+    ((first_id, murmur3_h1(body)), layout).to_bytes()
+}
+
 impl Append {
+    /// Returns the parts in groups, which are written one after the other. The queue for a peer can be smaller than a body.
+    pub fn body_groups(&self) -> Vec<&[(Bytes, Entry)]> {
+        let mut bytes = 0;
+        let groups = self.bodies.split_inclusive(|(_, part)| {
+            bytes = if bytes >= GROUP_BYTES { 0 } else { bytes } + part.fragment.len();
+            bytes >= GROUP_BYTES
+        });
+        groups.collect()
+    }
+
     fn add_segment(
         &mut self,
         changes: &[&(ChangeId, Bytes)],
@@ -228,8 +275,12 @@ impl Append {
             parts: 0,
             body: lz4_flex::block::compress(&encoded).into(),
         };
-        if segment.body.len() > INLINE_BYTES_MAX {
-            let body = std::mem::replace(&mut segment.body, (context.nonce, end.offset).to_bytes());
+        drop(encoded);
+        if segment.body.len() > INLINE_BYTES_MAX
+            && let Some((first_id, _)) = changes.first()
+        {
+            let key = body_key(*first_id, &segment.body, context);
+            let body = std::mem::replace(&mut segment.body, key);
             for part in body.chunks(context.part_bytes) {
                 let ttl_secs = Some(context.ttl_secs + 2 * GRACE_SECS);
                 let entry =

@@ -3,8 +3,9 @@
 //! An old page stays valid: whatever it lacks before its own bound had been published when it was read. A slow node's page
 //! can therefore join a later batch.
 
-use crate::{ChangeId, Offer};
+use crate::{ChangeId, Offer, stub};
 use bytes::Bytes;
+use quorate_data::outbox::OutboxPage;
 use quorate_types::{HostId, ProtocolBug};
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ const BATCH_SECONDS_MAX: usize = 128;
 /// The changes for one append.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Batch {
-    /// The encoded changes, sorted by ID and without duplicates. Some may be in the log.
+    /// The encoded changes, sorted by ID and without duplicates. Some may be in the log, or be [stubs](stub).
     pub changes: Vec<(ChangeId, Bytes)>,
     /// See **CF4**.
     pub horizon: ChangeId,
@@ -43,9 +44,24 @@ pub struct Collector {
 impl Collector {
     /// Returns whether another page from a node could add anything.
     pub fn wants_page(&self, host: HostId) -> bool {
+        self.offers.get(&host).is_none_or(|Offer { page, .. }| {
+            let first = page.changes.first();
+            !page.is_full && first.is_none_or(|(_, change)| !stub::is_stub(change))
+        })
+    }
+
+    /// Returns the size of the pages.
+    pub fn bytes(&self) -> usize {
         self.offers
-            .get(&host)
-            .is_none_or(|offer| !offer.page.is_full)
+            .values()
+            .flat_map(|offer| &offer.page.changes)
+            .map(|item| size_of_val(item) + item.1.len())
+            .sum()
+    }
+
+    /// Discards the pages. Their nodes offer the changes again.
+    pub fn discard_pages(&mut self) {
+        self.offers.clear();
     }
 
     /// Returns the changes that a node may remove. If it does not, it offers them again.
@@ -65,6 +81,7 @@ impl Collector {
                 .changes
                 .retain(|(id, _)| *id >= self.published_before);
         }
+        detach(&mut offer.page);
         self.offers.insert(host, offer);
     }
 
@@ -163,7 +180,40 @@ impl Collector {
     }
 }
 
+/// Copies the changes of a page to a buffer of their own. They would otherwise keep the whole reply in memory.
+fn detach(page: &mut OutboxPage) {
+    let changes: Vec<&[u8]> = page.changes.iter().map(|(_, change)| &**change).collect();
+    let mut buffer = Bytes::from(changes.concat());
+    for (_, change) in &mut page.changes {
+        *change = buffer.split_to(change.len());
+    }
+}
+
 impl Batch {
+    /// Returns the size of the changes, including those that have not been fetched.
+    pub fn bytes(&self) -> usize {
+        self.changes
+            .iter()
+            .map(|(_, change)| stub::change_bytes(change))
+            .sum()
+    }
+
+    /// Returns the nodes that have offered a change.
+    pub fn holders_of(&self, id: ChangeId) -> Vec<HostId> {
+        self.sources
+            .iter()
+            .filter(|(_, ids)| ids.binary_search(&id).is_ok())
+            .map(|(host, _)| *host)
+            .collect()
+    }
+
+    /// Replaces a stub with its change.
+    pub fn on_fetched(&mut self, id: ChangeId, change: Bytes) {
+        if let Some((_, item)) = self.changes.iter_mut().find(|(other, _)| *other == id) {
+            *item = change;
+        }
+    }
+
     fn limit(&mut self, changes_max: usize) {
         let mut bytes = 0;
         let mut seconds = 0;
@@ -173,7 +223,7 @@ impl Batch {
             .zip(self.changes.iter().skip(1))
             .zip(1..);
         let end = pairs.find_map(|(((id, change), (next_id, _)), count)| {
-            bytes += change.len();
+            bytes += stub::change_bytes(change);
             seconds += usize::from(id.second() != next_id.second());
             (count >= changes_max || bytes >= BATCH_BYTES || seconds >= BATCH_SECONDS_MAX)
                 .then_some((count, *next_id))

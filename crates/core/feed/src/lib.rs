@@ -22,10 +22,13 @@ mod error;
 mod follower;
 pub mod log;
 mod message;
+mod page_budget;
 mod repairs;
+pub mod stub;
 mod succession;
 mod survey;
 mod takeover;
+mod wakeups;
 
 pub use appender::{Append, AppendContext, Appender};
 pub use collector::{Batch, Collector};
@@ -34,12 +37,14 @@ pub use drain::Drain;
 pub use error::FeedError;
 pub use follower::{Follower, Next};
 pub use log::{Head, Place, Record, Segment, Truncation};
-pub use message::{Announcement, Offer, Pull, Reply, Request};
+pub use message::{Announcement, Extension, Offer, Pull, Reply, Request};
+pub use page_budget::PageBudget;
 pub use quorate_data::change::{ChangeId, TransactionTag};
 pub use repairs::Repairs;
 pub use succession::Succession;
 pub use survey::Survey;
 pub use takeover::Takeover;
+pub use wakeups::{Holders, Wakeups};
 
 #[cfg(test)]
 mod tests;

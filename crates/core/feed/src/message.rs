@@ -19,8 +19,31 @@ pub struct Request {
     pub barrier: Option<TableId>,
     /// Whether the barrier precedes an initial scan. It then fails while the node holds late writes from before a loss.
     pub precedes_scan: bool,
-    /// The base tables of a [`Survey`](crate::Survey), from format level 6.
-    pub surveyed: Trailing<Vec<TableId>>,
+    /// The parts that exist from format level 6.
+    pub extension: Trailing<Extension>,
+}
+
+/// The parts of a [`Request`] that exist from format level 6.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Extension {
+    /// The base tables of a [`Survey`](crate::Survey).
+    pub surveyed: Vec<TableId>,
+    /// The streams for which the sender needs a pass ([`Wakeups`](crate::Wakeups)), each with its log table.
+    pub wakeups: Vec<(TableId, u8)>,
+}
+
+impl Request {
+    /// Returns the request for a survey of base tables.
+    pub fn survey(epoch: Epoch, surveyed: Vec<TableId>) -> Self {
+        Self {
+            epoch,
+            extension: Trailing(Extension {
+                surveyed,
+                ..Extension::default()
+            }),
+            ..Self::default()
+        }
+    }
 }
 
 /// A decided head of a stream.
@@ -72,7 +95,8 @@ pub struct Offer {
 }
 
 fields! {
-    Request { epoch, heads, pulls, barrier, precedes_scan, surveyed }
+    Request { epoch, heads, pulls, barrier, precedes_scan, extension }
+    Extension { surveyed, wakeups }
     Announcement { log, stream, head }
     Pull { table, outbox, release, query }
     Reply { epoch, offers, is_drained, copies_since, repairs }

@@ -25,6 +25,13 @@ impl Succession {
         }
     }
 
+    /// Notes that the stream is idle, so that no predecessor has a reason to ask. A node that has stepped in keeps its turn.
+    pub fn on_idle(&mut self, now: Monotonic) {
+        if now.since(self.heard_at) < self.patience() {
+            self.heard_at = now;
+        }
+    }
+
     /// Takes the live nodes that precede this one. Returns whether it is this node's turn.
     pub fn is_turn(&mut self, predecessors: Vec<HostId>, now: Monotonic) -> bool {
         if predecessors != self.predecessors {
@@ -32,8 +39,11 @@ impl Succession {
             self.predecessors = predecessors;
             self.heard_at = now;
         }
-        let patience = PATIENCE + STAGGER * self.predecessors.len() as u32;
-        self.predecessors.is_empty() || now.since(self.heard_at) >= patience
+        self.predecessors.is_empty() || now.since(self.heard_at) >= self.patience()
+    }
+
+    fn patience(&self) -> Duration {
+        PATIENCE + STAGGER * self.predecessors.len() as u32
     }
 }
 
@@ -53,5 +63,18 @@ mod tests {
         assert!(succession.is_turn(vec![first], at(60)));
         succession.on_pull(first, at(61));
         assert!(!succession.is_turn(vec![first], at(65)));
+    }
+
+    #[test]
+    fn idle_period_neither_begins_nor_ends_a_turn() {
+        let first = HostId(uuid::Uuid::from_u128(1));
+        let at = |secs| Monotonic::default().after(Duration::from_secs(secs));
+        let mut succession = Succession::default();
+        assert!(!succession.is_turn(vec![first], at(0)));
+        (1..=60).for_each(|second| succession.on_idle(at(second)));
+        assert!(!succession.is_turn(vec![first], at(64)));
+        assert!(succession.is_turn(vec![first], at(65)));
+        (66..=90).for_each(|second| succession.on_idle(at(second)));
+        assert!(succession.is_turn(vec![first], at(91)));
     }
 }

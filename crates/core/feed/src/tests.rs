@@ -32,7 +32,6 @@ const CONTEXT: AppendContext = AppendContext {
     ttl_secs: 60,
     id_watermark: None,
     part_bytes: 100_000,
-    nonce: [7; 16],
 };
 
 fn host(number: usize) -> HostId {

@@ -77,7 +77,7 @@ pub(crate) struct QueueShare {
 }
 
 impl QueueShare {
-    fn new(count: u32, bytes: usize) -> Self {
+    pub(crate) fn new(count: u32, bytes: usize) -> Self {
         Self {
             queued: Slots::new(count, bytes),
             waiting: Slots::new(WAITING_MAX, WAITING_BYTES_MAX),

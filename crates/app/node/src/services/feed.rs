@@ -1,6 +1,7 @@
 //! Runs change feeds. The decisions are made in [`quorate_feed`].
 //!
 //! `sequencer.rs` moves changes from the outboxes, which `outboxes.rs` serves, to the log, which `log.rs` reads and writes.
+//! `wakeups.rs` tells it which streams need that. `limits.rs` and `large_changes.rs` bound its memory.
 //! `consumer.rs` builds pages from the log, with the help of `base_reads.rs` and `late_writes.rs`.
 //! `upkeep.rs` and `id_watermark.rs` have the periodic work.
 //! `window.rs` reads the log for CQL clients, with the help of `lookback.rs`.
@@ -12,7 +13,9 @@ pub(crate) mod consumer;
 pub(crate) mod drain;
 mod heads;
 pub(crate) mod id_watermark;
+mod large_changes;
 mod late_writes;
+mod limits;
 pub(crate) mod log;
 mod lookback;
 pub(crate) mod outboxes;
@@ -21,6 +24,7 @@ mod replicas;
 pub(crate) mod sequencer;
 pub(crate) mod status;
 pub(crate) mod upkeep;
+mod wakeups;
 pub(crate) mod window;
 
 use crate::World;
@@ -64,6 +68,7 @@ pub(crate) struct FeedService<W: World> {
     lwt: Arc<LwtService<W>>,
     batch_replayer: Arc<BatchReplayer<W>>,
     pub(crate) heads: heads::Heads,
+    limits: limits::PublishLimits,
     summaries: Mutex<lookback::SummaryCache>,
     activity: Mutex<BTreeMap<TableId, Activity>>,
 }
@@ -103,6 +108,7 @@ impl<W: World> FeedService<W> {
             lwt: lwt.clone(),
             batch_replayer: batch_replayer.clone(),
             heads: heads::Heads::default(),
+            limits: limits::PublishLimits::default(),
             summaries: Mutex::default(),
             activity: Mutex::default(),
         })

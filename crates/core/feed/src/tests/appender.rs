@@ -194,3 +194,37 @@ fn ids_are_kept_until_the_watermark_passes_their_append() {
     }
     assert_eq!(log.publish(&second, context(40, 20)), None);
 }
+
+#[test]
+fn retry_skips_the_parts_that_are_stored_and_later_overwrites_them() {
+    let (mut log, mut appender) = (Log::default(), Appender::default());
+    let large = change(5, 1, &noise(5, 300_000));
+    let alone = batch_of([large.clone()]);
+    let failed = log.plan(&mut appender, &alone, CONTEXT).unwrap();
+    assert_eq!(failed.bodies.len(), 4);
+    let stored = &failed.bodies[..3];
+    for (key, part) in stored {
+        log.write(key.clone(), vec![part.clone()]);
+    }
+    appender.on_stored(stored, CONTEXT);
+    appender.on_failed(&alone);
+
+    let batch = batch_of([change(1, 1, b"late"), large.clone()]);
+    let at = |secs| AppendContext {
+        now_micros: secs * SECOND,
+        ..CONTEXT
+    };
+    let rows = |parts: &[(Bytes, Entry)]| -> Vec<(Bytes, Bytes)> {
+        let row = |(key, part): &(Bytes, Entry)| (key.clone(), part.suffix.clone());
+        parts.iter().map(row).collect()
+    };
+    let late = log.plan(&mut appender, &batch, at(60)).unwrap();
+    assert_eq!(rows(&late.bodies), rows(&failed.bodies));
+    let prompt = log.plan(&mut appender, &batch, at(9)).unwrap();
+    assert_eq!(rows(&prompt.bodies), rows(&failed.bodies[3..]));
+
+    assert!(log.swap(&prompt));
+    log.now_secs = 9 + CONTEXT.ttl_secs + 14;
+    let segment = log.segments_after(0).pop().unwrap();
+    assert_eq!(log.records(&segment, 0)[0].change.to_bytes(), large.1);
+}

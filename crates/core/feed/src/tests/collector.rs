@@ -111,3 +111,21 @@ fn higher_id_watermark_discards_the_pages_and_causes_one_append() {
         assert_eq!((times(&batch), batch.wants_head), (Vec::new(), is_new));
     }
 }
+
+#[test]
+fn stubs_take_no_memory_but_count_towards_the_size_of_a_batch() {
+    let (_, large) = change(0, 1, &vec![0; 3 << 20]);
+    let mut collector = Collector::default();
+    for number in 0..3 {
+        let id = ChangeId::first_at(number as u64 + 1);
+        let mut offer = offer_of([(id, large.clone())], 100, 1 << 20);
+        stub::replace_oversized(&mut offer.page, 1 << 20);
+        collector.on_offer(host(number), offer);
+    }
+    assert!(collector.bytes() < 1_000 && !collector.wants_page(host(0)));
+    let batch = take(&mut collector, &[]);
+    assert_eq!((times(&batch), batch.horizon.micros), (vec![1, 2], 3));
+    let (id, item) = &batch.changes[1];
+    assert_eq!(batch.holders_of(*id), [host(1)]);
+    assert!(stub::fetch_query(*id, item).bytes_max as usize >= large.len());
+}

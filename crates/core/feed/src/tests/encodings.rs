@@ -126,7 +126,7 @@ fn messages_round_trip_and_fail_if_cut_or_extended() {
         }],
         barrier: Some(TABLE),
         precedes_scan: true,
-        surveyed: Trailing::default(),
+        extension: Trailing::default(),
     });
     check_encoding(&Reply {
         epoch: Epoch(3),
@@ -138,11 +138,9 @@ fn messages_round_trip_and_fail_if_cut_or_extended() {
 }
 
 #[test]
-fn survey_follows_the_fields_of_format_level_5() {
-    let request = Request {
-        surveyed: Trailing(vec![TABLE]),
-        ..Request::default()
-    };
+fn survey_and_wakeups_follow_the_fields_of_format_level_5() {
+    let mut request = Request::survey(Epoch(0), vec![TABLE]);
+    request.extension.0.wakeups.push((TABLE, 3));
     assert_eq!(Request::default().to_bytes(), [0; 5][..]);
     assert!(request.to_bytes().starts_with(&[0, 0, 0, 0, 0, 1]));
     assert_eq!(Request::parse(&request.to_bytes()), Some(request));

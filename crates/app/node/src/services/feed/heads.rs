@@ -1,8 +1,9 @@
-//! The newest known head of each stream, which tells consumers when to read, and the signs that the stream has a sequencer.
+//! The newest known head of each stream, which tells consumers when to read, and the signs that the stream needs or has
+//! a sequencer.
 
-use quorate_feed::{Head, Succession};
+use quorate_feed::{Head, Succession, Wakeups};
 use quorate_types::sync::lock;
-use quorate_types::{HostId, Monotonic, TableId};
+use quorate_types::{Epoch, HostId, Monotonic, TableId};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -19,6 +20,8 @@ pub(crate) struct Heads {
     streams: Mutex<BTreeMap<StreamId, Known>>,
     /// Notifies all waiters when a head advances.
     pub(crate) advanced: Notify,
+    /// Notifies the sequencer when another node has sent wakeups.
+    pub(super) woken: Notify,
 }
 
 #[derive(Default)]
@@ -30,6 +33,14 @@ struct Known {
     /// The time at which a consumer last asked for a head.
     requested_at: Option<Monotonic>,
     succession: Succession,
+    wakeups: Wakeups,
+}
+
+impl Known {
+    fn is_awaited(&self, now: Monotonic) -> bool {
+        self.requested_at
+            .is_some_and(|time| now.since(time) < HEAD_AGE_MAX)
+    }
 }
 
 impl Heads {
@@ -62,6 +73,14 @@ impl Heads {
         head.map_or(0, |(head, _)| head.horizon)
     }
 
+    /// Returns the epoch of the last TRUNCATE that a stream is known to have passed.
+    pub(super) fn last_truncation(&self, stream: StreamId) -> Epoch {
+        let head = lock(&self.streams)
+            .get(&stream)
+            .and_then(|known| known.head);
+        head.map_or(Epoch::NONE, |(head, _)| head.truncation.epoch)
+    }
+
     /// Asks the sequencer for one head whose horizon and time reach `micros`. The caller repeats this while it waits.
     pub(crate) fn request(&self, stream: StreamId, micros: u64, now: Monotonic) {
         let mut streams = lock(&self.streams);
@@ -73,10 +92,39 @@ impl Heads {
 
     /// Returns whether a consumer on this node has recently asked for a head.
     pub(super) fn is_awaited(&self, stream: StreamId, now: Monotonic) -> bool {
-        let requested_at = lock(&self.streams)
+        lock(&self.streams)
             .get(&stream)
-            .and_then(|known| known.requested_at);
-        requested_at.is_some_and(|time| now.since(time) < HEAD_AGE_MAX)
+            .is_some_and(|known| known.is_awaited(now))
+    }
+
+    /// Returns whether this node must send a wakeup now, for its changes or for a consumer.
+    pub(super) fn take_due_wakeup(
+        &self,
+        stream: StreamId,
+        has_changes: bool,
+        now: Monotonic,
+    ) -> bool {
+        let mut streams = lock(&self.streams);
+        let known = streams.entry(stream).or_default();
+        (has_changes || known.is_awaited(now)) && known.wakeups.take_due(now)
+    }
+
+    /// Records that a node, which may be this one, needs a pass.
+    pub(super) fn note_wakeup(&self, stream: StreamId, from: HostId, now: Monotonic) {
+        let mut streams = lock(&self.streams);
+        let known = streams.entry(stream).or_default();
+        known.wakeups.on_received(from, now);
+    }
+
+    /// Returns the nodes that need a pass. If there is none, the time does not count against this node's predecessors.
+    pub(super) fn wakers(&self, stream: StreamId, now: Monotonic) -> Vec<HostId> {
+        let mut streams = lock(&self.streams);
+        let known = streams.entry(stream).or_default();
+        let senders = known.wakeups.senders(now);
+        if senders.is_empty() {
+            known.succession.on_idle(now);
+        }
+        senders
     }
 
     /// Records that a sequencer has asked for this node's outbox.

@@ -7,7 +7,6 @@ use super::{FeedService, repairs};
 use crate::World;
 use futures_util::future::try_join_all;
 use quorate_cluster::{FeedChange, Level, Metadata, TableSchema};
-use quorate_data::field::Trailing;
 use quorate_engine::Engine;
 use quorate_feed::{Request, Survey};
 use quorate_types::TableId;
@@ -76,11 +75,7 @@ async fn survey<W: World>(service: &Arc<FeedService<W>>) -> Option<Survey> {
     if bounds.is_empty() {
         return None;
     }
-    let request = Request {
-        epoch: metadata.epoch,
-        surveyed: Trailing(bases.into_values().collect()),
-        ..Request::default()
-    };
+    let request = Request::survey(metadata.epoch, bases.into_values().collect());
     let calls: Vec<_> = metadata
         .present_nodes()
         .map(|node| service.ask(node.host_id, request.clone()))

@@ -1,17 +1,16 @@
 //! Reads and appends to the log of one stream.
 
-use super::FeedService;
 use super::heads::StreamId;
 use super::replicas::Source;
+use super::{FeedService, large_changes};
 use crate::World;
-use crate::context::world::random_bytes;
 use crate::coordinator::recorder::Recorder;
 use crate::services::lwt::{Outcome, ROUND_READ_BYTES, SerialRequest};
 use bytes::Bytes;
 use quorate_cluster::{Feed, Level, Metadata, Retention, Setting, TableSchema};
 use quorate_data::field::Field;
 use quorate_data::paxos_state::RequestKind;
-use quorate_data::{DataReply, Mutation, ReadCommand, ReadTarget, Slice};
+use quorate_data::{DataReply, Entry, Mutation, ReadCommand, ReadTarget, Slice};
 use quorate_feed::log::{RowName, stream_key, values_in};
 use quorate_feed::{
     Append, AppendContext, Appender, Batch, ChangeId, FeedError, Head, Record, Segment,
@@ -307,11 +306,19 @@ impl<'a, W: World> Log<'a, W> {
         &self,
         stream: u8,
         appender: &mut Appender,
-        batch: &Batch,
+        batch: &mut Batch,
     ) -> Result<Option<Head>, RequestError> {
         let context = &self.service.context;
+        let _permit = large_changes::admit(self, batch).await?;
         if appender.head().is_none() {
-            appender.on_head(self.stored_head(stream, Source::Serial).await?);
+            let head = self.stored_head(stream, Source::Serial).await?;
+            appender.on_head(head);
+            // The stream becomes idle only when this node knows that it has passed the last TRUNCATE.
+            self.service.heads.note(
+                self.stream_id(stream),
+                head.as_of(self.service.now_micros()),
+                context.now(),
+            );
         }
         let ids_of = |second| {
             RowName::Ids { second, time: 0 }.through(RowName::Ids {
@@ -340,6 +347,7 @@ impl<'a, W: World> Log<'a, W> {
                     .collect(),
             );
         }
+        Box::pin(large_changes::fetch(self, stream, appender, batch)).await?;
         let now_micros = self.service.now_micros();
         // A wrong clock may have raised the watermark too far, and its tombstone must not delete a change within its `ttl`.
         let id_watermark = self
@@ -353,12 +361,15 @@ impl<'a, W: World> Log<'a, W> {
             ttl_secs: self.retention().ttl_secs,
             id_watermark: (self.metadata.level >= Level::FEED_TIMES).then_some(id_watermark),
             part_bytes: (REPLY_BYTES as usize).min(context.config.mutation_bytes_max / 2),
-            nonce: random_bytes(&context.world),
         };
         let Some(append) = appender.plan(batch, circumstances) else {
             return Ok(None);
         };
-        Box::pin(self.write(stream, &append)).await?;
+        for parts in append.body_groups() {
+            Box::pin(self.write_parts(parts)).await?;
+            appender.on_stored(parts, circumstances);
+        }
+        Box::pin(self.swap(stream, &append)).await?;
         self.service.note(self.base.id, |activity| {
             activity.published += append.ids.len() as u64;
         });
@@ -366,21 +377,25 @@ impl<'a, W: World> Log<'a, W> {
         Ok(appender.head())
     }
 
-    async fn write(&self, stream: u8, append: &Append) -> Result<(), RequestError> {
-        let FeedService { writer, lwt, .. } = &**self.service;
-        let level = self.quorum_level();
-        if !append.bodies.is_empty() {
-            let parts = append.bodies.iter().cloned().map(|(key, part)| Mutation {
-                entries: vec![part],
-                ..Mutation::new(self.table.id, self.metadata.epoch, key)
-            });
-            let parts = parts.collect();
-            writer
-                .write(&writer.internal_write_request(self.metadata, level), parts)
-                .await?;
-        }
+    async fn write_parts(&self, parts: &[(Bytes, Entry)]) -> Result<(), RequestError> {
+        let FeedService { writer, limits, .. } = &**self.service;
+        let bytes = parts.iter().map(|(_, part)| part.fragment.len()).sum();
+        let _permit = limits.parts.enter(bytes).await;
+        let mutations: Vec<Mutation> = parts
+            .iter()
+            .map(|(key, part)| Mutation {
+                entries: vec![part.clone()],
+                ..Mutation::new(self.table.id, self.metadata.epoch, key.clone())
+            })
+            .collect();
+        let request = writer.internal_write_request(self.metadata, self.quorum_level());
+        writer.write(&request, mutations).await.map(drop)
+    }
+
+    async fn swap(&self, stream: u8, append: &Append) -> Result<(), RequestError> {
+        let lwt = &self.service.lwt;
         let key = stream_key(self.table.id, stream);
-        let request = self.serial_request(&key, level, Setting::WriteTimeout);
+        let request = self.serial_request(&key, self.quorum_level(), Setting::WriteTimeout);
         let swap = RequestKind::Swap(Box::new(append.swap.clone()));
         match lwt.decide_serially(&request, None, swap, &[]).await? {
             (Outcome::Applied(_), _) => Ok(()),

@@ -7,20 +7,34 @@ use crate::context::peer_calls::PeerFailure;
 use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
+use quorate_cluster::{Level, Setting};
 use quorate_data::change::Change;
 use quorate_data::field::Field;
 use quorate_data::outbox::{OutboxId, OutboxQuery};
 use quorate_data::{Entry, Mutation};
 use quorate_engine::{Engine, EngineError};
-use quorate_feed::{ChangeId, Offer, Pull, Reply, Request};
+use quorate_feed::{ChangeId, Offer, Pull, Reply, Request, stub};
 use quorate_internode::PeerReply;
 use quorate_types::{FailureReason, HostId, ProtocolBug, RequestError, TableId};
 use std::collections::BTreeSet;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// A reply ends when it has the size of this many full pages.
 const REPLY_PAGES: usize = 4;
 /// The size of the changes that are handed over or discarded at once.
 const HANDOVER_BYTES: u32 = 32 << 10;
+
+/// An encoded reply, which counts against the node's limit until the connection has sent it.
+struct FetchReply {
+    bytes: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for FetchReply {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
 
 /// Answers an encoded request from a peer.
 pub(crate) async fn handle<W: World>(
@@ -30,9 +44,26 @@ pub(crate) async fn handle<W: World>(
 ) -> Result<PeerReply, PeerFailure> {
     let request = Request::parse(&request)
         .ok_or_else(|| PeerFailure::corrupt("malformed change feed request"))?;
-    Ok(PeerReply::Feed(
-        answer(service, from, request).await?.to_bytes(),
-    ))
+    let query = request.pulls.first().and_then(|pull| pull.query);
+    let Some(fetch) = query.filter(|query| stub::is_fetch(*query)) else {
+        return Ok(PeerReply::Feed(
+            answer(service, from, request).await?.to_bytes(),
+        ));
+    };
+    let context = &service.context;
+    let timeout = context.live.duration(Setting::ReadTimeout) / 2;
+    let permit = service
+        .limits
+        .fetches
+        .enter_within(&context.world, fetch.bytes_max as usize, timeout)
+        .await
+        .map_err(|busy| {
+            PeerFailure::new(busy.reason, "the replica is sending other large changes")
+        })?;
+    Ok(PeerReply::Feed(Bytes::from_owner(FetchReply {
+        bytes: answer(service, from, request).await?.to_bytes(),
+        _permit: permit,
+    })))
 }
 
 pub(super) async fn answer<W: World>(
@@ -51,6 +82,13 @@ pub(super) async fn answer<W: World>(
             announced.head.as_of(service.now_micros()),
             context.now(),
         );
+    }
+    let extension = &request.extension.0;
+    for stream in &extension.wakeups {
+        service.heads.note_wakeup(*stream, from, context.now());
+    }
+    if !extension.wakeups.is_empty() {
+        service.heads.woken.notify_one();
     }
     let mut releases = Vec::new();
     for pull in &request.pulls {
@@ -90,10 +128,10 @@ pub(super) async fn answer<W: World>(
             )); // FN1
         }
     }
-    if !request.surveyed.0.is_empty() {
+    if !extension.surveyed.is_empty() {
         reply.copies_since.0 =
-            super::id_watermark::copies_since(service, &request.surveyed.0).await;
-        let tables = request.surveyed.0.iter();
+            super::id_watermark::copies_since(service, &extension.surveyed).await;
+        let tables = extension.surveyed.iter();
         reply.repairs.0 = tables
             .map(|table| super::repairs::of_table(service, *table))
             .collect();
@@ -126,11 +164,12 @@ async fn offer<W: World>(
     if *bytes >= REPLY_PAGES * query.bytes_max as usize {
         return None;
     }
+    let _permit = service.limits.outbox_reads.acquire().await.ok()?;
     let page = context
         .engine()
         .read_outbox(pull.table, pull.outbox, query)
         .await;
-    let page = page
+    let mut page = page
         .inspect_err(|error| tracing::debug!(%error, "failed to read an outbox"))
         .ok()?;
     if context.fence.covers(pull.table) {
@@ -141,6 +180,10 @@ async fn offer<W: World>(
         .iter()
         .map(|(_, change)| change.len())
         .sum::<usize>();
+    // A replaced change still counts above, because reading many of them could outlast the request.
+    if context.peek().level >= Level::FEED_WAKEUPS {
+        stub::replace_oversized(&mut page, query.bytes_max);
+    }
     Some(Offer {
         page,
         wants_head: service

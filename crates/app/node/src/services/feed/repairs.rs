@@ -5,7 +5,6 @@ use super::log::Log;
 use crate::World;
 use futures_util::future::try_join_all;
 use quorate_cluster::{Metadata, TableSchema};
-use quorate_data::field::Trailing;
 use quorate_feed::{Cursor, FeedError, Repairs, Request};
 use quorate_types::{RequestError, TableId};
 
@@ -58,11 +57,7 @@ async fn survey<W: World>(log: &Log<'_, W>) -> Result<Repairs, RequestError> {
     let mut hosts = log.replicas();
     hosts.retain(|host| log.answers(table, *host));
     let answers = hosts.into_iter().map(|host| async move {
-        let request = Request {
-            epoch: log.metadata.epoch,
-            surveyed: Trailing(vec![table]),
-            ..Request::default()
-        };
+        let request = Request::survey(log.metadata.epoch, vec![table]);
         match service.ask(host, request).await {
             Ok(reply) => Ok(reply.repairs.0),
             Err(_) if !log.answers(table, host) => Ok(Vec::new()),

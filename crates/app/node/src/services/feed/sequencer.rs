@@ -1,21 +1,24 @@
 //! Publishes the changes of the streams whose log partition this node leads.
 //!
-//! A *pass* asks every live node for its outboxes, with one message for all streams. Each stream then appends on its own,
-//! and skips passes until it has finished. Two sequencers for one stream are slower, but correct (**CF3**).
+//! A *pass* asks the live nodes that may hold changes for their outboxes, with one message for all streams that are not idle.
+//! Each stream then appends on its own, and skips passes until it has finished. Two sequencers for one stream are slower, but
+//! correct (**CF3**).
 
 use super::FeedService;
 use super::log::Log;
 use super::status::blocker;
+use super::wakeups::{WakeupSender, replicas_of};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use futures_util::future::{BoxFuture, Either, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_cluster::Metadata;
+use quorate_cluster::{Level, Metadata};
 use quorate_data::outbox::{OutboxId, OutboxQuery};
 use quorate_engine::Engine;
 use quorate_feed::{
-    Announcement, Appender, Batch, ChangeId, Collector, Head, Pull, Reply, Request, Takeover,
+    Announcement, Appender, Batch, ChangeId, Collector, Head, Holders, PageBudget, Pull, Reply,
+    Request, Takeover,
 };
 use quorate_types::{Epoch, HostId, Monotonic, ProtocolBug, RequestError, TableId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,11 +51,35 @@ struct Stream {
     appender: Option<Appender>,
     failures: u32,
     paused_until: Monotonic,
+    holders: Holders,
+    /// The nodes whose wakeups lasted at the start of the pass.
+    wakers: Vec<HostId>,
+    /// The first of the passes at whose start the collector had changes.
+    has_pages_since: Option<Monotonic>,
+    /// The size of the pages from which the running append was made.
+    batch_bytes: usize,
+}
+
+impl Stream {
+    fn new() -> Self {
+        Self {
+            collector: Collector::default(),
+            appender: Some(Appender::default()),
+            failures: 0,
+            paused_until: Monotonic::default(),
+            holders: Holders::default(),
+            wakers: Vec::new(),
+            has_pages_since: None,
+            batch_bytes: 0,
+        }
+    }
 }
 
 enum Event {
     Replied {
         host: HostId,
+        /// The epoch of the pass.
+        epoch: Epoch,
         streams: Vec<Key>,
         reply: Result<Reply, PeerFailure>,
     },
@@ -72,10 +99,13 @@ pub(crate) struct Sequencer<W: World> {
     streams: BTreeMap<Key, Stream>,
     /// One for each local outbox that has changes.
     takeovers: BTreeMap<Key, Takeover>,
+    wakeups: WakeupSender,
     running: FuturesUnordered<BoxFuture<'static, Event>>,
     /// The nodes that have a request, with the start of its pass. They get no other until they have answered.
     asked: BTreeMap<HostId, Monotonic>,
     pass_started: Monotonic,
+    /// Whether the last pass had no stream.
+    is_idle: bool,
     has_backlog: bool,
     unannounced: Vec<Announcement>,
     last_logged: Option<Monotonic>,
@@ -86,12 +116,14 @@ impl<W: World> Sequencer<W> {
     pub(crate) async fn run(service: Arc<FeedService<W>>) {
         let context = service.context.clone();
         let mut sequencer = Self {
-            service,
+            service: service.clone(),
             streams: BTreeMap::new(),
             takeovers: BTreeMap::new(),
+            wakeups: WakeupSender::default(),
             running: FuturesUnordered::new(),
             asked: BTreeMap::new(),
             pass_started: context.now(),
+            is_idle: true,
             has_backlog: false,
             unannounced: Vec::new(),
             last_logged: None,
@@ -105,7 +137,10 @@ impl<W: World> Sequencer<W> {
             }
             let timer = pin!(context.world.sleep(sequencer.act()));
             if sequencer.running.is_empty() {
-                timer.await;
+                // The change behind a wakeup has already waited for up to one interval on its replica.
+                let woken = pin!(service.heads.woken.notified());
+                let is_woken = matches!(select(timer, woken).await, Either::Right(_));
+                sequencer.has_backlog |= is_woken && sequencer.is_idle;
             } else if let Either::Left((Some(event), _)) =
                 select(sequencer.running.next(), timer).await
             {
@@ -193,38 +228,92 @@ impl<W: World> Sequencer<W> {
         neglected
     }
 
-    /// Updates the streams that this node leads, and returns them.
-    fn follow_leadership(&mut self, metadata: &Arc<Metadata>) -> Vec<Key> {
-        let mut led = self.neglected_streams(metadata);
+    /// Sends this node's wakeups, and updates the streams that it leads. Returns those that are not idle.
+    fn follow_leadership(&mut self, metadata: &Arc<Metadata>, now: Monotonic) -> Vec<Key> {
+        let neglected = self.neglected_streams(metadata);
+        let has_wakeups = metadata.level >= Level::FEED_WAKEUPS;
+        if has_wakeups {
+            let has_changes = |table, outbox| self.takeovers.contains_key(&(table, outbox));
+            self.wakeups.send(&self.service, metadata, has_changes);
+        }
+        let mut led = Vec::new();
+        let mut earlier = std::mem::take(&mut self.streams);
         for table in metadata.feeds.by_table.keys() {
-            if let Some(log) = Log::of(&self.service, metadata, *table) {
-                let streams = (0..log.feed.id.streams).filter(|stream| self.leads(&log, *stream));
-                led.extend(streams.map(|stream| (*table, log.feed.id.outbox(stream))));
+            let Some(log) = Log::of(&self.service, metadata, *table) else {
+                continue;
+            };
+            for number in 0..log.feed.id.streams {
+                let outbox = log.feed.id.outbox(number);
+                let key = (*table, outbox);
+                let wakers = if has_wakeups {
+                    self.service.heads.wakers(log.stream_id(number), now)
+                } else {
+                    Vec::new()
+                };
+                if has_wakeups && wakers.is_empty() {
+                    // The cached head saves the next append a Paxos round.
+                    if let Some(mut stream) = earlier.remove(&key) {
+                        stream.collector.discard_pages();
+                        self.streams.insert(key, stream);
+                    }
+                } else if self.leads(&log, number) || neglected.contains(&key) {
+                    let mut stream = earlier.remove(&key).unwrap_or_else(Stream::new);
+                    stream.wakers = wakers;
+                    if has_wakeups {
+                        // The successors must hear from the sequencer, even if they have none of its partitions.
+                        stream.holders.on_pass(metadata.epoch, || {
+                            let mut hosts = replicas_of(metadata, *table, outbox);
+                            hosts.extend(log.voters_of(number));
+                            hosts
+                        });
+                    }
+                    self.streams.insert(key, stream);
+                    led.push(key);
+                }
             }
         }
-        self.streams
-            .retain(|key, stream| led.contains(key) || stream.appender.is_none());
-        for key in &led {
-            self.streams.entry(*key).or_insert_with(|| Stream {
-                collector: Collector::default(),
-                appender: Some(Appender::default()),
-                failures: 0,
-                paused_until: Monotonic::default(),
-            });
+        earlier.retain(|_, stream| stream.appender.is_none());
+        self.streams.append(&mut earlier);
+        led
+    }
+
+    /// Returns the streams of a pass in the order in which nodes serve them, each with whether it may get pages.
+    fn admit(&mut self, mut keys: Vec<Key>, now: Monotonic) -> Vec<(Key, bool)> {
+        let mut budget = PageBudget { held_bytes: 0 };
+        for stream in self.streams.values_mut() {
+            let page_bytes = stream.collector.bytes();
+            budget.held_bytes += page_bytes + stream.batch_bytes;
+            stream.has_pages_since =
+                (page_bytes > 0).then_some(stream.has_pages_since.unwrap_or(now));
         }
-        led.into_iter().collect()
+        for stream in self.streams.values_mut() {
+            let is_overdue = |since: &mut Monotonic| budget.discards(now.since(*since));
+            if stream.has_pages_since.take_if(is_overdue).is_some() {
+                stream.collector.discard_pages();
+            }
+        }
+        let has_pages = |key: &Key| {
+            let stream = self.streams.get(key);
+            stream.is_some_and(|stream| stream.has_pages_since.is_some())
+        };
+        // A full reply omits the last streams.
+        let first = self.service.context.world.random() as usize % keys.len();
+        keys.rotate_left(first);
+        keys.sort_by_cached_key(|key| !has_pages(key));
+        keys.into_iter()
+            .map(|key| (key, budget.admits(has_pages(&key))))
+            .collect()
     }
 
     fn start_pass(&mut self, metadata: &Arc<Metadata>, now: Monotonic) {
         self.pass_started = now;
         self.has_backlog = false;
-        let mut keys = self.follow_leadership(metadata);
-        if keys.is_empty() {
+        let keys = self.follow_leadership(metadata, now);
+        self.is_idle = keys.is_empty();
+        if self.is_idle {
             return;
         }
-        // A full reply omits the last streams.
-        let first = self.service.context.world.random() as usize % keys.len();
-        keys.rotate_left(first);
+        let keys = self.admit(keys, now);
         let hosts = self.live_nodes(metadata);
         let now_micros = self.service.now_micros();
         let future = now_micros + FUTURE_MICROS;
@@ -238,15 +327,20 @@ impl<W: World> Sequencer<W> {
             bytes_max: (PAGES_BYTES / hosts.len().max(1) as u32)
                 .clamp(PAGE_BYTES_MIN, PAGE_BYTES_MAX),
         };
+        let epoch = metadata.epoch;
         for host in hosts {
             if self.asked.contains_key(&host) {
                 continue;
             }
-            let pulls = keys.iter().filter_map(|&(table, outbox)| {
+            let pulls = keys.iter().filter_map(|&((table, outbox), is_admitted)| {
                 let stream = self.streams.get_mut(&(table, outbox))?;
+                if !stream.holders.includes(host) && !stream.wakers.contains(&host) {
+                    return None;
+                }
                 let is_skipped = ProtocolBug::PullFromReplicasOnly.is_injected()
-                    && !is_replica(metadata, host, (table, outbox));
-                let is_ready = stream.appender.is_some()
+                    && !replicas_of(metadata, table, outbox).contains(&host);
+                let is_ready = is_admitted
+                    && stream.appender.is_some()
                     && stream.paused_until <= now
                     && stream.collector.wants_page(host);
                 Some(Pull {
@@ -257,10 +351,13 @@ impl<W: World> Sequencer<W> {
                 })
             });
             let request = Request {
-                epoch: metadata.epoch,
+                epoch,
                 pulls: pulls.collect(),
                 ..Request::default()
             };
+            if request.pulls.is_empty() {
+                continue;
+            }
             let streams = request
                 .pulls
                 .iter()
@@ -272,6 +369,7 @@ impl<W: World> Sequencer<W> {
                     .ask(host, request)
                     .map(move |reply| Event::Replied {
                         host,
+                        epoch,
                         streams,
                         reply,
                     })
@@ -304,11 +402,14 @@ impl<W: World> Sequencer<W> {
             let is_quorum = |has: &dyn Fn(HostId) -> bool| {
                 metadata.has_read_quorums(table, tokens, has, context.liveness_for(table))
             };
-            // A failed append leaves its bodies behind, and may have timed out because of its size.
+            // A failed append may have timed out because of its size.
             let changes_max = changes_max >> stream.failures.min(8);
+            let page_bytes = stream.collector.bytes();
             if let Some(mut batch) = stream.collector.take_batch(changes_max, is_quorum)
                 && let Some(appender) = stream.appender.take()
             {
+                stream.batch_bytes = page_bytes;
+                stream.has_pages_since = None;
                 if log.has_range_down(outbox.stream) {
                     // CF4: the other ranges go on, but the stream is not complete up to any new time.
                     batch.horizon = ChangeId::default();
@@ -341,12 +442,14 @@ impl<W: World> Sequencer<W> {
         match event {
             Event::Replied {
                 host,
+                epoch,
                 streams,
                 reply,
             } => {
                 self.asked.remove(&host);
                 for (key, offer) in streams.iter().zip(reply.unwrap_or_default().offers) {
                     if let (Some(stream), Some(offer)) = (self.streams.get_mut(key), offer) {
+                        stream.holders.on_page(host, epoch, &offer.page);
                         stream.collector.on_offer(host, offer);
                     }
                 }
@@ -398,6 +501,7 @@ impl<W: World> Sequencer<W> {
             }
         }
         stream.collector.on_finished(batch, result.is_ok());
+        stream.batch_bytes = 0;
         stream.appender = Some(appender);
     }
 }
@@ -407,11 +511,11 @@ async fn append<W: World>(
     metadata: Arc<Metadata>,
     key: Key,
     mut appender: Appender,
-    batch: Batch,
+    mut batch: Batch,
 ) -> Event {
     let (table, outbox) = key;
     let log = Log::of(&service, &metadata, table).expect("the batch was taken under this metadata");
-    let result = log.publish(outbox.stream, &mut appender, &batch).await;
+    let result = log.publish(outbox.stream, &mut appender, &mut batch).await;
     Event::Appended(Box::new(Appended {
         key,
         appender,
@@ -420,13 +524,5 @@ async fn append<W: World>(
     }))
 }
 
-fn is_replica(metadata: &Metadata, host: HostId, (table, outbox): Key) -> bool {
-    metadata.feed_of(table).is_some_and(|feed| {
-        let mut parts = metadata.parts_of(feed.id.tokens_of(outbox.stream));
-        parts.any(|part| {
-            metadata
-                .replicas_in(table, part.end())
-                .is_some_and(|set| set.contains(host))
-        })
-    })
-}
+#[cfg(test)]
+mod tests;

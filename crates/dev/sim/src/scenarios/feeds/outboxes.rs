@@ -52,6 +52,9 @@ impl FeedScript {
     pub(crate) async fn writes_overtake_pass(&self) -> Result<usize, String> {
         let [sequencer, second, third] = self.log_replicas()?;
         let network = self.cluster.network();
+        // An idle stream has no pass to hold back.
+        self.write(sequencer, Quorum).await?;
+        self.runner.sleep(PASSES).await;
         network.hold_back(move |from, request| from == sequencer && is_pass(request));
         self.wait_for_held_message().await;
         network.drop_if(move |_, to, request| to == third && is_write(request));
