@@ -34,7 +34,7 @@ use crate::context::peer_calls::PeerFailure;
 use crate::metrics::Dropped;
 use acceptor::Acceptor;
 use markers::MarkerUpdate;
-use queue_shares::{BUSY, BUSY_PAUSE};
+use queue_shares::{BUSY_PAUSE, is_busy};
 use quorate_cluster::{Access, batches_table_id};
 use quorate_data::counter::may_delete;
 use quorate_data::paxos_state::outcomes_in;
@@ -145,9 +145,7 @@ impl<W: World> LocalReplica<W> {
                         .map(drop)
                 };
                 match sent {
-                    Err(failure)
-                        if failure.message == BUSY && !deadline.has_passed(self.context.now()) =>
-                    {
+                    Err(failure) if is_busy(&failure) && !deadline.has_passed(self.context.now()) => {
                         self.context.world.sleep(BUSY_PAUSE).await;
                     }
                     Err(failure) => return Err(failure),

@@ -3,6 +3,9 @@
 use bytes::Bytes;
 use quorate_types::{FailureReason, TableId, Token};
 
+/// The text of [`EngineError::Overloaded`] for a write that does not fit into the commit log's queue. Peers compare it.
+pub const LOG_QUEUE_FULL: &str = "too many writes are waiting for the commit log";
+
 /// The reason that the engine rejected or failed an operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {

@@ -15,7 +15,7 @@ mod read_origin;
 mod snapshots;
 
 pub use damage::{damaged_ranges, equal_parts, lost_ranges};
-pub use error::EngineError;
+pub use error::{EngineError, LOG_QUEUE_FULL};
 pub use garbage::{
     Deletions, FileGarbage, GarbageSummary, Samples, Shadowed, SummaryBuilder, extend_span,
 };

@@ -34,7 +34,7 @@ use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
 use quorate_engine::{
     DiskAdmission, Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, IndexState,
-    Ingestion, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot,
+    Ingestion, LOG_QUEUE_FULL, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot,
     SweepReport, TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
@@ -222,9 +222,7 @@ impl DiskEngine {
         };
         if let Err(Item::Write(write)) = self.inner.writer.submit(Item::Write(Box::new(write))) {
             let refused = self.inner.state.health.check_writable().err();
-            let refused = refused.unwrap_or(EngineError::Overloaded(
-                "too many writes are waiting for the commit log",
-            ));
+            let refused = refused.unwrap_or(EngineError::Overloaded(LOG_QUEUE_FULL));
             write.ack.answer(Err(refused));
         }
     }

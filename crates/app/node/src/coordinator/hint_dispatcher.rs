@@ -12,7 +12,7 @@ use crate::coordinator::write_path::Writer;
 use crate::membership::gossip::MISSED_MAX;
 use crate::metrics::HintOutcome;
 use crate::replica::LocalReplica;
-use crate::replica::queue_shares::{BUSY, BUSY_PAUSE};
+use crate::replica::queue_shares::{BUSY_PAUSE, is_busy};
 use futures_util::future::join_all;
 use quorate_cluster::Setting;
 use quorate_coordinator::{HeldHints, HintShare, is_past_gc_grace};
@@ -251,8 +251,7 @@ impl<W: World> HintDispatcher<W> {
                     Err(Undelivered::RangeMoves) => outcome.held += 1,
                     Err(Undelivered::TableRebuilds) => {}
                     Err(Undelivered::Failed(failure)) => {
-                        is_stuck |=
-                            failure.reason == FailureReason::Timeout || failure.message == BUSY;
+                        is_stuck |= failure.reason == FailureReason::Timeout || is_busy(&failure);
                         first_failure.get_or_insert(failure);
                     }
                 }
@@ -342,7 +341,7 @@ impl<W: World> HintDispatcher<W> {
             );
             attempts += 1;
             match sent.await {
-                Err(failure) if failure.message == BUSY && attempts < BUSY_ATTEMPTS_MAX => {
+                Err(failure) if is_busy(&failure) && attempts < BUSY_ATTEMPTS_MAX => {
                     context.world.sleep(BUSY_PAUSE * attempts).await;
                 }
                 result => return result.map_err(Undelivered::Failed),

@@ -1,11 +1,12 @@
 //! Writes many mutations through the commit log, and leaves space in its queue for clients.
 
 use super::LocalReplica;
+use super::queue_shares::BUSY_PAUSE;
 use crate::World;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cluster::batches_table_id;
 use quorate_data::EncodedMutation;
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::{Engine, EngineError, LOG_QUEUE_FULL};
 use quorate_types::TokenRange;
 use std::sync::Arc;
 
@@ -13,6 +14,9 @@ use std::sync::Arc;
 /// large row could overflow the queue at every attempt.
 const WRITES_AT_ONCE: usize = 256;
 const BYTES_AT_ONCE: usize = 256 << 10;
+/// How often a write is offered to a full queue. A large value needs an almost empty one, and its refusal would repeat a
+/// whole step of a restore or a movement.
+const ATTEMPTS_MAX: u32 = 100;
 
 impl<W: World> LocalReplica<W> {
     /// Applies mutations locally. Those whose table has since been dropped or truncated are skipped.
@@ -43,7 +47,15 @@ impl<W: World> LocalReplica<W> {
         mutation: EncodedMutation,
     ) -> Result<(), EngineError> {
         let _place = self.queue_shares.copies.enter(mutation.bytes().len()).await;
-        match self.apply_here(mutation).await {
+        let mut applied = self.apply_here(mutation.clone()).await;
+        for _ in 1..ATTEMPTS_MAX {
+            if applied != Err(EngineError::Overloaded(LOG_QUEUE_FULL)) {
+                break;
+            }
+            self.context.world.sleep(BUSY_PAUSE).await;
+            applied = self.apply_here(mutation.clone()).await;
+        }
+        match applied {
             Err(EngineError::Stale(_)) => Ok(()),
             Err(EngineError::UnknownTable(id))
                 if !self.context.current_metadata().stores_table(id) =>

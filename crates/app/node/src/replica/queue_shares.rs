@@ -6,6 +6,7 @@
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use futures_util::future::{Either, select};
+use quorate_engine::LOG_QUEUE_FULL;
 use quorate_types::FailureReason;
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,6 +16,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The message for a write that got no place. The sender may repeat it after a pause.
 pub(crate) const BUSY: &str = "the replica is busy with other hints or repairs";
 pub(crate) const BUSY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Returns whether a write found no room in a queue, so that its sender may repeat it after a pause. A large write needs
+/// an almost empty queue, and the smaller ones that are sent with it would take that room at every attempt.
+pub(crate) fn is_busy(failure: &PeerFailure) -> bool {
+    failure.is_queue_full || [BUSY, LOG_QUEUE_FULL].contains(&failure.message.as_str())
+}
 
 /// The writes that may wait for one share.
 const WAITING_MAX: u32 = 16_384;
@@ -116,10 +123,37 @@ impl QueueShare {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{host, with_nodes};
+    use crate::testing::{CallFault, host, with_nodes};
     use futures_util::future::join;
     use quorate_data::Mutation;
     use quorate_types::Deadline;
+
+    #[test]
+    fn repair_outlasts_a_full_queue_for_its_replica() {
+        with_nodes(2, async |cluster| {
+            let table = cluster.create_table(2, 60);
+            let sender = cluster.node(1);
+            cluster.set_call_faults(|_, _, _| Some(CallFault::QueueFull));
+            let mutation = Mutation::new(table.id, sender.context().epoch(), vec![0; 4].into());
+            let read_at = sender.context().clock.expiry_time();
+            let deadline = Deadline(sender.now().after(10 * BUSY_PAUSE));
+            let sent = sender
+                .replica()
+                .send_repair(host(2), mutation, read_at, deadline);
+            let emptied = async {
+                cluster.sleep(3 * BUSY_PAUSE).await;
+                cluster.set_call_faults(|_, _, _| None);
+            };
+            assert_eq!(join(sent, emptied).await.0, Ok(()));
+        });
+    }
+
+    #[test]
+    fn only_the_full_queue_of_an_overloaded_engine_counts_as_busy() {
+        let failures = [LOG_QUEUE_FULL, "the node is low on memory"]
+            .map(|text| PeerFailure::from(quorate_engine::EngineError::Overloaded(text)));
+        assert_eq!(failures.each_ref().map(is_busy), [true, false]);
+    }
 
     #[test]
     fn repair_outlasts_a_busy_replica() {
