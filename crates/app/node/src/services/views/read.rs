@@ -11,7 +11,7 @@ use quorate_data::key::row_suffix;
 use quorate_data::{DataReply, Entry, PartitionData, Position, ReadCommand, ReadTarget, Slice};
 use quorate_query::view::{RowKey, ViewEntry, ViewLookup, ViewMapping};
 use quorate_request::Reservation;
-use quorate_types::{ConsistencyLevel, NowInSeconds, RequestError, Token};
+use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -21,6 +21,8 @@ pub(super) const ROWS_AT_ONCE: usize = 32;
 const ENTRIES_MAX: u32 = 512;
 /// The number of entries read when few rows per partition are wanted. Looking up more would be wasted.
 const ENTRIES_FEW: u32 = 32;
+/// The size at which a read of entries ends. It includes the tombstones of deleted entries, and so bounds their number.
+const ENTRIES_BYTES_MAX: u32 = 256 << 10;
 
 /// Returns an empty memory reservation for the request.
 type NewReservation<'a> = &'a (dyn Fn() -> Reservation + Sync);
@@ -56,15 +58,31 @@ impl<W: World> ViewService<W> {
         let limits = &mut command.limits;
         let rows_max = limits.rows_per_partition.clamp(ENTRIES_FEW, ENTRIES_MAX);
         (limits.rows, limits.rows_per_partition) = (limits.rows.clamp(1, rows_max), u32::MAX);
+        // The tombstones are the server's own, so they must not fail the query. A read without any limit would count as
+        // repair, which a fenced replica may answer.
+        limits.tombstones = u32::MAX - 1;
+        // A read that ran until its deadline would lose its progress, and time out on the same entries in every retry.
+        let now = self.context.now();
+        let pause_at = Deadline(now.after(request.deadline.remaining(now) / 2));
         let mut receipt = None;
         loop {
-            let (view_entries, part) = self.reader.read(&of_view, command.clone()).await?;
-            let followed =
-                self.follow_all(mapping, &of_base, &command, view_entries, new_reservation);
+            let mut of_entries = command.clone();
+            of_entries.limits.reply_bytes = command.limits.reply_bytes.min(ENTRIES_BYTES_MAX);
+            let (view_entries, part) = self.reader.read(&of_view, of_entries).await?;
+            let followed = self.follow_all(
+                mapping,
+                &of_base,
+                &command,
+                view_entries,
+                new_reservation,
+                pause_at,
+            );
             let (reply, parts) = followed.await?;
             receipt = Receipt::sum(Receipt::sum(receipt, part), parts);
             // Grow the page, so that a read of one row does not step through many stale entries one by one.
-            let goes_on = reply.partitions.is_empty() && command.limits.rows < ENTRIES_MAX;
+            let goes_on = reply.partitions.is_empty()
+                && command.limits.rows < ENTRIES_MAX
+                && !pause_at.has_passed(self.context.now());
             let Some(stopped_at) = reply.stopped_at.clone().filter(|_| goes_on) else {
                 return Ok((reply, receipt));
             };
@@ -104,7 +122,7 @@ impl<W: World> ViewService<W> {
         }
     }
 
-    /// Looks up the base rows of a reply's entries, up to the size limit of a reply.
+    /// Looks up the base rows of a reply's entries, up to the size limit of a reply or until `pause_at`.
     async fn follow_all(
         self: &Arc<Self>,
         mapping: ViewMapping<'_>,
@@ -112,6 +130,7 @@ impl<W: World> ViewService<W> {
         command: &ReadCommand,
         view_entries: DataReply,
         new_reservation: NewReservation<'_>,
+        pause_at: Deadline,
     ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
         let follow = |view_entry: ViewEntry| async move {
             let (followed, part) = self
@@ -130,8 +149,20 @@ impl<W: World> ViewService<W> {
             ..DataReply::default()
         };
         let (mut receipt, mut bytes, mut stale) = (None, 0, Vec::new());
+        let mut count = 0;
+        let mut last_place: Option<RowKey> = None;
         while let Some(next) = all.next().await {
             let (view_entry, followed, part, _held) = next?;
+            // The next read begins after a place, so it would skip the remaining entries of that place.
+            if let Some(place) = last_place.replace(view_entry.place.clone())
+                && place != view_entry.place
+                && count >= ROWS_AT_ONCE
+                && pause_at.has_passed(self.context.now())
+            {
+                reply.stopped_at = Some(after(place));
+                break;
+            }
+            count += 1;
             receipt = Receipt::sum(receipt, part);
             match followed {
                 ViewLookup::Stale(closed) => {

@@ -1,10 +1,11 @@
 //! Tests of view contents and of the deletion of stale entries.
 
 use super::*;
-use crate::testing::{TestCluster, host, with_nodes};
+use crate::NodeConfig;
+use crate::testing::{TestCluster, host, with_config};
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate_cluster::{Level, Transformation, ViewChange};
+use quorate_cluster::{Level, Setting, Transformation, ViewChange};
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
 use quorate_query::view::ViewMapping;
@@ -24,7 +25,12 @@ type Rows = Vec<Vec<Option<i32>>>;
 
 /// Three nodes with the table `ks.r`.
 fn with_base<T>(test: impl AsyncFnOnce(&TestCluster) -> T) -> T {
-    with_nodes(3, async |cluster| {
+    with_base_and(&NodeConfig::default(), test)
+}
+
+/// Like [`with_base`], with other settings.
+fn with_base_and<T>(config: &NodeConfig, test: impl AsyncFnOnce(&TestCluster) -> T) -> T {
+    with_config(3, 0, config, async |cluster| {
         cluster.create_table(3, 86_400);
         let table = "CREATE TABLE ks.r (k int, c int, v int, w int, PRIMARY KEY (k, c))";
         let mut metadata = cluster.changed(table);
@@ -250,6 +256,45 @@ fn stale_view_entry_is_deleted_once_all_replicas_have_the_newer_row() {
             (vec![], vec![])
         );
         assert_eq!(entry_count(cluster).await, 0);
+    });
+}
+
+/// Leaves `count` stale entries under the value 1, and after them the entry of a row whose `k` is 8.
+async fn pass_through_status(cluster: &TestCluster, count: usize) {
+    cluster.publish(&with_view(cluster, BY_V));
+    let rows: Vec<String> = (0..count).map(|c| c.to_string()).collect();
+    let rows = rows.join(", ");
+    for value in [1, 2] {
+        let text = format!("UPDATE ks.r SET v = {value} WHERE k = 7 AND c IN ({rows})");
+        run(cluster, &text).await;
+        cluster.sleep(SECOND).await;
+    }
+    run(cluster, "UPDATE ks.r SET v = 1 WHERE k = 8 AND c = 1000").await;
+}
+
+#[test]
+fn tombstones_of_deleted_view_entries_do_not_fail_a_query() {
+    let config = NodeConfig {
+        live: [(Setting::TombstoneFail, 100)].into(),
+        ..NodeConfig::default()
+    };
+    with_base_and(&config, async |cluster| {
+        pass_through_status(cluster, 110).await;
+        assert_eq!(under(cluster, 1).await, [8]);
+        assert_eq!(entry_count(cluster).await, 111);
+        assert_eq!(under(cluster, 1).await, [8]);
+    });
+}
+
+#[test]
+fn query_advances_through_more_stale_entries_than_it_can_look_up_in_time() {
+    with_base(async |cluster| {
+        pass_through_status(cluster, 6 * read::ROWS_AT_ONCE).await;
+        // The entries cannot be deleted while a replica is down.
+        cluster.set_up(3, false);
+        cluster.set_latency(cluster.node(2).config().read_timeout / 6);
+        let rows = pages(cluster, "SELECT k FROM ks.by_v WHERE v = 1", Quorum, 500).await;
+        assert_eq!(rows, [[Some(8)]]);
     });
 }
 
