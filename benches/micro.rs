@@ -182,6 +182,7 @@ fn messages(bench: &mut Bench) -> anyhow::Result<()> {
     })?;
     let reply = DataReply {
         scanned: quorate_data::ScanCounts::NONE,
+        charge: quorate_data::read::Charge::default(),
         chosen: None,
         partitions: vec![PartitionData {
             key: samples::key(7),
@@ -262,6 +263,7 @@ fn statements(bench: &mut Bench) -> anyhow::Result<()> {
     })?;
     let reply = DataReply {
         scanned: quorate_data::ScanCounts::NONE,
+        charge: quorate_data::read::Charge::default(),
         chosen: None,
         partitions: vec![PartitionData {
             key: mutations

@@ -9,7 +9,8 @@ use quorate_cluster::{
 };
 use quorate_data::key::row_suffix;
 use quorate_data::{
-    Cell, CellState, ColumnId, Limits, Liveness, Mutation, ReadCommand, ReadTarget, Row, Slice,
+    Cell, CellState, ColumnId, Limits, Liveness, Mutation, ReadBudget, ReadCommand, ReadTarget, Row,
+    Slice,
 };
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, NowInSeconds, TableId};
 use quorate_value::Scalar;
@@ -117,7 +118,7 @@ pub fn point_read(number: u64) -> ReadCommand {
         limits: Limits {
             rows: 5_000,
             rows_per_partition: u32::MAX,
-            reply_bytes: 8 << 20,
+            reply_bytes: ReadBudget::new(8 << 20),
             tombstones: 100_000,
         },
         after: None,

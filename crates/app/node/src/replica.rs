@@ -230,7 +230,8 @@ impl<W: World> LocalReplica<W> {
             .context
             .engine()
             .read_for(origin, self.limit_purge_cutoff(command))
-            .await?;
+            .await
+            .map_err(PeerFailure::of_read)?;
         self.end_load_sample(sample);
         // FN1: a read that was planned before the fence can run long after it, on a slow disk or as a failover.
         if self.context.fence.has_emptied(plan.0) && is_for_client {

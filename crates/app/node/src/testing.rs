@@ -612,6 +612,7 @@ struct Stored {
     faults: Faults,
     is_closed: bool,
     applied: usize,
+    read_bytes: usize,
     stalled: usize,
     incarnation: u64,
     sweeps: u64,
@@ -676,6 +677,11 @@ impl TestEngine {
     /// Returns the number of applied mutations.
     pub(crate) fn applied(&self) -> usize {
         lock(&self.0).applied
+    }
+
+    /// Returns the size of the replies to reads since the last call.
+    pub(crate) fn take_read_bytes(&self) -> usize {
+        std::mem::take(&mut lock(&self.0).read_bytes)
     }
 
     /// Returns the number of mutations that were submitted while writes stalled.
@@ -779,7 +785,7 @@ impl Engine for TestEngine {
         &self,
         command: ReadCommand,
     ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
-        let stored = lock(&self.0);
+        let mut stored = lock(&self.0);
         let mut corrupt = stored.faults.corrupt_tokens.iter();
         if corrupt.any(|token| command.target.tokens().contains(*token)) {
             return ready(Err(EngineError::Corrupt {
@@ -791,6 +797,7 @@ impl Engine for TestEngine {
         }
         let table = stored.tables.get(&command.table).unwrap();
         let reply = quorate_data::partition::read(table, &command).unwrap();
+        stored.read_bytes += reply.bytes();
         if let Some((cluster, delay)) = &stored.faults.read_delay {
             return cluster.sleep(*delay).map(|()| Ok(reply)).boxed();
         }

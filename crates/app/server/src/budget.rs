@@ -56,6 +56,7 @@ impl Budget {
             block_cache_bytes: cache.unwrap_or(part(rest, machine / 8)),
             write_buffer_bytes,
             queue_bytes: (limit / 16).min(QUEUE_BYTES_MAX),
+            reply_bytes: (limit / 8).clamp(CLIENT_BYTES_MIN, CLIENT_BYTES_MAX),
         };
         Self {
             limit,

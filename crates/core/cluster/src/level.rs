@@ -52,6 +52,8 @@ impl Level {
     pub const KEYS_ACROSS_DATACENTERS: Self = Self(6);
     /// The first level with `RETURNING APPLIED`, and at which small results of transactions are kept for retries.
     pub const KEPT_RESULTS: Self = Self(6);
+    /// The first level at which every leader refuses a step that exceeds its budget, and never returns a part of its rows.
+    pub const READ_BUDGETS: Self = Self(6);
     /// The first level at which an LWT on a transactional table is repeated if a value expires while it waits.
     pub const LWT_EXPIRY: Self = Self(6);
     /// The first level at which every repair decides the open Paxos proposals, and its checkpoint records that.

@@ -31,6 +31,7 @@ mod report;
 mod requirement;
 mod widening;
 
+pub use failure::overload_error;
 pub use plan::ReadPlan;
 pub use requirement::{Dependencies, Dependency, Evidence, ReplicaStatus, Requirement};
 

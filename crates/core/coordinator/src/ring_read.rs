@@ -95,7 +95,7 @@ impl<'m> RingRead<'m> {
             _ => CONCURRENCY_MAX,
         };
         let worth = pieces_for(entries, limits.rows)
-            .min(pieces_for(self.bytes, limits.reply_bytes))
+            .min(pieces_for(self.bytes, limits.reply_bytes.get()))
             .min(looked_at);
         worth.min(3 * self.taken).clamp(1, CONCURRENCY_MAX)
     }
@@ -184,7 +184,7 @@ impl<'m> RingRead<'m> {
         // Without a position to resume from, nothing has been read yet, so the read continues.
         Ok(has_read_enough && self.after_piece().is_some()
             || self.rows >= limits.rows
-            || self.bytes >= limits.reply_bytes as usize)
+            || self.bytes >= limits.reply_bytes.bytes())
     }
 
     /// Returns the command of the whole read, for restarting it.

@@ -34,6 +34,6 @@ pub use fragment::{
 pub use key::{Bound, EntryKind, Slice};
 pub use mutation::{CorruptMutation, EncodedMutation, Mutation};
 pub use read::{
-    CorruptReadMessage, DataReply, Entry, Limits, PartitionData, Position, ReadCommand, ReadTarget,
-    ReplyTrailer, RowDigest, ScanCounts,
+    CorruptReadMessage, DataReply, Entry, Limits, PartitionData, Position, ReadBudget, ReadCommand,
+    ReadTarget, ReplyTrailer, RowDigest, ScanCounts,
 };

@@ -145,7 +145,7 @@ pub fn read_counting<P: Pairs>(
         ReadTarget::Partition(key) => read_partition(pairs, key, &mut scan),
         ReadTarget::Range(range) => read_range(pairs, *range, &mut scan),
         ReadTarget::Points(_, points) => read_points(pairs, points, &mut scan),
-        ReadTarget::Entries(key, suffixes) => return look_up(pairs, key, suffixes),
+        ReadTarget::Entries(key, suffixes) => return look_up(pairs, command, key, suffixes),
         ReadTarget::Copy(range) => return raw_scan::copy(pairs, command, *range),
         ReadTarget::PaxosStates(range) => return raw_scan::paxos_states(pairs, command, *range),
     };
@@ -186,20 +186,35 @@ pub fn read_indexed<P: Pairs>(
     Ok(is_indexed.then(|| scan.finish()))
 }
 
-/// Returns the entries with these suffixes exactly as stored.
+/// Returns the entries with these suffixes exactly as stored. If the byte limit ends the reply, it stops at the last
+/// suffix that was read.
 fn look_up<P: Pairs>(
     pairs: &P,
+    command: &ReadCommand,
     key: &Bytes,
     suffixes: &[Bytes],
 ) -> Result<DataReply, ReadError<P::Error>> {
-    let prefix = partition_prefix(Token::of_key(key), key);
-    let mut entries = Vec::with_capacity(suffixes.len());
+    let token = Token::of_key(key);
+    let prefix = partition_prefix(token, key);
+    let mut entries: Vec<Entry> = Vec::with_capacity(suffixes.len());
+    let mut bytes = 0;
+    let mut stopped_at = None;
     for suffix in suffixes {
+        if bytes > command.limits.reply_bytes.bytes() {
+            stopped_at = entries.last().map(|last| Position {
+                token,
+                key: key.clone(),
+                suffix: last.suffix.clone(),
+                rows_seen: 0,
+            });
+            break;
+        }
         let found = match crate::change::split_suffix(suffix) {
             Some((outbox, Some(id))) => pairs.get(&outbox.key(id)),
             _ => pairs.get(&[&prefix[..], suffix].concat()),
         };
         let found = found.map_err(ReadError::Store)?;
+        bytes += found.as_ref().map_or(0, Bytes::len);
         entries.extend(found.map(|fragment| Entry {
             suffix: suffix.clone(),
             fragment,
@@ -211,6 +226,7 @@ fn look_up<P: Pairs>(
     };
     Ok(DataReply {
         partitions: vec![partition],
+        stopped_at,
         ..DataReply::default()
     })
 }

@@ -50,8 +50,8 @@ pub enum ReadTarget {
     Partition(Bytes),
     /// All partitions in a token range, in token order.
     Range(TokenRange),
-    /// Specific entries of one partition, by key and suffixes, exactly as stored. The command's other options are
-    /// ignored.
+    /// Specific entries of one partition, by key and suffixes, exactly as stored. Of the command's other options, only
+    /// the byte limit applies.
     Entries(Bytes, Vec<Bytes>),
     /// All stored entries in the range except Paxos state, up to the byte limit. Used for streaming to a pending
     /// replica.
@@ -84,7 +84,7 @@ pub struct Limits {
     /// Rows of each partition.
     pub rows_per_partition: u32,
     /// The reply size in bytes after which the replica stops, even if no row limit is reached.
-    pub reply_bytes: u32,
+    pub reply_bytes: ReadBudget,
     /// Tombstones after which the read is refused.
     pub tombstones: u32,
 }
@@ -109,7 +109,7 @@ pub struct Position {
 }
 
 /// A replica's reply to a read, or the merge of several replies.
-#[derive(Debug, Clone, Default, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct DataReply {
     /// The partitions in token order. Partitions without entries are omitted.
     pub partitions: Vec<PartitionData>,
@@ -119,7 +119,11 @@ pub struct DataReply {
     pub chosen: Option<Box<Chosen>>,
     /// The cost of the read. Replicas with equal contents may differ in it, so it is not encoded, digested or compared.
     pub scanned: ScanCounts,
+    /// The reply's memory in the pool of the engine that has read it. It is not encoded, digested or compared.
+    pub charge: Charge,
 }
+
+impl Eq for DataReply {}
 
 impl PartialEq for DataReply {
     fn eq(&self, other: &Self) -> bool {
@@ -142,6 +146,7 @@ pub struct PartitionData {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RowDigest(pub u128);
 
+mod budget;
 mod codec;
 mod counts;
 pub(crate) mod digest;
@@ -153,6 +158,7 @@ mod predicate;
 mod rows;
 pub(crate) mod window;
 
+pub use budget::{Charge, OverBudget, ReadBudget, ReadMemory, ReadTotal};
 pub use codec::CorruptReadMessage;
 pub use counts::{ReplyTrailer, ScanCounts};
 pub(crate) use digest::{has_same_content, put_content};
@@ -168,7 +174,7 @@ const UNFILTERED_ROWS: u32 = 1_000;
 
 impl ReadCommand {
     /// Returns a command that reads everything a replica must keep of `target`, including tombstones and hidden rows,
-    /// in pages of about `reply_bytes`.
+    /// in pages of about `reply_bytes`, and at most [`ReadBudget::MAX`].
     pub fn all_of(
         (table, epoch): (TableId, Epoch),
         target: ReadTarget,
@@ -187,7 +193,7 @@ impl ReadCommand {
             limits: Limits {
                 rows: u32::MAX,
                 rows_per_partition: u32::MAX,
-                reply_bytes,
+                reply_bytes: ReadBudget::new(reply_bytes),
                 tombstones: u32::MAX,
             },
             after: None,
@@ -198,7 +204,7 @@ impl ReadCommand {
     pub(crate) fn reply_capacity(&self) -> usize {
         match self.target {
             ReadTarget::Range(_) | ReadTarget::Copy(_) if self.limits.tombstones == u32::MAX => {
-                self.limits.reply_bytes.min(256 << 10) as usize / 8 * 9
+                self.limits.reply_bytes.bytes().min(256 << 10) / 8 * 9
             }
             _ => 256,
         }
@@ -218,7 +224,8 @@ impl ReadCommand {
         self.choice = None;
         self.limits.rows = UNFILTERED_ROWS;
         // Like the filtered read, end the reply instead of failing. A tombstone takes at least two bytes.
-        self.limits.tombstones = self.limits.tombstones.max(self.limits.reply_bytes / 8 * 5);
+        let fitting = self.limits.reply_bytes.get() / 8 * 5;
+        self.limits.tombstones = self.limits.tombstones.max(fitting);
     }
 
     /// Removes the filter and raises the limits, so that the whole result arrives in one reply of up to `reply_bytes`.
@@ -226,9 +233,9 @@ impl ReadCommand {
         if self.choice.take().is_some() || self.limits.rows >= Limits::ROWS_MAX {
             self.limits.rows = u32::MAX;
         }
-        let longer = reply_bytes / self.limits.reply_bytes.max(1);
+        let longer = reply_bytes / self.limits.reply_bytes.get().max(1);
         self.limits.tombstones = self.limits.tombstones.saturating_mul(longer.max(1));
-        self.limits.reply_bytes = reply_bytes;
+        self.limits.reply_bytes = ReadBudget::new(reply_bytes);
     }
 }
 

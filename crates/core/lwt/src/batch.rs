@@ -1,8 +1,9 @@
 //! Selects the requests that share a Paxos round, and collects the reads that they need.
 
 use bytes::Bytes;
-use quorate_data::ReadCommand;
 use quorate_data::paxos_state::{LeaderRequest, Reads};
+use quorate_data::read::{MergedRead, OverBudget, ReadTotal};
+use quorate_data::{ReadBudget, ReadCommand};
 use quorate_types::{Epoch, RequestError};
 use std::collections::BTreeSet;
 
@@ -25,6 +26,31 @@ pub fn batch_len<'a>(queue: impl Iterator<Item = &'a LeaderRequest>) -> usize {
         has_same_level && ids.insert(request.id)
     };
     queue.take(ROUND_MAX).take_while(fits).count()
+}
+
+/// Returns the size of the rows in the answers of a round. `requests` has the indexes of each request's reads.
+///
+/// Replicas count a shared read once, but each answer has a copy for each use, so the budgets are checked again.
+pub fn answer_bytes<'a>(
+    requests: impl Iterator<Item = &'a [usize]>,
+    commands: &[ReadCommand],
+    merged: &[MergedRead],
+) -> Result<usize, OverBudget> {
+    let mut bytes = 0;
+    for (position, reads) in requests.enumerate() {
+        let mut total = ReadTotal::default();
+        for read in reads {
+            if let Some((command, result)) = commands.get(*read).zip(merged.get(*read)) {
+                total.admit(command)?;
+                total.add(&result.reply);
+                bytes += result.reply.bytes();
+            }
+        }
+        if position > 0 && bytes > ReadBudget::MAX.bytes() {
+            return Err(OverBudget);
+        }
+    }
+    Ok(bytes)
 }
 
 /// The reads of one round. Requests that need the same read share it.
@@ -101,6 +127,25 @@ mod tests {
         assert_eq!(batch_len([write(1), write(2), write(1)].iter()), 2);
         let long: Vec<_> = (0..100).map(write).collect();
         assert_eq!(batch_len(long.iter()), ROUND_MAX);
+    }
+
+    #[test]
+    fn shared_read_counts_for_each_use() {
+        let mut merged = MergedRead::default();
+        merged.reply.partitions.push(quorate_data::PartitionData {
+            key: vec![0; 1 << 20].into(),
+            entries: Vec::new(),
+        });
+        let merged = [merged];
+        let bytes = |requests: usize, uses: usize| {
+            let reads = vec![0; uses];
+            let requests = std::iter::repeat_n(reads.as_slice(), requests);
+            answer_bytes(requests, &[read_command(1)], &merged)
+        };
+        assert_eq!(bytes(1, 2), Ok(2 << 20));
+        assert_eq!(bytes(1, 3), Err(OverBudget));
+        assert_eq!(bytes(32, 1), Ok(32 << 20));
+        assert_eq!(bytes(33, 1), Err(OverBudget));
     }
 
     #[test]

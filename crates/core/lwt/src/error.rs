@@ -1,7 +1,15 @@
 //! The reasons why a Paxos round ends before it has answered its requests.
 
 use quorate_data::CorruptFragment;
+use quorate_data::read::OverBudget;
 use quorate_types::{Ballot, HostId};
+
+/// The message for a request whose reads exceed their budget. Replicas send it to the leader, which compares it.
+pub const OVER_BUDGET: &str =
+    "A transaction may read at most 4 MiB, and an LWT at most 32 MiB; name fewer or smaller rows";
+/// The message for rows that a replica or a leader has no memory for. The coordinator compares it, and tries the other
+/// leaders before it reports an overload.
+pub const LOW_MEMORY: &str = "the node is low on memory";
 
 /// The reason why a round did not finish. [`crate::leader::LeaderState::on_error`] decides what follows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +28,8 @@ pub enum RoundError {
     Outdated(HostId),
     /// The requested rows cannot be read.
     Unreadable(String),
+    /// The requested rows exceed a limit. The text names it for the client.
+    OverLimit(String),
     /// Any other failure. The text is only logged.
     Failed(String),
 }
@@ -27,5 +37,11 @@ pub enum RoundError {
 impl From<CorruptFragment> for RoundError {
     fn from(corruption: CorruptFragment) -> Self {
         Self::Failed(corruption.to_string())
+    }
+}
+
+impl From<OverBudget> for RoundError {
+    fn from(_: OverBudget) -> Self {
+        Self::OverLimit(OVER_BUDGET.to_owned())
     }
 }

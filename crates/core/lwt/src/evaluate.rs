@@ -17,10 +17,11 @@ use quorate_data::paxos_state::{
     Answer, LeaderRequest, LwtOutcome, LwtOutcomes, RequestId, RequestKind, StepResult,
     TransactionState,
 };
-use quorate_data::read::MergedRead;
-use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadCommand, Row, partition};
+use quorate_data::read::{MergedRead, ReadTotal};
+use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadBudget, ReadCommand, Row, partition};
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{RequestError, WriteTimestamp};
+use std::borrow::Cow;
 
 /// A request to evaluate, with its history on this leader.
 #[derive(Debug)]
@@ -329,12 +330,25 @@ impl<'r> Evaluation<'r> {
 
     /// Returns the replies to some reads of the round, after the writes that it has evaluated so far.
     fn read_table(&self, reads: &[usize]) -> Result<Vec<DataReply>, RoundError> {
-        reads
+        let mut total = ReadTotal::default();
+        let mut replies = Vec::with_capacity(reads.len());
+        for command in reads
             .iter()
             .filter_map(|read| self.snapshot.commands.get(*read))
-            .map(|command| partition::read(&self.table, command))
-            .collect::<Result<_, _>>()
-            .map_err(|error| RoundError::Failed(error.to_string()))
+        {
+            total.admit(command)?;
+            // Those writes may have enlarged a complete reply, which must stay complete.
+            let mut whole = Cow::Borrowed(command);
+            if command.limits.reply_bytes != ReadBudget::MAX {
+                whole.to_mut().limits.reply_bytes = ReadBudget::MAX;
+            }
+            let reply = partition::read(&self.table, &whole)
+                .map_err(|error| RoundError::Failed(error.to_string()))?;
+            whole.limits.check_whole(&reply)?;
+            total.add(&reply);
+            replies.push(reply);
+        }
+        Ok(replies)
     }
 
     /// Returns the timestamp of the request at position `index`, in microseconds.
@@ -443,7 +457,7 @@ fn is_cut_short(command: &ReadCommand, merged: &MergedRead) -> bool {
     let limits = command.limits;
     merged.reply.stopped_at.is_some()
         && merged.live_rows < limits.rows
-        && merged.reply.bytes() <= limits.reply_bytes as usize / 2
+        && merged.reply.bytes() <= limits.reply_bytes.bytes() / 2
         && merged.repairs.iter().any(|lacking| !lacking.is_empty())
 }
 

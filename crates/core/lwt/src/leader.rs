@@ -233,16 +233,8 @@ impl LeaderState {
                 self.seen = self.seen.max(micros.saturating_add(self.lead));
                 Reaction::Retry
             }
-            // Halve the batch until the request whose rows cannot be read is alone.
-            RoundError::Unreadable(why) => {
-                let batch = self.batch_max.min(requests);
-                self.batch_max = batch.div_ceil(2);
-                if batch <= 1 {
-                    Reaction::RefuseFirst(Answer::Failed(why))
-                } else {
-                    Reaction::Retry
-                }
-            }
+            RoundError::Unreadable(why) => self.isolate(requests, Answer::Failed(why)),
+            RoundError::OverLimit(why) => self.isolate(requests, Answer::Invalid(why)),
             RoundError::Preempted(ballot) => {
                 self.seen = self.seen.max(ballot.micros);
                 Reaction::Contend(ballot.proposer)
@@ -252,6 +244,17 @@ impl LeaderState {
                 Reaction::BackOff(None)
             }
             RoundError::Failed(why) => Reaction::BackOff(Some(why)),
+        }
+    }
+
+    /// Halves the batch until the request whose rows cannot be read is alone, and then refuses it.
+    fn isolate(&mut self, requests: usize, refusal: Answer) -> Reaction {
+        let batch = self.batch_max.min(requests);
+        self.batch_max = batch.div_ceil(2);
+        if batch <= 1 {
+            Reaction::RefuseFirst(refusal)
+        } else {
+            Reaction::Retry
         }
     }
 }

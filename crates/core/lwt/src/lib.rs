@@ -37,7 +37,7 @@ pub mod steps;
 mod test_support;
 mod voters;
 
-pub use error::RoundError;
+pub use error::{LOW_MEMORY, OVER_BUDGET, RoundError};
 pub use outcomes::OutcomeCache;
 pub use promises::{Promises, ReplicaPromise, RequestStatus};
 pub use request::{RequestState, STEPS_BEFORE_PROPOSAL};

@@ -5,7 +5,7 @@
 //! 3. If the quorum has forgotten the outcome of a request, all remaining replicas are asked, and the leader waits up
 //!    to [`RECALL_TIMEOUT`] for them.
 
-use crate::{MICROS_MAX, Promises, ReplicaPromise, RequestStatus, RoundError};
+use crate::{MICROS_MAX, OVER_BUDGET, Promises, ReplicaPromise, RequestStatus, RoundError};
 use quorate_data::paxos_state::{PaxosInstance, Reply, RequestId};
 use quorate_data::read::{MergedRead, merge_replies};
 use quorate_data::{Mutation, ReadCommand};
@@ -180,6 +180,7 @@ impl<'r> PreparePhase<'r> {
     fn failure(&mut self) -> RoundError {
         match (self.preempted_by, self.unreadable.take()) {
             (Some(ballot), _) => RoundError::Preempted(ballot),
+            (None, Some(why)) if why == OVER_BUDGET => RoundError::OverLimit(why),
             (None, Some(why)) => RoundError::Unreadable(why),
             (None, None) => RoundError::Failed(
                 "a majority of the replicas did not promise the Paxos ballot".to_owned(),

@@ -9,7 +9,7 @@ use quorate_data::paxos_state::{
     RequestKind, Step, StepRequest,
 };
 use quorate_data::{
-    Cell, CellState, ColumnId, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice,
+    Cell, CellState, ColumnId, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Row, Slice,
 };
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{Ballot, ConsistencyLevel, Endpoint, Epoch, HostId, NowInSeconds, TableId};
@@ -175,7 +175,7 @@ pub(crate) fn read_command(rows: u32) -> ReadCommand {
         limits: Limits {
             rows,
             rows_per_partition: rows,
-            reply_bytes: 1 << 20,
+            reply_bytes: ReadBudget::new(1 << 20),
             tombstones: 1_000,
         },
         after: None,

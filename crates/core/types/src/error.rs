@@ -172,7 +172,7 @@ pub enum FailureReason {
     Timeout = 2,
     /// The replica does not have the table, or has an incompatible definition of it.
     IncompatibleSchema = 3,
-    /// The answer is too large.
+    /// The answer is too large for the memory or the read queue that the replica has left.
     ReadSize = 4,
     /// The replica went down during the request.
     NodeDown = 5,

@@ -72,6 +72,8 @@ pub struct MemorySettings {
     pub write_buffer_bytes: usize,
     /// The maximum size of the writes queued for the commit log. The hint queue has the same limit.
     pub queue_bytes: usize,
+    /// The memory of the replies to reads, until their callers drop them. Bulk reads have a second pool of this size.
+    pub reply_bytes: usize,
 }
 
 /// The settings for hint files.
@@ -98,6 +100,7 @@ impl EngineConfig {
                 block_cache_bytes: 64 << 20,
                 write_buffer_bytes: 64 << 20,
                 queue_bytes: 64 << 20,
+                reply_bytes: 256 << 20,
             },
             memtable_bytes_max: None,
             sstable_bytes: None,

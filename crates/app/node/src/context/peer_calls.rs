@@ -238,6 +238,14 @@ impl PeerFailure {
         }
     }
 
+    /// Returns the failure of a read. Its reason lets the coordinator report an overloaded replica as such.
+    pub(crate) fn of_read(error: EngineError) -> Self {
+        match error {
+            EngineError::Overloaded(why) => Self::new(FailureReason::ReadSize, why),
+            error => error.into(),
+        }
+    }
+
     /// Returns whether the replica failed on a corrupt file. Only RocksDB's message says so.
     pub(crate) fn is_corruption(&self) -> bool {
         self.message.contains("Corruption")

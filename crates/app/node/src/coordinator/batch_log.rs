@@ -31,7 +31,8 @@ use quorate_cluster::{BehindReason, Metadata, NodeState, batches_table_id};
 use quorate_coordinator::{Receipt, batch_log_replicas};
 use quorate_data::read::live_rows;
 use quorate_data::{
-    CorruptFragment, EncodedMutation, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice,
+    CorruptFragment, EncodedMutation, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Row,
+    Slice,
 };
 use quorate_engine::{Engine, EngineError};
 use quorate_internode::PeerRequest;
@@ -616,7 +617,7 @@ fn every_batch(now: NowInSeconds) -> ReadCommand {
         limits: Limits {
             rows: PAGE_COUNT_MAX,
             rows_per_partition: 1,
-            reply_bytes: 16 << 20,
+            reply_bytes: ReadBudget::new(16 << 20),
             tombstones: u32::MAX,
         },
         after: None,

@@ -30,10 +30,11 @@ use quorate_cluster::{Access, Metadata};
 use quorate_data::paxos_state::{
     KeptResult, LwtOutcome, LwtOutcomes, PaxosInstance, RequestId, write_promise,
 };
+use quorate_data::read::OverBudget;
 use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand};
-use quorate_engine::{DiskAdmission, Engine, EngineError};
+use quorate_engine::{DiskAdmission, EngineError};
 use quorate_lwt::continuation::successor;
-use quorate_lwt::{OutcomeCache, ResultCache};
+use quorate_lwt::{LOW_MEMORY, OVER_BUDGET, OutcomeCache, ResultCache};
 use quorate_paxos::partition::{Preempted, Promised};
 use quorate_types::sync::lock;
 use quorate_types::{Ballot, Epoch, HostId, Monotonic, Token, TokenRange, WriteTimestamp};
@@ -42,7 +43,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 pub(crate) use stored::decided_entries;
-use stored::{StoredState, read_state};
+use stored::{StoredState, read_rows, read_state};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -157,6 +158,8 @@ pub(crate) enum Refusal {
     Preempted(Ballot),
     /// This node has newer metadata that invalidates the round's plan.
     Stale(HostId),
+    /// A read exceeds a limit, which the text names for the client.
+    OverLimit(String),
     /// The step failed, and its effect is unknown.
     Failed(String),
 }
@@ -164,6 +167,12 @@ pub(crate) enum Refusal {
 impl From<Preempted> for Refusal {
     fn from(Preempted(ballot): Preempted) -> Self {
         Self::Preempted(ballot)
+    }
+}
+
+impl From<OverBudget> for Refusal {
+    fn from(_: OverBudget) -> Self {
+        Self::OverLimit(OVER_BUDGET.to_owned())
     }
 }
 
@@ -372,17 +381,7 @@ impl Acceptor {
         if ballot.micros <= self.promise_bound.durable() {
             partition.unstored_micros = ballot.micros;
         }
-        let mut rows = Vec::with_capacity(reads.len());
-        for command in reads {
-            // RA2
-            rows.push(
-                context
-                    .engine()
-                    .read(replica.limit_purge_cutoff(command))
-                    .await
-                    .map_err(failed)?,
-            );
-        }
+        let rows = read_rows(replica, reads).await?; // RA2
         let last = match &paxos_state.accepted {
             Some(last) if last.is_decided && last.ballot > knows => {
                 decided_entries(replica, &instance, last).await?
@@ -567,6 +566,15 @@ fn refusal_of<W: World>(replica: &LocalReplica<W>, error: EngineError) -> Refusa
     match error {
         EngineError::Stale(_) => Refusal::Stale(replica.context.me()),
         error => failed(error),
+    }
+}
+
+/// Returns the refusal for a read that has failed.
+fn unreadable(error: EngineError) -> Refusal {
+    if error.is_overloaded() {
+        Refusal::Failed(LOW_MEMORY.to_owned())
+    } else {
+        failed(error)
     }
 }
 

@@ -52,6 +52,7 @@ use leader::LeaderQueues;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_coordinator::{BlockFor, Receipt, Tally, one_partition_only};
 use quorate_data::paxos_state::{MarkerValue, PaxosInstance, RequestId, RequestKind, Statement};
+use quorate_data::read::ReadMemory;
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_lwt::Voters;
 use quorate_lwt::accept::has_no_local_replica;
@@ -135,6 +136,8 @@ pub(crate) struct LwtService<W: World> {
     batch_replayer: Arc<BatchReplayer<W>>,
     comparer: Arc<RangeComparer<W>>,
     leader_queues: LeaderQueues,
+    /// The memory for the rows of the rounds that this node leads.
+    row_memory: Arc<ReadMemory>,
     prepared: Arc<PreparedStatements>,
     pub(crate) attempts: Attempts,
 }
@@ -157,6 +160,7 @@ impl<W: World> LwtService<W> {
             batch_replayer: batch_replayer.clone(),
             comparer: comparer.clone(),
             leader_queues: LeaderQueues::default(),
+            row_memory: ReadMemory::new(context.config.leader_memory_bytes),
             prepared,
             attempts: Attempts::default(),
         })

@@ -1,7 +1,11 @@
 //! Coordinates transactions: sends the steps that [`quorate_transaction::Coordinator`] returns to the leaders of their
-//! partitions, and converts its outcome to a result. `recovery.rs` ends the transactions that others have abandoned.
+//! partitions, and converts its outcome to a result. `recovery.rs` ends the transactions that others have abandoned,
+//! and `reads.rs` limits the rows that are in flight.
 
+mod reads;
 mod recovery;
+
+pub(crate) use reads::snapshot_too_large;
 
 use super::lwt::{
     ClientRequestId, LwtService, RequestIdentity, SerialRequest, Statements, StepReply,
@@ -14,7 +18,6 @@ use crate::coordinator::write_path::{Writer, mode_has_changed};
 use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use futures_util::future::{join_all, select};
-use futures_util::{StreamExt, stream};
 use quorate_cluster::{Level, Metadata, Setting};
 use quorate_coordinator::{
     Guarantee, PartitionReceipt, PartitionRole, Receipt, TransactionReceipt,
@@ -23,8 +26,10 @@ use quorate_data::paxos_state::{Commit, KeptResult, PaxosInstance, RequestId, St
 use quorate_lwt::accept::{cleanup_level, needs_only_majority};
 use quorate_lwt::evaluate::READ_LIMIT;
 use quorate_lwt::leader::Backoff;
+use quorate_request::{RESULT_BYTES_MAX, Reservation, Share};
 use quorate_transaction::limits::{READ_BYTES_MAX, horizon};
 use quorate_transaction::{Action, Call, Coordinator, Failure, Member, Outcome, Replies, Reply};
+use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -32,8 +37,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The number of a transaction's reads that are in flight together. It bounds the rows that can arrive beyond the limit.
-const READS_AT_ONCE: usize = 32;
 /// The attempts that follow each other without a pause.
 const PROMPT_ATTEMPTS: u32 = 2;
 
@@ -50,6 +53,8 @@ pub(crate) struct TransactionRequest<'a> {
     /// Whether the client needs the rows, even if an earlier attempt has committed the transaction.
     pub(crate) needs_rows: bool,
     pub(crate) session: &'a Session,
+    /// The memory of the client's connection, to which the rows are charged.
+    pub(crate) share: Option<&'a Share>,
 }
 
 /// The result of a successful transaction.
@@ -60,6 +65,8 @@ pub(crate) struct Completed {
     /// The time at which TTLs were evaluated, if it can differ from the request's.
     pub(crate) time: Option<NowInSeconds>,
     pub(crate) receipt: Option<Box<Receipt>>,
+    /// The memory that is reserved for the rows.
+    pub(crate) held: Reservation,
 }
 
 /// Coordinates transactions, and resolves abandoned ones.
@@ -104,6 +111,10 @@ impl<W: World> TransactionService<W> {
             session: request.session,
             identity,
             read_bytes: AtomicUsize::new(0),
+            held: Mutex::new(request.share.map(Share::nothing).unwrap_or_default()),
+            snapshot_bytes_max: request
+                .share
+                .map_or(RESULT_BYTES_MAX, Share::result_bytes_max),
             waits: BTreeMap::new(),
             receipt: None,
         };
@@ -243,6 +254,10 @@ struct Run<'a, W: World> {
     identity: RequestIdentity,
     /// The size of the rows that the current attempt has received.
     read_bytes: AtomicUsize,
+    /// The memory that is reserved for those rows.
+    held: Mutex<Reservation>,
+    /// The limit on those rows if they are a page of a plain SELECT.
+    snapshot_bytes_max: usize,
     /// The time for which all attempts have waited for locks at each partition.
     waits: BTreeMap<PaxosInstance, Duration>,
     /// The receipt of the step that has decided the transaction, or has failed.
@@ -328,14 +343,7 @@ impl<W: World> Run<'_, W> {
     }
 
     async fn send_all(&mut self, calls: Vec<Call>) -> Replies<RequestError> {
-        let returns_rows = |call: &Call| matches!(&call.request.step, Step::Read { reads, .. } | Step::Lock { reads, .. } if !reads.commands.is_empty());
-        let at_once = if calls.iter().any(returns_rows) {
-            READS_AT_ONCE
-        } else {
-            calls.len().max(1)
-        };
-        let sent: Vec<_> = calls.into_iter().map(|call| self.send(call)).collect();
-        let sent: Vec<_> = stream::iter(sent).buffered(at_once).collect().await;
+        let sent = self.send_within_budget(calls).await;
         let mut replies = Vec::with_capacity(sent.len());
         for Sent {
             partition,
@@ -380,12 +388,14 @@ impl<W: World> Run<'_, W> {
             ..self.serial.clone()
         };
         let (mut is_commit, mut is_limited, mut is_evaluation) = (false, false, true);
+        let mut is_paged = false;
         match &call.request.step {
             Step::Commit(_) => is_commit = true,
             Step::Read { reads, .. } | Step::Lock { reads, .. } => {
                 serial.level = ConsistencyLevel::Quorum;
                 // A read that only validates a snapshot has no commands.
-                is_limited = !reads.is_paged && !reads.commands.is_empty();
+                is_limited = !reads.commands.is_empty();
+                is_paged = reads.is_paged;
             }
             step => {
                 // These steps do not depend on the attempt's epoch, and its replicas may have changed.
@@ -403,12 +413,18 @@ impl<W: World> Run<'_, W> {
             Some(statements) if is_commit => (self.identity, statements),
             _ => (service.lwt.identity(None), &[][..]),
         };
-        let is_over_limit =
-            || is_limited && self.read_bytes.load(Ordering::Relaxed) > READ_BYTES_MAX;
+        let bytes_max = if is_paged {
+            self.snapshot_bytes_max
+        } else {
+            READ_BYTES_MAX
+        };
+        let is_over_limit = || is_limited && self.read_bytes.load(Ordering::Relaxed) > bytes_max;
         let too_large = || {
-            Err(Failure::Refused(RequestError::Invalid(
-                READ_LIMIT.to_owned(),
-            )))
+            Err(Failure::Refused(if is_paged {
+                snapshot_too_large()
+            } else {
+                RequestError::Invalid(READ_LIMIT.to_owned())
+            }))
         };
         let partition = call.partition.clone();
         let mut step = if is_over_limit() {
@@ -425,10 +441,14 @@ impl<W: World> Run<'_, W> {
             ..
         }) = &step.reply
         {
-            self.read_bytes
-                .fetch_add(rows.iter().map(Bytes::len).sum(), Ordering::Relaxed);
+            let bytes: usize = rows.iter().map(Bytes::len).sum();
+            let total = self.read_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
             if is_over_limit() {
                 step.reply = too_large();
+            } else if is_limited && let Err(exhausted) = lock(&self.held).resize(total) {
+                // The step may be repeated.
+                self.read_bytes.fetch_sub(bytes, Ordering::Relaxed);
+                step.reply = Err(Failure::Refused(exhausted.into()));
             }
         }
         Sent {
@@ -474,7 +494,9 @@ impl<W: World> Run<'_, W> {
         if let Some(receipt) = &mut receipt {
             receipt.guarantees.add(Guarantee::StrictlySerializable);
         }
+        let held = std::mem::take(&mut *lock(&self.held));
         Ok(Completed {
+            held,
             rows,
             has_written,
             time,

@@ -178,6 +178,9 @@ impl Read {
         {
             return self.timeout();
         }
+        if let Some(error) = overload_error(failures.iter().map(|(_, reason)| *reason)) {
+            return error;
+        }
         let (received, block_for) = self.numbers();
         RequestError::ReadFailure {
             level: self.block_for.level(),
@@ -220,4 +223,19 @@ impl Read {
         }
         (received, required)
     }
+}
+
+/// Returns `Overloaded` if a read has failed on an overloaded replica, and no replica has a fault that a retry would
+/// meet again.
+pub fn overload_error(reasons: impl Iterator<Item = FailureReason>) -> Option<RequestError> {
+    let mut is_overloaded = false;
+    for reason in reasons {
+        match reason {
+            FailureReason::ReadSize => is_overloaded = true,
+            FailureReason::Timeout | FailureReason::NodeDown => {}
+            _ => return None,
+        }
+    }
+    let message = "The replicas are overloaded: too many reads are waiting or hold memory; retry later";
+    is_overloaded.then(|| RequestError::Overloaded(message.to_owned()))
 }

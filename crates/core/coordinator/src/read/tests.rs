@@ -9,7 +9,7 @@ use quorate_cluster::{ReplicaSet, ReplicationStrategy};
 use quorate_data::key::row_suffix;
 use quorate_data::read::{Chosen, ReadOutput, ReplicaFilter};
 use quorate_data::{
-    Cell, CellState, ColumnId, Entry, Limits, PartitionData, ReadTarget, Row, Slice,
+    Cell, CellState, ColumnId, Entry, Limits, PartitionData, ReadBudget, ReadTarget, Row, Slice,
 };
 use quorate_types::{ConsistencyLevel, Epoch, NowInSeconds, ProtocolBug, TableId};
 use uuid::Uuid;
@@ -55,7 +55,7 @@ fn command() -> ReadCommand {
         limits: Limits {
             rows: 100,
             rows_per_partition: u32::MAX,
-            reply_bytes: 1 << 20,
+            reply_bytes: ReadBudget::new(1 << 20),
             tombstones: 1_000,
         },
         after: None,
@@ -134,6 +134,7 @@ fn input(word: &str) -> Input {
         Some('*') => Input::Stale(who),
         Some('#') => Input::Digest(who, rows(number()).digest(&command())),
         Some('!') => Input::Failed(who, FailureReason::Unknown),
+        Some('%') => Input::Failed(who, FailureReason::ReadSize),
         Some('~') => Input::Repaired(who),
         _ if word == "?" => Input::SpeculationDue,
         _ => Input::DeadlinePassed,
@@ -282,6 +283,15 @@ fn too_many_failures_answer_before_the_deadline() {
         output.contains("ReadFailure: Operation failed - received 1"),
         "{output}"
     );
+}
+
+#[test]
+fn replicas_without_memory_fail_a_read_as_overloaded() {
+    assert!(play(ConsistencyLevel::Quorum, "a% b#7 c=7").ends_with("rows 7"));
+    let output = play(ConsistencyLevel::Quorum, "a% b% c%");
+    assert!(output.contains("The replicas are overloaded"), "{output}");
+    let output = play(ConsistencyLevel::Quorum, "a% b! c!");
+    assert!(output.contains("ReadFailure"), "{output}");
 }
 
 #[test]

@@ -218,7 +218,7 @@ mod tests {
             limits: Limits {
                 rows: all,
                 rows_per_partition: all,
-                reply_bytes: all,
+                reply_bytes: crate::ReadBudget::MAX,
                 tombstones: all,
             },
             after: None,

@@ -11,7 +11,7 @@ use crate::index::{
 };
 use crate::key::{after_partition, partition_prefix, split_key, token_bounds};
 use crate::read::{ReplicaFilter, Source, Test};
-use crate::{EntryKind, Position, ReadCommand, ReadTarget, Slice};
+use crate::{EntryKind, Position, ReadBudget, ReadCommand, ReadTarget, Slice};
 use bytes::Bytes;
 use quorate_types::{Epoch, NowInSeconds, TableId, Token};
 use quorate_value::CorruptKey;
@@ -428,8 +428,8 @@ pub fn is_stale<P: Pairs>(
     let row = suspect.key.get(suspect.row_at..).unwrap_or_default();
     let (_, key, prefix) = partition_of(row)?;
     let target = ReadTarget::Partition(key.clone());
-    let mut command =
-        ReadCommand::all_of((TableId(Uuid::nil()), Epoch::NONE), target, now, u32::MAX);
+    let plan = (TableId(Uuid::nil()), Epoch::NONE);
+    let mut command = ReadCommand::all_of(plan, target, now, ReadBudget::MAX.get());
     command.slices = match (&built.index.source, row.split_at(prefix.len()).1) {
         (Source::Static(_), _) => Vec::new(),
         (_, [kind, clustering @ ..]) if *kind == EntryKind::Row.byte() => {

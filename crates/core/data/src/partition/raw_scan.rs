@@ -64,7 +64,7 @@ fn as_stored<P: Pairs>(
             Some(EntryKind::PaxosState) => {}
             _ => reply.take(&key, suffix, fragment),
         }
-        if reply.bytes >= command.limits.reply_bytes as usize {
+        if reply.bytes >= command.limits.reply_bytes.bytes() {
             let suffix = Bytes::copy_from_slice(suffix);
             return Ok(Some(reply.finish(Some(Position {
                 token,
@@ -115,7 +115,7 @@ pub(super) fn paxos_states<P: Pairs>(
             cursor.next();
         }
         partitions += 1;
-        let is_full = reply.bytes >= command.limits.reply_bytes as usize;
+        let is_full = reply.bytes >= command.limits.reply_bytes.bytes();
         if is_full || partitions >= command.limits.rows {
             let last = Position::after_partition(token, key, 0);
             return Ok(reply.finish(Some(last)));
@@ -212,7 +212,7 @@ mod tests {
     use crate::key::row_suffix;
     use crate::memory::MemoryTable;
     use crate::paxos_state::write_promise;
-    use crate::{Limits, Mutation, Row, Slice, Tombstone};
+    use crate::{Limits, Mutation, ReadBudget, Row, Slice, Tombstone};
     use quorate_types::{Ballot, Epoch, HostId, NowInSeconds, TableId};
     use uuid::Uuid;
 
@@ -311,7 +311,7 @@ mod tests {
             let limits = Limits {
                 rows,
                 rows_per_partition: u32::MAX,
-                reply_bytes,
+                reply_bytes: ReadBudget::new(reply_bytes),
                 tombstones: u32::MAX,
             };
             let full = TokenRange::FULL;

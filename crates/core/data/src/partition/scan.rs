@@ -15,7 +15,7 @@ use crate::key::{
     static_suffix,
 };
 use crate::read::window::Window;
-use crate::read::{NearestRows, ReadOutput};
+use crate::read::{Charge, NearestRows, ReadOutput};
 use crate::reconcile::{RowVerdict, SweepVerdict, normalize, sweep};
 use crate::{
     CorruptFragment, DataReply, Entry, EntryKind, FragmentView, PartitionData, Position,
@@ -27,6 +27,10 @@ use quorate_value::CorruptKey;
 use ranges::RangeProgress;
 use smallvec::SmallVec;
 use std::ops::Range;
+
+/// The part of a partition key that does not count against the byte limit. For keys of a usual size, replies thus end
+/// where those of format level 5 do, and have the same digests.
+const FREE_KEY_BYTES: usize = 128;
 
 /// The byte ranges of an entry in [`Scan::buffer`].
 #[derive(Debug, Clone)]
@@ -54,6 +58,8 @@ pub(super) struct Scan<'c> {
     /// The size of the data that the previous page also contained. It does not count against the byte limit; otherwise
     /// a large static row would reduce every page to one row.
     repeated_bytes: usize,
+    /// The size of the partition keys beyond [`FREE_KEY_BYTES`] each. They are not in the buffer.
+    key_bytes: usize,
     /// The key of each finished partition, and its number of `spans`.
     partitions: SmallVec<[(Bytes, usize); 1]>,
     spans: Vec<Span>,
@@ -95,6 +101,7 @@ impl<'c> Scan<'c> {
             stopped_at: None,
             buffer: Vec::with_capacity(command.reply_capacity()),
             repeated_bytes: 0,
+            key_bytes: 0,
             partitions: SmallVec::new(),
             spans: Vec::new(),
             live_rows: 0,
@@ -173,8 +180,8 @@ impl<'c> Scan<'c> {
     }
 
     fn has_enough_bytes(&self) -> bool {
-        self.buffer.len().saturating_sub(self.repeated_bytes)
-            >= self.command.limits.reply_bytes as usize
+        self.buffer.len().saturating_sub(self.repeated_bytes) + self.key_bytes
+            >= self.command.limits.reply_bytes.bytes()
     }
 
     /// Appends the surviving part of an entry to the buffer.
@@ -233,11 +240,17 @@ impl<'c> Scan<'c> {
         &mut self,
         partition: PartitionScan<'_, '_>,
     ) -> Result<Option<Bytes>, ReadError<E>> {
-        if self.filter_state.is_some() {
-            self.close_filtered(partition)
+        let key_len = partition.key.len();
+        let count = self.partitions.len();
+        let stop = if self.filter_state.is_some() {
+            self.close_filtered(partition)?
         } else {
-            Ok(self.close_unfiltered(partition))
+            self.close_unfiltered(partition)
+        };
+        if self.partitions.len() > count {
+            self.key_bytes += key_len.saturating_sub(FREE_KEY_BYTES);
         }
+        Ok(stop)
     }
 
     /// Implements [`Self::close`] for a filtered read.
@@ -405,6 +418,7 @@ impl<'c> Scan<'c> {
                 .map(|it| Box::new(it.finish(&mut partitions))),
             partitions,
             stopped_at: self.stopped_at,
+            charge: Charge::default(),
         }
     }
 }

@@ -6,7 +6,8 @@ use crate::key::{header_suffix, row_suffix, split_key, split_range_tombstone, st
 use crate::read::{LivePartition, live_rows};
 use crate::reconcile::{SweepVerdict, merge_or_quarantine, merge_rows, sweep};
 use crate::{
-    Bound, Cell, CellState, ColumnId, Entry, EntryKind, Limits, Mutation, Row, Slice, Tombstone,
+    Bound, Cell, CellState, ColumnId, Entry, EntryKind, Limits, Mutation, ReadBudget, Row, Slice,
+    Tombstone,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -346,7 +347,7 @@ pub(crate) fn everything() -> ReadCommand {
 pub(crate) const UNLIMITED: Limits = Limits {
     rows: u32::MAX,
     rows_per_partition: u32::MAX,
-    reply_bytes: u32::MAX,
+    reply_bytes: ReadBudget::MAX,
     tombstones: u32::MAX,
 };
 
@@ -520,7 +521,7 @@ pub(crate) fn any_limits() -> impl Strategy<Value = Limits> {
         .prop_map(|(rows, rows_per_partition, reply_bytes)| Limits {
             rows,
             rows_per_partition,
-            reply_bytes,
+            reply_bytes: ReadBudget::new(reply_bytes),
             tombstones: u32::MAX,
         })
 }

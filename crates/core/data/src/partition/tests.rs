@@ -8,7 +8,7 @@ use crate::read::{
     Comparison, LivePartition, PredicateTarget, ReplicaFilter, Source, Test, live_rows,
 };
 use crate::text::Folding;
-use crate::{CellState, ColumnId, Limits, Mutation, Row, Slice};
+use crate::{CellState, ColumnId, Limits, Mutation, ReadBudget, Row, Slice};
 use proptest::prelude::*;
 use quorate_types::NowInSeconds;
 
@@ -69,9 +69,51 @@ fn a_large_static_row_fills_the_first_page_only() {
         );
     }
     let (store, mut command) = (Store::of(&[mutation]), one(b"a"));
-    command.limits.reply_bytes = 1_000;
+    command.limits.reply_bytes = ReadBudget::new(1_000);
     command.after = store.read(&command).stopped_at;
     assert_eq!(rows(&store.read(&command), &command), [2, 3, 4]);
+}
+
+#[test]
+fn long_partition_keys_count_against_the_byte_limit() {
+    // A table without clustering columns is read by another loop.
+    for suffix in [
+        row_suffix(&clustering(&[1])),
+        Bytes::from_static(&ONLY_ROW_SUFFIX),
+    ] {
+        let mut store = Store::of(&[]);
+        for byte in 1..=50_u8 {
+            let mut write = mutation(&Bytes::from(vec![byte; 1_000]));
+            write.insert(suffix.clone(), &insert(10, [live_cell(10)]));
+            store.apply(&write);
+        }
+        let mut command = everything();
+        command.limits.reply_bytes = ReadBudget::new(5_000);
+        let mut partitions = 0;
+        loop {
+            let reply = store.read(&command);
+            assert!(reply.bytes() < 10_000, "{}", reply.bytes());
+            partitions += reply.partitions.len();
+            command.after = reply.stopped_at;
+            if command.after.is_none() {
+                break;
+            }
+        }
+        assert_eq!(partitions, 50);
+    }
+}
+
+#[test]
+fn lookup_of_entries_stops_at_the_byte_limit() {
+    let suffixes = [1, 2, 3].map(|row| row_suffix(&clustering(&[row])));
+    let mut command = ReadCommand {
+        target: ReadTarget::Entries(Bytes::from_static(b"a"), suffixes.to_vec()),
+        ..everything()
+    };
+    command.limits.reply_bytes = ReadBudget::new(1);
+    let reply = store_of(b"a", &[1, 2, 3]).read(&command);
+    assert_eq!(reply.partitions[0].entries.len(), 1);
+    assert_eq!(reply.stopped_at.unwrap().suffix, suffixes[0]);
 }
 
 #[test]
@@ -409,7 +451,7 @@ proptest! {
         mutations in any_mutations(), command in any_command(), limits in any_limits(),
         purge in 85u32..112, earlier in 0u32..10, purge_earlier in 0u32..10,
     ) {
-        let unlimited = Limits { reply_bytes: u32::MAX, ..limits };
+        let unlimited = Limits { reply_bytes: ReadBudget::MAX, ..limits };
         let command = ReadCommand { purge_before_secs: purge, limits: unlimited, ..command };
         let store = Store::of(&mutations);
         let mut swept = store.clone();

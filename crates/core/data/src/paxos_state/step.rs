@@ -1,9 +1,9 @@
 //! The steps of a transaction, which its coordinator or a resolver sends to the leaders of its partitions.
 
 use super::{Lock, PaxosInstance, Record, RequestId, Statement};
-use crate::ReadCommand;
 use crate::field::{Field, Trailing, fields, variants};
 use crate::fragment::reader::{ByteReader, DecodeError};
+use crate::{ReadBudget, ReadCommand};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 use uuid::Uuid;
@@ -102,6 +102,20 @@ impl Reads {
             // A leader rejects a command that cannot be decoded.
             if let Ok(command) = ReadCommand::decode(encoded.clone()) {
                 *encoded = ReadCommand { now, ..command }.encode();
+            }
+        }
+    }
+
+    /// Reduces the budget of the commands to one of `parts` equal shares. Paged reads already have their shares.
+    pub fn divide_budget(&mut self, parts: u32) {
+        if self.is_paged {
+            return;
+        }
+        for encoded in &mut self.commands {
+            if let Ok(mut command) = ReadCommand::decode(encoded.clone()) {
+                let share = command.limits.reply_bytes.get() / parts;
+                command.limits.reply_bytes = ReadBudget::new(share);
+                *encoded = command.encode();
             }
         }
     }

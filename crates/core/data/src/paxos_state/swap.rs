@@ -2,7 +2,7 @@
 
 use super::PaxosInstance;
 use crate::field::{ByteReader, DecodeError, Field, fields};
-use crate::{DataReply, Entry, ReadCommand, ReadTarget, Slice};
+use crate::{DataReply, Entry, ReadBudget, ReadCommand, ReadTarget, Slice};
 use bytes::Bytes;
 use quorate_types::{Epoch, NowInSeconds, ProtocolBug};
 
@@ -30,7 +30,7 @@ impl Swap {
                 (instance.table, Epoch::NONE),
                 target,
                 NowInSeconds(0),
-                u32::MAX,
+                ReadBudget::MAX.get(),
             )
         }
     }

@@ -3,8 +3,8 @@
 use super::{Chosen, Point, ReplicaFilter};
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, read_bool};
 use crate::{
-    Bound, DataReply, Entry, EntryKind, Limits, PartitionData, Position, ReadCommand, ReadTarget,
-    RowDigest, Slice,
+    Bound, DataReply, Entry, EntryKind, Limits, PartitionData, Position, ReadBudget, ReadCommand,
+    ReadTarget, RowDigest, Slice,
 };
 use bytes::Bytes;
 use quorate_types::{Epoch, NowInSeconds, TableId, Token, TokenRange};
@@ -88,7 +88,7 @@ impl ReadCommand {
         for limit in [
             limits.rows,
             limits.rows_per_partition,
-            limits.reply_bytes,
+            limits.reply_bytes.get(),
             limits.tombstones,
         ] {
             put_varint(u64::from(limit), &mut out);
@@ -117,7 +117,7 @@ impl ReadCommand {
         let limits = Limits {
             rows: input.varint_u32("a limit of rows")?,
             rows_per_partition: input.varint_u32("a limit of rows per partition")?,
-            reply_bytes: input.varint_u32("a limit of bytes")?,
+            reply_bytes: ReadBudget::new(input.varint_u32("a limit of bytes")?),
             tombstones: input.varint_u32("a limit of tombstones")?,
         };
         let after = read_position(&mut input, &bytes)?;
@@ -236,7 +236,7 @@ impl DataReply {
             chosen,
             partitions,
             stopped_at,
-            scanned: crate::ScanCounts::NONE,
+            ..Self::default()
         })
     }
 }

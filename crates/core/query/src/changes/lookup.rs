@@ -6,7 +6,7 @@ use quorate_data::key::{
 };
 use quorate_data::memory::MemoryTable;
 use quorate_data::{
-    Bound, DataReply, Entry, EntryKind, FragmentView, Mutation, PartitionData, Position,
+    Bound, DataReply, Entry, EntryKind, FragmentView, Mutation, PartitionData, Position, ReadBudget,
     ReadCommand, Slice, partition,
 };
 
@@ -124,7 +124,7 @@ pub fn lacks(command: &ReadCommand, reply: &DataReply, write: &Mutation) -> bool
         purge_before_secs: 0,
         ..command.clone()
     };
-    command.limits.reply_bytes = u32::MAX;
+    command.limits.reply_bytes = ReadBudget::MAX;
     let first = command.after.as_ref().map(|after| after.suffix.clone());
     let last = reply
         .stopped_at

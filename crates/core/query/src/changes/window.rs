@@ -178,7 +178,7 @@ impl<'c> Window<'c> {
 
     /// Returns the size at which the reply ends.
     pub const fn bytes_max(&self) -> usize {
-        self.command.limits.reply_bytes as usize
+        self.command.limits.reply_bytes.bytes()
     }
 
     /// Returns the size of the rows that have been added.

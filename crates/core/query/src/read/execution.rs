@@ -370,6 +370,12 @@ impl SelectExecution {
         self.reader.next_reads(&self.shape, rows, per_partition)
     }
 
+    /// Replaces [`Self::feed`] if the replies to the last reads do not fit into memory together. [`Self::next_reads`]
+    /// then returns half as many. Returns `false` if their number cannot be reduced.
+    pub fn read_fewer_partitions(&mut self) -> bool {
+        self.reader.halve_reads()
+    }
+
     /// Consumes the replies to the last reads, given in the same order.
     pub fn feed(&mut self, replies: Vec<quorate_data::DataReply>) -> Result<(), RequestError> {
         self.reader.accept(replies)?;
@@ -550,6 +556,7 @@ impl SelectExecution {
     /// Turns a reply into rows, then advances the reader. Any row may end the page or the query; the next page
     /// then reads the rest of the reply again.
     fn consume(&mut self, index: u32, reply: quorate_data::DataReply) -> Result<(), RequestError> {
+        self.collector.begin_reply(reply.bytes());
         let stopped_at = reply.stopped_at;
         if let Some(current) = self.current.as_mut().filter(|_| reply.chosen.is_some()) {
             // An unfiltered reply may have begun this partition. The replica has now decided on its static-only row.

@@ -46,6 +46,10 @@ pub(super) struct Collector {
     bytes_max: usize,
     /// The size of all values of the current source row, selected or not.
     pub(super) source_bytes: usize,
+    /// The size of the replies whose buffers the rows may share, and so keep in memory.
+    shared_bytes: usize,
+    /// Whether all values of the current reply are copied.
+    copies_values: bool,
     /// Charged for intermediate values, and for the growth of the rows and aggregates since [`Self::hand_over`].
     pub(super) budget: Budget<'static>,
     /// The size of the open group's aggregate states.
@@ -71,6 +75,12 @@ pub(super) struct SortKey {
     pub(super) suffix: Bytes,
 }
 
+impl SortKey {
+    fn bytes(&self) -> usize {
+        self.suffix.len() + self.values.iter().flatten().map(Bytes::len).sum::<usize>()
+    }
+}
+
 /// The rows of a sorted result that a page needs: at most `rows_max` rows that sort after `after`.
 #[derive(Debug, Clone)]
 pub(super) struct SortedPage {
@@ -83,6 +93,8 @@ const VALUE_BYTES: usize = size_of::<Option<Bytes>>();
 /// Selected values are copied out of a much larger source row, so that the row can be freed, unless the row is
 /// at most this size.
 const SOURCE_BYTES_MIN: usize = 1 << 10;
+/// The size of the replies that a page may keep in memory beyond twice its own size.
+const SHARED_BYTES_MIN: usize = 1 << 20;
 
 /// A group that may get more rows.
 #[derive(Debug)]
@@ -119,6 +131,8 @@ impl Collector {
             bytes: 0,
             bytes_max,
             source_bytes: 0,
+            shared_bytes: 0,
+            copies_values: false,
             budget: Budget::default(),
             state_bytes: 0,
             handed_over: 0,
@@ -138,6 +152,15 @@ impl Collector {
     /// Returns the memory used by the output rows.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Decides whether the rows from a reply may share its buffer. Keys, static rows, tombstones and rejected rows can
+    /// make the replies far larger than the page, which is charged only for its values.
+    pub(super) const fn begin_reply(&mut self, reply_bytes: usize) {
+        self.copies_values = self.shared_bytes > 2 * self.bytes + SHARED_BYTES_MIN;
+        if !self.copies_values {
+            self.shared_bytes += reply_bytes;
+        }
     }
 
     /// Returns the row that was added last.
@@ -240,11 +263,7 @@ impl Collector {
     /// Sorts the rows and drops those beyond the page.
     fn sort_and_truncate(&mut self) -> Result<(), RequestError> {
         let rows = std::mem::take(&mut self.rows);
-        let bytes_of = |row: &Collected| {
-            row.sort_key.as_ref().map_or(0, |key| {
-                key.suffix.len() + key.values.iter().flatten().map(Bytes::len).sum::<usize>()
-            })
-        };
+        let bytes_of = |row: &Collected| row.sort_key.as_deref().map_or(0, SortKey::bytes);
         let mut rows =
             self.budget
                 .sorted(rows, &bytes_of, &|a, b| match (&a.sort_key, &b.sort_key) {
@@ -486,7 +505,7 @@ impl Collector {
         &mut self,
         values: &RowValues,
         aggregates: &[Option<Bytes>],
-        sort_key: Option<Box<SortKey>>,
+        mut sort_key: Option<Box<SortKey>>,
     ) -> Result<(), RequestError> {
         let shape = Arc::clone(&self.shape);
         let values = &*self.masked_row(values)?;
@@ -514,10 +533,15 @@ impl Collector {
             bytes = before + VALUE_BYTES + row.iter().flatten().map(Bytes::len).sum::<usize>();
             check_size(bytes, bytes_max)?;
         }
+        if let Some(sort_key) = &sort_key {
+            bytes += sort_key.bytes();
+            check_size(bytes, bytes_max)?;
+        }
         self.bytes = bytes;
-        if self.source_bytes > (4 * (bytes - before)).max(SOURCE_BYTES_MIN) {
+        if self.copies_values || self.source_bytes > (4 * (bytes - before)).max(SOURCE_BYTES_MIN) {
             // A value shares the buffer of its source row and would keep all of it alive.
-            for value in row.iter_mut().flatten() {
+            let sort_values = sort_key.iter_mut().flat_map(|key| &mut key.values);
+            for value in row.iter_mut().chain(sort_values).flatten() {
                 *value = Bytes::copy_from_slice(value);
             }
         }

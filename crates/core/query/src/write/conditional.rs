@@ -23,7 +23,8 @@ use quorate_cluster::{Column, Metadata, TableSchema};
 use quorate_cql::ast::BatchKind;
 use quorate_data::key::row_suffix;
 use quorate_data::{
-    DataReply, EntryKind, Limits, Mutation, PartitionData, ReadCommand, ReadTarget, Slice,
+    DataReply, EntryKind, Limits, Mutation, PartitionData, ReadBudget, ReadCommand, ReadTarget,
+    Slice,
 };
 use quorate_types::RequestError;
 use quorate_value::Scalar;
@@ -208,7 +209,7 @@ impl<'p> Conditional<'p> {
                 rows,
                 // A reply that reaches this limit counts as complete, but the leader must know whether rows may follow.
                 rows_per_partition: u32::MAX,
-                reply_bytes: u32::MAX,
+                reply_bytes: ReadBudget::MAX,
                 tombstones: TOMBSTONES_MAX,
             },
             after: None,

@@ -9,7 +9,7 @@ use crate::term::{Bound, Context, bind_markers};
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::read::live_rows;
-use quorate_data::{DataReply, Limits, ReadCommand, ReadTarget, Row, Slice};
+use quorate_data::{DataReply, Limits, ReadBudget, ReadCommand, ReadTarget, Row, Slice};
 use quorate_types::{NowInSeconds, RequestError, TableId};
 use std::collections::BTreeMap;
 
@@ -64,7 +64,7 @@ pub(super) fn row_read(
         limits: Limits {
             rows: 1,
             rows_per_partition: 1,
-            reply_bytes: u32::MAX,
+            reply_bytes: ReadBudget::MAX,
             tombstones: TOMBSTONES_MAX,
         },
         after: None,

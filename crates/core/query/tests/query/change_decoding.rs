@@ -3,7 +3,7 @@
 use crate::support::TestDb;
 use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema};
-use quorate_data::{Mutation, ReadCommand, ReadTarget, Slice};
+use quorate_data::{Mutation, ReadBudget, ReadCommand, ReadTarget, Slice};
 use quorate_query::changes::{
     CellChange, ChangeDecoder, Element, PartitionChange, RangeBound, clipped_to_page, lacks,
     touched_slices,
@@ -291,7 +291,7 @@ fn each_page_of_a_lookup_is_compared_with_its_own_part_of_the_write() {
         let stored = mutation(&mut db, &update(stored));
         db.apply(std::slice::from_ref(&stored));
         let mut command = lookup(&db, &write);
-        command.limits.reply_bytes = 1;
+        command.limits.reply_bytes = ReadBudget::new(1);
         let mut lacking_pages = 0;
         loop {
             let reply = db.reply(&command);

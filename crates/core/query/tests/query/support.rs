@@ -12,7 +12,7 @@ use quorate_data::key::partition_prefix;
 use quorate_data::partition::{PairCursor, Pairs, read};
 use quorate_data::read::merge_replies;
 use quorate_data::reconcile::merge_fragments;
-use quorate_data::{DataReply, Mutation, ReadCommand, Row};
+use quorate_data::{DataReply, Mutation, ReadBudget, ReadCommand, Row};
 use quorate_query::{
     BoundValue, Budget, Conditional, Context, Found, MessageLimit, Plan, Prepared, ResultSet,
     RowPlan, SelectPlan, TimestampLimits, Transaction, Writes, prepare_within, refused,
@@ -577,7 +577,7 @@ impl TestDb {
         }
         if self.mismatches.replace(self.mismatches.get() >> 1) & 1 == 1 {
             command.remove_filter();
-            command.limits.reply_bytes = 1;
+            command.limits.reply_bytes = ReadBudget::new(1);
         }
         command.limits.rows = command.limits.rows.min(self.reply_rows);
         let table = self.metadata.table_by_id(command.table);

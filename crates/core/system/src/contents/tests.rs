@@ -14,7 +14,7 @@ use quorate_cluster::{
 };
 use quorate_data::partition::read;
 use quorate_data::read::live_rows;
-use quorate_data::{CellState, Limits, ReadCommand, ReadTarget, Slice};
+use quorate_data::{CellState, Limits, ReadBudget, ReadCommand, ReadTarget, Slice};
 use quorate_types::{
     Endpoint, Epoch, HostId, NowInSeconds, Permission, TableId, Token, TokenRange,
 };
@@ -202,7 +202,7 @@ fn rows(name: &str, snapshot: &Snapshot<'_>) -> Vec<String> {
         limits: Limits {
             rows: u32::MAX,
             rows_per_partition: u32::MAX,
-            reply_bytes: u32::MAX,
+            reply_bytes: ReadBudget::MAX,
             tombstones: u32::MAX,
         },
         after: None,

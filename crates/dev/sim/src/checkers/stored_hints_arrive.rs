@@ -6,7 +6,9 @@
 
 use super::Violation;
 use quorate_data::memory::MemoryTable;
-use quorate_data::{DataReply, Limits, Mutation, ReadCommand, ReadTarget, Slice, partition};
+use quorate_data::{
+    DataReply, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Slice, partition,
+};
 use quorate_engine::Hint;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId};
 use std::collections::BTreeMap;
@@ -75,7 +77,7 @@ fn partition_of(table: &MemoryTable, mutation: &Mutation) -> Option<DataReply> {
         limits: Limits {
             rows: u32::MAX,
             rows_per_partition: u32::MAX,
-            reply_bytes: u32::MAX,
+            reply_bytes: ReadBudget::MAX,
             tombstones: u32::MAX,
         },
         after: None,

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use quorate_cluster::{ColumnDefinition, Property, TableDefinition, TableSchema};
 use quorate_data::key::row_suffix;
 use quorate_data::{
-    Cell, CellState, ColumnId, EncodedMutation, Limits, Mutation, PartitionData, ReadCommand,
-    ReadTarget, Row, Slice,
+    Cell, CellState, ColumnId, EncodedMutation, Limits, Mutation, PartitionData, ReadBudget,
+    ReadCommand, ReadTarget, Row, Slice,
 };
 use quorate_engine::{Engine, EngineError, Ingestion, SnapshotRequest};
 use quorate_types::{Epoch, NowInSeconds, TableId, TokenRange};
@@ -175,7 +175,7 @@ pub(crate) fn command(table: u128, target: ReadTarget, slices: Vec<Slice>) -> Re
         limits: Limits {
             rows: u32::MAX,
             rows_per_partition: u32::MAX,
-            reply_bytes: u32::MAX,
+            reply_bytes: ReadBudget::MAX,
             tombstones: u32::MAX,
         },
         after: None,

@@ -8,6 +8,8 @@
 //! ```
 //!
 //! Each attempt starts from the beginning. The pools share no threads, so no class of reads can starve another.
+//!
+//! Every reply is charged to a pool of memory by the thread that has read it, because its caller may be slow to take it.
 
 use super::pool::Pool;
 use super::route::{Flow, Route, is_bulk};
@@ -18,6 +20,7 @@ use crate::pairs::{ReadStop, Tier};
 use crate::state::State;
 use crate::table::Table;
 use crate::work_budget::WorkBudget;
+use quorate_data::read::ReadMemory;
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_engine::{EngineError, ReadOrigin};
 use std::io;
@@ -37,6 +40,9 @@ pub(crate) struct Readers {
     pub(crate) short: Arc<Pool>,
     pub(crate) long: Arc<Pool>,
     pub(crate) bulk: Arc<Pool>,
+    memory: Arc<ReadMemory>,
+    /// Bulk reads have their own memory, so that they and those of clients do not make each other fail.
+    bulk_memory: Arc<ReadMemory>,
 }
 
 impl Readers {
@@ -45,6 +51,8 @@ impl Readers {
             short: Pool::new("read", config.read_threads, config.read_threads / 8),
             long: Pool::new("scan", config.scan_threads, config.scan_threads / 2),
             bulk: Pool::new("read ranges", config.bulk_read_threads, 0),
+            memory: ReadMemory::new(config.memory.reply_bytes),
+            bulk_memory: ReadMemory::new(config.memory.reply_bytes),
         }
     }
 
@@ -78,6 +86,14 @@ impl Readers {
         self.long
             .submit_ahead(Flow::of_results(origin), Box::new(job))?;
         result.await.or(Err(EngineError::Closed))
+    }
+
+    const fn memory_for(&self, command: &ReadCommand) -> &Arc<ReadMemory> {
+        if is_bulk(command) {
+            &self.bulk_memory
+        } else {
+            &self.memory
+        }
     }
 
     const fn pools(&self) -> [&Arc<Pool>; 3] {
@@ -116,7 +132,7 @@ pub(crate) async fn read(
                 if route == Route::Slice {
                     state.health.check_memory(|| reply.bytes())?;
                 }
-                return Ok(reply);
+                return charge(readers.memory_for(&command), reply);
             }
             Err(ReadStop::Failed(error)) => return Err(error),
             Err(ReadStop::WouldBlock) => is_cache_miss = !budget.is_spent(),
@@ -128,6 +144,7 @@ pub(crate) async fn read(
     let job = Arc::new(Job {
         state: Arc::clone(state),
         flow: Flow::of(origin, &command),
+        memory: Arc::clone(readers.memory_for(&command)),
         table,
         command,
     });
@@ -142,10 +159,19 @@ pub(crate) async fn read(
     reply
 }
 
+/// Charges a reply to a pool, or drops it if the pool is exhausted.
+#[inline]
+fn charge(memory: &Arc<ReadMemory>, mut reply: DataReply) -> Result<DataReply, EngineError> {
+    let exhausted = EngineError::Overloaded("too many large replies are in memory");
+    reply.charge = memory.charge(reply.memory_bytes()).ok_or(exhausted)?;
+    Ok(reply)
+}
+
 /// A read that needs a read thread.
 struct Job {
     state: Arc<State>,
     flow: Flow,
+    memory: Arc<ReadMemory>,
     table: Arc<Table>,
     command: ReadCommand,
 }
@@ -216,6 +242,6 @@ impl Job {
             .health
             .check_memory(|| reply.bytes())
             .map_err(ReadStop::Failed)?;
-        Ok(reply)
+        charge(&self.memory, reply).map_err(ReadStop::Failed)
     }
 }

@@ -342,6 +342,9 @@ impl<W: World> Search<'_, W> {
         if failures.values().all(|why| *why == FailureReason::Timeout) {
             return self.timeout();
         }
+        if let Some(error) = quorate_coordinator::read::overload_error(failures.values().copied()) {
+            return error;
+        }
         let named = failures.iter().filter_map(|(host, reason)| {
             let node = self.request.metadata.nodes.get(host)?;
             Some((node.internode.to_string(), *reason))

@@ -1,13 +1,13 @@
 //! Finds the newest timestamp in the ranges that a Paxos write deletes. The deletion must be later, and unlike the rows
 //! that a write names, these are not read in the prepare phase.
 
-use super::{Refusal, admit, failed, unix_micros};
+use super::{Refusal, admit, failed, unix_micros, unreadable};
 use crate::World;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
 use quorate_data::paxos_state::PaxosInstance;
 use quorate_data::reconcile::newest_timestamp;
-use quorate_data::{Limits, ReadCommand};
+use quorate_data::{Limits, ReadBudget, ReadCommand};
 use quorate_engine::Engine;
 use quorate_types::{Deadline, Epoch};
 
@@ -17,7 +17,7 @@ const BOUND_LEAD_MAX_MICROS: u64 = 100_000;
 const PAGE: Limits = Limits {
     rows: 1_000,
     rows_per_partition: u32::MAX,
-    reply_bytes: 1 << 20,
+    reply_bytes: ReadBudget::new(1 << 20),
     tombstones: u32::MAX,
 };
 
@@ -53,7 +53,7 @@ pub(crate) async fn newest_in<W: World>(
                 .engine()
                 .read(command.clone())
                 .await
-                .map_err(failed)?;
+                .map_err(unreadable)?;
             for entry in reply.partitions.iter().flat_map(|one| &one.entries) {
                 newest = newest_timestamp(&entry.fragment)
                     .map_err(failed)?

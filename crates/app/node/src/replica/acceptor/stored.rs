@@ -1,13 +1,15 @@
-//! Reads a partition's Paxos state, and the rows to which it refers, from the local store.
+//! Reads a partition's Paxos state, the rows to which it refers and the rows of a round from the local store.
 
-use super::{Refusal, failed, last_of, unix_micros};
+use super::{Refusal, failed, last_of, unix_micros, unreadable};
 use crate::World;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
 use quorate_data::key::{header_suffix, paxos_state_suffix};
 use quorate_data::paxos_state::{Accepted, PaxosInstance, PaxosState};
+use quorate_data::read::ReadTotal;
 use quorate_data::{
-    Entry, EntryKind, Limits, Mutation, PartitionData, ReadCommand, ReadTarget, Slice,
+    DataReply, Entry, EntryKind, Limits, Mutation, PartitionData, ReadBudget, ReadCommand,
+    ReadTarget, Slice,
 };
 use quorate_engine::Engine;
 use quorate_types::{Epoch, NowInSeconds, Token};
@@ -25,10 +27,7 @@ pub(super) async fn read_state<W: World>(
     replica: &LocalReplica<W>,
     instance: &PaxosInstance,
 ) -> Result<StoredState, Refusal> {
-    let fragment = look_up(replica, instance, vec![paxos_state_suffix()])
-        .await?
-        .pop()
-        .map(|entry| entry.fragment);
+    let fragment = look_up_one(replica, instance, paxos_state_suffix()).await?;
     let mut state = fragment
         .as_ref()
         .map_or(Ok(PaxosState::NEW), |fragment| {
@@ -47,6 +46,24 @@ pub(super) async fn read_state<W: World>(
     })
 }
 
+/// Runs the reads of a round. Together they have one budget, and the round is refused as soon as that is spent.
+pub(super) async fn read_rows<W: World>(
+    replica: &LocalReplica<W>,
+    commands: Vec<ReadCommand>,
+) -> Result<Vec<DataReply>, Refusal> {
+    let mut rows = Vec::with_capacity(commands.len());
+    let mut total = ReadTotal::default();
+    for command in commands {
+        total.admit(&command)?;
+        let limits = command.limits;
+        let reply = read(replica, replica.limit_purge_cutoff(command)).await?;
+        limits.check_whole(&reply)?;
+        total.add(&reply);
+        rows.push(reply);
+    }
+    Ok(rows)
+}
+
 /// Returns the entries that a decided change wrote, as they are stored now, with the tombstones that cover them. A
 /// replica that seems to lack the change may have purged both its Paxos state and those tombstones.
 pub(crate) async fn decided_entries<W: World>(
@@ -60,9 +77,9 @@ pub(crate) async fn decided_entries<W: World>(
         .map(|entry| entry.suffix.clone())
         .collect();
     // Read the tombstones first, because a sweep purges them after the rows that they cover.
-    if look_up(replica, instance, vec![header_suffix()])
+    if look_up_one(replica, instance, header_suffix())
         .await?
-        .is_empty()
+        .is_none()
     {
         return look_up(replica, instance, suffixes).await;
     }
@@ -70,13 +87,26 @@ pub(crate) async fn decided_entries<W: World>(
         .iter()
         .filter_map(|suffix| suffix.strip_prefix(&[EntryKind::Row.byte()]));
     let target = ReadTarget::Partition(instance.key.clone());
-    let mut tombstones = read(replica, instance, target, rows.map(Slice::point).collect()).await?;
-    tombstones.retain(|entry| {
-        matches!(
-            EntryKind::of_suffix(&entry.suffix),
-            Some(EntryKind::Header | EntryKind::RangeTombstone)
-        )
-    });
+    let mut command = command_for(instance, target, rows.map(Slice::point).collect());
+    let mut tombstones = Vec::new();
+    loop {
+        let mut reply = read(replica, command.clone()).await?;
+        let entries = take_entries(&mut reply).into_iter().filter(|entry| {
+            matches!(
+                EntryKind::of_suffix(&entry.suffix),
+                Some(EntryKind::Header | EntryKind::RangeTombstone)
+            )
+        });
+        // The copies let the rows of the page be freed.
+        tombstones.extend(entries.map(|entry| Entry {
+            suffix: Bytes::copy_from_slice(&entry.suffix),
+            fragment: Bytes::copy_from_slice(&entry.fragment),
+        }));
+        command.after = reply.stopped_at;
+        if command.after.is_none() {
+            break;
+        }
+    }
     let parts =
         [tombstones, look_up(replica, instance, suffixes).await?].map(|entries| PartitionData {
             key: instance.key.clone(),
@@ -89,28 +119,41 @@ pub(crate) async fn decided_entries<W: World>(
     )
 }
 
+async fn look_up_one<W: World>(
+    replica: &LocalReplica<W>,
+    instance: &PaxosInstance,
+    suffix: Bytes,
+) -> Result<Option<Bytes>, Refusal> {
+    let target = ReadTarget::Entries(instance.key.clone(), vec![suffix]);
+    let mut reply = read(replica, command_for(instance, target, Vec::new())).await?;
+    Ok(take_entries(&mut reply).pop().map(|entry| entry.fragment))
+}
+
+/// Returns all stored entries with these suffixes. Each page stays charged while the next is read, so the engine's
+/// memory for replies limits the total.
 async fn look_up<W: World>(
     replica: &LocalReplica<W>,
     instance: &PaxosInstance,
-    suffixes: Vec<Bytes>,
+    mut suffixes: Vec<Bytes>,
 ) -> Result<Vec<Entry>, Refusal> {
-    read(
-        replica,
-        instance,
-        ReadTarget::Entries(instance.key.clone(), suffixes),
-        Vec::new(),
-    )
-    .await
+    let mut pages = Vec::new();
+    while !suffixes.is_empty() {
+        let target = ReadTarget::Entries(instance.key.clone(), suffixes.clone());
+        let page = read(replica, command_for(instance, target, Vec::new())).await?;
+        let last = page
+            .stopped_at
+            .as_ref()
+            .and_then(|stop| suffixes.iter().position(|suffix| *suffix == stop.suffix));
+        let count = last.map_or(suffixes.len(), |last| last + 1);
+        suffixes.drain(..count);
+        pages.push(page);
+    }
+    Ok(pages.iter_mut().flat_map(take_entries).collect())
 }
 
-/// Reads without limits and at time zero, when nothing has expired and no tombstone is purgeable.
-async fn read<W: World>(
-    replica: &LocalReplica<W>,
-    instance: &PaxosInstance,
-    target: ReadTarget,
-    slices: Vec<Slice>,
-) -> Result<Vec<Entry>, Refusal> {
-    let command = ReadCommand {
+/// Returns a read at time zero, when nothing has expired and no tombstone is purgeable.
+fn command_for(instance: &PaxosInstance, target: ReadTarget, slices: Vec<Slice>) -> ReadCommand {
+    ReadCommand {
         choice: None,
         table: instance.table,
         epoch: Epoch::NONE,
@@ -122,20 +165,24 @@ async fn read<W: World>(
         limits: Limits {
             rows: u32::MAX,
             rows_per_partition: u32::MAX,
-            reply_bytes: u32::MAX,
+            reply_bytes: ReadBudget::MAX,
             tombstones: u32::MAX,
         },
         after: None,
-    };
-    let mut reply = replica
-        .context
-        .engine()
-        .read(command)
-        .await
-        .map_err(failed)?;
-    Ok(reply
-        .partitions
-        .pop()
+    }
+}
+
+async fn read<W: World>(
+    replica: &LocalReplica<W>,
+    command: ReadCommand,
+) -> Result<DataReply, Refusal> {
+    let engine = replica.context.engine();
+    engine.read(command).await.map_err(unreadable)
+}
+
+fn take_entries(reply: &mut DataReply) -> Vec<Entry> {
+    let partition = reply.partitions.pop();
+    partition
         .map(|partition| partition.entries)
-        .unwrap_or_default())
+        .unwrap_or_default()
 }

@@ -14,7 +14,9 @@ use quorate_data::counter::operation::{Attempt, Record};
 use quorate_data::counter::{Increments, Shard, operation};
 use quorate_data::key::{row_suffix, static_suffix};
 use quorate_data::read::live_rows;
-use quorate_data::{EncodedMutation, Entry, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice};
+use quorate_data::{
+    EncodedMutation, Entry, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Row, Slice,
+};
 use quorate_engine::{Engine, EngineError};
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, Monotonic, Token};
@@ -205,6 +207,11 @@ async fn run_batch<W: World>(
                 Ok(results) => return Ok(results),
                 Err(BatchError::Read(_)) if context.is_corrupt(context.me(), partition.0) => {
                     let refused = |_| IncrementResult::Refused(Refusal::Unreadable);
+                    return Ok(requests.iter().map(refused).collect());
+                }
+                Err(BatchError::Read(IncrementError::Engine(EngineError::Overloaded(_)))) => {
+                    // The coordinator tries the other replicas, and then reports `Overloaded`.
+                    let refused = |_| IncrementResult::Refused(Refusal::QueueFull);
                     return Ok(requests.iter().map(refused).collect());
                 }
                 Err(BatchError::Read(why) | BatchError::Failed(why)) => return Err(why),
@@ -530,7 +537,7 @@ fn read_command<W: World>(
         limits: Limits {
             rows,
             rows_per_partition: rows,
-            reply_bytes: u32::MAX,
+            reply_bytes: ReadBudget::MAX,
             tombstones: TOMBSTONES_MAX,
         },
         after: None,
@@ -543,11 +550,16 @@ async fn read<W: World>(
     command: ReadCommand,
 ) -> Result<BTreeMap<Bytes, Row>, IncrementError> {
     let now = command.now;
+    let limits = command.limits;
     let reply = service
         .context
         .engine()
         .read(service.replica.limit_purge_cutoff(command))
         .await?;
+    // A counter that was not read would start again from zero.
+    limits
+        .check_whole(&reply)
+        .map_err(|_| EngineError::Overloaded("the counters of a batch exceed one reply"))?;
     let mut before: BTreeMap<Bytes, Row> = BTreeMap::new();
     for data in &reply.partitions {
         let live = live_rows(data, now)?;

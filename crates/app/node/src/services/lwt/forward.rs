@@ -19,7 +19,7 @@ use quorate_data::paxos_state::{
     StepResult,
 };
 use quorate_internode::{PeerReply, PeerRequest};
-use quorate_lwt::{STEPS_BEFORE_PROPOSAL, Voters};
+use quorate_lwt::{LOW_MEMORY, STEPS_BEFORE_PROPOSAL, Voters};
 use quorate_transaction::{Failure, time_of_retry};
 use quorate_types::{
     Deadline, FailureReason, HostId, NowInSeconds, ProtocolBug, RequestError, Token,
@@ -658,6 +658,9 @@ impl<'a, W: World> LwtCall<'a, W> {
             Answer::Invalid(message) => Err(RequestError::Invalid(message)),
             Answer::Forgotten => Err(RequestError::Invalid(
                 "the outcome of this LWT is no longer recorded; read the row to check its current state".to_owned(),
+            )),
+            Answer::Failed(message) if message == LOW_MEMORY => Err(RequestError::Overloaded(
+                "The replicas of the partition lack the memory to read its rows; retry later".to_owned(),
             )),
             Answer::Failed(message) => Err(RequestError::Server(message)),
             Answer::Step(..) => Err(unexpected_answer()),

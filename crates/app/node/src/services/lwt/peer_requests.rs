@@ -146,7 +146,9 @@ fn reply_to(refusal: Refusal) -> Result<Reply, PeerFailure> {
     match refusal {
         Refusal::Preempted(ballot) => Ok(Reply::Preempted(ballot)),
         Refusal::Stale(_) => Err(PeerFailure::stale()),
-        Refusal::Failed(why) => Err(PeerFailure::new(FailureReason::Unknown, &why)),
+        Refusal::OverLimit(why) | Refusal::Failed(why) => {
+            Err(PeerFailure::new(FailureReason::Unknown, &why))
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::services::prepared::CachedStatement;
 use quorate_data::paxos_state::{Answer, LeaderRequest};
+use quorate_data::read::Charge;
 use quorate_lwt::RequestState;
 use quorate_lwt::queue::Queued;
 use quorate_query::{Account, BoundValue};
@@ -23,6 +24,8 @@ struct Shared {
     answer_tx: Option<oneshot::Sender<Answer>>,
     /// The reservation for the values of the latest evaluation.
     held: Option<Box<dyn Account>>,
+    /// The charge for the rows of the latest round.
+    rows: Charge,
 }
 
 impl Queued for QueuedRequest {
@@ -43,6 +46,7 @@ impl QueuedRequest {
             state: RequestState::new(&request, now),
             answer_tx: Some(answer_tx),
             held: None,
+            rows: Charge::default(),
         });
         (
             Arc::new(Self {
@@ -57,6 +61,11 @@ impl QueuedRequest {
     /// Replaces the reservation for the request's values.
     pub(super) fn hold(&self, account: Option<Box<dyn Account>>) {
         lock(&self.shared).held = account;
+    }
+
+    /// Replaces the charge for the rows of the request's round.
+    pub(super) fn hold_rows(&self, charge: Charge) {
+        lock(&self.shared).rows = charge;
     }
 
     /// Returns whether the request still needs a round.

@@ -9,6 +9,7 @@ mod bind;
 mod continuation;
 mod deletions;
 mod evaluate;
+mod memory;
 mod prepare;
 mod propose;
 
@@ -20,6 +21,7 @@ use bytes::Bytes;
 use futures_util::future::poll_immediate;
 use quorate_cluster::{Metadata, Replica, TableSchema};
 use quorate_data::paxos_state::{Answer, Lock, PaxosInstance, RequestId, RequestKind, RoundReport};
+use quorate_data::read::Charge;
 use quorate_lwt::accept::{AcceptPlan, only_locks};
 use quorate_lwt::evaluate::{RoundReply, Snapshot};
 use quorate_lwt::leader::{Backoff, LeaderState, Proximity, Reaction};
@@ -36,6 +38,7 @@ impl From<Refusal> for RoundError {
         match refusal {
             Refusal::Preempted(ballot) => Self::Preempted(ballot),
             Refusal::Stale(host) => Self::Outdated(host),
+            Refusal::OverLimit(why) => Self::OverLimit(why),
             Refusal::Failed(why) => Self::Failed(why),
         }
     }
@@ -98,6 +101,9 @@ impl<W: World> Rounds<W> {
         loop {
             let begun = self.lwt.context.now();
             requests.retain(|one| one.is_open(begun));
+            for one in &requests {
+                one.hold_rows(Charge::default());
+            }
             blocked
                 .extend(requests.extract_if(.., |one| one.with_state(RequestState::take_blocked)));
             if requests.is_empty() {
@@ -300,6 +306,7 @@ impl<W: World> Rounds<W> {
         update_all(&items, |state| state.on_prepared(ballot, &promises, needed));
         self.step_done(&items);
         let (merged, repairs) = merge_reads(round_context.table.id, epoch, &commands, &promises)?;
+        memory::charge_rows(&self.lwt.row_memory, &items, &commands, &promises, &merged)?;
         self.repair(repairs).await?;
 
         // C5 Evaluate the conditions.

@@ -1,6 +1,7 @@
 //! Tests of LWTs on a few nodes: leaders, round trips, and outcomes when replicas do not reply.
 
 mod applied_earlier;
+mod budgets;
 mod continuations;
 mod expiry;
 mod locks;

@@ -9,7 +9,7 @@ use crate::context::is_paused;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::storage_error::StorageError;
 use quorate_cluster::{MovementStep, Replica, TableSchema};
-use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget};
+use quorate_data::{DataReply, Mutation, Position, ReadBudget, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
 use quorate_pace::PagePace;
 use quorate_repair::stream_window::{SourceRank, StreamWindow};
@@ -268,7 +268,8 @@ impl<W: World> MovementService<W> {
             .entry(source)
             .or_insert_with(|| PagePace::new(u64::MAX, PAGE_TIMEOUT))
             .at_most(u64::from(window.page_bytes(count)) * count as u64);
-        command.limits.reply_bytes = (used.bytes() / count as u64).max(PAGE_BYTES_MIN) as u32;
+        let page_bytes = (used.bytes() / count as u64).max(PAGE_BYTES_MIN);
+        command.limits.reply_bytes = ReadBudget::new(page_bytes as u32);
         let sent_at = context.now();
         let deadline = Deadline(sent_at.after(used.timeout()));
         let read = self.replica.read_from(source, command, deadline).await;

@@ -31,7 +31,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use incremental::Shortcut;
 use proposals::WatermarkGoal;
 use quorate_data::read::merge_replies;
-use quorate_data::{DataReply, Entry, Mutation, Position, ReadCommand, ReadTarget};
+use quorate_data::{DataReply, Entry, Mutation, Position, ReadBudget, ReadCommand, ReadTarget};
 use quorate_internode::{PeerReply, PeerRequest, RangeCommand};
 use quorate_pace::Window;
 use quorate_repair::stream_window::RepairWindow;
@@ -341,12 +341,12 @@ impl<W: World> RepairSession<'_, W> {
     ) -> Result<u64, PeerFailure> {
         let range = target.tokens();
         let mut command = self.command(target);
-        let mut pager = RowPager::new(command.limits.reply_bytes);
+        let mut pager = RowPager::new(command.limits.reply_bytes.get());
         let mut repaired = 0;
         loop {
             command.now = self.comparer.context.clock.expiry_time();
             let page_window = lock(&self.comparer.page_window).at_most(pager.bytes().into());
-            command.limits.reply_bytes = page_window.size() as u32;
+            command.limits.reply_bytes = ReadBudget::new(page_window.size() as u32);
             let on_failure = |failure: &PeerFailure| {
                 if failure.reason == FailureReason::Timeout {
                     lock(&self.comparer.page_window).on_overload(&page_window);
@@ -358,7 +358,7 @@ impl<W: World> RepairSession<'_, W> {
             let compared_at = self.comparer.context.now();
             if let Some(used) = window {
                 let is_full = digests.iter().any(|(_, stopped_at)| stopped_at.is_some());
-                let full_bytes = is_full.then_some(command.limits.reply_bytes);
+                let full_bytes = is_full.then_some(command.limits.reply_bytes.get());
                 lock(&self.comparer.window).on_page(used, compared_at.since(sent_at), full_bytes);
             }
             let stopped_at = match pager.on_digests(&digests, self.page_limits()) {

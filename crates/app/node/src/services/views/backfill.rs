@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::read::live_rows;
-use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget, Slice};
+use quorate_data::{DataReply, Mutation, Position, ReadBudget, ReadCommand, ReadTarget, Slice};
 use quorate_query::view;
 use quorate_query::view::{RowKey, ViewMapping};
 use quorate_repair::first_part;
@@ -274,7 +274,7 @@ impl<W: World> ViewService<W> {
             ..ReadCommand::all_of((table.id, table.epoch), target, now, PAGE_BYTES)
         };
         command.limits.rows = ENTRIES_AT_ONCE as u32;
-        command.limits.reply_bytes = lock(&self.page_window).size() as u32;
+        command.limits.reply_bytes = ReadBudget::new(lock(&self.page_window).size() as u32);
         command
     }
 }

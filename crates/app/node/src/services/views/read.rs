@@ -8,7 +8,9 @@ use futures_util::future::select;
 use futures_util::{StreamExt, stream};
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::key::row_suffix;
-use quorate_data::{DataReply, Entry, PartitionData, Position, ReadCommand, ReadTarget, Slice};
+use quorate_data::{
+    DataReply, Entry, PartitionData, Position, ReadBudget, ReadCommand, ReadTarget, Slice,
+};
 use quorate_query::view::{RowKey, ViewEntry, ViewLookup, ViewMapping};
 use quorate_request::Reservation;
 use quorate_types::{ConsistencyLevel, NowInSeconds, RequestError, Token};
@@ -141,7 +143,7 @@ impl<W: World> ViewService<W> {
                 ViewLookup::Row(entry) => {
                     bytes += entry.fragment.len();
                     add_row(&mut reply, &view_entry.place, entry);
-                    if bytes >= command.limits.reply_bytes as usize {
+                    if bytes >= command.limits.reply_bytes.bytes() {
                         reply.stopped_at = Some(after(view_entry.place));
                         break;
                     }
@@ -164,7 +166,7 @@ impl<W: World> ViewService<W> {
         let target = ReadTarget::Partition(key.clone());
         let command = ReadCommand {
             slices: vec![Slice::point(clustering)],
-            ..ReadCommand::all_of((base.id, base.epoch), target, now, u32::MAX)
+            ..ReadCommand::all_of((base.id, base.epoch), target, now, ReadBudget::MAX.get())
         };
         let (reply, receipt) = self.reader.read(of_base, command).await?;
         Ok((mapping.follow(view_entry, &reply, now)?, receipt))

@@ -226,7 +226,7 @@ impl<W: World> Executor<W> {
                 freshness: Freshness::of_session(&request.session),
             };
             let (reply, _) = self.reader.read(&read, command.clone()).await?;
-            held.resize(held.bytes() + reply.bytes())?;
+            held.resize(held.bytes() + reply.memory_bytes())?;
             found.add(&command, &reply)?;
         }
         Ok(found)

@@ -6,6 +6,7 @@ use super::{Executor, Request};
 use crate::World;
 use crate::context::history::Observation;
 use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest};
+use crate::services::transactions::snapshot_too_large;
 use crate::statements::size_estimates::size_estimates;
 use crate::statements::system_tables::read_system_table;
 use crate::statements::traces;
@@ -13,6 +14,7 @@ use futures_util::future::join_all;
 use quorate_cluster::Setting;
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::memory::MemoryTable;
+use quorate_data::read::Charge;
 use quorate_data::{DataReply, ReadCommand};
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
@@ -124,6 +126,16 @@ impl<W: World> Executor<W> {
             if pauses_on_timeout && reads.iter().any(timed_out) && execution.pause() {
                 break;
             }
+            if !is_single
+                && lacks_memory(&read, &reads, needs_snapshot)
+                && execution.read_fewer_partitions()
+            {
+                // A snapshot that has returned nothing does not count.
+                if serial_reads == 1 {
+                    serial_reads = 0;
+                }
+                continue;
+            }
             let mut replies = Vec::with_capacity(reads.len());
             let mut arrived = SmallVec::<[Reservation; 1]>::new();
             for outcome in reads {
@@ -210,7 +222,7 @@ impl<W: World> Executor<W> {
         is_single: bool,
     ) -> ReadResult {
         let nothing = || empty_reservation(request);
-        let (reply, receipt) = if read.table.view.is_some() {
+        let (mut reply, receipt) = if read.table.view.is_some() {
             Box::pin(self.views.read_view(read, command, &nothing)).await?
         } else if is_single
             && let Some(observation) =
@@ -221,11 +233,13 @@ impl<W: World> Executor<W> {
         } else {
             self.reader.read(read, command).await?
         };
-        let (mut held, bytes) = (Reservation::default(), reply.bytes());
+        let (mut held, bytes) = (Reservation::default(), reply.memory_bytes());
         // A single reply is consumed at once, and its rows are counted then.
         if !is_single || bytes > FREE_BYTES {
             held = nothing();
             held.resize(bytes)?;
+            // The reservation replaces the charge of the local replica.
+            reply.charge = Charge::default();
         }
         Ok((reply, receipt, held))
     }
@@ -331,10 +345,22 @@ async fn snapshot_reads<W: World>(
     };
     let reserve = |reply: DataReply| {
         let mut held = empty_reservation(request);
-        held.resize(reply.bytes())?;
+        held.resize(reply.memory_bytes())?;
         Ok((reply, receipt.take(), held))
     };
     replies.into_iter().map(reserve).collect()
+}
+
+/// Returns whether concurrent reads have failed because their replies do not fit into memory together. A snapshot is
+/// divided only because of its own size, so that its guarantee does not depend on the load.
+fn lacks_memory(read: &ReadRequest, results: &[ReadResult], is_snapshot: bool) -> bool {
+    let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+    if is_snapshot {
+        errors.any(|error| *error == snapshot_too_large())
+    } else {
+        !read.table.id.is_feed_log()
+            && errors.any(|error| matches!(error, RequestError::Overloaded(_)))
+    }
 }
 
 /// Refuses a page that cannot be read as one snapshot if the client has asked for one of several partitions, and warns
@@ -345,8 +371,7 @@ fn report_second_snapshot(
     read: &ReadRequest,
     execution: &mut SelectExecution,
 ) -> Result<(), RequestError> {
-    const LIMITS: &str =
-        "A snapshot has up to 100 partitions of 1 MiB each, or up to 25 of 4 MiB each";
+    const LIMITS: &str = "A snapshot has up to 100 partitions of 1 MiB each, or up to 25 of 4 MiB each, and at most half of client_memory_bytes";
     if request.level.is_serial()
         && read.table.is_transactional()
         && execution.partition_keys().nth(1).is_some()

@@ -10,10 +10,11 @@ use crate::services::lwt::{
     ClientRequestId, ROUND_READ_BYTES, SerialRequest, Statements, decode_rows, to_wire_statements,
 };
 use crate::services::transactions::{Completed, TransactionRequest, applied_without_result};
+use bytes::Bytes;
 use quorate_cluster::{Setting, TransactionalMode};
 use quorate_coordinator::Receipt;
 use quorate_data::paxos_state::{Commit, PaxosInstance, Reads};
-use quorate_data::{DataReply, ReadCommand, ReadTarget};
+use quorate_data::{DataReply, ReadBudget, ReadCommand, ReadTarget};
 use quorate_lwt::accept::transactional_level;
 use quorate_query::{
     ResultSet, RowPlan, SelectExecution, SelectPlan, Transaction, TransactionPartition,
@@ -25,7 +26,8 @@ use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Toke
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The total size of the replies in a snapshot of several partitions. A larger result is read as several snapshots.
+/// The total budget of the reads in a snapshot of several partitions. A larger result is read as several snapshots, and
+/// so is one that exceeds the memory of a request.
 const SNAPSHOT_BYTES_MAX: usize = 100 << 20;
 
 /// Runs one statement, or the statements of a protocol-level batch, as a transaction.
@@ -129,6 +131,7 @@ pub(super) async fn run_transaction<W: World>(
     }
 
     let mut receipt = completed.receipt;
+    let mut rows_held = completed.held;
     let Some(plan) = explicit else {
         return Ok(Response {
             warnings,
@@ -138,8 +141,14 @@ pub(super) async fn run_transaction<W: World>(
     };
     let built = executor.with_context(request, &[], None, |context| {
         let rows = completed.rows.as_deref().map(decode_rows).transpose()?;
+        let replies = rows.iter().flatten().flatten();
+        let decoded_bytes = replies.map(DataReply::memory_bytes).sum();
         if completed.has_written {
+            // A lack of memory must not cost a committed transaction its result.
+            rows_held.count(decoded_bytes);
             warnings.extend(transaction.lost_amounts(rows.as_deref(), context)?);
+        } else {
+            rows_held.resize(decoded_bytes)?;
         }
         match rows {
             Some(rows) => {
@@ -157,6 +166,7 @@ pub(super) async fn run_transaction<W: World>(
             None => Ok((None, None)),
         }
     });
+    drop(rows_held);
     let (result, false_condition) =
         built.map_err(|error| after_commit(request, error, completed.has_written, level))?;
     let is_applied = false_condition.is_none();
@@ -216,8 +226,9 @@ fn reserve(request: &Request<'_>, result: &ResultSet) -> Result<Reservation, Req
         .as_ref()
         .map(Share::nothing)
         .unwrap_or_default();
-    let values = result.rows.iter().flatten().flatten();
-    held.resize(values.map(bytes::Bytes::len).sum())?;
+    let values = result.rows.iter().flatten();
+    let sizes = values.map(|value| size_of_val(value) + value.as_ref().map_or(0, Bytes::len));
+    held.resize(sizes.sum())?;
     Ok(held)
 }
 
@@ -242,8 +253,8 @@ fn after_commit(
 fn member(partition: &TransactionPartition, tombstones_max: u32) -> Member {
     let encode = |command: &ReadCommand| {
         let mut command = command.clone();
-        // Twice the limit, so that a reply that the writes of its round have enlarged is refused and not cut short.
-        command.limits.reply_bytes = 2 * READ_BYTES_MAX as u32;
+        // The replicas apply this to all reads of a step together. The exact limit is checked on the merged rows.
+        command.limits.reply_bytes = ReadBudget::new(2 * READ_BYTES_MAX as u32);
         command.limits.tombstones = tombstones_max;
         command.encode()
     };
@@ -283,6 +294,7 @@ async fn run<W: World>(
             has_written: false,
             time: None,
             receipt: None,
+            held: Reservation::default(),
         });
     };
     let serial = SerialRequest {
@@ -306,6 +318,7 @@ async fn run<W: World>(
             .is_some_and(|(_, statements, _)| returns_rows(statements)),
         commit: commit.map(|(commit, statements, _)| (commit, statements)),
         session: &request.session,
+        share: request.options.share.as_ref(),
     };
     let mut completed = executor.transactions.run(transaction).await?;
     completed.receipt.take_if(|_| !request.wants_receipt);

@@ -48,7 +48,7 @@ fn first_batch_size(command: &ReadCommand) -> usize {
         .as_ref()
         .map_or(u32::MAX, |it| it.rows_read_max);
     let rows = limits.rows.min(limits.rows_per_partition).min(rows_read) as usize;
-    rows.min(limits.reply_bytes as usize / ENTRY_BYTES)
+    rows.min(limits.reply_bytes.bytes() / ENTRY_BYTES)
         .clamp(FIRST_BATCH_MIN, FIRST_BATCH_MAX)
 }
 
@@ -247,7 +247,7 @@ impl PartitionScan<'_, '_> {
     fn stop_at_byte_limit(&self, scan: &Scan<'_>, until: Option<&[u8]>) -> Option<Bytes> {
         let (reversed, limit) = (
             scan.command.reversed,
-            scan.command.limits.reply_bytes as usize,
+            scan.command.limits.reply_bytes.bytes(),
         );
         let sizes = self
             .ranges

@@ -2,7 +2,7 @@
 //!
 //! It leaves every other partition to `PartitionScan`, and also any row that could reach a limit. The rows are the same.
 
-use super::{Candidate, Scan, Span};
+use super::{Candidate, FREE_KEY_BYTES, Scan, Span};
 use crate::key::{KeySplitter, ONLY_ROW_SUFFIX};
 use crate::partition::{PairCursor, ReadError};
 use crate::read::ReadOutput;
@@ -132,6 +132,7 @@ impl Scan<'_> {
         }
         self.live_rows += u32::from(is_selected);
         if is_selected && !self.wants(&ReadOutput::Count) {
+            self.key_bytes += keys.key().len().saturating_sub(FREE_KEY_BYTES);
             self.partitions.push((keys.shared_key(), 1));
             self.spans.push(span);
         } else {

@@ -32,7 +32,7 @@ fn encoding_matches_documented_examples() {
         limits: Limits {
             rows: 100,
             rows_per_partition: u32::MAX,
-            reply_bytes: 1 << 20,
+            reply_bytes: ReadBudget::new(1 << 20),
             tombstones: 100_000,
         },
         after: None,
@@ -43,6 +43,7 @@ fn encoding_matches_documented_examples() {
     let at = 1_700_000_000_000_000;
     let reply = DataReply {
         scanned: crate::ScanCounts::NONE,
+        charge: crate::read::Charge::default(),
         chosen: None,
         partitions: vec![PartitionData {
             key: Bytes::from_static(b"a"),

@@ -5,7 +5,7 @@ use crate::fragment::samples::*;
 use crate::key::{header_suffix, hidden_clustering, row_suffix};
 use crate::partition::test_support::*;
 use crate::read::LivePartition;
-use crate::{EntryKind, Limits, Mutation, Slice};
+use crate::{EntryKind, Limits, Mutation, ReadBudget, Slice};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -200,7 +200,7 @@ fn partition_at_its_limit_is_not_resumed() {
     let command = ReadCommand {
         limits: Limits {
             rows_per_partition: 2,
-            reply_bytes: 100,
+            reply_bytes: ReadBudget::new(100),
             ..UNLIMITED
         },
         ..everything()
@@ -225,7 +225,7 @@ fn per_partition_limit_ends_a_single_partition_read() {
         limits: Limits {
             rows: 1,
             rows_per_partition: 1,
-            reply_bytes: 0,
+            reply_bytes: ReadBudget::new(0),
             ..UNLIMITED
         },
         ..everything()
@@ -381,7 +381,7 @@ proptest! {
         let reply = Store::of(&mutations).read(&command);
         let merged = merge_replies(&command, &[reply.clone(), reply.clone()]).unwrap();
         prop_assert!(merged.repairs.iter().all(Vec::is_empty));
-        if limits.reply_bytes == u32::MAX {
+        if limits.reply_bytes == ReadBudget::MAX {
             prop_assert_eq!(merged.live_rows as usize, count(&live_part(&reply, &command)));
         }
         if limits.rows_per_partition == u32::MAX {

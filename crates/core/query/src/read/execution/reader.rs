@@ -12,7 +12,7 @@ use crate::view::ViewMapping;
 use bytes::Bytes;
 use quorate_cluster::{Metadata, Setting};
 use quorate_data::read::{ReadOutput, ReplicaFilter};
-use quorate_data::{DataReply, Limits, Position, ReadCommand, ReadTarget, Slice};
+use quorate_data::{DataReply, Limits, Position, ReadBudget, ReadCommand, ReadTarget, Slice};
 use quorate_types::{NowInSeconds, RequestError, Token};
 use std::collections::VecDeque;
 
@@ -27,7 +27,7 @@ const CONCURRENT_SLICES_MAX: u64 = 32_768;
 /// The maximum number of rows that all IN restrictions may select in combination.
 const SELECTED_ROWS_MAX: usize = 1 << 22;
 /// A reply is cut at about this size.
-const REPLY_BYTES: u32 = 1 << 20;
+const REPLY_BYTES: ReadBudget = ReadBudget::new(1 << 20);
 /// The lower bound on the live rows that a replica examines per reply, reached while replicas disagree.
 const ROWS_READ_MIN: u32 = 1_000;
 
@@ -47,7 +47,9 @@ pub(super) struct Reader {
     has_read: bool,
     /// How many replies are awaited.
     awaited_replies: usize,
-    /// The size of the buffered replies.
+    /// The limit on concurrent reads after their replies have not fit into memory.
+    concurrency_max: u64,
+    /// The memory of the buffered replies.
     reply_bytes: usize,
     /// The filters that are pushed down to replicas.
     pub(super) choice: Option<ReplicaFilter>,
@@ -107,6 +109,7 @@ impl Reader {
             pending: VecDeque::new(),
             has_read: false,
             awaited_replies: 0,
+            concurrency_max: u64::MAX,
             reply_bytes: 0,
             choice,
         })
@@ -187,7 +190,7 @@ impl Reader {
                 None if shape.table.is_transactional() => SNAPSHOT_PARTITIONS_MAX,
                 None => CONCURRENT_PARTITIONS_MAX.min(rows),
             };
-            let concurrency = most.min(with_slices).max(1) as usize;
+            let concurrency = most.min(with_slices).min(self.concurrency_max).max(1) as usize;
             let end = self
                 .targets
                 .len()
@@ -207,6 +210,21 @@ impl Reader {
             .collect();
         self.awaited_replies = commands.len();
         commands
+    }
+
+    /// Withdraws the later half of the last reads, and halves the number of concurrent reads from now on. Returns
+    /// `false` if there was only one read.
+    pub(super) fn halve_reads(&mut self) -> bool {
+        let count = self.pending.len();
+        // Several reads are awaited only when no reply is buffered, and only the first can be a continuation.
+        if count < 2 || self.awaited_replies != count {
+            return false;
+        }
+        let kept = count / 2;
+        self.pending.truncate(kept);
+        self.next -= count - kept;
+        self.concurrency_max = kept as u64;
+        true
     }
 
     fn command(
@@ -261,7 +279,7 @@ impl Reader {
                     (choice.rows_read_max / 10).max(ROWS_READ_MIN)
                 };
             }
-            self.reply_bytes += reply.bytes();
+            self.reply_bytes += reply.memory_bytes();
             pending.reply = Some(reply);
         }
         Ok(())
@@ -282,7 +300,7 @@ impl Reader {
         }
     }
 
-    /// Returns the size of the buffered replies.
+    /// Returns the memory of the buffered replies.
     pub(super) const fn reply_bytes(&self) -> usize {
         self.reply_bytes
     }
@@ -292,7 +310,7 @@ impl Reader {
         let first = self.pending.front_mut()?;
         let index = u32::try_from(first.index).unwrap_or(u32::MAX);
         let reply = first.reply.take()?;
-        self.reply_bytes -= reply.bytes();
+        self.reply_bytes -= reply.memory_bytes();
         Some((index, reply))
     }
 

@@ -391,3 +391,23 @@ fn a_small_memtable_budget_rewrites_32_busy_tables() {
     println!("the tables were written {amplification:.1} times");
     assert!(amplification > 1.4, "{amplification}");
 }
+
+#[test]
+fn replies_in_memory_exclude_large_reads_but_not_small_or_bulk_ones() {
+    let dir = temp_dir();
+    let mut config = config(dir.path());
+    config.memory.reply_bytes = 250_000;
+    let (engine, _) = DiskEngine::open(config, &[schema(1, 0)]).unwrap();
+    insert_rows(&engine, b"large", 1, &vec![0; 100_000]);
+    insert_rows(&engine, b"small", 1, b"v");
+    // These finish on the caller's thread and on a read thread.
+    for large in [point(1, b"large", 0), scan()] {
+        let read = || block_on(engine.read(large.clone()));
+        let held: Vec<_> = (0..3).map(|_| read().unwrap()).collect();
+        assert!(read().unwrap_err().is_overloaded());
+        assert_eq!(rows(block_on(engine.read(point(1, b"small", 0)))), 1);
+        assert_eq!(rows(block_on(engine.read(whole_table(1)))), 2);
+        drop(held);
+        assert!(read().unwrap().charge.bytes() > 100_000);
+    }
+}

@@ -191,7 +191,8 @@ fn paging_through_disjoint_range_tombstones_takes_linear_work() {
                 ..partition(reversed)
             };
             // The byte limit and the tombstone limit are both a hundredth of those of a SELECT.
-            (command.limits.rows, command.limits.reply_bytes) = (rows, 10 << 10);
+            command.limits.rows = rows;
+            command.limits.reply_bytes = quorate_data::ReadBudget::new(10 << 10);
             let (found, steps) = measure_pages(&engine, command);
             assert_eq!(found, ranges / 2);
             assert!(steps < 10 * ranges, "{steps} steps for {ranges} ranges");
@@ -281,7 +282,7 @@ fn a_count_ends_its_reply_before_the_tombstone_limit() {
         }
     }
     // After a digest mismatch, the byte limit must end the reply.
-    command.limits.reply_bytes = 32 << 10;
+    command.limits.reply_bytes = quorate_data::ReadBudget::new(32 << 10);
     command.remove_filter();
     assert!(block_on(engine.read(command)).unwrap().stopped_at.is_some());
     assert_eq!(count, 1);

@@ -135,7 +135,7 @@ impl<W: World> Rounds<W> {
                 remembers_since: promise.remembers_since,
             }),
             Err(Refusal::Failed(why)) => Err(RoundError::Unreadable(why)),
-            Err(other @ (Refusal::Preempted(_) | Refusal::Stale(_))) => Err(other.into()),
+            Err(other) => Err(other.into()),
         }
     }
 
