@@ -441,7 +441,7 @@ fn is_cut_short(command: &ReadCommand, merged: &MergedRead) -> bool {
     let limits = command.limits;
     merged.reply.stopped_at.is_some()
         && merged.live_rows < limits.rows
-        && merged.reply.bytes() <= limits.reply_bytes as usize / 2
+        && merged.reply.bytes() <= limits.reply_bytes.bytes() / 2
         && merged.repairs.iter().any(|lacking| !lacking.is_empty())
 }
 

@@ -31,15 +31,15 @@ use quorate_cluster::{Access, Metadata};
 use quorate_data::paxos_state::{
     KeptResult, LwtOutcome, LwtOutcomes, PaxosInstance, RequestId, write_promise,
 };
-use quorate_data::read::RoundRead;
+use quorate_data::read::{OverBudget, RoundRead};
 use quorate_data::{DataReply, EncodedMutation, Entry, Mutation};
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_lwt::continuation::successor;
-use quorate_lwt::{OutcomeCache, ResultCache};
+use quorate_lwt::{LOW_MEMORY, OVER_BUDGET, OutcomeCache, ResultCache};
 use quorate_paxos::partition::{Preempted, Promised};
 use quorate_types::sync::lock;
 use quorate_types::{Ballot, Epoch, HostId, Monotonic, Token, TokenRange, WriteTimestamp};
-use reads::read_for_round;
+use reads::read_rows;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -169,6 +169,12 @@ pub(crate) enum Refusal {
 impl From<Preempted> for Refusal {
     fn from(Preempted(ballot): Preempted) -> Self {
         Self::Preempted(ballot)
+    }
+}
+
+impl From<OverBudget> for Refusal {
+    fn from(_: OverBudget) -> Self {
+        Self::OverLimit(OVER_BUDGET.to_owned())
     }
 }
 
@@ -377,12 +383,9 @@ impl Acceptor {
         if ballot.micros <= self.promise_bound.durable() {
             partition.unstored_micros = ballot.micros;
         }
-        let mut rows = Vec::with_capacity(reads.len());
         // The leader reserves one microsecond for each request.
         let before = ballot.micros.saturating_sub(requests.len().max(1) as u64);
-        for read in reads {
-            rows.push(read_for_round(replica, read, before).await?); // RA2
-        }
+        let rows = read_rows(replica, reads, before).await?; // RA2
         let last = match &paxos_state.accepted {
             Some(last) if last.is_decided && last.ballot > knows => {
                 decided_entries(replica, &instance, last).await?
@@ -567,6 +570,15 @@ fn refusal_of<W: World>(replica: &LocalReplica<W>, error: EngineError) -> Refusa
     match error {
         EngineError::Stale(_) => Refusal::Stale(replica.context.me()),
         error => failed(error),
+    }
+}
+
+/// Returns the refusal for a read that has failed.
+fn unreadable(error: EngineError) -> Refusal {
+    if error.is_overloaded() {
+        Refusal::Failed(LOW_MEMORY.to_owned())
+    } else {
+        failed(error)
     }
 }
 

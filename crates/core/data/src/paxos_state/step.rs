@@ -3,6 +3,7 @@
 use super::{Lock, PaxosInstance, Record, RequestId, Statement};
 use crate::field::{Field, Trailing, fields, variants};
 use crate::fragment::reader::{ByteReader, DecodeError};
+use crate::ReadBudget;
 use crate::read::RoundRead;
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
@@ -102,6 +103,20 @@ impl Reads {
             // A leader rejects a command that cannot be decoded.
             if let Ok(mut read) = RoundRead::decode(encoded.clone()) {
                 read.command.now = now;
+                *encoded = read.encode();
+            }
+        }
+    }
+
+    /// Reduces the budget of the commands to one of `parts` equal shares. Paged reads already have their shares.
+    pub fn divide_budget(&mut self, parts: u32) {
+        if self.is_paged {
+            return;
+        }
+        for encoded in &mut self.commands {
+            if let Ok(mut read) = RoundRead::decode(encoded.clone()) {
+                let budget = &mut read.command.limits.reply_bytes;
+                *budget = ReadBudget::new(budget.get() / parts);
                 *encoded = read.encode();
             }
         }

@@ -5,7 +5,7 @@
 //! other replies, or stored. Replicas whose digests differ are compared page by page instead.
 
 use super::digest::murmur3;
-use super::{Chosen, RoundRead, Selection};
+use super::{Chosen, ReadBudget, RoundRead, Selection};
 use crate::reconcile::newest_timestamp;
 use crate::{
     CorruptFragment, DataReply, Entry, EntryKind, PartitionData, Position, ReadCommand, RowDigest,
@@ -83,7 +83,7 @@ impl<'r> Extractor<'r> {
     /// Starts an extract. The tombstone limit is left to the caller.
     pub fn new(read: &'r RoundRead) -> Self {
         let mut first = read.command.clone();
-        first.limits.reply_bytes = first.limits.reply_bytes.min(PAGE_BYTES);
+        first.limits.reply_bytes = ReadBudget::new(first.limits.reply_bytes.get().min(PAGE_BYTES));
         first.limits.tombstones = u32::MAX;
         Self {
             read,
@@ -141,7 +141,7 @@ impl<'r> Extractor<'r> {
         }
         let limits = self.read.command.limits;
         let rows_left = limits.rows.max(1).saturating_sub(self.summary.live_rows);
-        if rows_left == 0 || self.bytes >= limits.reply_bytes as usize {
+        if rows_left == 0 || self.bytes >= limits.reply_bytes.bytes() {
             self.stopped_at.clone_from(&page.stopped_at);
         } else if page.stopped_at.is_some() {
             command.after.clone_from(&page.stopped_at);

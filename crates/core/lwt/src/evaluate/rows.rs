@@ -3,10 +3,9 @@
 use super::Evaluation;
 use crate::RoundError;
 use quorate_data::memory::MemoryTable;
-use quorate_data::partition::{self, ReadError};
-use quorate_data::read::ExtractSummary;
+use quorate_data::read::{ExtractSummary, ReadTotal};
 use quorate_data::{
-    CellStateRef, DataReply, Entry, EntryKind, FragmentView, Mutation, ReadCommand,
+    CellStateRef, DataReply, Entry, EntryKind, FragmentView, Mutation, ReadBudget, ReadCommand, partition,
 };
 
 /// The size of the preceding writes from which a step waits for the next round. They may write columns that it does not
@@ -17,17 +16,21 @@ impl Evaluation<'_> {
     /// Returns the replies to some reads of the round, after the writes that it has evaluated so far.
     pub(super) fn read_table(&self, reads: &[usize]) -> Result<Vec<DataReply>, RoundError> {
         let mut replies = Vec::with_capacity(reads.len());
+        let mut total = ReadTotal::default();
         for read in reads {
             let Some(command) = self.snapshot.commands.get(*read) else {
                 continue;
             };
-            replies.push(match self.extract(*read) {
+            total.admit(command)?;
+            let reply = match self.extract(*read) {
                 None => read_all(&self.table, command)?,
                 Some(extract) if self.has_writes() => {
                     read_all(&self.with_writes(extract), command)?
                 }
                 Some(extract) => rows_of(extract),
-            });
+            };
+            total.add(&reply);
+            replies.push(reply);
         }
         Ok(replies)
     }
@@ -85,17 +88,16 @@ pub(super) fn rows_of(reply: &DataReply) -> DataReply {
     }
 }
 
-/// Reads without a tombstone limit, which the replicas have checked. An error would fail every request of the round.
+/// Reads without a tombstone limit, which the replicas have checked, and with the largest budget. The round's writes
+/// may have enlarged a complete reply, which must stay complete.
 fn read_all(table: &MemoryTable, command: &ReadCommand) -> Result<DataReply, RoundError> {
-    let reply = match partition::read(table, command) {
-        Err(ReadError::TooManyTombstones { .. }) => {
-            let mut unlimited = command.clone();
-            unlimited.limits.tombstones = u32::MAX;
-            partition::read(table, &unlimited)
-        }
-        reply => reply,
-    };
-    reply.map_err(|error| RoundError::Failed(error.to_string()))
+    let mut whole = command.clone();
+    whole.limits.tombstones = u32::MAX;
+    whole.limits.reply_bytes = ReadBudget::MAX;
+    let reply =
+        partition::read(table, &whole).map_err(|error| RoundError::Failed(error.to_string()))?;
+    whole.limits.check_whole(&reply)?;
+    Ok(reply)
 }
 
 /// Returns whether an entry of a write neither deletes anything nor has a TTL.

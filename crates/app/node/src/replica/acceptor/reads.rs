@@ -1,11 +1,11 @@
 //! Performs the reads of a Paxos round on this replica: whole rows, extracts and probes.
 
-use super::{Acceptor, Refusal, admit, failed, unix_micros};
+use super::{Acceptor, Refusal, admit, failed, unix_micros, unreadable};
 use crate::World;
 use crate::replica::LocalReplica;
 use quorate_data::key::{header_suffix, static_suffix};
 use quorate_data::paxos_state::PaxosInstance;
-use quorate_data::read::{ExtractSummary, Extractor, RoundRead, Selection};
+use quorate_data::read::{ExtractSummary, Extractor, ReadTotal, RoundRead, Selection};
 use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{DataReply, FragmentView, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, EngineError};
@@ -35,8 +35,29 @@ impl Acceptor {
     }
 }
 
-/// Performs one read of a prepare. The writes of its round get timestamps after `before`.
-pub(super) async fn read_for_round<W: World>(
+/// Performs the reads of a prepare. Together they have one budget, and the round is refused as soon as that is spent.
+/// The writes of the round get timestamps after `before`.
+pub(super) async fn read_rows<W: World>(
+    replica: &LocalReplica<W>,
+    reads: Vec<RoundRead>,
+    before: u64,
+) -> Result<Vec<DataReply>, Refusal> {
+    let mut rows = Vec::with_capacity(reads.len());
+    let mut total = ReadTotal::default();
+    for read in reads {
+        total.admit(&read.command)?;
+        let limits = read.command.limits;
+        let reply = read_for_round(replica, read, before).await?;
+        if ExtractSummary::of(&reply).is_none_or(|extract| extract.live_rows < limits.rows) {
+            limits.check_whole(&reply)?;
+        }
+        total.add(&reply);
+        rows.push(reply);
+    }
+    Ok(rows)
+}
+
+async fn read_for_round<W: World>(
     replica: &LocalReplica<W>,
     read: RoundRead,
     before: u64,
@@ -78,7 +99,7 @@ async fn read_whole<W: World>(
     let reply = replica.context.engine().read(command).await;
     reply.map_err(|error| match error {
         EngineError::TooManyTombstones { .. } => too_many_tombstones(limit),
-        error => failed(error),
+        error => unreadable(error),
     })
 }
 

@@ -9,6 +9,7 @@ mod bind;
 mod continuation;
 mod deletions;
 mod evaluate;
+mod memory;
 mod prepare;
 mod propose;
 mod reconcile;
@@ -21,6 +22,7 @@ use bytes::Bytes;
 use futures_util::future::poll_immediate;
 use quorate_cluster::{Metadata, Replica, TableSchema};
 use quorate_data::paxos_state::{Answer, Lock, PaxosInstance, RequestId, RequestKind, RoundReport};
+use quorate_data::read::Charge;
 use quorate_lwt::accept::{AcceptPlan, only_locks};
 use quorate_lwt::evaluate::{RoundReply, Snapshot};
 use quorate_lwt::extracts::disputed_reads;
@@ -101,6 +103,9 @@ impl<W: World> Rounds<W> {
         loop {
             let begun = self.lwt.context.now();
             requests.retain(|one| one.is_open(begun));
+            for one in &requests {
+                one.hold_rows(Charge::default());
+            }
             blocked
                 .extend(requests.extract_if(.., |one| one.with_state(RequestState::take_blocked)));
             if requests.is_empty() {
@@ -309,6 +314,7 @@ impl<W: World> Rounds<W> {
         update_all(&items, |state| state.on_prepared(ballot, &promises, needed));
         self.step_done(&items);
         let (merged, repairs) = merge_reads(round_context.table.id, epoch, &commands, &promises)?;
+        memory::charge_rows(&self.lwt.row_memory, &items, &commands, &promises, &merged)?;
         self.repair(repairs).await?;
 
         // C5 Evaluate the conditions.

@@ -8,7 +8,7 @@ use crate::write::condition::Predicate;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
 use quorate_data::read::{ColumnFilter, ExpiryWindow, RoundRead, Selection, is_changed_by_expiry};
-use quorate_data::{ColumnId, DataReply, Limits, ReadCommand, ReadTarget, Slice};
+use quorate_data::{ColumnId, DataReply, Limits, ReadBudget, ReadCommand, ReadTarget, Slice};
 use quorate_types::RequestError;
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ impl Conditional<'_> {
                 rows,
                 // A reply that reaches this limit counts as complete, but the leader must know whether rows may follow.
                 rows_per_partition: u32::MAX,
-                reply_bytes: u32::MAX,
+                reply_bytes: ReadBudget::MAX,
                 tombstones: TOMBSTONES_MAX,
             },
             after: None,
