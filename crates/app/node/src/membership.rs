@@ -3,5 +3,6 @@
 pub(crate) mod departure;
 pub(crate) mod gossip;
 pub(crate) mod metadata_log;
+pub(crate) mod patterns;
 pub(crate) mod readiness;
 mod settings;

@@ -71,6 +71,7 @@ pub use budget::{Account, Budget, EVALUATION_BYTES_MAX};
 pub use error::refused;
 pub use explanation::{Description, Target, explanation};
 pub use function::{Instance, Sandbox, function_names};
+pub use pattern::Patterns;
 pub use plan::{
     ExplainPlan, Plan, Prepared, RowPlan, plan_bytes, prepare, prepare_load, prepare_statement,
     prepare_within,

@@ -1,105 +1,148 @@
-//! Matches text against the regular expression of a constraint, in linear time and within the request's deadline.
+//! The regular expressions of constraints.
+//!
+//! A node compiles the [`Patterns`] of a schema before it publishes that schema, so a write only matches. The limits are
+//! checked when a pattern is defined. The metadata log does not check them, so the patterns of earlier releases stay valid.
 
+mod compile;
 mod dialect;
+mod folding;
+mod matching;
+mod registry;
 
-use crate::budget::Budget;
+pub(crate) use matching::matches;
+
 use crate::error::invalid;
+use compile::{Compiled, Limits};
+use quorate_cluster::{Constraint, Metadata, Subject};
 use quorate_types::RequestError;
-use regex_automata::hybrid::dfa::{Cache, DFA};
-use regex_automata::nfa::thompson;
-use regex_automata::{Anchored, Input, MatchKind};
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::error::Error;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
 
-const COMPILED_BYTES_MAX: usize = 1 << 20;
-/// The memory for the states that one pattern builds while it matches.
-const STATE_BYTES: usize = 64 << 10;
-/// The memory for the compiled patterns of one thread.
-const THREAD_BYTES_MAX: usize = 16 << 20;
+/// The memory for the distinct patterns of a schema.
+const SCHEMA_BYTES_MAX: usize = 64 << 20;
 
-thread_local! {
-    static COMPILED: RefCell<BTreeMap<String, (DFA, Cache)>> = RefCell::default();
+/// The patterns of a schema. Once compiled, they stay so while this value exists.
+#[derive(Default)]
+pub struct Patterns {
+    texts: BTreeSet<String>,
+    compiled: Vec<Arc<Compiled>>,
+    /// The memory of `compiled`, or more than the limit if some patterns are left out.
+    bytes: usize,
 }
 
-/// Returns whether all of `text` matches. Fails if the pattern is invalid.
-pub(crate) fn matches(
-    pattern: &str,
-    text: &[u8],
-    budget: &Budget<'_>,
-) -> Result<bool, RequestError> {
-    COMPILED.with_borrow_mut(|compiled| {
-        if let Some((dfa, states)) = compiled.get_mut(pattern) {
-            return run(dfa, states, text, budget);
-        }
-        budget.work(COMPILED_BYTES_MAX)?;
-        let dfa = compile(pattern)?;
-        let sizes = compiled.values().map(|(dfa, states)| {
-            dfa.get_nfa().memory_usage() + states.memory_usage().max(STATE_BYTES)
-        });
-        if sizes.sum::<usize>() > THREAD_BYTES_MAX {
-            compiled.clear();
-        }
-        let states = dfa.create_cache();
-        let (dfa, states) = compiled.entry(pattern.to_owned()).or_insert((dfa, states));
-        run(dfa, states, text, budget)
-    })
-}
-
-fn compile(pattern: &str) -> Result<DFA, RequestError> {
-    DFA::builder()
-        .configure(
-            DFA::config()
-                .match_kind(MatchKind::All)
-                .cache_capacity(STATE_BYTES)
-                .skip_cache_capacity_check(true),
-        )
-        .thompson(thompson::Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX)))
-        .build(&dialect::from_java(pattern))
-        .map_err(|error| {
-            let mut cause: &dyn Error = &error;
-            while let Some(source) = cause.source() {
-                cause = source;
-            }
-            if cause.downcast_ref::<thompson::BuildError>().is_some_and(|cause| cause.size_limit().is_some()) { return invalid(format!("The regular expression '{pattern}' is too large; limit the length with LENGTH() instead of a counted repetition")); } let cause = cause.to_string();
-            let cause = cause.rsplit("error: ").next().unwrap_or_default();
-            invalid(format!(
-                "String '{pattern}' is not a valid regular expression: {cause}"
-            ))
-        })
-}
-
-fn run(
-    dfa: &DFA,
-    states: &mut Cache,
-    text: &[u8],
-    budget: &Budget<'_>,
-) -> Result<bool, RequestError> {
-    let mut state = dfa
-        .start_state_forward(states, &Input::new(text).anchored(Anchored::Yes))
-        .map_err(failed)?;
-    for chunk in text.chunks(64) {
-        budget.work(chunk.len() * dfa.get_nfa().states().len())?;
-        for byte in chunk {
-            state = dfa.next_state(states, state, *byte).map_err(failed)?;
-        }
-        if state.is_dead() {
-            return Ok(false);
+impl Patterns {
+    /// Lists the patterns of a schema, without compiling them.
+    pub fn of(metadata: &Metadata) -> Self {
+        let constraints = metadata
+            .keyspaces
+            .values()
+            .flat_map(|keyspace| keyspace.tables.values())
+            .flat_map(|table| table.constrained_columns())
+            .flat_map(|column| &column.constraints);
+        Self {
+            texts: texts_of(constraints)
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+            ..Self::default()
         }
     }
-    Ok(dfa
-        .next_eoi_state(states, state)
-        .map_err(failed)?
-        .is_match())
+
+    /// Returns whether both have the same patterns.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.texts == other.texts
+    }
+
+    /// Compiles the patterns that are not yet compiled in this process, which can take seconds. If the schema exceeds
+    /// the limit on memory, as one from an earlier release can, the remaining patterns are compiled when they are used.
+    #[must_use]
+    pub fn compile(self) -> Self {
+        self.compile_within(SCHEMA_BYTES_MAX)
+    }
+
+    fn compile_within(mut self, bytes_max: usize) -> Self {
+        // A write reports the error of a pattern that does not compile.
+        for compiled in self.texts.iter().filter_map(|text| registry::get(text).ok()) {
+            self.bytes += compiled.bytes;
+            if self.bytes > bytes_max {
+                break;
+            }
+            self.compiled.push(compiled);
+        }
+        self
+    }
+
+    /// Checks that these patterns can be added. Calls `check_deadline` before it compiles each.
+    pub(crate) fn check_new(
+        self,
+        texts: &BTreeSet<&str>,
+        check_deadline: &mut dyn FnMut() -> Result<(), RequestError>,
+    ) -> Result<(), RequestError> {
+        self.check_within(texts, SCHEMA_BYTES_MAX, check_deadline)
+    }
+
+    fn check_within(
+        self,
+        texts: &BTreeSet<&str>,
+        bytes_max: usize,
+        check_deadline: &mut dyn FnMut() -> Result<(), RequestError>,
+    ) -> Result<(), RequestError> {
+        let existing = self.compile_within(bytes_max);
+        let mut bytes = existing.bytes;
+        for text in texts.iter().filter(|text| !existing.texts.contains(**text)) {
+            check_deadline()?;
+            bytes += registry::share(text, compile::compile(text, Limits::NEW)?).bytes;
+            if bytes > bytes_max {
+                return Err(invalid(format!(
+                    "The regular expressions of all tables would compile to more than {bytes_max} bytes; equal expressions count once. Limit lengths with LENGTH() instead of counted repetitions"
+                )));
+            }
+        }
+        Ok(())
+    }
 }
 
-fn failed(error: impl Error) -> RequestError {
-    RequestError::Server(format!("failed to match a regular expression: {error}"))
+impl fmt::Debug for Patterns {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Patterns")
+            .field("compiled", &self.compiled.len())
+            .field("bytes", &self.bytes)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Returns the distinct patterns of these constraints.
+pub(crate) fn texts_of<'a>(constraints: impl Iterator<Item = &'a Constraint>) -> BTreeSet<&'a str> {
+    constraints
+        .filter_map(|constraint| match constraint {
+            Constraint::Compare {
+                subject: Subject::Regexp,
+                bound,
+                ..
+            } => Some(bound.as_str()),
+            _ => None,
+        })
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::budget::Budget;
+
+    fn schema_with(texts: &[&str]) -> Patterns {
+        Patterns {
+            texts: texts.iter().copied().map(str::to_owned).collect(),
+            ..Patterns::default()
+        }
+    }
+
+    fn check(existing: &[&str], new: &str, bytes_max: usize) -> Result<(), String> {
+        schema_with(existing)
+            .check_within(&BTreeSet::from([new]), bytes_max, &mut || Ok(()))
+            .map_err(|error| error.to_string())
+    }
 
     #[test]
     fn the_whole_text_must_match() {
@@ -128,6 +171,16 @@ mod tests {
             ("(?ix) [a b] \\  c", "B C", true),
             ("(?i)ä", "Ä", false),
             ("(?iu)ä", "Ä", true),
+            (r"(?i)\x{212a}", "k", false),
+            ("(?iu)k", "\u{212a}", true),
+            ("(?i)[a-z&&[^k]]", "K", false),
+            ("(?i)[a-z--k]", "J", true),
+            ("(?i)[:alpha:]", "H", true),
+            (r"(?i)\p{Lu}+", "aÄ", true),
+            (r"(?i)\p{Lu}", "ä", false),
+            (r"(?iu)\p{Lu}", "ä", true),
+            (r"(?iu)\P{Ll}", "Ä", false),
+            (r"(?ix)\pL # a letter", "ä", true),
             ("a.b", "a\rb", false),
             ("a[.]b", "a.b", true),
             ("(?s)a.b", "a\rb", true),
@@ -145,10 +198,48 @@ mod tests {
         for (pattern, cause) in [
             ("(", "unclosed group"),
             ("(?=a)", "look-around"),
-            ("(a{1000}){1000}", "too large"),
+            (r"(?i)\p{Unknown}", "property not found"),
+            ("(a{1000}){1000}", "compiles to more than 2097152 bytes"),
         ] {
-            let message = compile(pattern).unwrap_err().to_string();
+            let message = check(&[], pattern, SCHEMA_BYTES_MAX).unwrap_err();
             assert!(message.contains(cause), "{message}");
         }
+    }
+
+    #[test]
+    fn a_thread_does_not_compile_the_patterns_of_the_schema_again() {
+        let pattern = r"\p{L}{1,3}/shared";
+        let patterns = schema_with(&[pattern]).compile();
+        let allocations = allocation_counter::measure(|| {
+            let is_match = matches(pattern, b"Ada/shared", &Budget::default());
+            assert_eq!(is_match, Ok(true));
+        });
+        // Compiling allocates for each of about a thousand states.
+        assert!(allocations.count_total < 200, "{allocations:?}");
+        let shared = registry::get(pattern).unwrap();
+        assert!(Arc::ptr_eq(&shared, &patterns.compiled[0]));
+    }
+
+    #[test]
+    fn case_folding_is_limited_only_for_new_patterns() {
+        let ascii = format!("(?i){}", r"\p{Any}".repeat(100));
+        assert_eq!(check(&[], &ascii, SCHEMA_BYTES_MAX), Ok(()));
+        let unicode = format!("(?iu){}", r"\p{Any}".repeat(110));
+        let message = check(&[], &unicode, SCHEMA_BYTES_MAX).unwrap_err();
+        assert!(message.contains("more than 1000000 characters"), "{message}");
+        let is_match = matches(&unicode, &[b'a'; 110], &Budget::default());
+        assert_eq!(is_match, Ok(true));
+    }
+
+    #[test]
+    fn a_schema_over_the_limit_keeps_its_patterns_but_gets_no_more() {
+        let existing = ["a{1000}", "b{1000}"];
+        let bytes = schema_with(&existing).compile().bytes;
+        assert_eq!(check(&existing, "c", 2 * bytes), Ok(()));
+        let message = check(&existing, "c", bytes).unwrap_err();
+        assert!(message.contains("of all tables"), "{message}");
+        assert_eq!(check(&existing, "b{1000}", bytes - 1), Ok(()));
+        let kept = schema_with(&existing).compile_within(bytes - 1);
+        assert_eq!(kept.compiled.len(), 1);
     }
 }

@@ -39,6 +39,7 @@ use crate::context::peer_calls::PeerFailure;
 use crate::context::world::BlobError;
 use crate::context::{EpochListener, NodeContext};
 use crate::membership::departure::DepartureTracker;
+use crate::membership::patterns::PatternCompiler;
 use apply_cache::ApplyCache;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -394,6 +395,7 @@ pub struct MetadataService<W: World> {
     events: EventStore,
     transfers: fetch::Transfers,
     own_drains: drain::OwnDrains,
+    pub(crate) patterns: PatternCompiler,
 }
 
 impl<W: World> MetadataService<W> {
@@ -411,6 +413,7 @@ impl<W: World> MetadataService<W> {
             events: EventStore::default(),
             transfers: fetch::Transfers::default(),
             own_drains: drain::OwnDrains::default(),
+            patterns: PatternCompiler::default(),
         });
         let weak: Weak<Self> = Arc::downgrade(&service);
         context.set_epoch_listener(weak);
@@ -809,6 +812,9 @@ impl<W: World> MetadataService<W> {
                 }
                 self.context.world.sleep(ENGINE_RETRY_PAUSE).await;
             }
+        }
+        if metadata.schema_epoch != known.schema_epoch {
+            self.patterns.follow(&metadata).await;
         }
         while let Err(why) = self.listener.before_publish(&metadata).await {
             tracing::error!(

@@ -304,6 +304,9 @@ impl<W: World> Startup<W> {
     /// [`StartError`].
     pub(crate) async fn bring_up(&self) -> Result<(), StartError> {
         let context = &self.context;
+        // Metadata that was loaded from the disk is not published.
+        let patterns = &self.metadata_service.patterns;
+        patterns.follow(&context.current_metadata()).await;
         context
             .jobs()
             .spawn_critical("gossip", self.gossiper.clone().gossip_rounds());

@@ -9,6 +9,7 @@ use super::{constraint, index, mask, routines, view};
 use crate::error::{invalid, refused, unsupported};
 use crate::function::{Runner, Sandbox};
 use crate::names::Names;
+use crate::pattern::{self, Patterns};
 use quorate_cluster::{
     Column, ColumnDefinition, Metadata, Property, Resource, Routine, RoutineKind, SchemaChange,
     TableChange, TableDefinition, TableSchema, Transformation, TypeChange, ViewChange,
@@ -19,7 +20,7 @@ use quorate_cql::ast::{
     AlterTableOperation, AlterTypeOperation, Direction, QualifiedName, SchemaStatement,
 };
 use quorate_types::{Permission, RequestError, TableId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -90,6 +91,39 @@ impl SchemaPlan {
     /// before it is proposed.
     pub const fn creates_routine(&self) -> bool {
         self.routine().is_some()
+    }
+
+    /// Returns whether the plan has regular expressions. Such a plan must pass [`Self::check_patterns`] before it is
+    /// proposed.
+    pub fn has_patterns(&self) -> bool {
+        !self.patterns().is_empty()
+    }
+
+    /// Rejects a regular expression that is invalid or exceeds a limit, unless the schema already has it. May block
+    /// for seconds, and calls `check_deadline` between the expressions.
+    pub fn check_patterns(
+        &self,
+        metadata: &Metadata,
+        check_deadline: &mut dyn FnMut() -> Result<(), RequestError>,
+    ) -> Result<(), RequestError> {
+        Patterns::of(metadata).check_new(&self.patterns(), check_deadline)
+    }
+
+    fn patterns(&self) -> BTreeSet<&str> {
+        let columns = match &self.template {
+            Transformation::Schema(SchemaChange::CreateTable { definition, .. }) => {
+                &definition.columns
+            }
+            Transformation::Schema(SchemaChange::AlterTable { change, .. }) => match change {
+                TableChange::AddColumns { columns, .. } => columns,
+                TableChange::ConstrainColumn { constraints, .. } => {
+                    return pattern::texts_of(constraints.iter());
+                }
+                _ => return BTreeSet::new(),
+            },
+            _ => return BTreeSet::new(),
+        };
+        pattern::texts_of(columns.iter().flat_map(|column| &column.constraints))
     }
 
     const fn routine(&self) -> Option<&Routine> {

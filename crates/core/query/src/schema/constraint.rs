@@ -1,8 +1,8 @@
 //! Compiles `CHECK` clauses. The rules that depend on the column are checked when the change is applied.
+//! Regular expressions are compiled by `SchemaPlan::check_patterns`.
 
 use crate::error::{invalid, refused};
 use crate::names::Names;
-use crate::pattern;
 use quorate_cluster::{Comparison, Constraint, Level, Subject};
 use quorate_cql::ast::{Check, LiteralKind, Operator};
 use quorate_types::RequestError;
@@ -78,9 +78,6 @@ fn constraint(check: &Check, column: &str, names: &Names<'_>) -> Result<Constrai
             )));
         }
     };
-    if subject == Subject::Regexp {
-        pattern::matches(&bound.text, b"", names.budget)?;
-    }
     Ok(Constraint::Compare {
         subject,
         comparison,

@@ -133,6 +133,8 @@ fn invalid_constraints_are_refused() {
         ALTER TABLE t ALTER s CHECK LENGTH(s) < 4 !! takes no arguments
         ALTER TABLE t ALTER s CHECK REGEXP() > 'a' !! Only these are: [=, !=]
         ALTER TABLE t ALTER s CHECK REGEXP() = '(' !! not a valid regular expression
+        ALTER TABLE t ADD added text CHECK REGEXP() = '(' !! not a valid regular expression
+        CREATE TABLE created (k text CHECK REGEXP() = '(' PRIMARY KEY) !! not a valid regular expression
         ALTER TABLE t ALTER l CHECK NOT NULL !! only of frozen collections
         ALTER TABLE t ALTER k CHECK NOT NULL !! on a partition key column 'k'
         ALTER TABLE t ALTER x CHECK x > 0 !! Column 'x' doesn't exist

@@ -318,6 +318,7 @@ impl TestDb {
             }
             Plan::Schema(schema) => {
                 schema.check_module(Arc::new(FakeSandbox))?;
+                schema.check_patterns(&self.metadata, &mut || Ok(()))?;
                 let id = Uuid::from_u128(self.next_id());
                 let transformation = schema.transformation(id, self.micros);
                 self.transform(&transformation)?;

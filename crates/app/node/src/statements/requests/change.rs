@@ -24,6 +24,13 @@ impl<W: World> Executor<W> {
         plan: &SchemaPlan,
     ) -> Result<Response, RequestError> {
         self.check_routine(request, plan).await?;
+        if plan.has_patterns() {
+            let account = self.planning_account(None, request.started);
+            self.metadata_service
+                .patterns
+                .check(plan.clone(), Arc::clone(&request.metadata), account)
+                .await?;
+        }
         let id = uuid::Builder::from_random_bytes(random_bytes(&self.context.world)).into_uuid();
         let mut transformation = plan.transformation(id, self.context.clock.unix_micros());
         request.metadata.spell_out_factors(&mut transformation);
