@@ -375,6 +375,13 @@ impl TableSchema {
             .filter_map(|position| self.columns.get(*position))
     }
 
+    /// Returns all columns, sorted by name.
+    pub fn columns_by_name(&self) -> impl Iterator<Item = &Column> {
+        self.positions_by_name
+            .iter()
+            .filter_map(|position| self.columns.get(*position))
+    }
+
     /// The column with this name.
     pub fn column(&self, name: &str) -> Option<&Column> {
         self.columns.get(self.position(name)?)

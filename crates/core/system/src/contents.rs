@@ -17,17 +17,37 @@ mod views;
 
 use crate::rows::{TableBuilder, blob, text, text_or_null};
 use crate::{Snapshot, table_by_id};
+use quorate_data::ReadCommand;
 use quorate_data::memory::MemoryTable;
 use quorate_types::TableId;
 
 pub use feeds::shows_generation;
 pub use reported::report_sections;
-pub use sizes::{primary_fraction, selects_size_estimate, shows_size_estimates};
+pub use sizes::{estimated_tables, primary_fraction, shows_size_estimates};
+pub use statistics::{measured_tables, shows_table_statistics};
 
-/// Returns the rows of a system table, or `None` if `table` is not a system table.
+/// Rows of a system table.
+#[derive(Debug, Default)]
+pub struct Contents {
+    /// The rows.
+    pub rows: MemoryTable,
+    /// Whether they serve only the reads that they were generated for.
+    pub is_partial: bool,
+}
+
+/// Returns all rows of a system table, or `None` if `table` is not a system table.
 pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> {
+    Some(contents_for(table, snapshot, None)?.rows)
+}
+
+/// Like [`contents`], but may leave out the rows that `commands` do not need.
+pub fn contents_for(
+    table: TableId,
+    snapshot: &Snapshot<'_>,
+    commands: Option<&[ReadCommand]>,
+) -> Option<Contents> {
     let table = table_by_id(table)?;
-    let mut rows = TableBuilder::of(table);
+    let mut rows = TableBuilder::of(table, commands);
     match (table.keyspace.as_str(), table.name.as_str()) {
         ("system", "local") => nodes::local(&mut rows, snapshot),
         ("system", "peers") => nodes::peers(&mut rows, snapshot),
@@ -36,8 +56,8 @@ pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> 
         ("system_schema", "indexes") => indexes::definitions(&mut rows, snapshot),
         ("system_views", "indexes") => indexes::states(&mut rows, snapshot),
         ("system", "prepared_statements") => prepared_statements(&mut rows, snapshot),
-        ("system", "size_estimates") => sizes::size_estimates(&mut rows, snapshot),
-        ("system", "table_estimates") => sizes::table_estimates(&mut rows, snapshot),
+        ("system", "size_estimates") => sizes::estimates(&mut rows, snapshot, false),
+        ("system", "table_estimates") => sizes::estimates(&mut rows, snapshot, true),
         ("system", "built_views") => schema::built_views(&mut rows, snapshot),
         ("system", "view_builds_in_progress") => schema::view_builds(&mut rows, snapshot),
         ("system_distributed", "view_build_status") => schema::view_status(&mut rows, snapshot),
@@ -80,17 +100,22 @@ pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> 
         // The other tables are empty: Quorate lacks the feature or does not expose it in a table.
         _ => {}
     }
-    Some(rows.finish())
+    Some(Contents {
+        is_partial: rows.is_partial(),
+        rows: rows.finish(),
+    })
 }
 
 fn prepared_statements(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for statement in &snapshot.prepared {
+    let statements = snapshot.prepared.iter();
+    let statements = statements.map(|statement| (&statement.id, statement));
+    rows.partitions(statements, |rows, statement| {
         rows.put(&[
             ("prepared_id", blob(&statement.id)),
             ("logged_keyspace", text_or_null(statement.keyspace.as_ref())),
             ("query_string", text(&statement.query)),
         ]);
-    }
+    });
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! This crate defines the system keyspaces, tables and columns, and generates each table's rows
 //! from a [`Snapshot`] of the node's state. A SELECT on a system table is planned like any other,
 //! against the schema that [`table`] returns, and executed by [`quorate_data::partition::read`] on
-//! the rows that [`contents`] generates. The crate does not depend on statements, sessions, gossip
+//! the rows that [`contents_for`] generates for its reads. The crate does not depend on statements, sessions, gossip
 //! or the storage engine, and keeps no state between queries.
 //!
 //! Start with [`contents`], then `tables` for the columns.
@@ -11,13 +11,14 @@
 mod catalogue;
 mod contents;
 mod rows;
+mod selection;
 mod snapshot;
 mod tables;
 
 pub use catalogue::{keyspaces, keyspaces_in, table, table_by_id, table_in};
 pub use contents::{
-    contents, primary_fraction, report_sections, selects_size_estimate, shows_generation,
-    shows_size_estimates,
+    Contents, contents, contents_for, estimated_tables, measured_tables, primary_fraction,
+    report_sections, shows_generation, shows_size_estimates, shows_table_statistics,
 };
 pub use quorate_cluster::is_system_keyspace;
 pub use snapshot::{

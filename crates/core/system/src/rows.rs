@@ -5,11 +5,12 @@
 //! * **Y1** Each value is valid for its column's type.
 //! * **Y2** Equal snapshots make equal tables: every write has the same timestamp.
 
+use crate::selection::{self, Selection};
 use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema};
 use quorate_data::key::row_suffix;
 use quorate_data::memory::MemoryTable;
-use quorate_data::{Cell, CellState, Liveness, Mutation, Row};
+use quorate_data::{Cell, CellState, Liveness, Mutation, ReadCommand, Row};
 use quorate_value::ordered::encode_component;
 use quorate_value::{encode_elements, encode_entries, partition_key};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,15 +30,110 @@ pub(crate) struct WireValue(Option<Bytes>);
 pub(crate) struct TableBuilder<'a> {
     table: &'a TableSchema,
     contents: MemoryTable,
+    /// The reads that the rows are for, or `None` if all rows are needed.
+    commands: Option<&'a [ReadCommand]>,
+    /// The read that [`Self::partitions`] is serving.
+    selection: Option<Selection<'a>>,
+    is_partial: bool,
 }
 
 impl<'a> TableBuilder<'a> {
-    /// Creates an empty builder for `table`.
-    pub(crate) fn of(table: &'a TableSchema) -> Self {
+    /// Creates an empty builder for the rows of `table` that `commands` need, or for all.
+    pub(crate) fn of(table: &'a TableSchema, commands: Option<&'a [ReadCommand]>) -> Self {
         Self {
             table,
             contents: MemoryTable::default(),
+            commands,
+            selection: None,
+            is_partial: false,
         }
+    }
+
+    /// Returns whether rows may have been left out.
+    pub(crate) const fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
+    /// Calls `fill` for the partitions that are needed. Each item has a distinct serialized partition key.
+    pub(crate) fn partitions<K: AsRef<[u8]>, T>(
+        &mut self,
+        items: impl IntoIterator<Item = (K, T)>,
+        mut fill: impl FnMut(&mut Self, &T),
+    ) {
+        let items: Vec<(K, T)> = items.into_iter().collect();
+        let keys: Vec<&[u8]> = items.iter().map(|(key, _)| key.as_ref()).collect();
+        self.visit_partitions(&keys, &mut |rows, index| {
+            if let Some((_, item)) = items.get(index) {
+                fill(rows, item);
+            }
+        });
+    }
+
+    fn visit_partitions(&mut self, keys: &[&[u8]], fill: &mut dyn FnMut(&mut Self, usize)) {
+        let Some(commands) = self.commands else {
+            for index in 0..keys.len() {
+                fill(self, index);
+            }
+            return;
+        };
+        self.is_partial = true;
+        for command in commands {
+            self.selection = Some(Selection::new(command));
+            for (token, key, index) in selection::partitions(command, keys) {
+                let Some(selection) = self.selection.as_mut().filter(|open| !open.is_full()) else {
+                    break;
+                };
+                if selection.enter(token, key) {
+                    fill(self, index);
+                }
+            }
+        }
+        self.selection = None;
+    }
+
+    /// Calls `fill` for the groups of the current partition that are needed. A group has the rows whose clustering
+    /// begins with the texts `parents` and the item's name. The names must be distinct and sorted.
+    pub(crate) fn groups<'n, T>(
+        &mut self,
+        parents: &[&str],
+        items: impl IntoIterator<Item = (&'n str, T)>,
+        mut fill: impl FnMut(&mut Self, &T),
+    ) {
+        let (names, items): (Vec<&str>, Vec<T>) = items.into_iter().unzip();
+        debug_assert!(names.is_sorted(), "Y6");
+        let indexes: Box<dyn Iterator<Item = usize>> = match &self.selection {
+            Some(selection) => selection.groups(parents, &names),
+            None => Box::new(0..names.len()),
+        };
+        for item in indexes.filter_map(|index| items.get(index)) {
+            if self
+                .selection
+                .as_ref()
+                .is_some_and(Selection::has_finished_partition)
+            {
+                break;
+            }
+            fill(self, item);
+        }
+    }
+
+    /// Like [`Self::partitions`] and [`Self::groups`], for items in any order. Each has a partition key and a name
+    /// that is distinct within its partition.
+    pub(crate) fn grouped<'n, T>(
+        &mut self,
+        items: impl IntoIterator<Item = (&'n str, &'n str, T)>,
+        mut fill: impl FnMut(&mut Self, &T),
+    ) {
+        let mut partitions = BTreeMap::<&str, Vec<(&str, T)>>::new();
+        for (key, name, item) in items {
+            partitions.entry(key).or_default().push((name, item));
+        }
+        self.partitions(partitions, |rows, members| {
+            let mut members: Vec<(&str, &T)> =
+                members.iter().map(|(name, item)| (*name, item)).collect();
+            members.sort_by_key(|(name, _)| *name);
+            rows.groups(&[], members, |rows, item| fill(rows, item));
+        });
     }
 
     /// Inserts a row, given as values by column name; other columns are null. A row whose key is
@@ -68,6 +164,13 @@ impl<'a> TableBuilder<'a> {
             encode_component(&column.cql_type, wire, column.is_descending(), &mut framed);
         }
         framed.push(ROW_END);
+        if let Some(selection) = &mut self.selection {
+            if !selection.contains(&framed) {
+                return;
+            }
+            let regulars = self.table.regulars().iter().filter_map(value_of);
+            selection.count(&framed, framed.len() + regulars.map(Bytes::len).sum::<usize>());
+        }
         let cells = self.table.regulars().iter().filter_map(|column| {
             Some(Cell {
                 column: column.id,
@@ -93,6 +196,11 @@ impl<'a> TableBuilder<'a> {
     pub(crate) fn finish(self) -> MemoryTable {
         self.contents
     }
+}
+
+/// Returns the partition key of a table that has one partition for each table or view.
+pub(crate) fn table_key(keyspace: &str, table: &str) -> Bytes {
+    partition_key(&[keyspace.as_bytes(), table.as_bytes()]).unwrap_or_default()
 }
 
 pub(crate) fn text(text: &str) -> WireValue {
@@ -147,9 +255,13 @@ pub(crate) fn uuid(uuid: Uuid) -> WireValue {
 }
 
 pub(crate) fn inet(address: IpAddr) -> WireValue {
+    blob(&octets(address))
+}
+
+pub(crate) fn octets(address: IpAddr) -> Vec<u8> {
     match address {
-        IpAddr::V4(address) => blob(&address.octets()),
-        IpAddr::V6(address) => blob(&address.octets()),
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
     }
 }
 

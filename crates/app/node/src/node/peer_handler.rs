@@ -306,7 +306,7 @@ impl<W: World> PeerHandler<W> {
         let refuse = |message: String| PeerFailure::new(FailureReason::Unknown, &message);
         let contents = self
             .system_tables
-            .system_table(table, &self.context.current_metadata(), None, Vec::new())
+            .system_table(table, &self.context.current_metadata())
             .ok_or_else(|| refuse(format!("{} is not a system table", table.full_name())))?;
         let reply = quorate_data::partition::read(&contents, &command)
             .map_err(|error| refuse(error.to_string()))?;

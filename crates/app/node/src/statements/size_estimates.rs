@@ -10,40 +10,33 @@ use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::ReadCommand;
 use quorate_data::partition::PartitionEstimate;
 use quorate_engine::Engine;
-use quorate_system::{SizeEstimate, primary_fraction, selects_size_estimate};
+use quorate_system::{SizeEstimate, estimated_tables, primary_fraction};
 use quorate_types::{HostId, TokenRange};
 
-/// Estimates the primary ranges of the tables that `commands` select. Other tables are not sampled.
+/// Estimates the primary ranges of the tables that these reads of `shown` reach. Other tables are not sampled.
 pub(crate) async fn size_estimates<W: World>(
     context: &NodeContext<W>,
+    shown: &TableSchema,
     metadata: &Metadata,
     commands: &[ReadCommand],
 ) -> Vec<SizeEstimate> {
     let primary = primary_fraction(metadata, context.me());
     let mut sizes = Vec::new();
-    for keyspace in metadata.keyspaces.values() {
-        for table in keyspace.tables.values() {
-            if !commands
-                .iter()
-                .any(|command| selects_size_estimate(command, table))
-            {
-                continue;
-            }
-            let ranges = replicated_ranges(metadata, table, context.me());
-            let replicated: f64 = ranges.iter().copied().map(TokenRange::fraction).sum();
-            let share = if ranges.is_empty() {
-                0.0
-            } else {
-                primary / replicated
-            };
-            let estimate = sample(context, table, ranges).await;
-            sizes.push(SizeEstimate {
-                keyspace: table.keyspace.clone(),
-                table: table.name.clone(),
-                partitions: (estimate.partitions as f64 * share).round() as u64,
-                partition_bytes_mean: estimate.mean_bytes,
-            });
-        }
+    for table in estimated_tables(shown, metadata, context.me(), commands) {
+        let ranges = replicated_ranges(metadata, &table, context.me());
+        let replicated: f64 = ranges.iter().copied().map(TokenRange::fraction).sum();
+        let share = if ranges.is_empty() {
+            0.0
+        } else {
+            primary / replicated
+        };
+        let estimate = sample(context, &table, ranges).await;
+        sizes.push(SizeEstimate {
+            keyspace: table.keyspace.clone(),
+            table: table.name.clone(),
+            partitions: (estimate.partitions as f64 * share).round() as u64,
+            partition_bytes_mean: estimate.mean_bytes,
+        });
     }
     sizes
 }

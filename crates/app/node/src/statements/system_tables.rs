@@ -7,20 +7,19 @@ use crate::services::reports::LocalReporter;
 use crate::services::reports::keys::may_see_keys;
 use crate::statements::access::has_secret;
 use crate::statements::clients::Clients;
-use crate::statements::size_estimates::{replicated_ranges, sample};
+use crate::statements::size_estimates::{replicated_ranges, sample, size_estimates};
 use crate::statements::traces::Tracer;
 use crate::statements::{native_of, traces};
 use bytes::Bytes;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::memory::MemoryTable;
 use quorate_data::{DataReply, ReadCommand, partition};
-use quorate_diagnostics::Report;
 use quorate_engine::Engine;
 use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_request::Login;
 use quorate_system::{
     GossipFact, GossipView, IndexView, LocalNode, NodeView, PeerTrafficView, PreparedView,
-    SizeEstimate, Snapshot, SupersededWrite,
+    Snapshot, SupersededWrite,
 };
 use quorate_types::{Endpoint, HostId, RequestError};
 use std::collections::BTreeMap;
@@ -39,6 +38,19 @@ const GOSSIP_FACTS: [(ApplicationState, &str); 6] = [
     ),
     (ApplicationState::Ready, "rpc_ready"),
 ];
+
+/// The number of rounds of reads after which a request computes the whole table. Each round has a cost that grows with
+/// the number of partitions, and a long `IN` list can take thousands of rounds.
+const SELECTIVE_ROUNDS_MAX: u32 = 16;
+
+/// The rows of a system table that one request has computed.
+#[derive(Default)]
+pub(crate) struct ComputedRows {
+    pub(crate) rows: MemoryTable,
+    /// Whether they serve any read.
+    is_complete: bool,
+    rounds: u32,
+}
 
 /// Computes the system tables from this node's state.
 pub(crate) struct SystemTables<W: World> {
@@ -70,43 +82,65 @@ impl<W: World> SystemTables<W> {
         &self.clients
     }
 
-    /// Returns the current contents of a system table, or `None` if the table is not one.
-    ///
-    /// The tables of size estimates show `sizes`, which the caller provides because they take disk reads.
+    /// Returns all rows of a system table, or `None` if the table is not one. Size estimates and the tables that show
+    /// the report have no rows.
     pub(crate) fn system_table(
         &self,
         table: &TableSchema,
         metadata: &Metadata,
-        login: Option<&Login>,
-        sizes: Vec<SizeEstimate>,
     ) -> Option<MemoryTable> {
-        if !quorate_system::is_system_keyspace(&table.keyspace) {
-            return None;
+        let snapshot = self.snapshot(table, metadata, None);
+        quorate_system::contents(table.id, &snapshot)
+    }
+
+    /// Computes the rows that the next reads of a request need, as `login` may see them.
+    pub(crate) async fn compute(
+        &self,
+        table: &TableSchema,
+        metadata: &Metadata,
+        login: Option<&Login>,
+        commands: &[ReadCommand],
+        computed: &mut ComputedRows,
+    ) -> Result<(), RequestError> {
+        if computed.is_complete {
+            return Ok(());
         }
-        self.contents(table, metadata, login, sizes, None)
-    }
-
-    /// Returns the contents of a table that shows a part of this node's report, as `login` may see it.
-    /// [`Self::system_table`] returns such a table without rows.
-    pub(crate) async fn report_table(
-        &self,
-        table: &TableSchema,
-        metadata: &Metadata,
-        login: Option<&Login>,
-    ) -> Result<Option<MemoryTable>, RequestError> {
+        computed.rounds += 1;
+        let selected = (computed.rounds <= SELECTIVE_ROUNDS_MAX).then_some(commands);
         let sections = quorate_system::report_sections(table);
-        let report = self.reporter.for_viewer(sections, login).await?;
-        Ok(self.contents(table, metadata, login, Vec::new(), Some(&report)))
+        let mut sizes = Vec::new();
+        let mut report = None;
+        let mut is_partial = false;
+        if quorate_system::shows_size_estimates(table) {
+            // These take disk reads, so they are never computed in advance.
+            sizes = size_estimates(&self.context, table, metadata, commands).await;
+            is_partial = true;
+        } else if quorate_system::shows_table_statistics(table) {
+            let tables = quorate_system::measured_tables(table, metadata, selected);
+            report = Some(self.reporter.for_tables(tables).await?);
+            is_partial = selected.is_some();
+        } else if !sections.is_empty() {
+            report = Some(self.reporter.for_viewer(sections, login).await?);
+        }
+        let snapshot = Snapshot {
+            sizes,
+            report: report.as_ref(),
+            ..self.snapshot(table, metadata, login)
+        };
+        let contents =
+            quorate_system::contents_for(table.id, &snapshot, selected).unwrap_or_default();
+        computed.is_complete = !is_partial && !contents.is_partial;
+        computed.rows = contents.rows;
+        Ok(())
     }
 
-    fn contents(
+    /// Returns the state that a table shows, without sizes and report.
+    fn snapshot<'a>(
         &self,
         table: &TableSchema,
-        metadata: &Metadata,
+        metadata: &'a Metadata,
         login: Option<&Login>,
-        sizes: Vec<SizeEstimate>,
-        report: Option<&Report>,
-    ) -> Option<MemoryTable> {
+    ) -> Snapshot<'a> {
         let identity = self.context.identity();
         let broadcast = identity.internode.shown_address(identity.native.as_ref());
         let native = identity
@@ -121,7 +155,7 @@ impl<W: World> SystemTables<W> {
         // Drivers read `local` and `peers` constantly, so costly data is collected only for the tables that
         // show it.
         let (keyspace, name) = (table.keyspace.as_str(), table.name.as_str());
-        let snapshot = Snapshot {
+        Snapshot {
             metadata,
             for_superuser: login.is_some_and(|login| metadata.is_superuser(&login.role)),
             local: LocalNode {
@@ -135,12 +169,13 @@ impl<W: World> SystemTables<W> {
             prepared: only_if(name == "prepared_statements", || self.prepared_views()),
             clients: only_if(name == "clients", || self.clients.views()),
             settings: only_if(name == "settings", || self.context.live.shown_settings()),
-            sizes,
-            report,
+            sizes: Vec::new(),
+            report: None,
             prepared_count: only_if(name == "cql_metrics", || self.prepared.all().len()),
             traffic: only_if(name == "internode_outbound", || self.traffic()),
             indexes: only_if(
-                matches!(name, "indexes" | "IndexInfo" | "sai_column_indexes"),
+                keyspace != "system_schema"
+                    && matches!(name, "indexes" | "IndexInfo" | "sai_column_indexes"),
                 || self.indexes(metadata),
             ),
             traces: only_if(keyspace == traces::KEYSPACE, || {
@@ -153,8 +188,7 @@ impl<W: World> SystemTables<W> {
                 .iter()
                 .filter_map(|(host, state, _)| gossip_view(state, native_of(metadata, *host)))
                 .collect(),
-        };
-        quorate_system::contents(table.id, &snapshot)
+        }
     }
 
     fn node_views(&self, metadata: &Metadata) -> Vec<NodeView> {

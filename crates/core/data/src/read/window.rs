@@ -80,6 +80,14 @@ impl ReadCommand {
         }
     }
 
+    /// Returns the slices of a partition that remain to be read, and the number of rows that it may still contribute.
+    pub fn unread_part(&self, token: Token, key: &[u8]) -> Option<(Vec<Slice>, u32)> {
+        let window = self.window(token, key)?;
+        let rows_max = self.limits.rows_per_partition.max(1);
+        let rows_left = rows_max.saturating_sub(window.rows_seen);
+        Some((window.slices.into_owned(), rows_left))
+    }
+
     fn slices_among<'c>(
         &'c self,
         points: &'c [Point],

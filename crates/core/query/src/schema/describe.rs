@@ -196,11 +196,11 @@ impl DescribePlan {
         let keyspace = self.keyspace_in(metadata, name)?;
         let table = keyspace.tables.get(&name.name);
         let table = table.filter(|table| table.view.is_none());
-        Ok(table.map(|table| self.table_rows(keyspace, table)))
+        Ok(table.map(|table| self.table_rows(metadata, table)))
     }
 
     /// Describes a table with its indexes and views.
-    fn table_rows(&self, within: &Keyspace, table: &TableSchema) -> Rows {
+    fn table_rows(&self, metadata: &Metadata, table: &TableSchema) -> Rows {
         let mut text = create_table_cql(table, self.with_internals);
         if table.feed_base_name().is_some() {
             // A script that creates this table would keep the base table from having a feed.
@@ -212,8 +212,8 @@ impl DescribePlan {
         let mut indexes: Vec<&IndexSchema> = table.indexes.iter().collect();
         indexes.sort_by_key(|index| &index.name);
         rows.extend(indexes.into_iter().map(|index| index_row(table, index)));
-        let others = within.tables.values();
-        rows.extend(others.filter_map(|other| self.view_row(other, table)));
+        let views = metadata.views_of(table.id).iter();
+        rows.extend(views.filter_map(|view| self.view_row(view, table)));
         rows
     }
 
@@ -306,7 +306,7 @@ impl DescribePlan {
             for kind in [RoutineKind::Function, RoutineKind::Aggregate] {
                 rows.extend(routine_rows(metadata.routines_in(&keyspace.name), kind));
             }
-            rows.extend(tables_of(keyspace).flat_map(|table| self.table_rows(keyspace, table)));
+            rows.extend(tables_of(keyspace).flat_map(|table| self.table_rows(metadata, table)));
         }
         rows
     }
@@ -343,7 +343,10 @@ fn tables_of(keyspace: &Keyspace) -> impl Iterator<Item = &Arc<TableSchema>> {
 }
 
 fn keyspace_named<'a>(metadata: &'a Metadata, name: &str) -> Option<&'a Arc<Keyspace>> {
-    all_keyspaces(metadata).find(|keyspace| keyspace.name == name)
+    metadata.keyspaces.get(name).or_else(|| {
+        let mut systems = quorate_system::keyspaces_in(metadata).iter();
+        systems.find(|keyspace| keyspace.name == name)
+    })
 }
 
 fn no_keyspace() -> RequestError {

@@ -6,13 +6,13 @@
 //! * **Y5** A peer that drivers would ignore is not shown: each has host id, address, datacenter, rack
 //!   and tokens. The node itself is not a peer.
 
-use crate::rows::{TableBuilder, WireValue, inet, int, port, text, text_or_null, text_set, uuid};
+use crate::rows::{TableBuilder, WireValue, inet, int, octets, port, text, text_or_null, text_set, uuid};
 use crate::{
     CQL_VERSION, NATIVE_PROTOCOL_VERSION, PARTITIONER, RELEASE_VERSION, Snapshot, schema_version,
 };
 use quorate_cluster::{Node, NodeState};
 use quorate_types::Endpoint;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 pub(super) fn local(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
@@ -111,31 +111,49 @@ fn numeric(endpoint: &Endpoint) -> Option<SocketAddr> {
     Some(SocketAddr::new(address, endpoint.port))
 }
 
-pub(super) fn peers_v2(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
+/// Calls `fill` for the peers of each IP address that is needed.
+fn each_address(
+    rows: &mut TableBuilder<'_>,
+    snapshot: &Snapshot<'_>,
+    fill: impl Fn(&mut TableBuilder<'_>, &[Peer<'_>]),
+) {
+    let mut by_address = BTreeMap::<Vec<u8>, Vec<Peer<'_>>>::new();
     for peer in other_nodes(snapshot) {
-        rows.put(&[
-            ("peer", inet(peer.internode.ip())),
-            ("peer_port", port(peer.internode.port())),
-            ("data_center", text(&peer.node.datacenter)),
-            ("host_id", uuid(peer.node.host_id.0)),
-            ("native_address", inet(peer.native.ip())),
-            ("native_port", port(peer.native.port())),
-            ("rack", text(&peer.node.rack)),
-            ("release_version", text(RELEASE_VERSION)),
-            ("schema_version", peer.schema_version),
-            ("tokens", tokens(peer.node)),
-        ]);
+        let key = octets(peer.internode.ip());
+        by_address.entry(key).or_default().push(peer);
     }
+    rows.partitions(by_address, |rows, sharing| fill(rows, sharing));
+}
+
+pub(super) fn peers_v2(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
+    each_address(rows, snapshot, |rows, sharing| {
+        // The rows of nodes with the same port must be adjacent, to count as one.
+        let mut sorted: Vec<&Peer<'_>> = sharing.iter().collect();
+        sorted.sort_by_key(|peer| peer.internode.port());
+        for peer in sorted {
+            rows.put(&[
+                ("peer", inet(peer.internode.ip())),
+                ("peer_port", port(peer.internode.port())),
+                ("data_center", text(&peer.node.datacenter)),
+                ("host_id", uuid(peer.node.host_id.0)),
+                ("native_address", inet(peer.native.ip())),
+                ("native_port", port(peer.native.port())),
+                ("rack", text(&peer.node.rack)),
+                ("release_version", text(RELEASE_VERSION)),
+                ("schema_version", peer.schema_version.clone()),
+                ("tokens", tokens(peer.node)),
+            ]);
+        }
+    });
 }
 
 /// Like `peers_v2`, for drivers that do not support ports. Of several nodes with the same IP
 /// address, only the first is shown.
 pub(super) fn peers(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    let mut seen = BTreeSet::new();
-    for peer in other_nodes(snapshot) {
-        if !seen.insert(peer.internode.ip()) {
-            continue;
-        }
+    each_address(rows, snapshot, |rows, sharing| {
+        let Some(peer) = sharing.first() else {
+            return;
+        };
         rows.put(&[
             ("peer", inet(peer.internode.ip())),
             ("data_center", text(&peer.node.datacenter)),
@@ -143,8 +161,8 @@ pub(super) fn peers(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
             ("rack", text(&peer.node.rack)),
             ("release_version", text(RELEASE_VERSION)),
             ("rpc_address", inet(peer.native.ip())),
-            ("schema_version", peer.schema_version),
+            ("schema_version", peer.schema_version.clone()),
             ("tokens", tokens(peer.node)),
         ]);
-    }
+    });
 }

@@ -10,12 +10,11 @@
 use crate::Snapshot;
 use crate::rows::{TableBuilder, WireValue, boolean, text, text_set};
 use quorate_cluster::{Resource, Role};
-use quorate_types::Permission;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) fn roles(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for role in all(snapshot) {
+    rows.partitions(&snapshot.metadata.roles, |rows, role| {
         rows.put(&[
             ("role", text(&role.name)),
             ("can_login", boolean(role.can_login)),
@@ -23,7 +22,7 @@ pub(super) fn roles(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
             ("member_of", set_or_null(&role.member_of)),
             ("salted_hash", hash_of(role, snapshot)),
         ]);
-    }
+    });
 }
 
 /// Returns the role's password hash for an authenticated superuser, and null otherwise (**Y3**).
@@ -35,45 +34,58 @@ fn hash_of(role: &Role, snapshot: &Snapshot<'_>) -> WireValue {
 }
 
 pub(super) fn role_members(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for member in all(snapshot) {
-        for role in &member.member_of {
-            rows.put(&[("role", text(role)), ("member", text(&member.name))]);
-        }
-    }
+    let memberships = all(snapshot).flat_map(|member| {
+        let name = member.name.as_str();
+        let parents = member.member_of.iter().map(String::as_str);
+        parents.map(move |role| (role, name, (role, name)))
+    });
+    rows.grouped(memberships, |rows, (role, member)| {
+        rows.put(&[("role", text(role)), ("member", text(member))]);
+    });
 }
 
 pub(super) fn role_permissions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for (role, resource, permissions) in grants(snapshot) {
-        let names = permissions.iter().map(|permission| permission.name());
-        rows.put(&[
-            ("role", text(&role.name)),
-            ("resource", text(&resource.path())),
-            ("permissions", text_set(names)),
-        ]);
-    }
+    rows.partitions(&snapshot.metadata.roles, |rows, role| {
+        let by_path: BTreeMap<String, _> = role
+            .permissions
+            .iter()
+            .map(|(resource, permissions)| (resource.path(), permissions))
+            .collect();
+        let grants = by_path
+            .iter()
+            .map(|(path, permissions)| (path.as_str(), (path, permissions)));
+        rows.groups(&[], grants, |rows, (path, permissions)| {
+            let names = permissions.iter().map(|permission| permission.name());
+            rows.put(&[
+                ("role", text(&role.name)),
+                ("resource", text(path)),
+                ("permissions", text_set(names)),
+            ]);
+        });
+    });
 }
 
 pub(super) fn roles_by_resource(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for (role, resource, _) in grants(snapshot) {
-        rows.put(&[
-            ("resource", text(&resource.path())),
-            ("role", text(&role.name)),
-        ]);
+    let mut by_resource = BTreeMap::<&Resource, Vec<&str>>::new();
+    for role in all(snapshot) {
+        for resource in role.permissions.keys() {
+            by_resource.entry(resource).or_default().push(&role.name);
+        }
     }
+    let resources = by_resource
+        .iter()
+        .map(|(resource, names)| (resource.path(), (resource, names)));
+    rows.partitions(resources, |rows, (resource, names)| {
+        let path = resource.path();
+        let names = names.iter().map(|name| (*name, *name));
+        rows.groups(&[], names, |rows, name| {
+            rows.put(&[("resource", text(&path)), ("role", text(name))]);
+        });
+    });
 }
 
 fn all<'a>(snapshot: &Snapshot<'a>) -> impl Iterator<Item = &'a Role> + use<'a> {
     snapshot.metadata.roles.values().map(Arc::as_ref)
-}
-
-/// Returns every grant as role, resource and permissions.
-fn grants<'a>(
-    snapshot: &Snapshot<'a>,
-) -> impl Iterator<Item = (&'a Role, &'a Resource, &'a BTreeSet<Permission>)> + use<'a> {
-    all(snapshot).flat_map(|role| {
-        let granted = role.permissions.iter();
-        granted.map(move |(resource, permissions)| (role, resource, permissions))
-    })
 }
 
 /// Encodes a non-frozen set, which is null when it is empty.

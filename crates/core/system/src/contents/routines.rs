@@ -1,19 +1,40 @@
 //! `system_schema.functions` and `aggregates`.
 
+use super::schema::replicated;
 use crate::Snapshot;
 use crate::rows::{TableBuilder, boolean, text, text_list, text_or_null};
-use quorate_cluster::{Routine, RoutineBody};
+use quorate_cluster::{Metadata, Routine, RoutineBody, RoutineName};
 use quorate_value::text::format_literal;
 
+/// Calls `fill` for the functions and aggregates that are needed.
+fn each_routine(
+    rows: &mut TableBuilder<'_>,
+    metadata: &Metadata,
+    fill: impl Fn(&mut TableBuilder<'_>, &RoutineName, &Routine),
+) {
+    rows.partitions(replicated(metadata), |rows, keyspace| {
+        let mut names: Vec<(&str, &str)> = metadata
+            .routines_in(&keyspace.name)
+            .map(|routine| (routine.name.as_str(), routine.name.as_str()))
+            .collect();
+        names.dedup();
+        rows.groups(&[], names, |rows, name| {
+            for routine in metadata.overloads(&keyspace.name, name) {
+                fill(rows, &routine.full_name(), routine);
+            }
+        });
+    });
+}
+
 pub(super) fn functions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for (name, routine) in &snapshot.metadata.routines {
+    each_routine(rows, snapshot.metadata, |rows, name, routine| {
         let RoutineBody::Function {
             argument_names,
             called_on_null_input,
             module,
         } = &routine.body
         else {
-            continue;
+            return;
         };
         rows.put(&[
             ("keyspace_name", text(&name.keyspace)),
@@ -25,11 +46,11 @@ pub(super) fn functions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
             ("language", text(Routine::LANGUAGE)),
             ("return_type", text(&routine.returns.to_string())),
         ]);
-    }
+    });
 }
 
 pub(super) fn aggregates(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for (name, routine) in &snapshot.metadata.routines {
+    each_routine(rows, snapshot.metadata, |rows, name, routine| {
         let RoutineBody::Aggregate {
             state_function,
             state_type,
@@ -37,7 +58,7 @@ pub(super) fn aggregates(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
             initial_state,
         } = &routine.body
         else {
-            continue;
+            return;
         };
         let first = initial_state.as_ref();
         let first = first.map(|state| format_literal(state_type, state));
@@ -51,5 +72,5 @@ pub(super) fn aggregates(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
             ("state_func", text(state_function)),
             ("state_type", text(&state_type.to_string())),
         ]);
-    }
+    });
 }

@@ -1,12 +1,14 @@
 //! Rows of `system_schema` and `system_virtual_schema`, for both user and system keyspaces.
 
 use crate::rows::{
-    TableBuilder, WireValue, bigint, blob, boolean, double, int, text, text_list, text_map,
+    TableBuilder, WireValue, bigint, blob, boolean, double, int, table_key, text, text_list, text_map,
     text_set, uuid,
 };
 use crate::tables::VIRTUAL_KEYSPACES;
 use crate::{Snapshot, catalogue};
-use quorate_cluster::{ColumnKind, Keyspace, TableSchema, view_where_cql};
+use quorate_cluster::{
+    Column, ColumnKind, Keyspace, Mask, Metadata, TableSchema, View, view_where_cql,
+};
 use quorate_value::text::format_text;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,37 +17,64 @@ fn is_virtual(keyspace: &Keyspace) -> bool {
     VIRTUAL_KEYSPACES.contains(&keyspace.name.as_str())
 }
 
-/// The keyspaces that `system_schema` describes.
-fn replicated<'a>(snapshot: &'a Snapshot<'_>) -> impl Iterator<Item = &'a Arc<Keyspace>> {
-    let systems = catalogue::keyspaces_in(snapshot.metadata).iter();
+/// The keyspaces that `system_schema` describes, with their names.
+pub(super) fn replicated(metadata: &Metadata) -> impl Iterator<Item = (&String, &Keyspace)> {
+    let systems = catalogue::keyspaces_in(metadata).iter();
     systems
         .filter(|keyspace| !is_virtual(keyspace))
-        .chain(snapshot.metadata.keyspaces.values())
+        .chain(metadata.keyspaces.values())
+        .map(|keyspace| (&keyspace.name, keyspace.as_ref()))
 }
 
-/// The tables that `system_schema` describes.
-fn replicated_tables<'a>(snapshot: &'a Snapshot<'_>) -> impl Iterator<Item = &'a Arc<TableSchema>> {
-    replicated(snapshot).flat_map(|keyspace| keyspace.tables.values())
-}
-
-/// The keyspaces that `system_virtual_schema` describes.
-fn virtuals() -> impl Iterator<Item = &'static Arc<Keyspace>> {
+/// The keyspaces that `system_virtual_schema` describes, with their names.
+fn virtuals() -> impl Iterator<Item = (&'static String, &'static Keyspace)> {
     let systems = catalogue::keyspaces().iter();
-    systems.filter(|keyspace| is_virtual(keyspace))
+    systems
+        .filter(|keyspace| is_virtual(keyspace))
+        .map(|keyspace| (&keyspace.name, keyspace.as_ref()))
+}
+
+/// Calls `fill` for the tables that are needed, if the primary key begins with the names of a keyspace and a table.
+pub(super) fn each_table<'k>(
+    rows: &mut TableBuilder<'_>,
+    keyspaces: impl Iterator<Item = (&'k String, &'k Keyspace)>,
+    mut fill: impl FnMut(&mut TableBuilder<'_>, &Arc<TableSchema>),
+) {
+    rows.partitions(keyspaces, |rows, keyspace| {
+        let tables = keyspace.tables.iter();
+        let tables = tables.map(|(name, table)| (name.as_str(), table));
+        rows.groups(&[], tables, |rows, table| fill(rows, table));
+    });
+}
+
+/// Like [`each_table`], for materialized views.
+fn each_view(
+    rows: &mut TableBuilder<'_>,
+    metadata: &Metadata,
+    mut fill: impl FnMut(&mut TableBuilder<'_>, &TableSchema, &View),
+) {
+    each_table(rows, replicated(metadata), |rows, table| {
+        if let Some(view) = &table.view {
+            fill(rows, table, view);
+        }
+    });
 }
 
 pub(super) fn keyspaces(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for keyspace in replicated(snapshot) {
+    rows.partitions(replicated(snapshot.metadata), |rows, keyspace| {
         rows.put(&[
             ("keyspace_name", text(&keyspace.name)),
             ("durable_writes", boolean(keyspace.durable_writes)),
             ("replication", text_map(&keyspace.replication.options())),
         ]);
-    }
+    });
 }
 
 pub(super) fn tables(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for table in replicated_tables(snapshot).filter(|table| table.view.is_none()) {
+    each_table(rows, replicated(snapshot.metadata), |rows, table| {
+        if table.view.is_some() {
+            return;
+        }
         let mut values = vec![
             ("keyspace_name", text(&table.keyspace)),
             ("table_name", text(&table.name)),
@@ -54,13 +83,13 @@ pub(super) fn tables(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
         ];
         values.extend(options(table));
         rows.put(&values);
-    }
+    });
 }
 
 pub(super) fn views(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for (table, view) in snapshot.metadata.views() {
+    each_view(rows, snapshot.metadata, |rows, table, view| {
         let Some(base) = snapshot.metadata.table_by_id(view.base) else {
-            continue;
+            return;
         };
         let mut values = vec![
             ("keyspace_name", text(&table.keyspace)),
@@ -73,23 +102,24 @@ pub(super) fn views(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
         ];
         values.extend(options(table));
         rows.put(&values);
-    }
+    });
 }
 
 pub(super) fn built_views(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    let views = snapshot.metadata.views();
-    for (table, _) in views.filter(|(_, view)| view.unbuilt().is_none()) {
-        rows.put(&[
-            ("keyspace_name", text(&table.keyspace)),
-            ("view_name", text(&table.name)),
-            ("status_replicated", boolean(true)),
-        ]);
-    }
+    each_view(rows, snapshot.metadata, |rows, table, view| {
+        if view.unbuilt().is_none() {
+            rows.put(&[
+                ("keyspace_name", text(&table.keyspace)),
+                ("view_name", text(&table.name)),
+                ("status_replicated", boolean(true)),
+            ]);
+        }
+    });
 }
 
 /// A view is built once for the whole ring, in the order of its base's tokens.
 pub(super) fn view_builds(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for (table, view) in snapshot.metadata.views() {
+    each_view(rows, snapshot.metadata, |rows, table, view| {
         if let Some(left) = view.unbuilt() {
             rows.put(&[
                 ("keyspace_name", text(&table.keyspace)),
@@ -99,12 +129,14 @@ pub(super) fn view_builds(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) 
                 ("last_token", text(&left.start().to_string())),
             ]);
         }
-    }
+    });
 }
 
 /// Fills `view_build_status`. Tools wait until it shows SUCCESS for every node.
 pub(super) fn view_status(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for (table, view) in snapshot.metadata.views() {
+    let views = snapshot.metadata.views();
+    let views = views.map(|(table, view)| (table_key(&table.keyspace, &table.name), (table, view)));
+    rows.partitions(views, |rows, (table, view)| {
         let status = view.unbuilt().map_or("SUCCESS", |_| "STARTED");
         for node in snapshot.metadata.present_nodes() {
             rows.put(&[
@@ -114,7 +146,7 @@ pub(super) fn view_status(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) 
                 ("status", text(status)),
             ]);
         }
-    }
+    });
 }
 
 fn options(table: &TableSchema) -> [(&'static str, WireValue); 21] {
@@ -151,16 +183,22 @@ fn options(table: &TableSchema) -> [(&'static str, WireValue); 21] {
 }
 
 pub(super) fn columns(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for table in replicated_tables(snapshot) {
+    each_table(rows, replicated(snapshot.metadata), |rows, table| {
         put_columns(rows, table);
-    }
+    });
+}
+
+fn by_name(table: &TableSchema) -> impl Iterator<Item = (&str, &Column)> {
+    table
+        .columns_by_name()
+        .map(|column| (column.name.as_str(), column))
 }
 
 fn put_columns(rows: &mut TableBuilder<'_>, table: &TableSchema) {
     // Drivers recognize the columns of a compact table without clustering columns by the kind
     // `static`.
     let is_static = table.is_compact && table.clustering().is_empty();
-    for column in table.columns() {
+    rows.groups(&[table.name.as_str()], by_name(table), |rows, column| {
         let kind = match column.kind {
             ColumnKind::Regular if is_static => ColumnKind::Static,
             kind => kind,
@@ -175,60 +213,64 @@ fn put_columns(rows: &mut TableBuilder<'_>, table: &TableSchema) {
             ("position", int(kind.position())),
             ("type", text(&column.cql_type.to_string())),
         ]);
-    }
+    });
 }
 
 pub(super) fn column_masks(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    let columns = replicated_tables(snapshot).flat_map(|table| {
-        let columns = table.columns().iter();
-        columns.map(move |column| (table, column))
-    });
-    for (table, column) in columns {
-        let Some(mask) = &column.mask else {
-            continue;
-        };
-        let arguments = mask.typed_arguments(&column.cql_type);
-        let types = arguments.iter().map(|(of, _)| of.to_string());
-        let values = arguments.iter().map(|(of, value)| {
-            let shown = value.map(|value| format_text(of, value));
-            shown.unwrap_or_default()
+    each_table(rows, replicated(snapshot.metadata), |rows, table| {
+        let masked = by_name(table)
+            .filter_map(|(name, column)| Some((name, (column, column.mask.as_ref()?))));
+        rows.groups(&[table.name.as_str()], masked, |rows, (column, mask)| {
+            put_mask(rows, table, column, mask);
         });
-        let nulls = arguments
-            .iter()
-            .map(|(_, value)| [u8::from(value.is_none())]);
-        rows.put(&[
-            ("keyspace_name", text(&table.keyspace)),
-            ("table_name", text(&table.name)),
-            ("column_name", text(&column.name)),
-            ("function_keyspace", text("system")),
-            ("function_name", text(&mask.function)),
-            ("function_argument_types", text_list(types)),
-            ("function_argument_values", text_list(values)),
-            ("function_argument_nulls", text_list(nulls)),
-        ]);
-    }
+    });
+}
+
+fn put_mask(rows: &mut TableBuilder<'_>, table: &TableSchema, column: &Column, mask: &Mask) {
+    let arguments = mask.typed_arguments(&column.cql_type);
+    let types = arguments.iter().map(|(of, _)| of.to_string());
+    let values = arguments.iter().map(|(of, value)| {
+        let shown = value.map(|value| format_text(of, value));
+        shown.unwrap_or_default()
+    });
+    let nulls = arguments
+        .iter()
+        .map(|(_, value)| [u8::from(value.is_none())]);
+    rows.put(&[
+        ("keyspace_name", text(&table.keyspace)),
+        ("table_name", text(&table.name)),
+        ("column_name", text(&column.name)),
+        ("function_keyspace", text("system")),
+        ("function_name", text(&mask.function)),
+        ("function_argument_types", text_list(types)),
+        ("function_argument_values", text_list(values)),
+        ("function_argument_nulls", text_list(nulls)),
+    ]);
 }
 
 pub(super) fn types(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    let types = replicated(snapshot).flat_map(|keyspace| keyspace.types.values());
-    for user_type in types {
-        let fields = || user_type.fields.iter();
-        let field_types: Vec<String> = fields().map(|(_, of)| of.to_string()).collect();
-        rows.put(&[
-            ("keyspace_name", text(&user_type.keyspace)),
-            ("type_name", text(&user_type.name)),
-            ("field_names", text_list(fields().map(|(name, _)| name))),
-            ("field_types", text_list(&field_types)),
-        ]);
-    }
+    rows.partitions(replicated(snapshot.metadata), |rows, keyspace| {
+        let types = keyspace.types.iter();
+        let types = types.map(|(name, user_type)| (name.as_str(), user_type));
+        rows.groups(&[], types, |rows, user_type| {
+            let fields = || user_type.fields.iter();
+            let field_types: Vec<String> = fields().map(|(_, of)| of.to_string()).collect();
+            rows.put(&[
+                ("keyspace_name", text(&user_type.keyspace)),
+                ("type_name", text(&user_type.name)),
+                ("field_names", text_list(fields().map(|(name, _)| name))),
+                ("field_types", text_list(&field_types)),
+            ]);
+        });
+    });
 }
 
 pub(super) fn dropped_columns(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    for table in replicated_tables(snapshot) {
+    each_table(rows, replicated(snapshot.metadata), |rows, table| {
         let dropped = table.dropped_columns.iter();
         // If several dropped columns share a name, show the one dropped last.
-        let by_name: BTreeMap<&str, _> = dropped.map(|column| (&*column.name, column)).collect();
-        for column in by_name.into_values() {
+        let latest: BTreeMap<&str, _> = dropped.map(|column| (&*column.name, column)).collect();
+        rows.groups(&[table.name.as_str()], latest, |rows, column| {
             rows.put(&[
                 ("keyspace_name", text(&table.keyspace)),
                 ("table_name", text(&table.name)),
@@ -237,28 +279,26 @@ pub(super) fn dropped_columns(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'
                 ("kind", text(column.kind.name())),
                 ("type", text(&column.cql_type.to_string())),
             ]);
-        }
-    }
+        });
+    });
 }
 
 pub(super) fn virtual_keyspaces(rows: &mut TableBuilder<'_>) {
-    for keyspace in virtuals() {
-        rows.put(&[("keyspace_name", text(&keyspace.name))]);
+    for (name, _) in virtuals() {
+        rows.put(&[("keyspace_name", text(name))]);
     }
 }
 
 pub(super) fn virtual_tables(rows: &mut TableBuilder<'_>) {
-    for table in virtuals().flat_map(|keyspace| keyspace.tables.values()) {
+    each_table(rows, virtuals(), |rows, table| {
         rows.put(&[
             ("keyspace_name", text(&table.keyspace)),
             ("table_name", text(&table.name)),
             ("comment", text(&table.options.comment)),
         ]);
-    }
+    });
 }
 
 pub(super) fn virtual_columns(rows: &mut TableBuilder<'_>) {
-    for table in virtuals().flat_map(|keyspace| keyspace.tables.values()) {
-        put_columns(rows, table);
-    }
+    each_table(rows, virtuals(), |rows, table| put_columns(rows, table));
 }

@@ -3,13 +3,14 @@
 //!
 //! The node estimates one total for all of its primary ranges, which is divided by the ranges' lengths.
 
+use super::schema::each_table;
 use crate::rows::{TableBuilder, WireValue, bigint, text};
 use crate::{SizeEstimate, Snapshot};
 use quorate_cluster::{Metadata, TableSchema};
-use quorate_data::{Bound, ReadCommand, ReadTarget, Slice};
+use quorate_data::ReadCommand;
 use quorate_types::{HostId, Token};
-use quorate_value::Scalar;
-use quorate_value::ordered::encode_component;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Returns whether the rows of this system table come from [`Snapshot::sizes`].
 pub fn shows_size_estimates(table: &TableSchema) -> bool {
@@ -17,26 +18,30 @@ pub fn shows_size_estimates(table: &TableSchema) -> bool {
         && matches!(table.name.as_str(), "size_estimates" | "table_estimates")
 }
 
-/// Returns whether a read of the size estimates can include rows that describe `table`.
-pub fn selects_size_estimate(command: &ReadCommand, table: &TableSchema) -> bool {
-    if let ReadTarget::Partition(keyspace) = &command.target
-        && keyspace.as_ref() != table.keyspace.as_bytes()
-    {
-        return false;
-    }
-    // The table's name is the first clustering column.
-    let mut prefix = Vec::new();
-    encode_component(
-        &Scalar::Text.into(),
-        table.name.as_bytes(),
-        false,
-        &mut prefix,
-    );
-    let rows = Slice {
-        start: Bound::starting(&prefix, true),
-        end: Bound::ending(&prefix, true),
-    };
-    command.slices.iter().any(|slice| slice.overlaps(&rows))
+/// Returns the tables whose sizes these reads of the size estimates `shown` need.
+pub fn estimated_tables(
+    shown: &TableSchema,
+    metadata: &Metadata,
+    host: HostId,
+    commands: &[ReadCommand],
+) -> Vec<Arc<TableSchema>> {
+    let ranges = primary_ranges(metadata, host);
+    let mut tables = BTreeMap::new();
+    let keyspaces = metadata.keyspaces.iter();
+    let keyspaces = keyspaces.map(|(name, keyspace)| (name, keyspace.as_ref()));
+    // The keys of the rows do not depend on the sizes.
+    let mut rows = TableBuilder::of(shown, Some(commands));
+    each_table(&mut rows, keyspaces, |rows, table| {
+        let size = SizeEstimate {
+            keyspace: table.keyspace.clone(),
+            table: table.name.clone(),
+            partitions: 0,
+            partition_bytes_mean: 0,
+        };
+        put_estimates(rows, &size, &ranges, shown.column("range_type").is_some());
+        tables.insert(table.id, Arc::clone(table));
+    });
+    tables.into_values().collect()
 }
 
 /// Returns the fraction of the ring that the primary ranges of a node cover.
@@ -46,31 +51,30 @@ pub fn primary_fraction(metadata: &Metadata, host: HostId) -> f64 {
     tokens.sum::<f64>() / u64::MAX as f64
 }
 
-pub(super) fn size_estimates(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    put_estimates(rows, snapshot, &[]);
-}
-
-pub(super) fn table_estimates(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    put_estimates(rows, snapshot, &[("range_type", text("primary"))]);
+pub(super) fn estimates(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>, has_type: bool) {
+    let ranges = primary_ranges(snapshot.metadata, snapshot.local.host_id);
+    for size in &snapshot.sizes {
+        put_estimates(rows, size, &ranges, has_type);
+    }
 }
 
 fn put_estimates(
     rows: &mut TableBuilder<'_>,
-    snapshot: &Snapshot<'_>,
-    more: &[(&'static str, WireValue)],
+    size: &SizeEstimate,
+    ranges: &[PrimaryRange],
+    has_type: bool,
 ) {
-    let ranges = primary_ranges(snapshot.metadata, snapshot.local.host_id);
-    for size in &snapshot.sizes {
-        // Rounding the running total keeps the sum right when there are more ranges than partitions.
-        let (mut share, mut assigned) = (0.0_f64, 0_u64);
-        for range in &ranges {
-            share += range.share;
-            let total = (size.partitions as f64 * share).round() as u64;
-            let mut values = estimate(size, range, total.saturating_sub(assigned)).to_vec();
-            assigned = total;
-            values.extend_from_slice(more);
-            rows.put(&values);
+    // Rounding the running total keeps the sum right when there are more ranges than partitions.
+    let (mut share, mut assigned) = (0.0_f64, 0_u64);
+    for range in ranges {
+        share += range.share;
+        let total = (size.partitions as f64 * share).round() as u64;
+        let mut values = estimate(size, range, total.saturating_sub(assigned)).to_vec();
+        assigned = total;
+        if has_type {
+            values.push(("range_type", text("primary")));
         }
+        rows.put(&values);
     }
 }
 

@@ -1,8 +1,41 @@
 //! Rows of `system_views` with Cassandra's statistics of tables and of the node. A column that Quorate does not
 //! measure is null.
 
-use crate::rows::{TableBuilder, WireValue, bigint, count, double, millis, or_null, text};
-use quorate_diagnostics::{Latency, NodeStats, Report, TableReport};
+use super::report_sections;
+use crate::rows::{
+    TableBuilder, WireValue, bigint, count, double, millis, or_null, table_key, text,
+};
+use quorate_cluster::{Metadata, TableSchema};
+use quorate_data::ReadCommand;
+use quorate_diagnostics::{Latency, NodeStats, Report, Section, TableReport};
+use std::sync::Arc;
+
+/// Returns whether this system table has one row for each of the report's tables, and needs nothing else of it.
+pub fn shows_table_statistics(table: &TableSchema) -> bool {
+    report_sections(table) == [Section::Tables]
+}
+
+/// Returns the tables whose statistics `commands` need from the system table `shown`, or all if there are no commands.
+pub fn measured_tables(
+    shown: &TableSchema,
+    metadata: &Metadata,
+    commands: Option<&[ReadCommand]>,
+) -> Vec<Arc<TableSchema>> {
+    let all = metadata
+        .keyspaces
+        .values()
+        .flat_map(|keyspace| keyspace.tables.values())
+        .map(|table| (table_key(&table.keyspace, &table.name), table));
+    let mut tables = Vec::new();
+    TableBuilder::of(shown, commands).partitions(all, |rows, &table| {
+        rows.put(&[
+            ("keyspace_name", text(&table.keyspace)),
+            ("table_name", text(&table.name)),
+        ]);
+        tables.push(Arc::clone(table));
+    });
+    tables
+}
 
 pub(super) fn local_stats(report: &Report) -> Option<&NodeStats> {
     report.local_node()?.stats.as_ref()

@@ -1,6 +1,7 @@
 //! Tests that read back each system table of a small cluster.
 
 mod reported;
+mod selection;
 
 use super::contents;
 use crate::{

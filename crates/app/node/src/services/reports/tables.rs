@@ -9,6 +9,7 @@ use quorate_cluster::TableSchema;
 use quorate_diagnostics::requests::HotPartition;
 use quorate_diagnostics::{LargePartition, PartRequest, Report, ReportQuery, Section, TableReport};
 use quorate_engine::Engine;
+use quorate_types::RequestError;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -49,6 +50,26 @@ impl<W: World> LocalReporter<W> {
                 ..counted
             });
         }
+    }
+
+    /// Returns a report with only the counters of these tables.
+    pub(crate) async fn for_tables(
+        self: &Arc<Self>,
+        tables: Vec<Arc<TableSchema>>,
+    ) -> Result<Report, RequestError> {
+        let reporter = self.clone();
+        let build = move || {
+            let latencies = reporter.context.metrics.table_latencies();
+            let unused = RequestLatencies::default();
+            let mut report = reporter.empty_report();
+            for table in tables {
+                let of_table = latencies.get(&table.id).unwrap_or(&unused);
+                report.tables.push(reporter.table_counts(&table, of_table));
+            }
+            report
+        };
+        let timeout = self.context.world.sleep(self.context.config.range_timeout);
+        self.virtual_tables.run_until(timeout, build).await
     }
 
     fn table_counts(&self, table: &TableSchema, latencies: &RequestLatencies) -> TableReport {

@@ -6,13 +6,11 @@ use super::{Executor, Request};
 use crate::World;
 use crate::context::history::Observation;
 use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest};
-use crate::statements::size_estimates::size_estimates;
-use crate::statements::system_tables::read_system_table;
+use crate::statements::system_tables::{ComputedRows, read_system_table};
 use crate::statements::traces;
 use futures_util::future::join_all;
 use quorate_cluster::Setting;
 use quorate_coordinator::{Receipt, one_partition_only};
-use quorate_data::memory::MemoryTable;
 use quorate_data::{DataReply, ReadCommand};
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
@@ -39,15 +37,8 @@ impl<W: World> Executor<W> {
         let mut execution = self.bind_select(request, plan, (values, names), time)?;
         let timeout = self.context.live.duration(timeout_setting(plan));
         let mut read = read_request(request, plan, &execution, timeout);
-        let login = request.options.login.as_ref();
-        let mut system_table =
-            self.system_tables
-                .system_table(plan.table(), &request.metadata, login, Vec::new());
-        if system_table.is_some() && !quorate_system::report_sections(plan.table()).is_empty() {
-            let tables = &self.system_tables;
-            system_table =
-                Box::pin(tables.report_table(plan.table(), &request.metadata, login)).await?;
-        }
+        let mut system_table = quorate_system::is_system_keyspace(&plan.table().keyspace)
+            .then(Box::<ComputedRows>::default);
         if reads_serially(request, plan, &execution) {
             read.level = ConsistencyLevel::Serial;
         }
@@ -87,9 +78,8 @@ impl<W: World> Executor<W> {
                 execution.set_page_bytes_max(share.page_bytes_max());
             }
             if let Some(table) = &mut system_table {
-                self.fill_system_table(request, plan, &commands, table)
-                    .await?;
-                let replies = read_system_table(table, &commands)?;
+                Box::pin(self.fill_system_table(request, plan, &commands, table)).await?;
+                let replies = read_system_table(&table.rows, &commands)?;
                 if execution.calls_functions() {
                     execution = Box::pin(self.feed_calling(execution, replies, deadline)).await?;
                 } else {
@@ -273,43 +263,27 @@ impl<W: World> Executor<W> {
         Ok(execution)
     }
 
-    /// Adds the rows of a system table that must be fetched for these commands: the traces of other nodes, size
-    /// estimates, or the streams of change feeds.
+    /// Provides the rows of a system table that these commands need. Traces are also fetched from other nodes.
     async fn fill_system_table(
         &self,
         request: &Request<'_>,
         plan: &SelectPlan,
         commands: &[ReadCommand],
-        table: &mut MemoryTable,
+        computed: &mut ComputedRows,
     ) -> Result<(), RequestError> {
-        if plan.table().keyspace == traces::KEYSPACE {
-            self.tracer
-                .gather_traces(
-                    plan.table(),
-                    commands,
-                    &request.metadata,
-                    request.options.login.as_ref(),
-                    table,
-                )
-                .await;
-        }
-        if quorate_system::shows_size_estimates(plan.table()) {
-            let sizes = Box::pin(size_estimates(&self.context, &request.metadata, commands)).await;
-            let filled = self.system_tables.system_table(
-                plan.table(),
-                &request.metadata,
-                request.options.login.as_ref(),
-                sizes,
-            );
-            *table = filled.unwrap_or_default();
-        }
-        if quorate_system::shows_generation(plan.table()) {
+        let table = plan.table();
+        let login = request.options.login.as_ref();
+        let mut metadata = request.metadata.clone();
+        if quorate_system::shows_generation(table) {
             let deadline = request.deadline(self.context.live.duration(Setting::ReadTimeout));
-            let metadata = Box::pin(wait_for_generation(&self.context, deadline)).await?;
-            *table = self
-                .system_tables
-                .system_table(plan.table(), &metadata, None, Vec::new())
-                .unwrap_or_default();
+            metadata = Box::pin(wait_for_generation(&self.context, deadline)).await?;
+        }
+        let tables = &self.system_tables;
+        Box::pin(tables.compute(table, &metadata, login, commands, computed)).await?;
+        if table.keyspace == traces::KEYSPACE {
+            self.tracer
+                .gather_traces(table, commands, &metadata, login, &mut computed.rows)
+                .await;
         }
         Ok(())
     }
