@@ -138,7 +138,7 @@ fn limit_tombstones(
 }
 
 #[test]
-fn runs_of_tombstones_are_passed_and_an_unreadable_partition_is_named() -> anyhow::Result<()> {
+fn runs_of_tombstones_are_passed_and_an_unreadable_partition_is_rejected() -> anyhow::Result<()> {
     with_pair(async |source, target| {
         let (proxy, importer) = prepare(source, target).await?;
         let importer = importer.with(&["--retry-for=1", "--page-size=2"]);
@@ -151,10 +151,13 @@ fn runs_of_tombstones_are_passed_and_an_unreadable_partition_is_named() -> anyho
         }
         let bad = Token::of_key(&7_i32.to_be_bytes()).value();
         limit_tombstones(&proxy, move |start, end, _| start < bad && bad <= end);
-        importer
-            .run(&[], 1)
-            .await?
-            .mentions(&[&format!(r#"partition {{"k": 7}} with token {bad}"#)])?;
+        let partial = importer.run(&["--json"], 3).await?;
+        partial.mentions(&[&format!(r#"partition {{"k": 7}} with token {bad}"#)])?;
+        assert_eq!(partial.json("/status")?, "rejected");
+        assert_eq!(partial.json("/copy/rows")?, 27);
+        assert_eq!(partial.json("/copy/rejected")?, 1);
+        assert_eq!(partial.json("/verify/rows")?, 27);
+        assert!(partial.json("/verify/tables/0/unreadable/0")?.is_string());
 
         limit_tombstones(&proxy, |start, end, _| end.abs_diff(start) > 1 << 59);
         let resumed = importer.run(&["--json"], 0).await?;

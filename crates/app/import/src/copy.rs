@@ -92,8 +92,14 @@ impl<S: Sink> TableCopy<'_, S> {
         let has_ttls = |page: &Page| convert(&self.layout, self.rules, &page.rows).has_ttls;
         let (mut cursor, mut rows) = self.state(|state| state.cursor(range));
         loop {
-            let page = self.scanner.fresh_page(&mut cursor, has_ttls).await?;
-            let counts = self.store(range, page).await?;
+            let (page, unreadable) = self.scanner.fresh_page(&mut cursor, has_ttls).await?;
+            // As for a rejected row, this precedes the write to the sink.
+            if let Some(partition) = &unreadable {
+                let rejects = &self.cx.rejects;
+                rejects.add(&self.name, &partition.key, &partition.reason)?;
+            }
+            let mut counts = self.store(range, page).await?;
+            counts.rejected += u64::from(unreadable.is_some());
             rows += counts.rows;
             ensure!(
                 cursor.paging_state().is_some() || rows != RESULT_ROWS_MAX,

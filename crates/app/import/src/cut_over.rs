@@ -229,7 +229,7 @@ impl TableScan<'_> {
     /// Scans the target, and looks up only its newest rows in the source.
     async fn read_target(&self, check: &RefCell<CutOverCheck>, range: TokenRange) -> Result<()> {
         let layout = &self.target.layout;
-        let page_rows = self.cx.page_size.min(PAGE_ROWS);
+        let page_rows = self.source.page_rows_max().min(PAGE_ROWS);
         let mut decoder = Decoder::new(layout);
         let mut paging_state = None;
         while !check.borrow().is_source_live() {

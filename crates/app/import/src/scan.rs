@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cassandra::{Error, ErrorKind, Page, PageRequest, Statement};
 use quorate_import_rules::Layout;
-use quorate_import_rules::scan::{RangeCursor, ScanLimits, split_ring};
+use quorate_import_rules::scan::{RangeCursor, ScanLimits, VALUE_OVERHEAD, split_ring};
 use quorate_import_rules::schema::SourceTable;
 use quorate_limiter::Outcome;
 use quorate_types::TokenRange;
@@ -22,8 +22,6 @@ use tokio::time::Instant;
 
 /// The intended size of a page, including [`VALUE_OVERHEAD`] for each value.
 const PAGE_BYTES: u64 = 2 << 20;
-/// The approximate memory that a value needs in addition to its bytes, once decoded and converted.
-const VALUE_OVERHEAD: usize = 64;
 /// The largest response that is accepted, except for a single row.
 const RESPONSE_BYTES_MAX: u32 = 4 << 20;
 /// The number of ranges per concurrent reader, so that all readers finish at about the same time.
@@ -31,6 +29,23 @@ const RANGES_PER_READER: usize = 4;
 /// The source computes TTLs when it begins a page and `now()` for each row, so a slow page makes expiry times late.
 const FRESH_PAGE_LATENCY: Duration = Duration::from_millis(1_500);
 const SCHEMA_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A partition of which the source cannot return all rows.
+pub(crate) struct Unreadable {
+    pub(crate) token: i64,
+    /// The condition that selects the partition.
+    pub(crate) key: String,
+    /// The cause and the remedy.
+    pub(crate) reason: String,
+}
+
+/// The result of one request of a scan.
+enum Fetched {
+    /// A page, and the latency of its request.
+    Page(Page, Duration),
+    /// The cursor has skipped a part of a partition. Only the first such part is described.
+    Skipped(Option<Unreadable>),
+}
 
 /// A scan of one table of the source.
 pub(crate) struct Scanner<'a> {
@@ -69,13 +84,15 @@ impl<'a> Scanner<'a> {
         let page_bytes = cx.throttle.rate.map_or(PAGE_BYTES, |rate| {
             PAGE_BYTES.min(rate / cx.concurrency as u64)
         });
+        let limits = ScanLimits::new(cx.page_size, page_bytes as usize)
+            .for_columns(&layout, PAGE_BYTES as usize);
         Ok(Self {
             cx,
             table,
             layout,
             statement: Rc::new(explain_schema_change(cx, table, statement).await?),
             slice_statements: RefCell::default(),
-            limits: Cell::new(ScanLimits::new(cx.page_size, page_bytes as usize)),
+            limits: Cell::new(limits),
             large_row: Arc::new(Semaphore::new(1)),
             large_row_holder: RefCell::new(None),
             expects_large_row: Cell::new(false),
@@ -93,6 +110,11 @@ impl<'a> Scanner<'a> {
     /// Returns the current page size.
     pub(crate) fn page_rows(&self) -> u32 {
         self.limits.get().page_rows()
+    }
+
+    /// Returns the largest page size.
+    pub(crate) fn page_rows_max(&self) -> u32 {
+        self.limits.get().rows_max()
     }
 
     /// Calls `read` for all ranges of the ring, as [`Self::resume`] does.
@@ -146,8 +168,12 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Returns the next page, and moves the cursor past it.
-    pub(crate) async fn page(&self, cursor: &mut RangeCursor) -> anyhow::Result<Page> {
+    /// Returns the next page, and moves the cursor past it. If the cursor begins to skip rows, the page is empty and comes
+    /// with their partition.
+    pub(crate) async fn page(
+        &self,
+        cursor: &mut RangeCursor,
+    ) -> anyhow::Result<(Page, Option<Unreadable>)> {
         self.fresh_page(cursor, |_| false).await
     }
 
@@ -156,11 +182,18 @@ impl<'a> Scanner<'a> {
         &self,
         cursor: &mut RangeCursor,
         has_ttls: impl Fn(&Page) -> bool,
-    ) -> anyhow::Result<Page> {
+    ) -> anyhow::Result<(Page, Option<Unreadable>)> {
         let mut rereads = 0;
         let mut page = loop {
             let limits = self.limits.get();
-            let (page, latency) = Box::pin(self.fetch(cursor)).await?;
+            let (page, latency) = match Box::pin(self.fetch(cursor)).await? {
+                Fetched::Page(page, latency) => (page, latency),
+                Fetched::Skipped(unreadable) => {
+                    let progress = &self.cx.progress;
+                    progress.advance(cursor.range(), cursor.token(), 0, 0);
+                    return Ok((Page::default(), unreadable));
+                }
+            };
             self.cx.throttle.consume(page.bytes).await;
             if latency <= FRESH_PAGE_LATENCY || rereads == 2 || !has_ttls(&page) {
                 break page;
@@ -174,11 +207,11 @@ impl<'a> Scanner<'a> {
         self.cx
             .progress
             .advance(cursor.range(), cursor.token(), page.rows.len(), page.bytes);
-        Ok(page)
+        Ok((page, None))
     }
 
-    /// Reads a page with retries. Also returns the latency of the successful request.
-    async fn fetch(&self, cursor: &mut RangeCursor) -> anyhow::Result<(Page, Duration)> {
+    /// Reads a page with retries, or skips the smallest part of a partition that the source keeps failing to read.
+    async fn fetch(&self, cursor: &mut RangeCursor) -> anyhow::Result<Fetched> {
         let range = cursor.range();
         self.release_large_row(range);
         let mut request = PageRequest {
@@ -220,7 +253,7 @@ impl<'a> Scanner<'a> {
                         .update(|limits| limits.after_page(page.rows.len(), bytes));
                     self.expects_large_row
                         .set(page.bytes > RESPONSE_BYTES_MAX as usize);
-                    return Ok((page, started.elapsed()));
+                    return Ok(Fetched::Page(page, started.elapsed()));
                 }
                 Err(error)
                     if error.kind == ErrorKind::TooLarge
@@ -251,9 +284,18 @@ impl<'a> Scanner<'a> {
                         // Tombstones can also make the search for a single row too slow.
                         cursor.narrow();
                     }
+                    // The retries for the partition's first failure have shown that it does not pass.
+                    if is_aborted && cursor.has_skipped() && cursor.skip(&self.layout) {
+                        return Ok(Fetched::Skipped(None));
+                    }
                     match backoff.wait(&action, error).await {
                         Err(error) if is_aborted => {
-                            return Err(error.context(self.describe_unreadable(cursor).await));
+                            let [_, token] = cursor.window();
+                            if !cursor.skip(&self.layout) {
+                                return Err(error);
+                            }
+                            let unreadable = self.describe_unreadable(token).await;
+                            return Ok(Fetched::Skipped(Some(unreadable)));
                         }
                         result => result?,
                     }
@@ -288,9 +330,8 @@ impl<'a> Scanner<'a> {
         Ok(statement)
     }
 
-    /// Names the partition at which a cursor is stuck, and the remedy.
-    async fn describe_unreadable(&self, cursor: &RangeCursor) -> String {
-        let [_, token] = cursor.window();
+    /// Names the partition with this token, and the remedy.
+    async fn describe_unreadable(&self, token: i64) -> Unreadable {
         // This fails too if the partition begins with the tombstones.
         let page = self
             .cx
@@ -301,11 +342,16 @@ impl<'a> Scanner<'a> {
             .ok()
             .and_then(|mut page| page.rows.pop()?.pop()?)
             .map(|json| format!(" {}", String::from_utf8_lossy(&json)));
-        format!(
-            "the source cannot read the partition{} with token {token}. If its log reports too many tombstones, compact the \
+        let reason = format!(
+            "the source cannot read all of the partition{} with token {token}. If its log reports too many tombstones, compact the \
              table or raise tombstone_failure_threshold there, then run the command again",
             key.unwrap_or_default()
-        )
+        );
+        Unreadable {
+            token,
+            key: self.layout.describe_token(token),
+            reason,
+        }
     }
 
     /// Changes a request whose response was too large: it asks for fewer rows, or accepts one large row.

@@ -111,6 +111,14 @@ async fn verify_table(
                 let Some(row) = source.as_ref().or(target.as_ref()) else {
                     break;
                 };
+                // The source may have this row, so it is no difference, and `--fix` must not delete it.
+                if source.is_none() && !rows.unreadable.is_empty() {
+                    let token = layout.token_of_key(&row.key);
+                    let mut partitions = rows.unreadable.iter();
+                    if partitions.any(|partition| Some(partition.token) == token) {
+                        continue;
+                    }
+                }
                 report.borrow_mut().counts.rows += 1;
                 if compare(layout, rules, source.as_ref(), target.as_ref()).is_some() {
                     // A slice of the page would keep the whole page in memory.
@@ -125,6 +133,8 @@ async fn verify_table(
                         .context("the verification has stopped")?;
                 }
             }
+            let reasons = rows.unreadable.into_iter().map(|partition| partition.reason);
+            report.borrow_mut().unreadable.extend(reasons);
             anyhow::Ok(())
         };
         source.for_each_range("verifying", scan_range).await

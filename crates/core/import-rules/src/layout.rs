@@ -161,7 +161,7 @@ impl Layout {
 
     /// Returns the token of a result row, or `None` if its partition key is invalid.
     pub fn token(&self, values: &[Option<Bytes>]) -> Option<i64> {
-        Some(self.ring_position(&self.key_of(values))?.0)
+        self.token_of_key(&self.key_of(values))
     }
 
     pub(crate) fn ring_position(&self, key: &[Bytes]) -> Option<(i64, Bytes)> {
@@ -207,6 +207,17 @@ impl Layout {
                 _ => Ordering::Equal,
             }
         })
+    }
+
+    /// Formats the condition that selects the partition with this token.
+    pub fn describe_token(&self, token: i64) -> String {
+        let key = self.key_names(self.partition_key_len).join(", ");
+        format!("token({key}) = {token}")
+    }
+
+    /// Returns the token of a primary key, or `None` if its partition key is invalid.
+    pub fn token_of_key(&self, key: &[Bytes]) -> Option<i64> {
+        Some(self.ring_position(key)?.0)
     }
 
     /// Formats a key as the conditions of a WHERE clause, with control characters escaped.

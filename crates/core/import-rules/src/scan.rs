@@ -12,6 +12,11 @@ const RANGES_MAX: usize = 4_096;
 const FIRST_PAGE_ROWS: u32 = 100;
 /// The number of consecutive pages after which one slowdown is undone.
 const RECOVERY_PAGES: u32 = 16;
+/// The number of unreadable slices at which the rest of their partition is skipped too. If the source fails for another
+/// reason than tombstones, all of the countless slices are unreadable.
+const SKIPPED_SLICES_MAX: u32 = 32;
+/// The approximate memory that a value needs in addition to its bytes, once decoded and converted.
+pub const VALUE_OVERHEAD: usize = 64;
 
 /// Divides the consecutive ranges of a ring so that none is wider than one `parts`th of the ring.
 pub fn split_ring(ring: &[TokenRange], parts: usize) -> Vec<TokenRange> {
@@ -33,6 +38,7 @@ pub fn split_ring(ring: &[TokenRange], parts: usize) -> Vec<TokenRange> {
 /// Cassandra fails a read at its limit on tombstones, but counts only live rows toward a page. No page is therefore
 /// small enough to pass a long run of deleted rows. The cursor passes it by reading a *window* of the range at a time,
 /// which is halved after a failure and doubled once it has been read. If a single partition fails, it is read in slices.
+/// A slice that fails and cannot be divided is skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeCursor {
     range: TokenRange,
@@ -46,6 +52,10 @@ pub struct RangeCursor {
     /// The key of the last row that was read, if known.
     last_key: Vec<Bytes>,
     partition: PartitionRead,
+    /// The token of the last partition of which something was skipped.
+    skipped_token: Option<i64>,
+    /// The number of skipped parts of that partition.
+    skipped_parts: u32,
 }
 
 /// The way in which the partition at the end of the window is read. The other fields of the cursor stay as they are
@@ -82,6 +92,8 @@ impl RangeCursor {
             paging_state,
             last_key: Vec::new(),
             partition: PartitionRead::Whole,
+            skipped_token: None,
+            skipped_parts: 0,
         }
     }
 
@@ -219,6 +231,30 @@ impl RangeCursor {
         true
     }
 
+    /// Returns whether a part of the partition at the end of the window has been skipped.
+    pub fn has_skipped(&self) -> bool {
+        self.skipped_token == Some(self.end)
+    }
+
+    /// Moves past the current slice or partition, after [`Self::split_partition`] has failed. Returns `false` and stays if
+    /// the previous token was unreadable too: partitions are not that close, so the source fails regardless of the data.
+    pub fn skip(&mut self, layout: &Layout) -> bool {
+        if self.skipped_token == Some(self.end - 1) {
+            return false;
+        }
+        if !self.has_skipped() {
+            self.skipped_token = Some(self.end);
+            self.skipped_parts = 0;
+        }
+        self.skipped_parts += 1;
+        if self.is_slicing() && self.skipped_parts < SKIPPED_SLICES_MAX {
+            self.accept(layout, &mut Vec::new(), None);
+        } else {
+            self.advance(None, None);
+        }
+        true
+    }
+
     /// Returns whether the whole range has been read.
     pub const fn is_finished(&self) -> bool {
         self.paging_state.is_none() && self.token == self.range.end().value()
@@ -293,6 +329,22 @@ impl ScanLimits {
         }
     }
 
+    /// Lowers the number of rows, so that the values of a table with very many columns fit into a page even if all are
+    /// null.
+    #[must_use]
+    pub fn for_columns(mut self, layout: &Layout, page_bytes: usize) -> Self {
+        // A column is selected with its write time and TTL.
+        let row_bytes = VALUE_OVERHEAD * (1 + layout.key.len() + 3 * layout.columns.len());
+        self.rows_max = self.rows_max.min((page_bytes / row_bytes).max(1) as u32);
+        self.rows = self.rows.min(self.rows_max);
+        self
+    }
+
+    /// Returns the size of the largest page.
+    pub const fn rows_max(self) -> u32 {
+        self.rows_max
+    }
+
     /// Returns the size of the next page.
     pub fn page_rows(self) -> u32 {
         (self.rows >> self.slowdown).max(1)
@@ -337,6 +389,52 @@ impl ScanLimits {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::table;
+    use quorate_value::{CqlType, Scalar};
+
+    /// Scans the ring while every read of token 5 fails, unless `is_readable` accepts it. Returns the number of skips.
+    fn skips(layout: &Layout, is_readable: impl Fn(&RangeCursor) -> bool) -> u32 {
+        let mut cursor = RangeCursor::new(TokenRange::FULL);
+        let mut count = 0;
+        while !cursor.is_finished() {
+            let [start, end] = cursor.window();
+            if start >= 5 || end < 5 || is_readable(&cursor) {
+                cursor.accept(layout, &mut Vec::new(), None);
+            } else if !cursor.narrow() && !cursor.split_partition(layout) {
+                assert_eq!(end, 5);
+                assert_eq!(cursor.has_skipped(), count > 0);
+                assert!(cursor.skip(layout));
+                count += 1;
+            }
+        }
+        count
+    }
+
+    #[test]
+    fn only_the_unreadable_parts_of_a_partition_are_skipped() {
+        assert_eq!(skips(&table(&["int"]), |_| false), SKIPPED_SLICES_MAX);
+        assert_eq!(skips(&table(&["int"]), RangeCursor::is_slicing), 0);
+        assert_eq!(skips(&table(&["int static"]), RangeCursor::is_slicing), 1);
+        let mut by_vector = table(&[]);
+        by_vector.key[1].cql_type = CqlType::Vector(CqlType::from(Scalar::Float).into(), 2);
+        assert_eq!(skips(&by_vector, |_| false), 1);
+    }
+
+    #[test]
+    fn a_source_that_fails_every_read_is_not_skipped_token_by_token() {
+        let layout = table(&[]);
+        let mut cursor = RangeCursor::new(TokenRange::FULL);
+        for expected in [true, false] {
+            while cursor.narrow() {}
+            assert_eq!(cursor.skip(&layout), expected);
+        }
+    }
+
+    #[test]
+    fn a_table_with_many_columns_has_short_pages() {
+        let limits = ScanLimits::new(5_000, 2 << 20).for_columns(&table(&["int"; 1_000]), 2 << 20);
+        assert_eq!((limits.page_rows(), limits.rows_max()), (10, 10));
+    }
 
     #[test]
     fn split_and_merged_ranges_cover_the_ring_exactly_once() {

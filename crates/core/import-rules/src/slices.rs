@@ -1,11 +1,15 @@
 //! Divides a partition into slices of its clustering key, to read past a run of tombstones within it.
 //!
 //! The keys of deleted rows are unknown, so the bounds are found by bisection of all possible values. A value is seen
-//! as a string of *digits* whose order is that of its type. Once a slice is down to one value, the next clustering
-//! column is divided. The slices cover the partition exactly once wherever the bounds fall.
+//! as a string of *digits* whose order is that of its type. Once a slice is down to one value, the next field of a
+//! composite value or else the next clustering column is divided. The slices cover the partition exactly once wherever
+//! the bounds fall.
+
+mod fields;
 
 use crate::Layout;
 use bytes::Bytes;
+use fields::{compose, fields_of};
 use quorate_value::{CqlType, Scalar, quoted_name};
 use std::cmp::Ordering;
 use std::fmt::Write as _;
@@ -25,7 +29,9 @@ pub(crate) struct Slice {
     /// The bounds of the next column.
     lower: Bound<Bytes>,
     upper: Bound<Bytes>,
-    /// The digits with which the values between the bounds begin.
+    /// The fields with which the values between the bounds begin.
+    fields: Vec<Bytes>,
+    /// The digits with which their next field begins.
     prefix: Vec<u32>,
     /// The range of their next digit. It is empty if the slice cannot be divided.
     digits: Range<u32>,
@@ -41,12 +47,12 @@ struct Digits {
 }
 
 impl Digits {
-    /// Returns the digits of a clustering column, or `None` if there is no such column or it cannot be divided.
-    fn of(layout: &Layout, index: usize) -> Option<Self> {
-        let CqlType::Scalar(scalar) = layout.key.get(layout.partition_key_len + index)?.cql_type
-        else {
-            return None;
-        };
+    /// Returns the digits of a field of a clustering column, or `None` if there is no such field or it cannot be divided.
+    fn of(layout: &Layout, column: usize, field: usize) -> Option<Self> {
+        Self::of_scalar(*fields_of(clustering_type(layout, column)?).get(field)?)
+    }
+
+    fn of_scalar(scalar: Scalar) -> Option<Self> {
         let (base, length) = match scalar {
             Scalar::Ascii => (ASCII_DIGITS, None),
             Scalar::Text => (u32::from(char::MAX) + 1 - SURROGATES.len() as u32, None),
@@ -123,6 +129,10 @@ impl Digits {
     }
 }
 
+fn clustering_type(layout: &Layout, index: usize) -> Option<&CqlType> {
+    Some(&layout.key.get(layout.partition_key_len + index)?.cql_type)
+}
+
 /// Converts a position in the order of floating-point numbers to their bits, both aligned to the left. A NaN would
 /// sort last, so it becomes an infinity.
 fn float_bits(position: u64, infinity: u64) -> u64 {
@@ -149,10 +159,11 @@ impl Slice {
     /// Returns the slice of all rows whose clustering key begins with `equal`.
     pub(crate) fn whole(layout: &Layout, equal: Vec<Bytes>) -> Self {
         Self {
-            digits: 0..Digits::of(layout, equal.len()).map_or(0, |digits| digits.base),
+            digits: 0..Digits::of(layout, equal.len(), 0).map_or(0, |digits| digits.base),
             equal,
             lower: Unbounded,
             upper: Unbounded,
+            fields: Vec::new(),
             prefix: Vec::new(),
         }
     }
@@ -189,13 +200,17 @@ impl Slice {
 
     /// Returns smaller slices in the order of their values.
     fn split_values(&self, layout: &Layout) -> Option<Vec<Self>> {
-        let digits = Digits::of(layout, self.equal.len())?;
+        let cql_type = clustering_type(layout, self.equal.len())?;
+        let digits = Digits::of(layout, self.equal.len(), self.fields.len())?;
+        let fields_with = |prefix: &[u32]| [&self.fields[..], &[digits.value(prefix)]].concat();
+        let value_of = |prefix: &[u32]| compose(cql_type, &mut fields_with(prefix).iter());
         let Range { start, end } = self.digits;
         let with_digit = |digit| [&self.prefix[..], &[digit]].concat();
         let piece = |lower, upper, prefix, digits| Self {
             equal: self.equal.clone(),
             lower,
             upper,
+            fields: self.fields.clone(),
             prefix,
             digits,
         };
@@ -207,7 +222,7 @@ impl Slice {
             } else {
                 start.midpoint(end)
             };
-            let value = digits.value(&with_digit(middle));
+            let value = value_of(&with_digit(middle))?;
             return Some(vec![
                 piece(
                     lower,
@@ -222,25 +237,41 @@ impl Slice {
         if digits.length.is_some_and(|length| prefix.len() < length) {
             return piece(lower, upper, prefix, 0..digits.base).split_values(layout);
         }
-        let value = digits.value(&prefix);
+        let value = value_of(&prefix)?;
         let with_value = |value| Self::whole(layout, [&self.equal[..], &[value]].concat());
         let mut pieces = Vec::new();
-        if digits.length.is_none() && lower == Unbounded {
+        if digits.length.is_none() && lower == Unbounded && cql_type.scalar().is_some() {
             // Only the empty string is smaller.
             pieces.push(with_value(Bytes::new()));
         } else if lower != Included(value.clone()) {
             pieces.push(piece(lower, Excluded(value.clone()), Vec::new(), 0..0));
         }
         // Different digits can give the same value, which the next slice then has.
-        if upper != Excluded(value.clone()) {
-            let longer = if digits.length.is_none() {
-                0..digits.base
-            } else {
-                0..0
-            };
-            pieces.push(with_value(value.clone()));
-            pieces.push(piece(Excluded(value), upper, prefix, longer));
+        if upper == Excluded(value.clone()) {
+            return Some(pieces);
         }
+        pieces.push(with_value(value.clone()));
+        let mut lower = Excluded(value);
+        if let Some(next) = Digits::of(layout, self.equal.len(), self.fields.len() + 1) {
+            // The values that have exactly this field and more after it precede those in which this field is longer.
+            let by_next_field = |upper| Self {
+                fields: fields_with(&prefix),
+                ..piece(lower.clone(), upper, Vec::new(), 0..next.base)
+            };
+            if digits.length.is_some() {
+                pieces.push(by_next_field(upper));
+                return Some(pieces);
+            }
+            let successor = value_of(&[&prefix[..], &[0]].concat())?;
+            pieces.push(by_next_field(Excluded(successor.clone())));
+            lower = Included(successor);
+        }
+        let longer = if digits.length.is_none() {
+            0..digits.base
+        } else {
+            0..0
+        };
+        pieces.push(piece(lower, upper, prefix, longer));
         Some(pieces)
     }
 
@@ -280,14 +311,15 @@ mod tests {
     use super::*;
     use crate::tests::table;
     use quorate_cluster::{Column, ColumnKind};
+    use quorate_value::encode_parts;
     use quorate_value::text::parse_text;
 
     /// Returns a table whose clustering columns have this type and `int`.
-    fn clustered_by(scalar: Scalar, descending: bool) -> Layout {
+    fn clustered_by(cql_type: CqlType, descending: bool) -> Layout {
         let mut layout = table(&[]);
         layout.key.push(layout.key[1].clone());
         layout.key[1] = Column {
-            cql_type: scalar.into(),
+            cql_type,
             kind: ColumnKind::Clustering {
                 index: 0,
                 descending,
@@ -357,41 +389,73 @@ mod tests {
             ),
             (Scalar::Blob, &["0x", "0x00", "0x0000", "0xff", "0xffff"]),
         ] {
-            for descending in [false, true] {
-                let layout = clustered_by(scalar, descending);
-                let mut keys: Vec<_> = texts
-                    .iter()
-                    .map(|text| parse_text(&scalar.into(), text).unwrap())
-                    .flat_map(|value| {
-                        [1_i32, 2].map(|n| {
-                            vec![
-                                Bytes::from("k"),
-                                value.clone(),
-                                n.to_be_bytes().to_vec().into(),
-                            ]
-                        })
-                    })
+            let parse = |text: &&str| parse_text(&scalar.into(), text).unwrap();
+            let values: Vec<Bytes> = texts.iter().map(parse).collect();
+            assert_isolates(&scalar.into(), &values);
+        }
+    }
+
+    #[test]
+    fn tuples_and_frozen_collections_are_divided_by_their_fields() {
+        for (name, values) in [
+            ("tuple<int, text>", &["-1 z", "7", "7 a", "7 ab", "8 a"][..]),
+            ("tuple<text, int>", &["a 1", "a 2", "ab -1", "ab 0", "b 0"]),
+            ("frozen<list<int>>", &["1", "1 1", "1 2", "1 2 3", "2"]),
+            ("frozen<set<text>>", &["a z", "ab", "b c"]),
+            ("frozen<map<int, int>>", &["1 5", "2 -5", "3 0 4 0"]),
+        ] {
+            let cql_type = CqlType::from_name(name).unwrap();
+            let encode = |value: &&str| {
+                let parts: Vec<_> = value
+                    .split(' ')
+                    .enumerate()
+                    .map(|(index, text)| parse_text(cql_type.part_type(index).unwrap(), text).ok())
                     .collect();
-                keys.sort_by(|left, right| layout.compare_keys(left, right));
-                let mut read: Vec<Vec<Bytes>> = Vec::new();
-                let mut pending = vec![Slice::whole(&layout, Vec::new())];
-                while let Some(slice) = pending.pop() {
-                    let rows: Vec<_> = keys
-                        .iter()
-                        .filter(|key| contains(&layout, &slice, &key[1..]))
-                        .cloned()
-                        .collect();
-                    if rows.len() <= 1 {
-                        read.extend(rows);
-                        continue;
-                    }
-                    let pieces = slice
-                        .split(&layout, &[])
-                        .unwrap_or_else(|| panic!("{scalar:?}: {slice:?} cannot be divided"));
-                    pending.extend(pieces.into_iter().rev());
+                encode_parts(&cql_type, &parts)
+            };
+            let values: Vec<Bytes> = values.iter().map(encode).collect();
+            assert_isolates(&cql_type, &values);
+        }
+    }
+
+    /// Gives each value two rows, and divides the slices until each has one.
+    fn assert_isolates(cql_type: &CqlType, values: &[Bytes]) {
+        for descending in [false, true] {
+            let layout = clustered_by(cql_type.clone(), descending);
+            let mut keys: Vec<Vec<Bytes>> = values
+                .iter()
+                .flat_map(|value| {
+                    [1_i32, 2].map(|n| {
+                        vec![
+                            Bytes::from("k"),
+                            value.clone(),
+                            n.to_be_bytes().to_vec().into(),
+                        ]
+                    })
+                })
+                .collect();
+            keys.sort_by(|left, right| layout.compare_keys(left, right));
+            let mut read: Vec<Vec<Bytes>> = Vec::new();
+            let mut pending = vec![Slice::whole(&layout, Vec::new())];
+            while let Some(slice) = pending.pop() {
+                let rows: Vec<_> = keys
+                    .iter()
+                    .filter(|key| contains(&layout, &slice, &key[1..]))
+                    .cloned()
+                    .collect();
+                // A set or map is divided only by its first element, so one value can remain with both of its rows.
+                let is_one_value = rows.iter().all(|row| row[1] == rows[0][1]);
+                let has_one_field = matches!(cql_type.unfrozen(), CqlType::Set(_) | CqlType::Map(..));
+                if rows.len() <= 1 || has_one_field && is_one_value {
+                    read.extend(rows);
+                    continue;
                 }
-                assert_eq!(read, keys, "{scalar:?}, descending: {descending}");
+                let pieces = slice
+                    .split(&layout, &[])
+                    .unwrap_or_else(|| panic!("{cql_type}: {slice:?} cannot be divided"));
+                pending.extend(pieces.into_iter().rev());
             }
+            assert_eq!(read, keys, "{cql_type}, descending: {descending}");
         }
     }
 
@@ -399,7 +463,7 @@ mod tests {
     fn a_split_skips_the_rows_before_the_last_one_read() {
         let int = |number: i32| Bytes::from(number.to_be_bytes().to_vec());
         for (descending, expected) in [(false, [7, 8]), (true, [7, -5])] {
-            let layout = clustered_by(Scalar::Int, descending);
+            let layout = clustered_by(Scalar::Int.into(), descending);
             let pieces = Slice::whole(&layout, Vec::new())
                 .split(&layout, &[int(7), int(0)])
                 .unwrap();

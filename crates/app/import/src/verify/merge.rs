@@ -1,6 +1,6 @@
 //! Scans a token range in both clusters, and pairs the rows by key.
 
-use crate::scan::Scanner;
+use crate::scan::{Scanner, Unreadable};
 use crate::target::TargetQuery;
 use anyhow::Result;
 use bytes::Bytes;
@@ -46,6 +46,8 @@ pub(crate) struct MergedScan<'a> {
     source: Cursor<'a>,
     target: Cursor<'a>,
     target_paging_state: Option<Bytes>,
+    /// The partitions of which the source has not returned all rows. Their other rows appear to be only in the target.
+    pub(crate) unreadable: Vec<Unreadable>,
 }
 
 impl<'a> MergedScan<'a> {
@@ -62,6 +64,7 @@ impl<'a> MergedScan<'a> {
             source: Cursor::new(layout),
             target: Cursor::new(&query.layout),
             target_paging_state: None,
+            unreadable: Vec::new(),
         }
     }
 
@@ -74,9 +77,11 @@ impl<'a> MergedScan<'a> {
             source,
             target,
             target_paging_state,
+            unreadable,
         } = self;
         while source.needs_page() {
-            let page = Box::pin(scanner.page(position)).await?;
+            let (page, skipped) = Box::pin(scanner.page(position)).await?;
+            unreadable.extend(skipped);
             source.set_page(&page.rows, !position.is_finished())?;
         }
         while target.needs_page() {

@@ -39,6 +39,8 @@ pub(super) struct TableReport {
     /// Whether `--max-differences` was reached.
     pub(super) stopped: bool,
     examples: Vec<Example>,
+    /// A description of each partition that the source could not read completely.
+    pub(super) unreadable: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -51,9 +53,9 @@ struct Example {
 }
 
 impl Report {
-    /// Returns whether no difference remains.
-    pub(crate) const fn is_clean(&self) -> bool {
-        self.counts.differences == 0
+    /// Returns whether all rows were compared, and no difference remains.
+    pub(crate) fn is_clean(&self) -> bool {
+        self.counts.differences == 0 && self.tables.iter().all(|table| table.unreadable.is_empty())
     }
 
     pub(super) fn add(&mut self, table: TableReport) {
@@ -118,6 +120,9 @@ impl fmt::Display for Report {
             if unlisted > 0 {
                 writeln!(f, "  and {unlisted} more")?;
             }
+            for reason in &table.unreadable {
+                writeln!(f, "  not compared: {}", printable(reason))?;
+            }
             if table.stopped {
                 writeln!(
                     f,
@@ -127,6 +132,8 @@ impl fmt::Display for Report {
         }
         if self.is_clean() {
             writeln!(f, "The target matches the source.")
+        } else if self.counts.differences == 0 {
+            writeln!(f, "The rows that the source could read match the target.")
         } else {
             writeln!(
                 f,

@@ -18,7 +18,7 @@ const WRITE_LATENCY: Duration = Duration::from_millis(500);
 /// A quarter of a node's default timeout for range reads.
 const PAGE_LATENCY: Duration = Duration::from_millis(2_500);
 const FIRST_WRITES: u64 = 16;
-const PAGE_ROWS_MIN: u64 = 10;
+pub(super) const PAGE_ROWS_MIN: u64 = 10;
 /// A COPY outlasts an outage of at least this length.
 const STALL_TIMEOUT_MIN: Duration = Duration::from_mins(1);
 

@@ -5,7 +5,7 @@
 use super::encode::{Encoder, Page};
 use super::open::warning;
 use super::options::CopyOptions;
-use super::pace::{Failure, Pacer};
+use super::pace::{Failure, PAGE_ROWS_MIN, Pacer};
 use super::progress::{Point, Progress};
 use super::retry::is_transient;
 use super::{CopyCommand, qualified};
@@ -23,6 +23,11 @@ use tokio::task::JoinSet;
 
 /// The number of token ranges for each worker. Small ranges let the workers finish together.
 const RANGES_PER_WORKER: u32 = 8;
+/// The most values in a page. A null takes almost no space in a response, so the server's limit on its size does not
+/// bound the memory of the decoded rows.
+const PAGE_VALUES_MAX: usize = 100_000;
+/// The number of pages that wait to be written, besides one in each worker. One page can have tens of megabytes.
+const QUEUED_PAGES_MAX: usize = 2;
 
 /// A message from a worker.
 enum WorkerMessage {
@@ -40,7 +45,7 @@ impl Session {
         command: CopyCommand,
     ) -> Result<(), ShellError> {
         let table = qualified(keyspace, &command.table);
-        let options = Arc::new(command.options.clone());
+        let mut options = command.options.clone();
         let names = command.columns.as_ref().map_or_else(
             || "*".to_owned(),
             |columns| {
@@ -68,6 +73,7 @@ impl Session {
             .iter()
             .map(|column| column.name.clone())
             .collect();
+        options.page_rows = page_rows(options.page_rows, columns.len());
         let is_repeated = |name: &&String| columns.iter().filter(|other| other == name).count() > 1;
         if let Some(name) = columns
             .iter()
@@ -125,7 +131,7 @@ impl Session {
     ) -> Result<(), ShellError> {
         let total = export.parts();
         let mut progress = Progress::new(Some(total), export.options.report_every);
-        let (sender, mut pieces) = mpsc::channel(16);
+        let (sender, mut pieces) = mpsc::channel(QUEUED_PAGES_MAX);
         let mut workers = JoinSet::new();
         for _ in 0..u64::from(export.options.processes).min(total) {
             let (export, sender) = (Arc::clone(&export), sender.clone());
@@ -240,7 +246,7 @@ struct Export {
     encoder: Encoder,
     /// The qualified name of the table.
     table: String,
-    options: Arc<CopyOptions>,
+    options: CopyOptions,
     /// Token ranges, each without its lower bound. If empty, one query reads the whole table.
     ranges: Vec<(i64, i64)>,
     /// The index of the next unclaimed range.
@@ -315,6 +321,12 @@ impl Export {
     }
 }
 
+/// Returns the page size for a table with this many columns.
+fn page_rows(requested: u32, columns: usize) -> u32 {
+    let rows_max = (PAGE_VALUES_MAX / columns.max(1)).max(PAGE_ROWS_MIN as usize);
+    requested.min(rows_max as u32)
+}
+
 /// Returns the partition key as arguments of `token`. Returns `None` for system tables, which
 /// cannot be read by token, and for tables that are not in the driver's view of the cluster.
 fn partition_key(client: &Client, keyspace: &str, table: &str) -> Option<String> {
@@ -367,6 +379,12 @@ mod tests {
         assert_eq!(all.last().unwrap().1, i64::MAX);
         assert!(all.windows(2).all(|pair| pair[0].1 == pair[1].0));
         assert!(all.iter().all(|(after, last)| after < last));
+    }
+
+    #[test]
+    fn many_columns_make_short_pages() {
+        let sizes = [5, 1_000, 60_000].map(|columns| page_rows(1_000, columns));
+        assert_eq!(sizes, [1_000, 100, 10]);
     }
 
     #[test]
