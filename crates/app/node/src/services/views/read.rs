@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::key::row_suffix;
 use quorate_data::{
-    DataReply, Entry, PartitionData, Position, ReadBudget, ReadCommand, ReadTarget, Slice,
+    ReadBudget,    DataReply, Entry, PartitionData, Position, ReadBudget, ReadCommand, ReadTarget, Slice,
 };
 use quorate_query::view::{RowKey, ViewEntry, ViewLookup, ViewMapping};
 use quorate_request::Reservation;
