@@ -81,6 +81,10 @@ pub struct Change {
 
 /// The next step in the evaluation of a request.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would add an allocation to every LWT"
+)]
 pub enum EvaluationStep {
     /// The request is evaluated.
     Done(Evaluated),
