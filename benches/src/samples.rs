@@ -9,8 +9,8 @@ use quorate_cluster::{
 };
 use quorate_data::key::row_suffix;
 use quorate_data::{
-    Cell, CellState, ColumnId, Limits, Liveness, Mutation, ReadBudget, ReadCommand, ReadTarget, Row,
-    Slice,
+    Cell, CellState, ColumnId, Limits, Liveness, Mutation, ReadBudget, ReadCommand, ReadTarget,
+    Row, Slice,
 };
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, NowInSeconds, TableId};
 use quorate_value::Scalar;

@@ -133,7 +133,10 @@ async fn verify_table(
                         .context("the verification has stopped")?;
                 }
             }
-            let reasons = rows.unreadable.into_iter().map(|partition| partition.reason);
+            let reasons = rows
+                .unreadable
+                .into_iter()
+                .map(|partition| partition.reason);
             report.borrow_mut().unreadable.extend(reasons);
             anyhow::Ok(())
         };

@@ -145,7 +145,9 @@ impl<W: World> LocalReplica<W> {
                         .map(drop)
                 };
                 match sent {
-                    Err(failure) if is_busy(&failure) && !deadline.has_passed(self.context.now()) => {
+                    Err(failure)
+                        if is_busy(&failure) && !deadline.has_passed(self.context.now()) =>
+                    {
                         self.context.world.sleep(BUSY_PAUSE).await;
                     }
                     Err(failure) => return Err(failure),

@@ -445,7 +445,8 @@ mod tests {
                     .collect();
                 // A set or map is divided only by its first element, so one value can remain with both of its rows.
                 let is_one_value = rows.iter().all(|row| row[1] == rows[0][1]);
-                let has_one_field = matches!(cql_type.unfrozen(), CqlType::Set(_) | CqlType::Map(..));
+                let has_one_field =
+                    matches!(cql_type.unfrozen(), CqlType::Set(_) | CqlType::Map(..));
                 if rows.len() <= 1 || has_one_field && is_one_value {
                     read.extend(rows);
                     continue;

@@ -63,7 +63,11 @@ impl Patterns {
 
     fn compile_within(mut self, bytes_max: usize) -> Self {
         // A write reports the error of a pattern that does not compile.
-        for compiled in self.texts.iter().filter_map(|text| registry::get(text).ok()) {
+        for compiled in self
+            .texts
+            .iter()
+            .filter_map(|text| registry::get(text).ok())
+        {
             self.bytes += compiled.bytes;
             if self.bytes > bytes_max {
                 break;
@@ -226,7 +230,10 @@ mod tests {
         assert_eq!(check(&[], &ascii, SCHEMA_BYTES_MAX), Ok(()));
         let unicode = format!("(?iu){}", r"\p{Any}".repeat(110));
         let message = check(&[], &unicode, SCHEMA_BYTES_MAX).unwrap_err();
-        assert!(message.contains("more than 1000000 characters"), "{message}");
+        assert!(
+            message.contains("more than 1000000 characters"),
+            "{message}"
+        );
         let is_match = matches(&unicode, &[b'a'; 110], &Budget::default());
         assert_eq!(is_match, Ok(true));
     }

@@ -169,7 +169,10 @@ impl<'a> TableBuilder<'a> {
                 return;
             }
             let regulars = self.table.regulars().iter().filter_map(value_of);
-            selection.count(&framed, framed.len() + regulars.map(Bytes::len).sum::<usize>());
+            selection.count(
+                &framed,
+                framed.len() + regulars.map(Bytes::len).sum::<usize>(),
+            );
         }
         let cells = self.table.regulars().iter().filter_map(|column| {
             Some(Cell {

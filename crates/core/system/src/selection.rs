@@ -34,7 +34,7 @@ impl<'a> Selection<'a> {
             partition_rows_left: 0,
             rows_left: command.limits.rows.max(1),
             // The size of a row in a reply is not known exactly.
-            bytes_left: (command.limits.reply_bytes.max(1) as usize).saturating_mul(2),
+            bytes_left: command.limits.reply_bytes.bytes().max(1).saturating_mul(2),
             last_row: Vec::new(),
             is_full: false,
         }
@@ -93,13 +93,18 @@ impl<'a> Selection<'a> {
 
     /// Returns the indexes of the sorted `names` that the read covers, in its order. They are the values of the
     /// clustering column after those with the values `parents`.
-    pub(crate) fn groups(&self, parents: &[&str], names: &[&str]) -> Box<dyn Iterator<Item = usize>> {
+    pub(crate) fn groups(
+        &self,
+        parents: &[&str],
+        names: &[&str],
+    ) -> Box<dyn Iterator<Item = usize>> {
         let all = rows_of(parents, None);
         let first = self.slices.partition_point(|slice| slice.end <= all.start);
         let slices = self.slices.iter().skip(first);
         let mut ranges: Vec<Range<usize>> = Vec::new();
         for slice in slices.take_while(|slice| slice.start < all.end) {
-            let start = names.partition_point(|name| rows_of(parents, Some(name)).end <= slice.start);
+            let start =
+                names.partition_point(|name| rows_of(parents, Some(name)).end <= slice.start);
             let end = names.partition_point(|name| rows_of(parents, Some(name)).start < slice.end);
             let taken = ranges.last().map_or(0, |last| last.end);
             ranges.push(start.max(taken)..end);
@@ -119,7 +124,10 @@ pub(crate) fn partitions<'k>(
     keys: &[&'k [u8]],
 ) -> impl Iterator<Item = (Token, &'k [u8], usize)> + use<'k> {
     let range = command.target.tokens();
-    let first_token = command.after.as_ref().map_or(Token::MIN, |after| after.token);
+    let first_token = command
+        .after
+        .as_ref()
+        .map_or(Token::MIN, |after| after.token);
     let covered = keys
         .iter()
         .copied()

@@ -34,8 +34,8 @@ use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
 use quorate_engine::{
     DiskAdmission, Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, IndexState,
-    Ingestion, LOG_QUEUE_FULL, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot,
-    SweepReport, TableStats, WriteMark,
+    Ingestion, LOG_QUEUE_FULL, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest,
+    StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};

@@ -236,6 +236,7 @@ pub fn overload_error(reasons: impl Iterator<Item = FailureReason>) -> Option<Re
             _ => return None,
         }
     }
-    let message = "The replicas are overloaded: too many reads are waiting or hold memory; retry later";
+    let message =
+        "The replicas are overloaded: too many reads are waiting or hold memory; retry later";
     is_overloaded.then(|| RequestError::Overloaded(message.to_owned()))
 }

@@ -1,9 +1,9 @@
 //! The steps of a transaction, which its coordinator or a resolver sends to the leaders of its partitions.
 
 use super::{Lock, PaxosInstance, Record, RequestId, Statement};
+use crate::ReadBudget;
 use crate::field::{Field, Trailing, fields, variants};
 use crate::fragment::reader::{ByteReader, DecodeError};
-use crate::ReadBudget;
 use crate::read::RoundRead;
 use bytes::Bytes;
 use quorate_types::NowInSeconds;

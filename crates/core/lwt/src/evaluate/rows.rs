@@ -5,7 +5,8 @@ use crate::RoundError;
 use quorate_data::memory::MemoryTable;
 use quorate_data::read::{ExtractSummary, ReadTotal};
 use quorate_data::{
-    CellStateRef, DataReply, Entry, EntryKind, FragmentView, Mutation, ReadBudget, ReadCommand, partition,
+    CellStateRef, DataReply, Entry, EntryKind, FragmentView, Mutation, ReadBudget, ReadCommand,
+    partition,
 };
 
 /// The size of the preceding writes from which a step waits for the next round. They may write columns that it does not

@@ -6,8 +6,8 @@ use quorate_data::key::{
 };
 use quorate_data::memory::MemoryTable;
 use quorate_data::{
-    Bound, DataReply, Entry, EntryKind, FragmentView, Mutation, PartitionData, Position, ReadBudget,
-    ReadCommand, Slice, partition,
+    Bound, DataReply, Entry, EntryKind, FragmentView, Mutation, PartitionData, Position,
+    ReadBudget, ReadCommand, Slice, partition,
 };
 
 /// Returns the rows that these entries write or delete, as the slices of a read.

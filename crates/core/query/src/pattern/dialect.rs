@@ -169,7 +169,11 @@ impl Rewriter<'_> {
                 "[[{}{}--{}]{}]",
                 written.unwrap_or_default(),
                 // The span can end within a comment.
-                if flags.has(Flag::IgnoreWhitespace) { "\n" } else { "" },
+                if flags.has(Flag::IgnoreWhitespace) {
+                    "\n"
+                } else {
+                    ""
+                },
                 difference(&plain, &folded),
                 difference(&folded, &plain)
             )

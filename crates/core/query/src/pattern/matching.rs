@@ -146,7 +146,13 @@ mod tests {
         let pattern = "[01]*1[01]{12}";
         let dfa = DFA::builder().configure(config).build(pattern).unwrap();
         let check = |text: &[u8]| {
-            run(pattern, &dfa, &mut dfa.create_cache(), text, &Budget::default())
+            run(
+                pattern,
+                &dfa,
+                &mut dfa.create_cache(),
+                text,
+                &Budget::default(),
+            )
         };
         assert_eq!(check(&b"0".repeat(50_000)), Ok(false));
         let varied: Vec<u8> = (0..4_096)

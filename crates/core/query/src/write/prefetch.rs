@@ -9,7 +9,9 @@ use crate::term::{Bound, Context, bind_markers};
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::read::live_rows;
-use quorate_data::{Cell, ColumnId, DataReply, Limits, ReadBudget, ReadCommand, ReadTarget, Row, Slice};
+use quorate_data::{
+    Cell, ColumnId, DataReply, Limits, ReadBudget, ReadCommand, ReadTarget, Row, Slice,
+};
 use quorate_types::{NowInSeconds, RequestError, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 

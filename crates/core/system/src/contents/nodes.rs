@@ -6,7 +6,9 @@
 //! * **Y5** A peer that drivers would ignore is not shown: each has host id, address, datacenter, rack
 //!   and tokens. The node itself is not a peer.
 
-use crate::rows::{TableBuilder, WireValue, inet, int, octets, port, text, text_or_null, text_set, uuid};
+use crate::rows::{
+    TableBuilder, WireValue, inet, int, octets, port, text, text_or_null, text_set, uuid,
+};
 use crate::{
     CQL_VERSION, NATIVE_PROTOCOL_VERSION, PARTITIONER, RELEASE_VERSION, Snapshot, schema_version,
 };

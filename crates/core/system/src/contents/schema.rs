@@ -1,8 +1,8 @@
 //! Rows of `system_schema` and `system_virtual_schema`, for both user and system keyspaces.
 
 use crate::rows::{
-    TableBuilder, WireValue, bigint, blob, boolean, double, int, table_key, text, text_list, text_map,
-    text_set, uuid,
+    TableBuilder, WireValue, bigint, blob, boolean, double, int, table_key, text, text_list,
+    text_map, text_set, uuid,
 };
 use crate::tables::VIRTUAL_KEYSPACES;
 use crate::{Snapshot, catalogue};

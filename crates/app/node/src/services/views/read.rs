@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::key::row_suffix;
 use quorate_data::{
-    ReadBudget,    DataReply, Entry, PartitionData, Position, ReadBudget, ReadCommand, ReadTarget, Slice,
+    DataReply, Entry, PartitionData, Position, ReadBudget, ReadCommand, ReadTarget, Slice,
 };
 use quorate_query::view::{RowKey, ViewEntry, ViewLookup, ViewMapping};
 use quorate_request::Reservation;
@@ -69,7 +69,8 @@ impl<W: World> ViewService<W> {
         let mut receipt = None;
         loop {
             let mut of_entries = command.clone();
-            of_entries.limits.reply_bytes = ReadBudget::new(command.limits.reply_bytes.get().min(ENTRIES_BYTES_MAX));
+            of_entries.limits.reply_bytes =
+                ReadBudget::new(command.limits.reply_bytes.get().min(ENTRIES_BYTES_MAX));
             let (view_entries, part) = self.reader.read(&of_view, of_entries).await?;
             let followed = self.follow_all(
                 mapping,

@@ -46,7 +46,7 @@ fn read_of(filter: ColumnFilter, rows: u32) -> RoundRead {
 fn extract(table: &MemoryTable, read: &RoundRead) -> DataReply {
     let mut extractor = Extractor::new(read);
     while let Some(mut command) = extractor.next_page().cloned() {
-        command.limits.reply_bytes = crate::ReadBudget::new(1);
+        command.limits.reply_bytes = ReadBudget::new(1);
         let page = partition::read(table, &command).unwrap();
         extractor.add(&page).unwrap();
     }

@@ -14,7 +14,8 @@ use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
 
 fn command(table: &TableSchema, target: ReadTarget, rows: u32) -> ReadCommand {
-    let mut command = ReadCommand::all_of((table.id, Epoch::NONE), target, NowInSeconds(1), 1 << 20);
+    let mut command =
+        ReadCommand::all_of((table.id, Epoch::NONE), target, NowInSeconds(1), 1 << 20);
     command.slices = vec![Slice::everything()];
     command.limits.rows = rows;
     command
@@ -83,16 +84,22 @@ fn a_read_of_the_schema_generates_about_the_rows_that_it_returns() {
     let metadata = many_tables();
     let snapshot = snapshot(&metadata);
     let columns = table("system_schema", "columns").unwrap();
-    assert_eq!(read_pages(&snapshot, in_shop(columns, &["hits"], 100)), (2, 2));
+    assert_eq!(
+        read_pages(&snapshot, in_shop(columns, &["hits"], 100)),
+        (2, 2)
+    );
     let mut reversed = in_shop(columns, &["hits", "missing", "orders"], 1);
     reversed.reversed = true;
     assert_eq!(read_pages(&snapshot, reversed).0, 6);
     let scan = command(columns, ReadTarget::Range(TokenRange::FULL), 10);
     let mut by_bytes = command(columns, ReadTarget::Partition(Bytes::from("shop")), 1_000);
-    by_bytes.limits.reply_bytes = 300;
+    by_bytes.limits.reply_bytes = quorate_data::ReadBudget::new(300);
     for (paged, factor) in [(scan, 2), (by_bytes, 5)] {
         let (returned, generated) = read_pages(&snapshot, paged);
-        assert!(returned > 40 && generated < factor * returned, "{returned}, {generated}");
+        assert!(
+            returned > 40 && generated < factor * returned,
+            "{returned}, {generated}"
+        );
     }
 }
 
@@ -102,7 +109,12 @@ fn only_the_tables_of_a_page_are_sampled() {
     let mut snapshot = snapshot(&metadata);
     let host = snapshot.local.host_id;
     let estimates = table("system", "table_estimates").unwrap();
-    let one = estimated_tables(estimates, &metadata, host, &[in_shop(estimates, &["orders"], 100)]);
+    let one = estimated_tables(
+        estimates,
+        &metadata,
+        host,
+        &[in_shop(estimates, &["orders"], 100)],
+    );
     assert_eq!(one, [metadata.table("shop", "orders").unwrap().clone()]);
 
     // The node has two ranges, so the page of four rows and the row after it take three tables.
