@@ -3,6 +3,7 @@
 use crate::condition::{Plan, Scope};
 use crate::operation::{Interface, Levels, Operation, Repetition, Schedule};
 use crate::request::Protocol;
+use crate::shape::Shape;
 use quorate_tests::Random;
 use quorate_tests::proto::Consistency;
 use std::rc::Rc;
@@ -55,6 +56,15 @@ pub(crate) fn cells(operations: &[Rc<dyn Operation>], plan: &Plan) -> Vec<Cell> 
                 profile.levels != Levels::None && profile.schedule == Schedule::Concurrent
             }
             Scope::Movements => profile.schedule == Schedule::Alone,
+            Scope::Shape => match profile.schedule {
+                Schedule::Concurrent => true,
+                // Of these, only `TRUNCATE` has a level and rows.
+                Schedule::Metadata => {
+                    profile.levels != Levels::None || plan.data.shape == Some(Shape::Tables)
+                }
+                // These move tables of their own. The operations of `uses.rs` move the extreme rows.
+                Schedule::Alone | Schedule::OwnCluster => false,
+            },
         };
         if !is_in_scope
             || !plan
@@ -112,7 +122,7 @@ fn levels(levels: Levels, plan: &Plan) -> Vec<Option<Consistency>> {
     let chosen: &[Consistency] = match (levels, plan.has_two_datacenters()) {
         (Levels::None | Levels::Own, _) => return vec![None],
         (Levels::Quorum, _) => &[Quorum],
-        _ if plan.scope == Scope::RowsAtQuorum => &[Quorum],
+        _ if matches!(plan.scope, Scope::RowsAtQuorum | Scope::Shape) => &[Quorum],
         (Levels::Common, false) => &[One, Quorum, All],
         (Levels::Write, false) => &[Any, One, Quorum, All],
         (Levels::Read, false) => &[One, Quorum, All, Serial],

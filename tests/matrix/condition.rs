@@ -1,6 +1,7 @@
 //! The interface of a condition: a plan for the cluster and its clients, and hooks that disturb the cluster.
 
 use crate::operation::{Step, ready};
+use crate::shape::Shape;
 use crate::site::Site;
 use crate::trial::Trial;
 use quorate_tests::{ReplyGate, Setup};
@@ -92,6 +93,8 @@ pub(crate) enum Scope {
     RowsAtQuorum,
     /// The operations that run alone, because they may start a range movement.
     Movements,
+    /// The operations that the extreme shape can affect, at `QUORUM` only.
+    Shape,
 }
 
 /// A second attempt, by a client that has lost the reply to the first.
@@ -115,6 +118,21 @@ pub(crate) struct Data {
     /// Returns further writes to a partition, given its table and key. They may use the set `s` and the text `b` of
     /// row 0, and delete rows from 10.
     pub(crate) ballast: Option<fn(&str, &str) -> Vec<String>>,
+    /// The extreme shape under which rule 3 is checked.
+    pub(crate) shape: Option<Shape>,
+}
+
+impl Data {
+    /// Returns a partition key that begins with `name`.
+    pub(crate) fn key(&self, name: &str) -> String {
+        let padding = "_".repeat(self.key_bytes.saturating_sub(name.len()));
+        format!("{name}{padding}")
+    }
+
+    /// Returns whether a row of the shape costs so much that cells share one.
+    pub(crate) fn is_costly(&self) -> bool {
+        self.shape.is_some_and(Shape::is_costly)
+    }
 }
 
 impl Plan {

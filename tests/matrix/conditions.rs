@@ -8,6 +8,7 @@ pub(crate) mod partitions;
 pub(crate) mod resources;
 pub(crate) mod retries;
 pub(crate) mod roles;
+pub(crate) mod shapes;
 pub(crate) mod time;
 
 use crate::condition::Condition;
@@ -39,6 +40,7 @@ pub(crate) fn all() -> Vec<Condition> {
         healthy::CONDITIONS,
         &DISTURBANCES.concat(),
         &CIRCUMSTANCES.concat(),
+        shapes::CONDITIONS,
     ]
     .concat()
 }

@@ -44,6 +44,19 @@ pub(crate) struct History {
     pub(crate) final_replicas: BTreeMap<u8, Vec<Seen>>,
     /// The effect after the condition had ended.
     pub(crate) result: Vec<Sighting>,
+    /// The evidence for rule 3, if the condition has an extreme shape.
+    pub(crate) strain: Option<Strain>,
+}
+
+/// The effects of a cell on the nodes and on another client.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Strain {
+    /// Whether the action is a write of so many bytes that a limit may refuse it.
+    pub(crate) is_large_write: bool,
+    /// Describes a node that has passed its memory limit, or has ended.
+    pub(crate) lost_node: Option<String>,
+    /// The errors of the other client's small requests.
+    pub(crate) bystander: Vec<Failure>,
 }
 
 /// One attempt and its reply.

@@ -1,16 +1,20 @@
 //! Shows that the matrix can fail: mistakes are injected between real operations and a real cluster.
 
 use crate::cell::Cell;
+use crate::condition::Data;
 use crate::conditions::nodes::ONE_DOWN;
-use crate::operation::{Operation, Profile, Seen, Sighting, Step};
+use crate::conditions::shapes;
+use crate::operation::{Operation, Profile, Seen, Sighting, Step, Turn};
 use crate::outcome::{Failure, Outcome};
+use crate::queries::execute;
 use crate::request::{Attempt, Protocol, Receipt, Reply};
 use crate::rules::{self, Breach};
-use crate::site::Site;
+use crate::site::{STATE_TIMEOUT, Site};
 use crate::trial::Trial;
-use crate::{operations, suite, verdict};
-use anyhow::Context;
+use crate::{operations, suite, verdict, watch};
+use anyhow::{Context, ensure};
 use quorate_tests::proto::Consistency;
+use quorate_tests::{signal, until};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -44,6 +48,10 @@ impl Mistaken {
                     .await;
             }
             Breach::Stalled => return Ok(failure(0x1100)),
+            Breach::Unusable | Breach::LimitUnnamed => return Ok(failure(0x2200)),
+            Breach::ServerError => return Ok(failure(0x0000)),
+            Breach::Starved => Box::pin(starve_bystander(site, cell)).await?,
+            Breach::OutOfMemory => kill_unannounced(site).await?,
             _ => {}
         }
         let at_quorum = at(Consistency::Quorum);
@@ -59,6 +67,28 @@ impl Mistaken {
         }
         Ok(reply)
     }
+}
+
+/// Makes the nodes reject the other client's writes, until one has been rejected.
+async fn starve_bystander(site: &Site, cell: &Cell) -> anyhow::Result<()> {
+    let table = watch::TABLE;
+    let alter = format!("ALTER TABLE {table} WITH per_partition_rate_limit =");
+    execute(site, &format!("{alter} {{'max_writes_per_second': 1}}")).await?;
+    until("a small write is rejected", STATE_TIMEOUT, async || {
+        let errors = site.watch.strain(cell).bystander;
+        ensure!(errors.iter().any(Failure::is_overloaded));
+        Ok(())
+    })
+    .await?;
+    execute(site, &format!("{alter} {{}}")).await
+}
+
+/// Kills node 3 as the kernel does at the memory limit, without the knowledge of the site.
+async fn kill_unannounced(site: &Site) -> anyhow::Result<()> {
+    let directory = site.cluster().await.process_directory(3)?;
+    let id = directory.file_name().context("no process ID")?;
+    signal(id.to_string_lossy().parse()?, "KILL")?;
+    site.wait_for_live_nodes().await
 }
 
 fn failure(code: u32) -> Reply {
@@ -96,6 +126,14 @@ impl Operation for Mistaken {
 
     fn profile(&self) -> Profile {
         self.operation.profile()
+    }
+
+    fn turn(&self, _data: &Data) -> Turn {
+        Turn::Afterwards
+    }
+
+    fn is_large_write(&self, _data: &Data) -> bool {
+        self.breach == Breach::LimitUnnamed
     }
 
     fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
@@ -179,4 +217,37 @@ fn rule_2_catches_each_injected_mistake_but_no_lone_timeout() -> anyhow::Result<
         ]
     );
     Ok(())
+}
+
+#[test]
+#[ignore = "release tier: shapes"]
+fn rule_3_catches_each_injected_mistake() -> anyhow::Result<()> {
+    // The loss of a node ends the run, so it comes last.
+    let mistakes = [
+        Breach::Unusable,
+        Breach::LimitUnnamed,
+        Breach::ServerError,
+        Breach::Starved,
+        Breach::OutOfMemory,
+    ];
+    let cells = (0..)
+        .zip(mistakes)
+        .map(|(id, breach)| mistaken(id, breach, Consistency::Quorum, false));
+    suite::run_cells(
+        &[shapes::COLUMNS],
+        cells.collect::<Result<_, _>>()?,
+        &|cells, histories| {
+            let mut problems = Vec::new();
+            for (cell, history) in cells.iter().zip(histories) {
+                let expected = mistakes[cell.id];
+                let violations = rules::check(history);
+                if violations.iter().all(|found| found.breach != expected) {
+                    problems.push(format!(
+                        "expected {expected:?}, got {violations:?} from {history}"
+                    ));
+                }
+            }
+            problems
+        },
+    )
 }

@@ -16,11 +16,14 @@ mod queries;
 mod request;
 mod rules;
 mod runner;
+mod shape;
 mod site;
 mod suite;
 mod topology;
 mod trial;
+mod turns;
 mod verdict;
+mod watch;
 
 /// The fast tier. Each test runs a sample of the cells under one random condition.
 mod sample {
@@ -78,6 +81,29 @@ mod all_cells {
         data,
         roles,
         resources
+    );
+}
+
+/// Rule 3, under each extreme shape. These tests need all processors, and limit how long a refusal takes.
+mod real_time {
+    macro_rules! shapes {
+        ($($test:ident: $shape:ident),+) => {$(
+            #[test]
+            #[ignore = "release tier: shapes"]
+            fn $test() -> anyhow::Result<()> {
+                crate::suite::run_all(&[crate::conditions::shapes::$shape])
+            }
+        )+};
+    }
+
+    shapes!(
+        extreme_value: VALUE,
+        extreme_columns: COLUMNS,
+        extreme_collection: COLLECTION,
+        extreme_tombstones: TOMBSTONES,
+        extreme_expired: EXPIRED,
+        extreme_key: KEY,
+        extreme_tables: TABLES
     );
 }
 

@@ -3,6 +3,7 @@
 //! An operation reports what happened. It does not decide whether that is right, which the rules do.
 
 use crate::cell::Cell;
+use crate::condition::Data;
 use crate::request::{Attempt, Reply};
 use crate::site::Site;
 use futures_util::future::LocalBoxFuture;
@@ -41,6 +42,16 @@ pub(crate) trait Operation {
 
     /// Returns whether the nodes need a backup repository in the cell's directory, named [`Cell::object`].
     fn has_repository(&self) -> bool {
+        false
+    }
+
+    /// Returns when the cell runs under an extreme shape.
+    fn turn(&self, _data: &Data) -> Turn {
+        Turn::Together
+    }
+
+    /// Returns whether the action is a write of so many bytes that a limit may refuse it.
+    fn is_large_write(&self, _data: &Data) -> bool {
         false
     }
 
@@ -169,6 +180,21 @@ pub(crate) enum Schedule {
     Alone,
     /// The cell gets a cluster to itself, because it stops, adds or removes nodes.
     OwnCluster,
+}
+
+/// The group with which a cell passes through the phases under an extreme shape. The variants run in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Turn {
+    /// With all such cells.
+    Together,
+    /// With at most one cell for each other kind of table. The cell resets and uses the shared row of this kind.
+    Sharing(&'static str),
+    /// Alone, after the statements on the shared rows.
+    Afterwards,
+    /// With the other cells that destroy a costly row. Each has its own, which earlier scans would have to step over.
+    Destroying,
+    /// Alone, because the cell leaves the cluster or the shared rows changed.
+    Last,
 }
 
 /// The meaning of a second attempt without an idempotency key.

@@ -15,6 +15,7 @@ mod rows;
 mod schema;
 mod tables;
 mod truncate;
+mod uses;
 
 use crate::operation::Operation;
 use std::rc::Rc;
@@ -32,6 +33,7 @@ pub(crate) fn all() -> Vec<Rc<dyn Operation>> {
         procedure::operations_of("import", importer::PROCEDURES),
         procedure::operations_of("admin", admin::PROCEDURES),
         procedure::operations_of("cluster", lifecycle::PROCEDURES),
+        uses::operations(),
     ]
     .concat()
 }

@@ -1,5 +1,7 @@
 //! Classifies errors by what they promise about the effect of the request.
 
+use std::fmt;
+
 /// The promise that a reply makes about one attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -22,6 +24,7 @@ pub(crate) struct Failure {
     pub(crate) message: String,
 }
 
+const SERVER_ERROR: u32 = 0x0000;
 const UNAVAILABLE: u32 = 0x1000;
 const OVERLOADED: u32 = 0x1001;
 const BOOTSTRAPPING: u32 = 0x1002;
@@ -61,8 +64,35 @@ impl Failure {
         self.code == Some(UNAVAILABLE)
     }
 
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.code == Some(OVERLOADED)
+    }
+
+    pub(crate) fn is_server_error(&self) -> bool {
+        self.code == Some(SERVER_ERROR)
+    }
+
+    /// Returns whether the error names the limit on the tombstones of a read.
+    pub(crate) fn is_over_tombstone_limit(&self) -> bool {
+        matches!(self.code, Some(READ_FAILURE | SYNTAX..))
+            && self.message.to_lowercase().contains("tombstones")
+    }
+
+    /// Returns whether the request or the stored data causes the error, so that a repetition would get it too.
+    pub(crate) fn is_permanent(&self) -> bool {
+        self.is_refusal() || self.is_over_tombstone_limit()
+    }
+
     /// Returns whether a busy machine alone can cause the error.
     pub(crate) fn may_be_load(&self) -> bool {
         !self.is_refusal() && !self.is_unavailable()
     }
 }
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Failure {}

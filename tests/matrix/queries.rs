@@ -3,7 +3,7 @@
 //! Unlike an action, these statements are repeated after an error that a busy machine can cause, so they must be
 //! idempotent. Cells that need the same statement share one execution.
 
-use crate::operation::{Seen, Sighting};
+use crate::operation::{Seen, Sighting, Step};
 use crate::outcome::Failure;
 use crate::site::{STATE_TIMEOUT, Site};
 use anyhow::bail;
@@ -78,6 +78,16 @@ pub(crate) async fn execute(site: &Site, cql: &str) -> anyhow::Result<()> {
 
 /// Executes a statement with the clients' clock.
 pub(crate) async fn execute_at(site: &Site, level: Consistency, cql: &str) -> anyhow::Result<()> {
+    execute_bound(site, level, cql, &[]).await
+}
+
+/// Like [`execute_at`], with values for the bind markers.
+pub(crate) async fn execute_bound(
+    site: &Site,
+    level: Consistency,
+    cql: &str,
+    values: &[proto::Value],
+) -> anyhow::Result<()> {
     let options = proto::Options {
         consistency: level.into(),
         timestamp: Some(site.timestamp()),
@@ -87,6 +97,7 @@ pub(crate) async fn execute_at(site: &Site, level: Consistency, cql: &str) -> an
         site,
         site.any_live_node()?,
         cql,
+        values,
         &options,
         Failure::is_refusal,
     )
@@ -98,32 +109,30 @@ pub(crate) async fn execute_at(site: &Site, level: Consistency, cql: &str) -> an
     }
 }
 
+/// Runs a step unless another cell has run one of this name, and waits until it is done.
+pub(crate) async fn once(site: &Site, name: &str, step: Step<'_>) -> anyhow::Result<()> {
+    let entry = entry(&site.memo.executed, name.to_owned());
+    entry.get_or_try_init(|| step).await.copied()
+}
+
 /// Executes a statement unless another cell has done so, and waits until it is done.
 pub(crate) async fn execute_once(site: &Site, cql: &str) -> anyhow::Result<()> {
-    let entry = entry(&site.memo.executed, cql.to_owned());
-    entry
-        .get_or_try_init(|| Box::pin(execute(site, cql)))
-        .await
-        .copied()
+    once(site, cql, Box::pin(execute(site, cql))).await
 }
 
 /// Like [`execute_once`], for a write that must succeed while a node is down.
 pub(crate) async fn execute_at_quorum_once(site: &Site, cql: &str) -> anyhow::Result<()> {
-    let entry = entry(&site.memo.executed, cql.to_owned());
-    entry
-        .get_or_try_init(|| Box::pin(execute_at(site, Consistency::Quorum, cql)))
-        .await
-        .copied()
+    let write = execute_at(site, Consistency::Quorum, cql);
+    once(site, cql, Box::pin(write)).await
 }
 
 /// Like [`execute_once`], for a statement that may start a range movement. Waits for the end of that movement.
 pub(crate) async fn move_once(site: &Site, cql: &str) -> anyhow::Result<()> {
-    let entry = entry(&site.memo.executed, cql.to_owned());
     let change = async {
         execute(site, cql).await?;
         site.wait_until_quiet().await
     };
-    entry.get_or_try_init(|| Box::pin(change)).await.copied()
+    once(site, cql, Box::pin(change)).await
 }
 
 /// Returns the result of a query through `node`. All cells get the same result in one round of observations.
@@ -135,7 +144,7 @@ pub(crate) async fn read(
 ) -> anyhow::Result<Rc<Rows>> {
     let entry = entry(&site.memo.reads, format!("{node} {level:?} {cql}"));
     entry
-        .get_or_try_init(|| Box::pin(read_pages(site, node, level, cql, Failure::is_refusal)))
+        .get_or_try_init(|| Box::pin(read_pages(site, node, level, cql, Failure::is_permanent)))
         .await
         .cloned()
 }
@@ -168,7 +177,7 @@ async fn read_pages(
     };
     let mut result = Rows::default();
     loop {
-        let response = match request(site, node, cql, &options, is_final).await? {
+        let response = match request(site, node, cql, &[], &options, is_final).await? {
             Ok(response) => response,
             Err(refusal) => {
                 result.refusal = Some(refusal.message);
@@ -204,6 +213,7 @@ async fn request(
     site: &Site,
     node: u8,
     cql: &str,
+    values: &[proto::Value],
     options: &proto::Options,
     is_final: fn(&Failure) -> bool,
 ) -> anyhow::Result<Result<proto::ExecuteResponse, Refusal>> {
@@ -212,7 +222,10 @@ async fn request(
     until(
         &format!("node {node} answers {cql:.200}"),
         STATE_TIMEOUT,
-        async || match client.execute_with(cql, Vec::new(), options.clone()).await {
+        async || match client
+            .execute_with(cql, values.to_vec(), options.clone())
+            .await
+        {
             Ok(response) => Ok(Ok(response)),
             Err(error) => {
                 let failure = Failure {

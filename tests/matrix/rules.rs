@@ -2,6 +2,7 @@
 
 pub(crate) mod majority;
 mod once;
+mod usable;
 
 use crate::history::History;
 use crate::outcome::Outcome;
@@ -39,6 +40,20 @@ pub(crate) enum Breach {
     ServedStale,
     /// The replicas still differed after the condition had ended.
     Diverged,
+
+    /// A node passed its memory limit, or ended.
+    OutOfMemory,
+    /// Stored data made a valid action fail.
+    Unusable,
+    /// The refusal of a large write does not name a limit.
+    LimitUnnamed,
+    /// Such a refusal took long.
+    RefusedLate,
+    ServerError,
+    /// Another client's small request was rejected as overloaded.
+    Starved,
+    /// Such a request timed out, or failed in another way.
+    Delayed,
 }
 
 #[derive(Debug)]
@@ -50,6 +65,8 @@ pub(crate) struct Violation {
 /// Returns the violations of all rules.
 pub(crate) fn check(history: &History) -> Vec<Violation> {
     let mut violations = Vec::new();
+    // A node that has run out of memory explains any other violation.
+    usable::check(history, &mut violations);
     once::check(history, &mut violations);
     majority::check(history, &mut violations);
     violations
@@ -74,6 +91,13 @@ impl Breach {
             | Self::WorkWaits
             | Self::ServedStale
             | Self::Diverged => 2,
+            Self::OutOfMemory
+            | Self::Unusable
+            | Self::LimitUnnamed
+            | Self::RefusedLate
+            | Self::ServerError
+            | Self::Starved
+            | Self::Delayed => 3,
         }
     }
 
@@ -83,6 +107,7 @@ impl Breach {
             Self::FailureTookEffect | Self::WrongAdmission => true,
             Self::Refused | Self::Stalled => majority::expects_success(history),
             Self::FailedLate | Self::NeedUnnamed => !majority::expects_success(history),
+            _ if self.rule() == 3 => history.strain.is_some(),
             _ => history.has_outcome(Outcome::Done),
         }
     }
@@ -91,7 +116,13 @@ impl Breach {
     pub(crate) fn may_be_load(self) -> bool {
         matches!(
             self,
-            Self::Stalled | Self::FailedLate | Self::NeedUnnamed | Self::WorkWaits | Self::Diverged
+            Self::Stalled
+                | Self::FailedLate
+                | Self::NeedUnnamed
+                | Self::WorkWaits
+                | Self::Diverged
+                | Self::RefusedLate
+                | Self::Delayed
         )
     }
 

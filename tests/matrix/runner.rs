@@ -127,7 +127,9 @@ async fn set_up(site: &Site, runs: &[&Run<'_>]) -> anyhow::Result<()> {
     )
     .await?;
     let concurrent = scheduled(runs, &[Schedule::Concurrent]);
-    for_each(&concurrent, 16, None, |run| {
+    // The nodes would refuse several of the largest writes at once.
+    let concurrency = if site.plan.data.is_costly() { 1 } else { 16 };
+    for_each(&concurrent, concurrency, None, |run| {
         run.cell.operation.set_up(run.site, run.cell)
     })
     .await?;
@@ -167,7 +169,9 @@ fn scheduled<'a>(runs: &[&'a Run<'a>], schedules: &[Schedule]) -> Vec<&'a Run<'a
 /// Makes one attempt of each cell through a node.
 async fn attempt(site: &Site, runs: &[&Run<'_>], coordinator: u8) -> anyhow::Result<()> {
     let concurrent = scheduled(runs, &[Schedule::Concurrent]);
-    for_each(&concurrent, site.plan.concurrency, Some(STALL), |run| {
+    // An action on a costly row is slow because it works, and not because it waits.
+    let stall = (!site.plan.data.is_costly()).then_some(STALL);
+    for_each(&concurrent, site.plan.concurrency, stall, |run| {
         Box::pin(run.act(coordinator))
     })
     .await?;
@@ -349,6 +353,7 @@ impl<'a> Run<'a> {
     }
 
     async fn act(&self, coordinator: u8) -> anyhow::Result<()> {
+        self.site.watch.attribute_to(self.cell);
         let first = self
             .history
             .borrow()

@@ -4,6 +4,7 @@ use crate::cell::Cell;
 use crate::condition::Plan;
 use crate::queries::Memo;
 use crate::topology::Topology;
+use crate::watch::Watch;
 use anyhow::{Context, ensure};
 use quorate_client::Access;
 use quorate_tests::proto::{MovementRequest, MovementResponse};
@@ -27,6 +28,7 @@ const HELD: Duration = Duration::from_hours(1);
 pub(crate) struct Site {
     pub(crate) plan: Plan,
     pub(crate) memo: Memo,
+    pub(crate) watch: Watch,
     /// The cluster from which the importer reads, once a cell needs it.
     pub(crate) source: OnceCell<Cluster>,
     cluster: Mutex<Cluster>,
@@ -62,6 +64,7 @@ impl Site {
             source: OnceCell::new(),
             plan,
             memo: Memo::default(),
+            watch: Watch::default(),
             network: cluster.host(1).trim_end_matches('1').to_owned(),
             cluster: Mutex::new(cluster),
             state: RefCell::new(State {

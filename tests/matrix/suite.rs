@@ -5,7 +5,7 @@ use crate::condition::{Condition, Plan, name_of};
 use crate::history::History;
 use crate::site::Site;
 use crate::trial::Trial;
-use crate::{conditions, operations, runner, verdict};
+use crate::{conditions, operations, runner, turns, verdict};
 use anyhow::{Context, ensure};
 use quorate_tests::{Random, Setup, with_owned_cluster};
 use std::collections::BTreeMap;
@@ -175,11 +175,14 @@ fn run_on_cluster(
     let files = tempfile::tempdir()?;
     with_owned_cluster(setup(&plan, cells, files.path()), async |cluster| {
         let site = Site::new(cluster, plan, files);
-        let histories = Box::pin(runner::run(&site, conditions, cells))
-            .await
-            .with_context(|| {
-                format!("{name} did not finish; repeat: {}", verdict::command(&name))
-            })?;
+        let histories = if site.plan.data.shape.is_some() {
+            Box::pin(turns::run(&site, conditions, cells)).await
+        } else {
+            Box::pin(runner::run(&site, conditions, cells)).await
+        };
+        let histories = histories.with_context(|| {
+            format!("{name} did not finish; repeat: {}", verdict::command(&name))
+        })?;
         eprintln!(
             "{name}: {} cells in {:.0?}: {:?}",
             cells.len(),

@@ -740,6 +740,31 @@ impl Cluster {
         self.node(number)?.resident_bytes()
     }
 
+    /// Returns the highest resident memory of a node's process, in bytes and without the pages of the binary.
+    ///
+    /// # Errors
+    /// If the node does not exist or is not running.
+    pub fn peak_bytes(&self, number: u8) -> anyhow::Result<u64> {
+        self.node(number)?.peak_bytes()
+    }
+
+    /// Returns the exit status of a node that has ended although the test has neither stopped nor killed it.
+    ///
+    /// # Errors
+    /// If the node does not exist.
+    pub fn exit_status(&mut self, number: u8) -> anyhow::Result<Option<ExitStatus>> {
+        self.node_mut(number)?.exit_status()
+    }
+
+    /// Returns whether a node runs in a control group of the test. Creating one needs root.
+    ///
+    /// # Errors
+    /// If the node is not running.
+    pub fn is_in_control_group(&self, number: u8) -> anyhow::Result<bool> {
+        let groups = std::fs::read_to_string(self.process_directory(number)?.join("cgroup"))?;
+        Ok(groups.contains("quorate-test-"))
+    }
+
     /// Returns the IP address for a node number, whether or not that node exists.
     pub fn host(&self, number: u8) -> String {
         self.network.host(number)

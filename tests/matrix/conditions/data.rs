@@ -1,4 +1,5 @@
-//! Conditions in which the stored rows have an extreme shape.
+//! Conditions in which the stored rows have an unusual shape. They are cheap enough for the fast tier and for pairs,
+//! unlike those of `shapes.rs`.
 
 use crate::condition::{Condition, Plan, Scope};
 

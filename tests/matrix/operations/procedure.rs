@@ -28,7 +28,7 @@ use crate::operation::{
 };
 use crate::outcome::Outcome;
 use crate::request::{Attempt, Reply};
-use crate::site::Site;
+use crate::site::{STATE_TIMEOUT, Site};
 use quorate_tests::proto::Consistency;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -161,6 +161,26 @@ pub(super) fn operations_of(family: &str, procedures: &[Procedure]) -> Vec<Rc<dy
         }) as Rc<dyn Operation>
     };
     procedures.iter().map(operation).collect()
+}
+
+/// Runs a command line against the coordinator, and returns its output. If the program fails, the error is a
+/// [`Failure`](crate::outcome::Failure).
+pub(super) async fn run_program(site: &Site, cell: &Cell, line: &str) -> anyhow::Result<String> {
+    let kept = &RefCell::default();
+    let stage = Stage { site, cell, kept };
+    let ending = stage
+        .run(site.plan.coordinator, line, STATE_TIMEOUT)
+        .await?;
+    match ending.reply(0).failure {
+        Some(failure) => Err(failure.into()),
+        None => Ok(ending.output),
+    }
+}
+
+/// Makes moves for an operation that is no procedure.
+pub(super) async fn perform(site: &Site, cell: &Cell, moves: &[Move]) -> anyhow::Result<()> {
+    let kept = &RefCell::default();
+    Stage { site, cell, kept }.perform(moves).await
 }
 
 /// A procedure has one interface and one level, and so only one cell in a run.

@@ -1,13 +1,17 @@
 //! Runs each statement on rows on each kind of table that allows it.
 //!
-//! The cells of one kind of table share that table, and each has its own partitions.
+//! The cells of one kind of table share that table, and each has its own partitions. If a row is costly to store, the
+//! cells that keep it take turns with one partition.
 
 mod statements;
 
 use super::feeds;
 use super::tables::{Row, Table, TableKind};
 use crate::cell::Cell;
-use crate::operation::{Levels, Needs, Operation, Profile, Repetition, Seen, Sighting, Step};
+use crate::condition::Data;
+use crate::operation::{
+    Levels, Needs, Operation, Profile, Repetition, Seen, Sighting, Step, Turn, ready,
+};
 use crate::outcome::Outcome;
 use crate::queries::execute;
 use crate::request::{Attempt, Reply, send, send_bound};
@@ -131,19 +135,18 @@ impl RowOperation {
         matches!(self.statement.form, Form::Conditional | Form::Settled)
     }
 
+    fn has_two_partitions(&self) -> bool {
+        let cql = self.statement.cql;
+        cql.contains("$b") || cql.contains("$ab")
+    }
+
     /// Returns the keys of the partitions that the statement uses.
     fn keys(&self, site: &Site, cell: &Cell) -> Vec<String> {
-        let cql = self.statement.cql;
-        let count = if cql.contains("$b") || cql.contains("$ab") {
-            2
-        } else {
-            1
-        };
-        (0..count)
-            .map(|part| {
-                let key = format!("{}.{part}", cell.id);
-                let padding = "_".repeat(site.plan.data.key_bytes.saturating_sub(key.len()));
-                key + &padding
+        let data = &site.plan.data;
+        (0..=usize::from(self.has_two_partitions()))
+            .map(|part| match self.turn(data) {
+                Turn::Sharing(_) if part == 0 => self.table.shared_key(data),
+                _ => data.key(&format!("{}.{part}", cell.id)),
             })
             .collect()
     }
@@ -185,6 +188,8 @@ impl RowOperation {
             TableKind::WithFeed if site.plan.retry.is_some_and(|retry| retry.follows_overwrite) => {
                 return Ok(None);
             }
+            // So do the costly rows and their resets. `use.publish` reads that feed.
+            TableKind::WithFeed if site.plan.data.is_costly() => return Ok(None),
             TableKind::WithFeed => {
                 let Some(mut times) = feeds::changes(site, &self.table, key, "end").await? else {
                     return Ok(Some(Seen::Pending));
@@ -241,9 +246,35 @@ impl Operation for RowOperation {
         statements
     }
 
+    fn turn(&self, data: &Data) -> Turn {
+        if !data.is_costly() || self.table.kind == TableKind::Counter {
+            Turn::Together
+        } else if self.statement.cql.contains("DELETE FROM") {
+            Turn::Destroying
+        } else {
+            Turn::Sharing(self.table.kind.name())
+        }
+    }
+
+    fn is_large_write(&self, data: &Data) -> bool {
+        let is_valid_write = !self.is_read() && self.statement.form != Form::Refused;
+        is_valid_write && self.has_two_partitions() && data.key_bytes > 0
+    }
+
     fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
         Box::pin(async move {
-            self.table.create(site).await?;
+            if matches!(self.turn(&site.plan.data), Turn::Sharing(_)) {
+                self.table.reset_shared(site).await?;
+                for key in self.keys(site, cell).iter().skip(1) {
+                    execute(site, &self.table.first_write(key)).await?;
+                }
+                return Ok(());
+            }
+            if site.plan.data.is_costly() {
+                self.table.create_enabled(site).await?;
+            } else {
+                self.table.create(site).await?;
+            }
             for key in self.keys(site, cell) {
                 self.expired_changes.borrow_mut().remove(&key);
                 self.table.store(site, &key).await?;
@@ -253,6 +284,9 @@ impl Operation for RowOperation {
     }
 
     fn finish_set_up<'a>(&'a self, site: &'a Site, _cell: &'a Cell) -> Step<'a> {
+        if site.plan.data.is_costly() {
+            return ready(());
+        }
         Box::pin(self.table.enable(site))
     }
 

@@ -2,7 +2,8 @@
 
 use crate::condition::Data;
 use crate::operation::Sighting;
-use crate::queries::{Rows, execute, execute_once, move_once, probe, read};
+use crate::queries::{Rows, execute, execute_once, move_once, once, probe, read};
+use crate::shape::SHARED;
 use crate::site::{KEYSPACE, Site};
 use quorate_cluster::TransactionalMode;
 use quorate_tests::proto::value::Kind;
@@ -114,7 +115,7 @@ impl Table {
         execute_once(site, &derived).await
     }
 
-    fn columns(&self, data: &Data) -> anyhow::Result<String> {
+    pub(super) fn columns(&self, data: &Data) -> anyhow::Result<String> {
         let mask = if data.has_masked_key {
             " MASKED WITH DEFAULT"
         } else {
@@ -157,14 +158,24 @@ impl Table {
         }
     }
 
-    /// Stores the rows 0 and 1 of a partition, with 0 in `v` and `w`.
+    /// Returns the write of the rows 0 and 1 of a partition, with 0 in `v` and `w`.
+    pub(crate) fn first_write(&self, key: &str) -> String {
+        let cells = if self.kind == TableKind::Counter {
+            "v = v + 0"
+        } else {
+            "v = 0, w = 0"
+        };
+        let name = &self.name;
+        format!("UPDATE {name} SET {cells} WHERE k = '{key}' AND c IN (0, 1)")
+    }
+
+    /// Stores those rows, and gives row 0 the shape of the condition.
     pub(crate) async fn store(&self, site: &Site, key: &str) -> anyhow::Result<()> {
         let name = &self.name;
-        let rows = format!("WHERE k = '{key}' AND c IN (0, 1)");
+        execute(site, &self.first_write(key)).await?;
         if self.kind == TableKind::Counter {
-            return execute(site, &format!("UPDATE {name} SET v = v + 0 {rows}")).await;
+            return Ok(());
         }
-        execute(site, &format!("UPDATE {name} SET v = 0, w = 0 {rows}")).await?;
         for write in site
             .plan
             .data
@@ -174,7 +185,28 @@ impl Table {
         {
             execute(site, &write).await?;
         }
-        Ok(())
+        match site.plan.data.shape {
+            Some(shape) => Box::pin(shape.store(site, Consistency::All, name, key)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the key of the partition that cells share under an extreme shape. Each kind has another token.
+    pub(crate) fn shared_key(&self, data: &Data) -> String {
+        data.key(&format!("{SHARED}.{}", self.kind.name()))
+    }
+
+    /// Creates the table and the shared partition, or undoes what the previous cell has done to it.
+    pub(crate) async fn reset_shared(&self, site: &Site) -> anyhow::Result<()> {
+        let name = &self.name;
+        let key = self.shared_key(&site.plan.data);
+        self.create_enabled(site).await?;
+        once(site, name, Box::pin(self.store(site, &key))).await?;
+        let reset = format!(
+            "BEGIN UNLOGGED BATCH UPDATE {name} SET v = 0, l = null WHERE k = '{key}' AND c IN (0, 1); \
+             DELETE FROM {name} WHERE k = '{key}' AND c = 2; APPLY BATCH"
+        );
+        execute(site, &reset).await
     }
 
     fn select(&self, suffix: &str) -> String {

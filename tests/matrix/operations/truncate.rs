@@ -2,7 +2,8 @@
 
 use super::tables::{Table, TableKind};
 use crate::cell::Cell;
-use crate::operation::{Levels, Needs, Operation, Profile, Schedule, Seen, Sighting, Step};
+use crate::condition::Data;
+use crate::operation::{Levels, Needs, Operation, Profile, Schedule, Seen, Sighting, Step, Turn};
 use crate::request::{Attempt, Reply, send};
 use crate::site::Site;
 use std::rc::Rc;
@@ -42,11 +43,19 @@ impl Operation for Truncate {
         vec!["TRUNCATE t".to_owned()]
     }
 
+    fn turn(&self, data: &Data) -> Turn {
+        if data.is_costly() {
+            Turn::Destroying
+        } else {
+            Turn::Together
+        }
+    }
+
     fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
         Box::pin(async move {
             let table = self.table(cell);
             table.create_enabled(site).await?;
-            table.store(site, KEY).await
+            table.store(site, &site.plan.data.key(KEY)).await
         })
     }
 
@@ -69,7 +78,8 @@ impl Operation for Truncate {
         node: u8,
     ) -> Step<'a, Vec<Seen>> {
         Box::pin(async move {
-            let rows = self.table(cell).on_replica(site, node, KEY).await?;
+            let key = site.plan.data.key(KEY);
+            let rows = self.table(cell).on_replica(site, node, &key).await?;
             Ok(vec![rows.map_or(Seen::Hidden, |rows| {
                 Seen::once_if(rows.is_empty())
             })])
@@ -78,7 +88,8 @@ impl Operation for Truncate {
 
     fn observe_result<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a, Vec<Sighting>> {
         Box::pin(async move {
-            let rows = self.table(cell).merged(site, KEY).await?;
+            let key = site.plan.data.key(KEY);
+            let rows = self.table(cell).merged(site, &key).await?;
             Ok(vec![Sighting::new(
                 "the table",
                 Seen::once_if(rows.is_empty()),

@@ -222,11 +222,22 @@ impl Process {
 
     /// Returns the resident memory in bytes.
     pub fn resident_bytes(&self) -> anyhow::Result<u64> {
-        let child = self.child.as_ref().context("it does not run")?;
-        let status = std::fs::read_to_string(format!("/proc/{}/status", child.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
-        Ok(kib.context("no VmRSS")?.trim().parse::<u64>()? * 1_024)
+        self.status_bytes("VmRSS:")
+    }
+
+    /// Returns the highest resident memory in bytes, without the pages of the binary, which processes share.
+    pub fn peak_bytes(&self) -> anyhow::Result<u64> {
+        let peak = self.status_bytes("VmHWM:")?;
+        Ok(peak.saturating_sub(self.status_bytes("RssFile:")?))
+    }
+
+    fn status_bytes(&self, label: &str) -> anyhow::Result<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id()?))?;
+        let line = status.lines().find_map(|line| line.strip_prefix(label));
+        let kib = line
+            .and_then(|line| line.trim().strip_suffix(" kB"))
+            .with_context(|| format!("the status lacks {label}"))?;
+        Ok(kib.trim().parse::<u64>()? * 1_024)
     }
 
     /// Returns the log of all runs.
