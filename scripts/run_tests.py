@@ -43,7 +43,9 @@ PARTS = [
     "migration",
     "processor",
     "s3",
+    "scaling",
     "scylla-cdc",
+    "shapes",
     "upgrade",
     "wasm",
 ]

@@ -7,6 +7,7 @@ mod memory;
 #[cfg(target_arch = "x86_64")]
 mod processor;
 mod rows;
+mod scaling;
 mod tables;
 mod threads;
 
@@ -17,6 +18,5 @@ const MINUTE: Duration = Duration::from_mins(1);
 
 /// Returns true if node 1 runs in the test's control group.
 fn is_in_control_group(cluster: &Cluster) -> anyhow::Result<bool> {
-    let groups = std::fs::read_to_string(cluster.process_directory(1)?.join("cgroup"))?;
-    Ok(groups.contains("quorate-test-"))
+    cluster.is_in_control_group(1)
 }
