@@ -658,8 +658,12 @@ impl<'a, W: World> LwtCall<'a, W> {
             Answer::Forgotten => Err(RequestError::Invalid(
                 "the outcome of this LWT is no longer recorded; read the row to check its current state".to_owned(),
             )),
-            Answer::Failed(message) => Err(RequestError::Server(message)),
-            Answer::Step(..) => Err(unexpected_answer()),
+            // `try_leaders` returns this only if no leader can have proposed a write (CD2).
+            Answer::Failed(message) => Err(RequestError::Overloaded(format!(
+                "No replica can run a Paxos round for this partition now: {message}"
+            ))),
+            // `try_leaders` follows redirects.
+            Answer::Step(..) | Answer::NotLeader(_) => Err(unexpected_answer()),
             Answer::LockTimeout if self.is_read => Err(RequestError::ReadTimeout {
                 level: serial_level,
                 received: 0,
@@ -681,9 +685,6 @@ impl<'a, W: World> LwtCall<'a, W> {
                 contentions: 0,
                 is_applied: false,
             }),
-            Answer::NotLeader(_) => Err(RequestError::Server(
-                "no replica is available to lead LWTs for this partition; retry later".to_owned(),
-            )),
         }
     }
 }

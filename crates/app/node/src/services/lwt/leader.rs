@@ -158,9 +158,8 @@ impl<W: World> LwtService<W> {
         }
         let answer = queued.with_state(RequestState::on_timeout);
         let answer = answer.or_else(|| answer_rx.try_recv().ok());
-        answer.unwrap_or_else(|| {
-            Answer::Failed("internal error: the LWT ended without a result".to_owned())
-        })
+        // Unlike `Failed`, this does not deny that the request was proposed.
+        answer.unwrap_or_else(|| Answer::Unknown(RoundReport::default()))
     }
 
     /// Like [`Self::submit_locally`], for a request from a peer.

@@ -835,6 +835,24 @@ fn leader_runs_no_round_while_the_time_is_disputed() {
     });
 }
 
+#[test]
+fn request_that_every_leader_refuses_is_overloaded_and_names_the_cause() {
+    with_nodes(2, async |cluster| {
+        cluster.create_table(1, DAY);
+        let leader = replicas(cluster, 1)[0];
+        let node = cluster.node(leader);
+        let insert = "INSERT INTO ks.t (k) VALUES (1) IF NOT EXISTS";
+        node.context().clock.set_disputed(true);
+        for (text, level) in [(insert, One), ("SELECT v FROM ks.t WHERE k = 1", Serial)] {
+            let error = ask(cluster, 3 - leader, text, level).await.unwrap_err();
+            assert!(matches!(error, RequestError::Overloaded(_)), "{error:?}");
+            assert!(error.to_string().contains("clocks"), "{error}");
+        }
+        node.context().clock.set_disputed(false);
+        assert_eq!(result_of(cluster, 3 - leader, insert).await, "true");
+    });
+}
+
 /// Otherwise replicas and retries would evaluate the same request on different rows.
 #[test]
 fn expiry_is_evaluated_by_the_clock_of_the_clients_node() {

@@ -46,7 +46,9 @@ impl WatermarkGoal<'_> {
     fn block(self, proposal: &OpenProposal, error: Option<&RequestError>) {
         // Other messages can contain the partition key.
         let cause = match error {
-            Some(RequestError::Server(message)) => message.as_str(),
+            Some(RequestError::Server(message) | RequestError::Overloaded(message)) => {
+                message.as_str()
+            }
             Some(error) => error.name(),
             None => "no replica has stored the decision",
         };
