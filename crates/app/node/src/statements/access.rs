@@ -6,6 +6,7 @@
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::world::random_bytes;
+use crate::coordinator::recorder::Recorder;
 use crate::membership::metadata_log::{CommitError, MetadataService};
 use crate::services::prepared::CachedStatement;
 use crate::statements::audit::{AuditedStatement, RequestAudit};
@@ -14,7 +15,7 @@ use quorate_cluster::{Change, Metadata, SaltedHash, Transformation};
 use quorate_diagnostics::audit::AuditLog;
 use quorate_query::{Plan, Prepared, RolePlan};
 use quorate_request::{Login, Options, Outcome, Response};
-use quorate_types::RequestError;
+use quorate_types::{ConsistencyLevel, RequestError, WriteType};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,28 @@ use std::time::Duration;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The length of generated passwords.
 const GENERATED_CHARS: usize = 20;
+
+/// Returns the error for a schema or role change that was not committed. One that may still be committed is a timeout,
+/// whose message is fixed, so the cause becomes its explanation.
+pub(crate) fn change_failure(error: CommitError, recorder: &Recorder) -> RequestError {
+    let (received, block_for) = match error {
+        CommitError::NoMajority {
+            answered,
+            needed,
+            is_proposed: true,
+            ..
+        } => (answered, needed),
+        CommitError::Overtaken => (0, 1),
+        _ => return error.into(),
+    };
+    recorder.explain(&format!("Cause: {error}."));
+    RequestError::WriteTimeout {
+        level: ConsistencyLevel::Quorum,
+        received,
+        block_for,
+        write_type: WriteType::Simple,
+    }
+}
 
 /// Authenticates clients, authorizes statements and changes roles.
 pub(crate) struct AccessControl<W: World> {
@@ -174,6 +197,7 @@ impl<W: World> AccessControl<W> {
     pub(crate) async fn change_roles(
         &self,
         options: &Options,
+        recorder: &Recorder,
         plan: &RolePlan,
     ) -> Result<Response, RequestError> {
         let generated = plan
@@ -188,7 +212,8 @@ impl<W: World> AccessControl<W> {
         let (change, _) = self
             .metadata_service
             .commit(authored(options, transformation))
-            .await?;
+            .await
+            .map_err(|error| change_failure(error, recorder))?;
         let outcome = match &generated {
             None => Outcome::Void,
             // IF [NOT] EXISTS may have left the role as it was.
@@ -277,5 +302,33 @@ pub(crate) fn shown_text<'a>(plan: &Plan, text: &'a str) -> &'a str {
         "(statement hidden because it contains a password)"
     } else {
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn no_majority(is_proposed: bool) -> CommitError {
+        CommitError::NoMajority {
+            answered: 1,
+            needed: 2,
+            missing: String::new(),
+            is_proposed,
+        }
+    }
+
+    #[test]
+    fn change_that_may_still_be_committed_times_out_with_its_cause() {
+        for cause in [CommitError::Overtaken, no_majority(true)] {
+            let recorder = Recorder::enabled();
+            let error = change_failure(cause.clone(), &recorder);
+            assert_eq!(error.name(), "WriteTimeout");
+            assert!(error.is_indeterminate());
+            let explanation = recorder.take().explanation.unwrap();
+            assert!(explanation.contains(&cause.to_string()), "{explanation}");
+        }
+        let error = change_failure(no_majority(false), &Recorder::enabled());
+        assert!(matches!(error, RequestError::Overloaded(_)), "{error:?}");
     }
 }

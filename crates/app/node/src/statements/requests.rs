@@ -536,7 +536,10 @@ impl<W: World> Executor<W> {
                 request: id,
             } => Box::pin(self.settle_request(request, table, instance, *id)).await,
             Plan::Schema(schema) => Box::pin(self.change_schema(request, schema)).await,
-            Plan::Roles(roles) => Box::pin(self.access.change_roles(request.options, roles)).await,
+            Plan::Roles(roles) => {
+                let (options, recorder) = (request.options, &request.recorder);
+                Box::pin(self.access.change_roles(options, recorder, roles)).await
+            }
             Plan::MetadataQuery(question) => {
                 let login = request.options.login.as_ref();
                 let rows = question.execute(&request.metadata, login.map(|login| &*login.role))?;

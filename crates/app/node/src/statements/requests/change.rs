@@ -3,7 +3,7 @@
 use super::{Executor, Request};
 use crate::World;
 use crate::context::world::random_bytes;
-use crate::statements::access::authored;
+use crate::statements::access::{authored, change_failure};
 use futures_util::future::select;
 use quorate_cluster::SchemaChange::{AlterKeyspace, AlterTable};
 use quorate_cluster::{
@@ -64,7 +64,8 @@ impl<W: World> Executor<W> {
         let (mut change, mut metadata) = self
             .metadata_service
             .commit(authored(request.options, transformation))
-            .await?;
+            .await
+            .map_err(|error| change_failure(error, &request.recorder))?;
         // A repeated statement changes nothing, but gets the same answer as the first.
         if let Some((keyspace, name)) = consistency_of
             && let Ok(id) = metadata.table(&keyspace, &name).map(|table| table.id)
