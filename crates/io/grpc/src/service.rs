@@ -8,8 +8,11 @@ use crate::{changes, convert, errors, load, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
-use quorate_request::{FREE_BYTES, Failure, Frontend, Options, Reservation, ResponseThrottle};
-use quorate_types::RequestError;
+use quorate_coordinator::RequestOutcome;
+use quorate_request::{
+    FREE_BYTES, Failure, Frontend, Options, Reservation, ResponseThrottle, Share,
+};
+use quorate_types::{ConsistencyLevel, RequestError};
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -104,7 +107,8 @@ impl<F: Frontend> Quorate for Service<F> {
         let frontend = self.frontend.clone();
         let work = async move {
             let outcome = execute(&frontend, request.into_inner(), &caller, timeout).await;
-            unary_response(check_response_memory(outcome, &caller), &caller)
+            let outcome = check_response_memory(outcome, &caller.share, |answer| answer.applied);
+            unary_response(outcome, &caller)
         };
         run_detached(work).await
     }
@@ -269,15 +273,42 @@ async fn execute<F: Frontend>(
     let format = ValueFormat::of(request.options.as_ref());
     let mut request = convert::execute(request, timeout)?;
     caller.complete(&mut request.options);
+    let level = request.options.consistency;
     let mut response = frontend.execute_reported(request).await?;
     if format != ValueFormat::Packed {
-        reserve_parts(&mut response)?;
+        reserve_parts(&mut response)
+            .map_err(|error| result_failure(error, response.applied, level))?;
     }
     Ok(finish(response, wanted, format))
 }
 
-/// Reserves memory for converting a result with more parts than fit into an ordinary page. Only reads have a
-/// reservation, so a write that was applied cannot fail here.
+/// Returns the failure for a result that cannot be converted. If a transaction was `applied`, the error must not deny
+/// that, or invite a retry.
+#[cold]
+fn result_failure(
+    error: RequestError,
+    applied: Option<bool>,
+    level: Option<ConsistencyLevel>,
+) -> Failure {
+    if applied != Some(true) {
+        return error.into();
+    }
+    let lost = RequestError::ConditionalTimeout {
+        level: level.unwrap_or(ConsistencyLevel::Serial),
+        received: 0,
+        block_for: 0,
+        contentions: 0,
+        is_applied: true,
+    };
+    Failure {
+        outcome: Some(RequestOutcome::Applied),
+        explanation: Some(format!("The result could not be built: {error}").into()),
+        ..lost.into()
+    }
+}
+
+/// Reserves memory for converting a result with more parts than fit into an ordinary page. Only the results of reads
+/// and transactions have a reservation.
 fn reserve_parts(response: &mut quorate_request::Response) -> Result<(), RequestError> {
     const PAGE_PARTS_BYTES: usize = 16 << 20;
     if response.held.bytes() > FREE_BYTES
@@ -299,13 +330,21 @@ fn finish(
 }
 
 /// Fails a large result if it does not fit beside the connection's unread responses. Small results
-/// always pass, so that a slow stream does not block other calls on the connection.
+/// always pass, so that a slow stream does not block other calls on the connection. So do those of
+/// transactions that were `applied`, because `Overloaded` would make the client repeat them.
 #[expect(clippy::result_large_err, reason = "the response is larger still")]
-fn check_response_memory<T>(outcome: Outcome<T>, caller: &Caller) -> Outcome<T> {
+fn check_response_memory<T>(
+    outcome: Outcome<T>,
+    share: &Share,
+    applied: impl FnOnce(&T) -> Option<bool>,
+) -> Outcome<T> {
     let (answer, held) = outcome?;
-    let (used, bytes_max) = (caller.share.used(), caller.share.bytes_max());
-    // Only reads have large results, so a write that was applied is never reported as failed.
-    if held.bytes() > FREE_BYTES && used > bytes_max && used > 2 * held.bytes() {
+    let (used, bytes_max) = (share.used(), share.bytes_max());
+    if held.bytes() > FREE_BYTES
+        && used > bytes_max
+        && used > 2 * held.bytes()
+        && applied(&answer) != Some(true)
+    {
         return Err(RequestError::Overloaded(format!(
             "Unread responses on this connection hold {used} bytes of memory; read them before sending more requests"
         )).into());
@@ -520,7 +559,10 @@ async fn answer<F: Frontend>(
             Err(RequestError::Protocol("the session message contains no request".to_owned()).into())
         }
     };
-    let outcome = check_response_memory(outcome, caller);
+    let outcome = check_response_memory(outcome, &caller.share, |answer| match answer {
+        Answer::Execute(response) => response.applied,
+        _ => None,
+    });
     let (response, held) = outcome.unwrap_or_else(|failure| {
         let error = Answer::Error(errors::detail_with_receipt(&failure));
         (error, Reservation::default())
@@ -536,4 +578,34 @@ async fn answer<F: Frontend>(
     let mut small = caller.share.nothing();
     small.count(RESPONSE_OVERHEAD_BYTES + response.encoded_len());
     (response, small)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_request::Memory;
+
+    #[test]
+    fn unread_responses_do_not_fail_an_applied_transaction() {
+        let share = Memory::new(64 << 20).share();
+        let mut unread = share.nothing();
+        unread.count(2 * share.bytes_max());
+        for applied in [None, Some(false), Some(true)] {
+            let mut held = share.nothing();
+            held.count(2 * FREE_BYTES);
+            let outcome = check_response_memory(Ok((applied, held)), &share, |answer| *answer);
+            let error = outcome.err().map(|failure| failure.error.code());
+            assert_eq!(error, (applied != Some(true)).then_some(0x1001));
+        }
+    }
+
+    #[test]
+    fn transaction_whose_result_cannot_be_converted_is_reported_as_applied() {
+        let error = RequestError::Overloaded("no memory".to_owned());
+        assert_eq!(result_failure(error.clone(), None, None).error, error);
+        let failure = result_failure(error, Some(true), None);
+        assert_eq!(failure.outcome, Some(RequestOutcome::Applied));
+        assert_eq!(failure.error.name(), "WriteTimeout");
+        assert!(failure.message().ends_with("no memory"));
+    }
 }
