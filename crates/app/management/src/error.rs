@@ -93,7 +93,8 @@ impl From<AdminError> for Status {
             | AdminError::UnknownTable { .. }
             | AdminError::UnknownJob(_)
             | AdminError::UnknownSnapshot(_)
-            | AdminError::Missing(_) => Code::NotFound,
+            | AdminError::Missing(_)
+            | AdminError::Engine(EngineError::UnknownTable(_)) => Code::NotFound,
             AdminError::NoChange
             | AdminError::NoSource
             | AdminError::NoKeyspace
@@ -107,9 +108,34 @@ impl From<AdminError> for Status {
             | AdminError::InvalidKey(_) => Code::InvalidArgument,
             // Not `Unavailable`, which clients and proxies retry: a job may have started.
             AdminError::Rejected(_) | AdminError::Backup(_) => Code::FailedPrecondition,
+            AdminError::Engine(EngineError::Overloaded(_) | EngineError::DiskFull(_)) => {
+                Code::ResourceExhausted
+            }
+            AdminError::Engine(EngineError::Cancelled) => Code::Aborted,
+            AdminError::ShuttingDown | AdminError::Engine(EngineError::Closed) => Code::Unavailable,
             AdminError::Engine(_) => Code::Internal,
-            AdminError::ShuttingDown => Code::Unavailable,
         };
         Self::new(code, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_fault_of_the_engine_is_an_internal_error() {
+        for (error, code) in [
+            (EngineError::Overloaded("busy"), Code::ResourceExhausted),
+            (
+                EngineError::DiskFull(String::new()),
+                Code::ResourceExhausted,
+            ),
+            (EngineError::Cancelled, Code::Aborted),
+            (EngineError::Closed, Code::Unavailable),
+            (EngineError::Io(String::new()), Code::Internal),
+        ] {
+            assert_eq!(Status::from(AdminError::Engine(error)).code(), code);
+        }
     }
 }

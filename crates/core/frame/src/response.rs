@@ -198,10 +198,11 @@ fn encode<R>(
     });
     if body_bytes > BODY_BYTES_MAX {
         out.truncate(start);
+        // The statement has run, and may be a transaction. Without a code, `Invalid` would mean that it had no effect.
         let error = format!(
-            "the response is {body_bytes} bytes, which exceeds the limit of {BODY_BYTES_MAX} bytes; use a smaller page size"
+            "The response is too large: it has {body_bytes} bytes, and the limit is {BODY_BYTES_MAX}; use a smaller page size, or select fewer columns [outcome=indeterminate]"
         );
-        let error = Response::Error(RequestError::Server(error).into());
+        let error = Response::Error(RequestError::Invalid(error).into());
         encode_response(version, &ResponseFrame::new(frame.stream, error), None, out);
     }
 }

@@ -32,6 +32,23 @@ fn error_message(version: Version, flags: u8, opcode: u8, body: &str) -> String 
 }
 
 #[test]
+fn oversized_response_is_replaced_by_an_error_that_names_the_limit() {
+    let token = Bytes::from(vec![0; crate::header::BODY_BYTES_MAX]);
+    let frame = ResponseFrame::new(7, Response::AuthSuccess(Some(token)));
+    let mut out = BytesMut::new();
+    encode_response(Version::V4, &frame, None, &mut out);
+    let (header, body) = split_envelope(&mut out, 1_000).unwrap().unwrap();
+    let frame = decode_response(Version::V4, &header, body).unwrap();
+    let Response::Error(error) = frame.response else {
+        panic!("the response is no error");
+    };
+    assert_eq!(error.detail, crate::ErrorDetail::Plain(0x2200));
+    assert!(error.message.contains("the limit is 268435456"));
+    assert!(error.message.ends_with("[outcome=indeterminate]"));
+    assert!(out.is_empty());
+}
+
+#[test]
 fn decode_errors_match_cassandra_wording() {
     for (opcode, body, wanted) in [
         (0x04, "", "Unknown opcode 4"),
