@@ -10,6 +10,7 @@
 //! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
 //! | [`invariants`] | a duplicate or undefined invariant id |
 //! | [`documents`] | dead relative links, oversized files |
+//! | [`limits`] | an error message that the reference of limits quotes, but the source lacks |
 //! | [`steps`] | (notes only) steps of the write and read paths that differ between code and document |
 //! | [`lengths`] | (notes only) the longest functions and files |
 //!
@@ -24,6 +25,7 @@ pub mod features;
 pub mod invariants;
 pub mod layers;
 pub mod lengths;
+pub mod limits;
 pub mod methods;
 pub mod repository;
 pub mod sources;

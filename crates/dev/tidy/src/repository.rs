@@ -8,6 +8,7 @@ use std::process::Command;
 
 use crate::bugs::Bugs;
 use crate::invariants::Invariants;
+use crate::limits::Limits;
 use crate::{Finding, dependencies, documents, features, layers, lengths, methods, sources, steps};
 
 /// The number of the longest functions and files that are listed.
@@ -42,6 +43,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     let mut bugs = Bugs::default();
     let mut invariants = Invariants::default();
     let mut lengths = Lengths::default();
+    let mut limits = Limits::default();
     let mut methods = methods::Methods::default();
     for place in tracked_files(top)? {
         let path = top.join(&place);
@@ -58,6 +60,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
             continue;
         };
         check_text(top, &place, &text, &mut report.findings);
+        limits.add(&place, &text);
         if place == "ARCHITECTURE.md" {
             in_document = steps::named_in_document(&text);
         }
@@ -73,6 +76,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     }
     report.findings.extend(bugs.check());
     report.findings.extend(invariants.check());
+    report.findings.extend(limits.check());
     report.findings.extend(methods.check());
     report.notes.extend(steps::compare(&in_code, &in_document));
     report.notes.extend(lengths.notes());
