@@ -7,8 +7,7 @@ use quorate_types::{Ballot, HostId};
 /// The message for a request whose reads exceed their budget.
 pub const OVER_BUDGET: &str =
     "A transaction may read at most 4 MiB, and an LWT at most 32 MiB; name fewer or smaller rows";
-/// The message for rows that a replica or a leader has no memory for. The coordinator compares it, and tries the other
-/// leaders before it reports an overload.
+/// The message for rows that a replica or a leader has no memory for.
 pub const LOW_MEMORY: &str = "the node is low on memory";
 
 /// The reason why a round did not finish. [`crate::leader::LeaderState::on_error`] decides what follows.
