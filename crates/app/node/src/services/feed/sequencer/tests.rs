@@ -7,7 +7,8 @@ use bytes::Bytes;
 use quorate_data::field::Field;
 use quorate_feed::stub;
 use quorate_internode::PeerRequest;
-use quorate_request::{BoundValue, Execute, Frontend, Options, Statement};
+use quorate_query::BoundValue;
+use quorate_request::{Execute, Frontend, Options, Statement};
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Token};
 
