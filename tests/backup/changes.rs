@@ -43,8 +43,12 @@ fn bytes_read(cluster: &Cluster) -> anyhow::Result<u64> {
 
 /// Fills an uncompressed table with two wide partitions and many narrow ones.
 async fn fill(cluster: &Cluster) -> anyhow::Result<()> {
+    fill_table(cluster, "").await
+}
+
+async fn fill_table(cluster: &Cluster, options: &str) -> anyhow::Result<()> {
     cql(cluster, "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}").await?;
-    cql(cluster, "CREATE TABLE shop.t (k int, c int, s int STATIC, n int, v text, PRIMARY KEY (k, c)) WITH compression = {'enabled': false}").await?;
+    cql(cluster, &format!("CREATE TABLE shop.t (k int, c int, s int STATIC, n int, v text, PRIMARY KEY (k, c)) WITH compression = {{'enabled': false}}{options}")).await?;
     let node = cluster.direct(1)?;
     let writes = (0..ROWS).map(|row| {
         let key = if row < 600 { row % 2 } else { row };
@@ -218,7 +222,6 @@ fn a_replica_that_missed_backups_is_not_read_in_full() -> anyhow::Result<()> {
         cluster.wait_until_ready().await?;
         admin(cluster, "backup run main").await?;
         cluster.kill(3)?;
-        // A range whose replica fails during its upload is read in full, and loses that replica's cursors.
         cluster.wait_until_ready().await?;
         for round in 1..=2 {
             change(cluster, round).await?;
@@ -228,6 +231,56 @@ fn a_replica_that_missed_backups_is_not_read_in_full() -> anyhow::Result<()> {
         admin(cluster, "backup prune main --keep 1").await?;
         cluster.start(3)?;
         cluster.wait_until_ready().await?;
+        let read = back_up(cluster, "backup run main").await?;
+        ensure!(read < READ_BYTES_MAX, "the backup read {read} bytes");
+        admin(cluster, "restore main shop --as store").await?;
+        expect_equal(cluster, "store.t").await
+    })
+}
+
+/// Starts a backup, runs `meanwhile`, and waits for the backup.
+async fn back_up_during(
+    cluster: &mut Cluster,
+    meanwhile: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let job = shop::admin_field(cluster, "backup run main --detach", "/job").await?;
+    meanwhile(cluster).await?;
+    admin(cluster, &format!("job wait {job}")).await.map(drop)
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_replica_that_dies_during_a_backup_causes_no_full_read() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
+        fill(cluster).await?;
+        admin(cluster, "backup init main").await?;
+        admin(cluster, "backup run main").await?;
+        change(cluster, 1).await?;
+        let before = bytes_read(cluster)?;
+        // The backup begins with node 3, which answers no request.
+        cluster.pause(3)?;
+        back_up_during(cluster, async |cluster| cluster.kill(3)).await?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        admin(cluster, "backup run main").await?;
+        let read = bytes_read(cluster)? - before;
+        ensure!(read < 2 * READ_BYTES_MAX, "the backups read {read} bytes");
+        admin(cluster, "restore main shop --as store").await?;
+        expect_equal(cluster, "store.t").await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn backups_of_a_transactional_table_continue_from_its_snapshot() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
+        fill_table(cluster, " AND transactional_mode = 'full'").await?;
+        admin(cluster, "backup init main").await?;
+        // These writes follow the snapshot, so the next backup must read them.
+        back_up_during(cluster, async |cluster| change(cluster, 1).await).await?;
+        change(cluster, 2).await?;
         let read = back_up(cluster, "backup run main").await?;
         ensure!(read < READ_BYTES_MAX, "the backup read {read} bytes");
         admin(cluster, "restore main shop --as store").await?;

@@ -27,6 +27,11 @@ impl SnapshotCopy {
         (first..).map(|id| TableId(Uuid::from_u128(id)))
     }
 
+    /// Returns whether a table is a copy that the backup with this ID reads.
+    pub const fn is_of_job(id: TableId, job: Epoch) -> bool {
+        Self::may_have_id(id) && (id.0.as_u128() >> 32) as u64 == job.0
+    }
+
     /// Returns whether an ID has the form of a copy's ID. `CREATE TABLE` can give such an ID to a user table too.
     #[inline]
     pub const fn may_have_id(id: TableId) -> bool {

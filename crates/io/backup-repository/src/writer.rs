@@ -6,7 +6,8 @@ use crate::chunk_upload::{NewChunk, Uploaded};
 use crate::{PartGroup, Parts, Pipeline, Repository, RepositoryError};
 use quorate_backup::blocks::{ChunkBuilder, RawChunk};
 use quorate_backup::{
-    Chunk, Manifest, PACK_BYTES, PACKED_CHUNK_BYTES_MAX, Part, PartCursors, TableVersion,
+    Chunk, Manifest, PACK_BYTES, PACKED_CHUNK_BYTES_MAX, Part, PartCursors, TableBackup,
+    TableVersion,
 };
 use quorate_data::{Entry, EntryKind, PartitionData};
 use quorate_types::{Token, TokenRange};
@@ -62,6 +63,15 @@ impl<'a> OpenRange<'a> {
     pub fn new(table: TableVersion, range: TokenRange, previous: Option<&'a Manifest>) -> Self {
         let previous =
             previous.and_then(|manifest| manifest.tables.iter().find(|old| old.version == table));
+        Self::reusing(table, range, previous)
+    }
+
+    /// Like [`Self::new`], for a caller that has found the table in the previous backup.
+    pub fn reusing(
+        table: TableVersion,
+        range: TokenRange,
+        previous: Option<&'a TableBackup>,
+    ) -> Self {
         let parts = previous.into_iter().flat_map(|table| &table.parts);
         let chunks = parts.flat_map(|part| {
             part.chunks.iter().filter(move |chunk| {

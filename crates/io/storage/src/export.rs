@@ -63,11 +63,13 @@ pub(crate) fn write(
     Ok(bytes)
 }
 
-/// Opens a writable copy of an export in `scratch`. Verifies that it has `bytes` of files, and all their checksums.
+/// Opens a writable copy of an export in `scratch`. Verifies that it has `bytes` of files, and all their checksums if
+/// `reads_all`.
 pub(crate) fn open_copy(
     directory: &Path,
     bytes: u64,
     scratch: &Scratch,
+    reads_all: bool,
 ) -> Result<DB, EngineError> {
     let copy = scratch.join("copy");
     fs::create_dir(&copy).map_err(|error| error::io("create", &copy, &error))?;
@@ -95,6 +97,8 @@ pub(crate) fn open_copy(
     if files.iter().map(|file| file.size as u64).sum::<u64>() != bytes {
         return Err(unreadable("its MANIFEST file is incomplete"));
     }
-    db.verify_checksum().map_err(failed)?;
+    if reads_all {
+        db.verify_checksum().map_err(failed)?;
+    }
     Ok(db)
 }

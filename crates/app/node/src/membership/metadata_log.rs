@@ -378,6 +378,9 @@ pub(crate) trait MetadataListener: Send + Sync {
         &'a self,
         metadata: &'a Metadata,
     ) -> BoxFuture<'a, Result<(), ListenerError>>;
+
+    /// Called before the engine exports the new snapshots of `metadata`.
+    fn before_export<'a>(&'a self, metadata: &'a Metadata) -> BoxFuture<'a, ()>;
 }
 
 impl<W: World> EpochListener for MetadataService<W> {
@@ -790,6 +793,7 @@ impl<W: World> MetadataService<W> {
                     });
                 }
             }
+            self.listener.before_export(&metadata).await;
             self.context.engine().set_snapshots(snapshots).await;
         }
         // A new attempt of a restore truncates its staging tables.

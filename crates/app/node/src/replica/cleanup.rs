@@ -131,4 +131,8 @@ impl<W: World> MetadataListener for Arc<LocalReplica<W>> {
             Ok(())
         })
     }
+
+    fn before_export<'a>(&'a self, metadata: &'a Metadata) -> BoxFuture<'a, ()> {
+        Box::pin(self.journals.take_export_cursors(metadata))
+    }
 }

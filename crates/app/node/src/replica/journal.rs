@@ -1,9 +1,15 @@
 //! Answers and sends requests about change journals, and stores this node's repair checkpoints.
+//!
+//! # Invariants
+//!
+//! * **SC2** The cursor of a snapshot's copy is a cursor of the live table that precedes the export. The journal
+//!   therefore lists every write that the copy lacks.
 
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
-use quorate_cluster::Level;
+use quorate_cluster::{Level, Metadata, SnapshotCopy};
+use quorate_engine::journal::Cursor;
 use quorate_engine::{Engine, EngineError};
 use quorate_internode::{JournalQuery, JournalReply, PeerReply, PeerRequest};
 use quorate_repair::{Checkpoint, Checkpoints, JournalState, PAGE_TIMEOUT};
@@ -22,6 +28,8 @@ pub(crate) struct Journals<W: World> {
     checkpoints: Mutex<Checkpoints>,
     /// The fence's count of losses when the journals were last ended.
     losses: AtomicU64,
+    /// The cursors of the copies of each running backup (**SC2**).
+    export_cursors: Mutex<BTreeMap<Epoch, BTreeMap<TableId, Cursor>>>,
 }
 
 impl<W: World> Journals<W> {
@@ -37,6 +45,7 @@ impl<W: World> Journals<W> {
             context: context.clone(),
             checkpoints: Mutex::new(Checkpoints::decode(&stored)),
             losses: AtomicU64::new(0),
+            export_cursors: Mutex::default(),
         }
     }
 
@@ -76,6 +85,9 @@ impl<W: World> Journals<W> {
         self.end_after_loss().await?;
         let mut reply = JournalReply::default();
         match query {
+            JournalQuery::States(tables) if tables.iter().any(|table| self.is_copy(*table)) => {
+                reply.states = self.states_of_copies(&tables);
+            }
             JournalQuery::States(tables) => reply.states = self.states(epoch, tables).await?,
             JournalQuery::Checkpoints(table, range) => {
                 reply.checkpoints = lock(&self.checkpoints).covering(table, range);
@@ -113,6 +125,69 @@ impl<W: World> Journals<W> {
             (table, JournalState { lag, cursor })
         });
         Ok(states.collect())
+    }
+
+    fn is_copy(&self, table: TableId) -> bool {
+        SnapshotCopy::may_have_id(table) && !self.context.current_metadata().stores_table(table)
+    }
+
+    fn states_of_copies(&self, copies: &[TableId]) -> BTreeMap<TableId, JournalState> {
+        let jobs = lock(&self.export_cursors);
+        let states = copies.iter().filter_map(|copy| {
+            let cursor = *jobs.values().find_map(|cursors| cursors.get(copy))?;
+            Some((*copy, JournalState { lag: None, cursor }))
+        });
+        states.collect()
+    }
+
+    /// Takes the cursors for the backups whose snapshots are about to be exported, and frees those of finished ones.
+    pub(super) async fn take_export_cursors(&self, metadata: &Metadata) {
+        if metadata.level < Level::SNAPSHOT_CURSORS {
+            return;
+        }
+        let mut jobs: Vec<Epoch> = metadata.backups.jobs_with_snapshots().collect();
+        {
+            let mut known = lock(&self.export_cursors);
+            known.retain(|job, _| jobs.contains(job));
+            // SC2: after an earlier call, the export may have begun.
+            jobs.retain(|job| !known.contains_key(job));
+            known.extend(jobs.iter().map(|job| (*job, BTreeMap::new())));
+        }
+        for job in jobs {
+            match self.cursors_before_export(metadata, job).await {
+                Ok(cursors) => {
+                    lock(&self.export_cursors).insert(job, cursors);
+                }
+                Err(error) => {
+                    tracing::warn!(job = job.0, %error, "failed to take the cursors of a backup's snapshot; the next backup may read all rows");
+                }
+            }
+        }
+    }
+
+    async fn cursors_before_export(
+        &self,
+        metadata: &Metadata,
+        job: Epoch,
+    ) -> Result<BTreeMap<TableId, Cursor>, EngineError> {
+        let engine = self.context.engine();
+        // SC2: an earlier process, or the opening of the engine, may have made the export.
+        let stored = engine.stored_snapshots();
+        if stored.iter().any(|snapshot| snapshot.epoch == job) {
+            return Ok(BTreeMap::new());
+        }
+        let copies: BTreeMap<TableId, TableId> = metadata
+            .snapshot_copies(job)
+            .into_iter()
+            .map(|copy| (copy.source, copy.id))
+            .collect();
+        let sources: Vec<TableId> = copies.keys().copied().collect();
+        self.end_after_loss().await?;
+        let cursors = engine.journal_cursors(sources).await?;
+        Ok(cursors
+            .into_iter()
+            .filter_map(|(source, cursor)| Some((*copies.get(&source)?, cursor)))
+            .collect())
     }
 
     /// Ends the journals if this node was fenced for lost writes, which the engine cannot always detect.

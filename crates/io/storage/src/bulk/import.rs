@@ -2,6 +2,9 @@
 //!
 //! The table is emptied first. A private copy of the export is then verified, loses its indexes and gets a new log
 //! position. RocksDB adopts its files atomically, so a crash leaves the table either empty or complete.
+//!
+//! The copy that a backup reads is neither verified nor compacted, because the backup may need only a few of its
+//! blocks. Each read checks the blocks that it uses.
 
 use super::target::Target;
 use crate::apply::{ApplySink, WriterContext, run_on_writer};
@@ -15,6 +18,7 @@ use crate::space::check_space_for_schema_change;
 use crate::state::State;
 use crate::table::Table;
 use crate::{error, export};
+use quorate_cluster::SnapshotCopy;
 use quorate_commitlog::{LogPosition, LogWriter};
 use quorate_data::index::INDEXES_START;
 use quorate_engine::EngineError;
@@ -44,10 +48,12 @@ pub(crate) fn import(
         Some(bytes) => bytes,
     };
     let scratch = snapshots.scratch()?;
+    let is_for_backup = SnapshotCopy::is_of_job(planned.0, snapshot);
     let copy = match export::open_copy(
         &snapshots.export_directory(snapshot, source),
         bytes,
         &scratch,
+        !is_for_backup,
     ) {
         // The snapshot was deleted meanwhile.
         Err(_) if snapshots.export_bytes(snapshot, source) == Ok(None) => return Ok(false),
@@ -62,7 +68,7 @@ pub(crate) fn import(
         .and_then(|()| export::link_files(&copy, &family, &scratch))
         .map_err(|error| error::rocksdb("prepare the snapshot for import", &error))?;
     let target = run_on_writer(state, writer, move |context| {
-        install(context, &target, &summary, &files)?;
+        install(context, &target, &summary, &files, is_for_backup)?;
         Target::new(context.state, planned)
     })?;
     target.flush(state)?;
@@ -94,11 +100,13 @@ fn install(
     target: &Target,
     summary: &Table,
     files: &ExportImportFilesMetaData,
+    is_for_backup: bool,
 ) -> Result<(), EngineError> {
     let (state, table) = (context.state, &target.table);
     target.family(state)?;
     check_space_for_schema_change(&state.config)?;
-    let options = state.shared.family_options(table.schema().as_deref());
+    let mut options = state.shared.family_options(table.schema().as_deref());
+    options.set_disable_auto_compactions(is_for_backup);
     let mut adopted = Ok(());
     let replaced = table.replace_family(Some(summary), || {
         state

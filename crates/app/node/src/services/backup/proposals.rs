@@ -7,11 +7,14 @@ use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::backup::BackupError;
 use crate::services::repair::session::RepairSession;
+use futures_util::future::try_join_all;
 use quorate_backup::{is_partly_applied, undecided_rows};
 use quorate_data::{Mutation, ReadTarget};
-use quorate_types::TokenRange;
+use quorate_types::{Token, TokenRange};
 
 const PAGE_PARTITIONS: u32 = 1_000;
+/// The number of partitions whose Paxos state is read concurrently.
+const PAXOS_READS_AT_ONCE: usize = 8;
 
 /// Adds such writes to this node's copy of the snapshot. `session` reads the copies.
 pub(super) async fn complete_proposals<W: World>(
@@ -31,6 +34,26 @@ pub(super) async fn complete_proposals<W: World>(
             return Ok(());
         }
     }
+}
+
+/// Returns whether a partition with one of these tokens may have an undecided write.
+pub(super) async fn has_undecided_write<W: World>(
+    session: &RepairSession<'_, W>,
+    tokens: &[Token],
+) -> Result<bool, PeerFailure> {
+    for group in tokens.chunks(PAXOS_READS_AT_ONCE) {
+        let mut reads = Vec::new();
+        for token in group {
+            reads.push(session.read_paxos_state(TokenRange::only(*token), None, PAGE_PARTITIONS));
+        }
+        for page in try_join_all(reads).await? {
+            let mut states = page.merged(session.table, session.epoch);
+            if page.last().is_some() || states.any(|state| undecided_rows(&state).is_some()) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Applies the undecided proposal in a partition's Paxos state on this node, if a host of `session` has a part of it.

@@ -2,6 +2,7 @@
 
 mod range;
 mod snapshot;
+mod sources;
 
 pub(super) use snapshot::JobSnapshot;
 
@@ -13,9 +14,9 @@ use quorate_backup::{Header, Manifest, Part, TableBackup, TableVersion};
 use quorate_cluster::{Level, Metadata, ReplicaSet, SavedTable, Selection};
 use quorate_engine::Engine;
 use quorate_repository::{BackupWriter, PartGroup, Parts, Repository};
-use quorate_types::{HostId, TokenRange};
+use quorate_types::{HostId, TableId, TokenRange};
 use range::RangeUpload;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of recent backups that are searched for one with the same scope, to upload deltas against.
 const PREVIOUS_SEARCHED_MAX: usize = 32;
@@ -46,6 +47,11 @@ impl BackupTask<'_> {
             .filter(|snapshot| snapshot.copies.contains_key(&table.id))
     }
 
+    fn is_in_snapshot(&self, table: TableId) -> bool {
+        self.snapshot
+            .is_some_and(|snapshot| snapshot.copies.contains_key(&table))
+    }
+
     /// Returns the metadata that gives the replicas from which a table is read.
     fn placement<'m>(&'m self, live: &'m Metadata, table: &SavedTable) -> &'m Metadata {
         self.snapshot_of(table)
@@ -64,7 +70,8 @@ impl BackupTask<'_> {
 /// The state that a node keeps between its passes over a backup.
 pub(super) struct Upload {
     repository: Repository,
-    previous: Option<Manifest>,
+    /// The tables of the previous backup, with the chunks that this node may reuse.
+    previous: BTreeMap<TableVersion, TableBackup>,
     finished: Finished,
 }
 
@@ -101,9 +108,8 @@ impl<W: World> Worker<W> {
                     table,
                     range,
                 };
-                match Box::pin(job.run(&mut writer, &mut upload.finished, upload.previous.as_ref()))
-                    .await
-                {
+                let previous = upload.previous.get(&version(table));
+                match Box::pin(job.run(&mut writer, &mut upload.finished, previous)).await {
                     // Other ranges may have enough replicas, and the finished ones must still be stored. The replicas of
                     // a snapshot are chosen again only in the next pass.
                     Err(error @ BackupError::Unavailable(_))
@@ -193,7 +199,7 @@ impl<W: World> Worker<W> {
         }
         let mut upload = Upload {
             repository,
-            previous: None,
+            previous: BTreeMap::new(),
             finished: Finished {
                 parts: Parts::default(),
                 own: OwnParts::load(&self.context().world, task.backup),
@@ -222,11 +228,17 @@ impl<W: World> Worker<W> {
                 Ok(mut manifest) if manifest.header.scope == task.selection.to_string() => {
                     if upload.repository.is_reusable(&manifest).await? {
                         manifest.retain_reusable_packs(SMALL_PACKS_PER_NODE * metadata.nodes.len());
-                        for table in &mut manifest.tables {
-                            let placement = metadata.ranges_by_id(table.version.id);
+                        // Another name of the repository can hold a later backup, whose rows would mix with the snapshot's.
+                        let is_later = manifest.header.started_epoch >= Some(self.id.0);
+                        for mut table in manifest.tables {
+                            let id = table.version.id;
+                            if is_later && task.is_in_snapshot(id) {
+                                continue;
+                            }
+                            let placement = metadata.ranges_by_id(id);
                             table.retain_chunks_in(&ranges_of(self.context().me(), placement));
+                            upload.previous.insert(table.version, table);
                         }
-                        upload.previous = Some(manifest);
                     }
                     break;
                 }
@@ -398,9 +410,8 @@ impl<W: World> Worker<W> {
                 parts,
             });
         }
-        let catalog = metadata.catalog(task.selection, |table| {
-            tables.iter().any(|saved| saved.version.id == table.id)
-        });
+        let ids: BTreeSet<TableId> = tables.iter().map(|saved| saved.version.id).collect();
+        let catalog = metadata.catalog(task.selection, |table| ids.contains(&table.id));
         let everything = Selection::default();
         let cluster_catalog = (*task.selection != everything)
             .then(|| metadata.catalog(&everything, |_| true).encode());

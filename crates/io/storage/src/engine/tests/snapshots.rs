@@ -189,6 +189,35 @@ fn import_names_a_corrupt_or_missing_file() {
 }
 
 #[test]
+fn the_copy_for_a_backup_checks_only_the_blocks_that_are_read() {
+    let number: u128 = (0xbac0_c0b1 << 96) | (5 << 32);
+    let mut copy = (*truncated(&schema(2, 0), 5)).clone();
+    copy.id = table_id(number);
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0), Arc::new(copy)]);
+    // These rows do not compress, so the middle of the file is one of their blocks.
+    let mut random = quorate_random::Random::new(1);
+    for row in 0..32 {
+        let bytes: Vec<u8> = (0..1_024)
+            .flat_map(|_| random.below(u64::MAX).to_be_bytes())
+            .collect();
+        apply(&engine, insert(1, b"k", row, &bytes, 10));
+    }
+    block_on(engine.set_snapshots(vec![snapshot_request(5, 1, 0)]));
+    let snapshots = &engine.inner.state.snapshots;
+    let export = snapshots.export_directory(Epoch(5), table_id(1));
+    let names = file_names(&export).unwrap();
+    let sst = export.join(names.iter().find(|name| name.contains(".sst")).unwrap());
+    let mut bytes = fs::read(&sst).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::remove_file(&sst).unwrap();
+    fs::write(&sst, bytes).unwrap();
+    let imported = engine.import_snapshot(Epoch(5), table_id(1), (table_id(number), Epoch(5)));
+    assert_eq!(block_on(imported), Ok(true));
+}
+
+#[test]
 fn ingested_rows_survive_crashes_and_older_writes_until_a_truncation() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &tables());

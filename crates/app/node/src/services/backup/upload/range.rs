@@ -1,21 +1,22 @@
 //! Uploads one token range: only the changed rows where the previous backup can be continued, and otherwise all rows.
 
+use super::sources::{Sources, Visits};
 use super::{BackupTask, Finished, TABLE_WORK_MIN, share, version};
 use crate::World;
-use crate::services::backup::proposals::complete_proposals;
+use crate::services::backup::proposals::{complete_proposals, has_undecided_write};
 use crate::services::backup::{BackupError, RETRY_PAUSE, Worker};
 use crate::services::repair::session::incremental::Cursors;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
-use quorate_backup::{Manifest, Part, PartCursors, Patch, PatchBudget};
+use futures_util::future::join_all;
+use quorate_backup::{Part, PartCursors, Patch, PatchBudget, TableBackup};
 use quorate_cluster::{Level, SavedTable};
 use quorate_data::{DataReply, Position, ReadTarget, Slice};
-use quorate_engine::journal::Visit;
 use quorate_repair::is_full_pass_due;
 use quorate_repository::{BackupWriter, OpenRange};
-use quorate_types::{HostId, NowInSeconds, Token, TokenRange};
-use std::collections::BTreeMap;
-use uuid::Uuid;
+use quorate_types::{HostId, NowInSeconds, TableId, Token, TokenRange};
 
+/// The number of attempts to read the changes of a part while replicas fail or return, before all its rows are read.
+const PATCH_ATTEMPTS: u32 = 3;
 /// The number of attempts to read a page, before the unfinished part is given up.
 const PAGE_ATTEMPTS: u32 = 3;
 
@@ -27,13 +28,11 @@ pub(super) struct RangeUpload<'j, W: World> {
     pub(super) range: TokenRange,
 }
 
-/// The replicas from which a series of pages has been read.
-struct Sources {
-    /// Their cursors before the first page, unless they have none or the pages came from different replicas.
-    before: Option<Cursors>,
-    are_all: bool,
-    /// Whether the part may record that these pages have even the purgeable tombstones.
-    has_all_tombstones: bool,
+/// The changes of a part since the previous backup.
+struct Continuation {
+    changes: Patch,
+    cursors: PartCursors,
+    all_replicas: bool,
 }
 
 impl<'j, W: World> RangeUpload<'j, W> {
@@ -41,30 +40,22 @@ impl<'j, W: World> RangeUpload<'j, W> {
         &self,
         writer: &mut BackupWriter<'a>,
         finished: &mut Finished,
-        mut previous: Option<&'a Manifest>,
+        mut previous: Option<&'a TableBackup>,
     ) -> Result<(), BackupError> {
         let table = version(self.table);
-        let saved =
-            previous.and_then(|manifest| manifest.tables.iter().find(|old| old.version == table));
-        let parts: &[Part] = saved.map_or(&[], |saved| &saved.parts);
+        let parts: &[Part] = previous.map_or(&[], |saved| &saved.parts);
         let mut done = self.range.start();
         for old in parts {
             let Some((range, cursors)) = self.continuable(old) else {
                 continue;
             };
-            let mut sources = writer.alongside(self.begin()).await?;
-            let Some(changes) = writer
-                .alongside(self.read_changes(old, range, cursors, &mut sources))
-                .await?
-            else {
+            let read = Box::pin(self.read_continuation(old, range, cursors));
+            let Some(new) = writer.alongside(read).await? else {
                 continue;
             };
-            let visits = writer.alongside(self.end(&sources)).await;
-            let cursors =
-                visits.map(|visits| cursors.continued(visits, sources.has_all_tombstones));
-            let changes = Some(changes).filter(|changes| !changes.is_empty());
+            let changes = Some(new.changes).filter(|changes| !changes.is_empty());
             if !writer
-                .continue_part((table, old), changes, cursors, sources.are_all)
+                .continue_part((table, old), changes, Some(new.cursors), new.all_replicas)
                 .await?
             {
                 previous = None;
@@ -97,13 +88,24 @@ impl<'j, W: World> RangeUpload<'j, W> {
             NowInSeconds(cursors.read_secs),
             NowInSeconds(self.task.started_secs),
         );
-        // The change journal describes the live table, not the snapshot.
-        let is_usable = self.task.snapshot_of(self.table).is_none()
-            && self.range.intersection(range) == Some(range)
+        let is_usable = self.range.intersection(range) == Some(range)
             && !old.chunks.is_empty()
+            && self.uses_journals()
             && (cursors.has_all_tombstones() || !self.records_all_tombstones())
             && !is_full_pass_due(self.table.id, self.range, read_at, now);
         is_usable.then_some((range, cursors))
+    }
+
+    fn uses_journals(&self) -> bool {
+        let context = self.worker.context();
+        self.worker.weight(self.table) - TABLE_WORK_MIN >= context.config.patched_table_bytes_min
+            && (self.copy().is_none()
+                || context.current_metadata().level >= Level::SNAPSHOT_CURSORS)
+    }
+
+    /// Returns the copy of the job's snapshot, if the rows are read from one.
+    fn copy(&self) -> Option<TableId> {
+        Some(self.task.snapshot?.copies.get(&self.table.id)?.id)
     }
 
     /// **OV2**: a tombstone that may be purged still covers the late writes that a replay applies.
@@ -118,28 +120,56 @@ impl<'j, W: World> RangeUpload<'j, W> {
             && self.reads_all_tombstones()
     }
 
-    /// Reads the rows that have changed since a part was stored. Returns `None` if they are unknown or too many.
-    async fn read_changes(
+    /// Reads the changes of a part, and starts over if a replica fails or returns meanwhile. Returns `None` if all rows
+    /// must be read.
+    async fn read_continuation(
         &self,
         old: &Part,
         range: TokenRange,
         cursors: &PartCursors,
+    ) -> Result<Option<Continuation>, BackupError> {
+        for _ in 0..PATCH_ATTEMPTS {
+            let mut sources = self.begin().await?;
+            if let Some(since) = sources.previous_visits(cursors)
+                && let Some(changes) = self.read_changes(old, range, &since, &mut sources).await?
+            {
+                // A later backup needs the journal of each replica that has caused a row to be replaced.
+                let visits = self.end(&sources, &since).await;
+                if visits.len() == sources.count() {
+                    return Ok(Some(Continuation {
+                        changes,
+                        cursors: sources.continued_cursors(cursors, &visits),
+                        all_replicas: sources.are_all,
+                    }));
+                }
+            } else {
+                // A journal also fails to answer if its replica has just died, which a new session shows.
+                self.session(&mut sources)?;
+                if sources.are_steady() {
+                    break;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the rows that have changed since a part was stored. Returns `None` if they are unknown or too many.
+    ///
+    /// The journals of a snapshot's table also list the writes since the snapshot. Those rows are read from the snapshot
+    /// like the others, so the result is the same.
+    async fn read_changes(
+        &self,
+        old: &Part,
+        range: TokenRange,
+        since: &Visits,
         sources: &mut Sources,
     ) -> Result<Option<Patch>, BackupError> {
-        let hosts = sources.before.iter().flat_map(BTreeMap::keys);
-        let hosts: Vec<_> = hosts.map(|host| host.0).collect();
-        let Some(since) = sources.before.as_ref().and(cursors.visits_for(&hosts)) else {
-            return Ok(None);
-        };
-        let mut visits = BTreeMap::new();
-        for (host, words) in since {
-            visits.insert(HostId(*host), Visit::from_words(*words));
-        }
         let (mut patch, mut left, mut budget) =
             (Patch::default(), Some(range), PatchBudget::of(old));
         while let Some(rest) = left {
             let session = self.session(sources)?.0;
-            let Some(changes) = session.changes(rest, &visits).await else {
+            let journals = self.session_of(self.table.id, session.hosts.clone());
+            let Some(changes) = journals.changes(rest, since).await else {
                 return Ok(None);
             };
             for ((token, key), change) in &changes.partitions {
@@ -163,8 +193,15 @@ impl<'j, W: World> RangeUpload<'j, W> {
             }
             left = TokenRange::new(changes.range.end().value(), range.end());
             budget.end_page(left.map_or(0.0, |left| left.fraction() / changes.range.fraction()));
-            if budget.is_exceeded() || sources.before.is_none() {
+            if budget.is_exceeded() || !sources.are_steady() {
                 return Ok(None);
+            }
+            // Only the absent replica may have all rows of an undecided write. Replacing some of them would split it.
+            if self.copy().is_some() && !sources.are_all {
+                let tokens: Vec<Token> = changes.partitions.keys().map(|key| key.0).collect();
+                if has_undecided_write(&session, &tokens).await? {
+                    return Ok(None);
+                }
             }
         }
         Ok(Some(patch))
@@ -175,12 +212,12 @@ impl<'j, W: World> RangeUpload<'j, W> {
         writer: &mut BackupWriter<'a>,
         finished: &mut Finished,
         range: TokenRange,
-        previous: Option<&'a Manifest>,
+        previous: Option<&'a TableBackup>,
     ) -> Result<(), BackupError> {
-        let mut open = OpenRange::new(version(self.table), range, previous);
+        let mut open = OpenRange::reusing(version(self.table), range, previous);
         let (weight, target) = (self.worker.weight(self.table), ReadTarget::Range(range));
         let mut sources = writer.alongside(self.begin()).await?;
-        if self.task.snapshot_of(self.table).is_some() {
+        if self.copy().is_some() {
             let session = self.session(&mut sources)?.0;
             if !sources.are_all {
                 writer
@@ -195,11 +232,8 @@ impl<'j, W: World> RangeUpload<'j, W> {
             let page = writer.alongside(read).await?;
             let bytes = page.bytes();
             let cursors = if page.stopped_at.is_none() || open.may_end_part(bytes) {
-                let visits = writer.alongside(self.end(&sources)).await;
-                visits.map(|visits| {
-                    PartCursors::new(self.task.started_secs, visits)
-                        .with_all_tombstones(sources.has_all_tombstones)
-                })
+                let visits = writer.alongside(self.end(&sources, &Visits::new())).await;
+                sources.new_cursors(self.task.started_secs, &visits)
             } else {
                 None
             };
@@ -244,31 +278,32 @@ impl<'j, W: World> RangeUpload<'j, W> {
 
     /// Takes the replicas' cursors before the first page.
     async fn begin(&self) -> Result<Sources, BackupError> {
-        let mut sources = Sources {
-            before: None,
-            are_all: true,
-            has_all_tombstones: self.records_all_tombstones(),
-        };
-        let bytes = self.worker.weight(self.table) - TABLE_WORK_MIN;
-        if bytes >= self.worker.context().config.patched_table_bytes_min
-            && self.task.snapshot_of(self.table).is_none()
-        {
-            let session = self.session(&mut sources)?.0;
-            sources.before = session.cursors().await;
+        let mut sources = Sources::new(self.records_all_tombstones());
+        if self.uses_journals() {
+            let hosts = self.session(&mut sources)?.0.hosts;
+            sources.before = self.cursors(self.table.id, &hosts).await;
+            if let Some(copy) = self.copy() {
+                sources.exported = Some(self.cursors(copy, &hosts).await);
+            }
         }
         Ok(sources)
     }
 
-    /// Returns the visits for the pages that have been read.
-    async fn end(&self, sources: &Sources) -> Option<Vec<(Uuid, [u64; 4])>> {
-        let before = sources.before.as_ref()?;
-        let session = self.session_of(before.keys().copied().collect());
-        let visits = session.visits_since(before).await?.into_iter();
-        Some(
-            visits
-                .map(|(host, visit)| (host.0, visit.to_words()))
-                .collect(),
-        )
+    /// Returns the visits for the pages that have been read. These hold the changes after `since`, or else all rows.
+    async fn end(&self, sources: &Sources, since: &Visits) -> Visits {
+        let hosts: Vec<HostId> = sources.before.keys().copied().collect();
+        sources.visits(&self.cursors(self.table.id, &hosts).await, since)
+    }
+
+    /// Returns the cursors of those replicas that answer and have one.
+    async fn cursors(&self, table: TableId, hosts: &[HostId]) -> Cursors {
+        let mut calls = Vec::new();
+        for host in hosts {
+            let session = self.session_of(table, vec![*host]);
+            calls.push(async move { session.cursors().await });
+        }
+        let replies = join_all(calls).await;
+        replies.into_iter().flatten().flatten().collect()
     }
 
     async fn read_page(
@@ -343,23 +378,18 @@ impl<'j, W: World> RangeUpload<'j, W> {
         if !hosts.contains(&context.me()) || context.fence.covers(table.id) {
             return Err(BackupError::Interrupted);
         }
-        sources.are_all &= hosts.len() == replicas.natural.len();
-        sources.before.take_if(|before| {
-            before.len() != hosts.len() || hosts.iter().any(|host| !before.contains_key(host))
-        });
+        sources.record(&hosts, replicas.natural.len());
         let session = RepairSession {
             epoch: metadata.epoch,
-            ..self.session_of(hosts)
+            ..self.session_of(self.copy().unwrap_or(table.id), hosts)
         };
         Ok((session, replicas.natural.len()))
     }
 
-    fn session_of(&self, hosts: Vec<HostId>) -> RepairSession<'j, W> {
-        let snapshot = self.task.snapshot;
-        let copy = snapshot.and_then(|snapshot| snapshot.copies.get(&self.table.id));
+    fn session_of(&self, table: TableId, hosts: Vec<HostId>) -> RepairSession<'j, W> {
         RepairSession {
             comparer: &self.worker.service.comparer,
-            table: copy.map_or(self.table.id, |copy| copy.id),
+            table,
             epoch: self.worker.context().epoch(),
             hosts,
             read_only: Vec::new(),
