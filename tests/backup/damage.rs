@@ -37,6 +37,27 @@ fn a_backup_after_a_failed_restore_reuses_no_corrupt_object() -> anyhow::Result<
 }
 
 #[test]
+#[ignore = "release tier: process"]
+fn pruning_names_the_command_that_deletes_an_unreadable_backup() -> anyhow::Result<()> {
+    let repository = TestRepository::new()?;
+    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+        create(cluster).await?;
+        fill(cluster, 0..20).await?;
+        let first = admin_field(cluster, "backup run main", "/backup").await?;
+        admin(cluster, "backup run main").await?;
+        flip(&repository.path(&format!("objects/manifests/{first}")))?;
+        let delete = format!("backup delete main/{first}");
+        admin_fails(cluster, "backup prune main --keep 1", &delete).await?;
+        admin(cluster, &delete).await?;
+        admin_fails(cluster, &delete, "has no complete backup").await?;
+        admin(cluster, "backup prune main --keep 1").await?;
+        admin(cluster, "restore main k --as copy").await?;
+        assert_eq!(counts(cluster, "copy").await?, [20, 20]);
+        Ok(())
+    })
+}
+
+#[test]
 fn damage_is_remembered_until_it_is_repaired() -> anyhow::Result<()> {
     let repository = TestRepository::new()?;
     with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {

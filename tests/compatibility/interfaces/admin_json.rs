@@ -17,6 +17,7 @@ const VERBS: &[&str] = &[
     "apply remove ID",
     "apply replication shop dc1=3",
     "backup archive main",
+    "backup delete main/id",
     "backup init main",
     "backup list main",
     "backup prune main --keep 1",

@@ -142,6 +142,13 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         ..COMMAND
     },
     Procedure {
+        name: "backup_delete",
+        set_up: &[TABLE, REPOSITORY, BACKUP],
+        action: Run("admin backup delete $o/$id"),
+        effects: &[Omits("admin backup list $o", "$id")],
+        ..COMMAND
+    },
+    Procedure {
         name: "backup_schedule",
         set_up: &[TABLE, REPOSITORY],
         action: Run("admin backup schedule $o m.$o --every 24h"),

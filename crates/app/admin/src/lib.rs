@@ -41,7 +41,7 @@
 //! | `backup list` | `backups`: `id`, `state` (`restorable`, `incomplete`, `damaged` or `unreadable`), `damaged`, `error` (null if the manifest and the archive are readable), `started_millis`, `ended_millis`, `restorable_until_millis` (null without an archive), `bytes`, `tables`, `all_replicas_answered`, `datacenters` (empty for all), `omitted` |
 //! | `backup archive` | `is_on`, `keep_secs`, `nodes`: `node`, `archived_millis`, `error` |
 //! | `backup schedule` | `repository`, `last_backup_millis`, `failed`: job kinds, `schedule` (null without one): `every_secs`, `keyspace`, `table`, `keep`, `deep` |
-//! | `backup verify`, `backup prune`, `job wait`, `job pause`, `job resume`, `job cancel` | `job`, `state` (`running`, `paused`, `succeeded`, `failed` or `cancelled`), `message` |
+//! | `backup verify`, `backup prune`, `backup delete`, `job wait`, `job pause`, `job resume`, `job cancel` | `job`, `state` (`running`, `paused`, `succeeded`, `failed` or `cancelled`), `message` |
 //! | `backup run` | `job`, `state`, `message`, `backup` |
 //! | `backup prune --dry-run` | `job`: null, `state`: `dry_run`, `message`, `kept`, `removed`: backup ids |
 //! | `restore`, `undrop` | `job`, `state` (null and `dry_run` for a dry run), `message`, `source`, `warnings`, `tables`: `keyspace`, `table`, `bytes`; `backups`: `id`, `started_millis`, `tables`; `lost`: `table`, `start`, `end` (tokens as strings) |

@@ -42,7 +42,7 @@ pub use patch::Patch;
 pub use patch_budget::PatchBudget;
 pub use quorate_cluster::{Lineage, Selection, Timeline, TimelineCause, TimelineId};
 pub use restarts::{RESTART_GRACE_SECS, last_backups_before_restarts};
-pub use retention::{InvalidRetention, Retention, log_needed_since};
+pub use retention::{InvalidRetention, Retention, last_backup_holding_log, log_needed_since};
 pub use succession::{LaterBackup, later_backups};
 pub use summary::{Summary, import_cluster_id};
 pub use transactions::{

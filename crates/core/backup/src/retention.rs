@@ -114,6 +114,17 @@ pub fn log_needed_since(backups: &[Summary], oldest_secs: u32) -> u32 {
         .unwrap_or(oldest_secs)
 }
 
+/// Returns the backup that keeps the log from before `oldest_secs`, if no later backup includes its scope.
+pub fn last_backup_holding_log(backups: &[Summary], oldest_secs: u32) -> Option<&Summary> {
+    let since = log_needed_since(backups, oldest_secs);
+    let index = backups
+        .iter()
+        .rposition(|backup| backup.started_secs == since && backup.ended_secs < oldest_secs)?;
+    let (backup, later) = backups.get(index..)?.split_first()?;
+    let is_superseded = later.iter().any(|other| other.scope.covers(&backup.scope));
+    (!is_superseded).then_some(backup)
+}
+
 /// Returns the number of the UTC period that contains a time. Weeks start on Monday.
 fn period(secs: u32, unit: &str) -> i64 {
     let secs = i64::from(secs);
@@ -182,6 +193,13 @@ mod tests {
         assert_eq!(
             [5, 35, 45, 55].map(|oldest| log_needed_since(&backups, oldest)),
             [10, 10, 20, 50]
+        );
+        let holder = |count: usize, oldest: u32| {
+            last_backup_holding_log(backups.get(..count)?, oldest).map(|backup| backup.started_secs)
+        };
+        assert_eq!(
+            [holder(4, 5), holder(4, 35), holder(4, 45), holder(5, 45)],
+            [None, None, Some(20), None]
         );
     }
 

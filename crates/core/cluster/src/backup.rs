@@ -167,6 +167,13 @@ pub enum Task {
         /// The retention policy, such as `7d,4w`.
         keep: String,
     },
+    /// Deletes one backup. Later pruning deletes its objects.
+    Delete {
+        /// The repository's name.
+        repository: String,
+        /// The backup's ID.
+        backup: String,
+    },
     /// Fills staging tables and publishes them.
     Restore {
         /// The operator's request.
@@ -526,7 +533,8 @@ impl BackupState {
         let conflicts = |other: &Task| match (task, other) {
             (Task::Restore { .. }, Task::Restore { .. }) => true,
             _ if task.repository() != other.repository() => false,
-            (Task::Prune { .. }, _) | (_, Task::Prune { .. }) => true,
+            (Task::Prune { .. } | Task::Delete { .. }, _)
+            | (_, Task::Prune { .. } | Task::Delete { .. }) => true,
             _ => task.kind() == other.kind(),
         };
         let found = self.jobs.iter().find(|(_, job)| conflicts(&job.task));
@@ -583,6 +591,7 @@ impl Task {
             Self::Backup { .. } => "backup",
             Self::Verify { .. } => "verify",
             Self::Prune { .. } => "prune",
+            Self::Delete { .. } => "delete",
             Self::Restore { .. } => "restore",
         }
     }
@@ -595,7 +604,8 @@ impl Task {
             }
             | Self::Verify {
                 repository, backup, ..
-            } => format!("{repository}/{backup}"),
+            }
+            | Self::Delete { repository, backup } => format!("{repository}/{backup}"),
             Self::Prune { repository, .. } => repository.clone(),
             Self::Restore { state, .. } => match &state.tables[..] {
                 [table] => format!("{}.{}", table.keyspace, table.name),
@@ -609,7 +619,8 @@ impl Task {
         let name = match self {
             Self::Backup { repository, .. }
             | Self::Verify { repository, .. }
-            | Self::Prune { repository, .. } => Some(repository),
+            | Self::Prune { repository, .. }
+            | Self::Delete { repository, .. } => Some(repository),
             Self::Restore { plan, .. } => match &plan.source {
                 RestoreSource::Backup { repository, .. }
                 | RestoreSource::Backups { repository, .. } => Some(repository),

@@ -217,6 +217,11 @@ impl Transformation {
                 Level::TIMELINES
             }
             Self::CaughtUp { .. } | Self::Backup(BackupChange::LeaveOut { .. }) => Level::CATCH_UP,
+            Self::Backup(BackupChange::StartJob { job, .. })
+                if matches!(job.task, crate::Task::Delete { .. }) =>
+            {
+                Level::BACKUP_DELETION
+            }
             Self::Backup(_) => Level::BACKUPS,
             Self::Feed(FeedChange::RaiseIdWatermarks { .. }) => Level::FEED_TIMES,
             Self::Feed(_) => Level::FEEDS,

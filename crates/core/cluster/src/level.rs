@@ -68,6 +68,8 @@ impl Level {
     pub const PART_TOMBSTONES: Self = Self(6);
     /// The first level at which a node takes a cursor of each change journal before it exports the snapshot of a backup.
     pub const SNAPSHOT_CURSORS: Self = Self(6);
+    /// The first level with the job that deletes one backup.
+    pub(crate) const BACKUP_DELETION: Self = Self(6);
     /// The first level at which a node stores the device-mapper UUID of its volume.
     pub const VOLUME_UUIDS: Self = Self(6);
     /// The first level at which a change feed records its start, its earlier retention periods and its ID watermark.

@@ -38,6 +38,16 @@ pub enum RepositoryError {
         /// The check that failed.
         reason: String,
     },
+    /// Pruning cannot tell which objects are in use (**BR2**).
+    #[error(
+        "{cause}; nothing can be pruned until you repair this manifest, or run `quorate admin backup delete {backup}`"
+    )]
+    UnreadableManifest {
+        /// The backup, as `REPOSITORY/ID`.
+        backup: String,
+        /// The failure of the read.
+        cause: Box<Self>,
+    },
     /// The settings, keys or owner of the repository do not allow the operation.
     #[error("repository '{name}' {problem}")]
     Unusable {
@@ -65,6 +75,7 @@ impl RepositoryError {
         matches!(
             self,
             Self::Corrupt { .. }
+                | Self::UnreadableManifest { .. }
                 | Self::Store {
                     cause: StoreError::NotFound | StoreError::Archived,
                     ..

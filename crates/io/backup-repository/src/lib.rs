@@ -10,6 +10,7 @@
 
 mod chunk_upload;
 mod damage;
+mod deletion;
 mod error;
 mod keys;
 mod log;

@@ -4,7 +4,7 @@ use crate::damage::mark_name;
 use crate::error::failed_to;
 use crate::repository::{DATA, PARTS, UNREFERENCED, is_prunable};
 use crate::{Repository, RepositoryError};
-use quorate_backup::{Chunk, Retention, Summary};
+use quorate_backup::{Chunk, Retention, Summary, last_backup_holding_log};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time for which an unreferenced object is kept. Another cluster may still be restoring its backup.
@@ -24,6 +24,8 @@ pub struct PruneReport {
     pub removed: Vec<String>,
     /// The number of hidden backups that are not deleted yet, because they were the last before a restart.
     pub held: usize,
+    /// The ID of the backup that keeps the log from before the window, because its scope has had no backup since.
+    pub log_holder: Option<String>,
     /// The number of deleted objects.
     pub objects_deleted: usize,
     /// The number of unreferenced objects that a later run will delete.
@@ -40,9 +42,25 @@ impl Repository {
         now_secs: u32,
         is_dry_run: bool,
     ) -> Result<PruneReport, RepositoryError> {
+        self.apply_retention(retention, window_start_secs, now_secs, is_dry_run)
+            .await
+            .map_err(|error| self.advise_deletion(error))
+    }
+
+    async fn apply_retention(
+        &self,
+        retention: &Retention,
+        window_start_secs: Option<u32>,
+        now_secs: u32,
+        is_dry_run: bool,
+    ) -> Result<PruneReport, RepositoryError> {
         let backups = self.summarize_all(is_dry_run).await?;
         let kept = retention.kept_backups(&backups, window_start_secs);
-        let mut report = PruneReport::default();
+        let holder = window_start_secs.and_then(|start| last_backup_holding_log(&backups, start));
+        let mut report = PruneReport {
+            log_holder: holder.map(|backup| backup.id.clone()),
+            ..PruneReport::default()
+        };
         for Summary { id, .. } in &backups {
             if kept.contains(id.as_str()) {
                 report.kept.push(id.clone());

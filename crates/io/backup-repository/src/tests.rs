@@ -1,5 +1,6 @@
 //! Tests of a repository in memory.
 
+mod deletion;
 mod scale;
 
 use crate::*;

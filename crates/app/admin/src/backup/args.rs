@@ -1,6 +1,6 @@
 //! The command-line syntax of the snapshot, backup and job commands.
 
-use super::values::{BackupName, Replication, parse_seconds, parse_time};
+use super::values::{BackupId, BackupName, Replication, parse_seconds, parse_time};
 use crate::Tables;
 use clap::{Args, Subcommand};
 
@@ -18,14 +18,14 @@ pub enum BackupVerb {
         #[command(flatten)]
         options: RestoreOptions,
     },
-    /// Take, schedule, list, verify or prune backups in a repository
+    /// Take, schedule, list, verify, prune or delete backups in a repository
     #[command(subcommand)]
     Backup(BackupCommand),
     /// Restore keyspaces or a table from a backup or a snapshot
     ///
     /// The tables appear only when they are complete. Rows are never merged into a live table.
     Restore(RestoreArgs),
-    /// List, follow, pause, resume or cancel backup, verify, prune and restore jobs
+    /// List, follow, pause, resume or cancel backup, verify, prune, delete and restore jobs
     #[command(subcommand)]
     Job(JobCommand),
 }
@@ -114,6 +114,13 @@ pub enum BackupCommand {
         /// Show which backups would be deleted, and delete nothing
         #[arg(long, conflicts_with = "detach")]
         dry_run: bool,
+        #[command(flatten)]
+        job: JobOptions,
+    },
+    /// Delete one backup, even if its manifest is unreadable
+    Delete {
+        /// REPOSITORY/ID, with an ID that `backup list` or an error of pruning shows
+        backup: BackupId,
         #[command(flatten)]
         job: JobOptions,
     },

@@ -10,7 +10,7 @@ use super::values::selection;
 use crate::rpc;
 use quorate_cli::terminal;
 use quorate_client::proto;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 pub(super) async fn send(service: &mut Service, verb: BackupVerb) -> Result<Outcome, Status> {
     let (job, request) = match verb {
@@ -170,6 +170,21 @@ async fn backup(service: &mut Service, command: BackupCommand) -> Result<Outcome
                 Some(id) => Outcome::running(id, JobDetails::None, !job.detach),
                 None => Outcome::PruneDryRun(answer),
             }
+        }
+        BackupCommand::Delete { backup, job } => {
+            let request = proto::DeleteBackupRequest {
+                repository: backup.repository,
+                backup: backup.id,
+            };
+            let answer = match service.delete_backup(request).await {
+                Err(status) if status.code() == Code::Unimplemented => {
+                    return Err(Status::failed_precondition(
+                        "the node is too old for `backup delete`; upgrade all nodes, then run `quorate admin finalize`",
+                    ));
+                }
+                response => started(true, response)?,
+            };
+            Outcome::running(answer.job, JobDetails::None, !job.detach)
         }
     })
 }

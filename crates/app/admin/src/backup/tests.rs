@@ -35,6 +35,7 @@ fn parser_accepts_only_options_that_apply() {
         "backup schedule main shop --every 24h --keep 7d,4w --deep",
         "backup verify main/id --deep",
         "backup prune main --keep 7d --dry-run",
+        "backup delete main/id --detach",
         "restore --snapshot nightly --allow-partial",
         "job wait 7 --output json",
     ] {
@@ -46,6 +47,7 @@ fn parser_accepts_only_options_that_apply() {
         "backup schedule main --off --deep",
         "backup verify main/",
         "backup prune main",
+        "backup delete main",
         "restore",
         "restore main --dry-run --detach",
         "restore --snapshot nightly --roles",

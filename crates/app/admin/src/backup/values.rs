@@ -18,6 +18,8 @@ pub enum ArgumentError {
     Time,
     #[error("expected REPOSITORY or REPOSITORY/ID, got '{0}'")]
     BackupName(String),
+    #[error("expected REPOSITORY/ID, got '{0}'")]
+    BackupId(String),
     #[error("expected KEYSPACE or KEYSPACE.TABLE, got '{0}'")]
     Tables(String),
     #[error("expected a CQL map, such as \"{{'class': 'NetworkTopologyStrategy', 'dc1': 3}}\"")]
@@ -90,6 +92,27 @@ impl FromStr for BackupName {
             repository: repository.to_owned(),
             id: id.map(str::to_owned),
         })
+    }
+}
+
+/// A backup that must be written as `REPOSITORY/ID`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupId {
+    pub(super) repository: String,
+    pub(super) id: String,
+}
+
+impl FromStr for BackupId {
+    type Err = ArgumentError;
+
+    fn from_str(text: &str) -> Result<Self, ArgumentError> {
+        match text.parse::<BackupName>() {
+            Ok(BackupName {
+                repository,
+                id: Some(id),
+            }) => Ok(Self { repository, id }),
+            Ok(_) | Err(_) => Err(ArgumentError::BackupId(text.to_owned())),
+        }
     }
 }
 

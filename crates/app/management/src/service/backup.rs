@@ -122,6 +122,21 @@ impl<W: World> BackupAdmin for AdminService<W> {
         .await
     }
 
+    async fn delete_backup(
+        &self,
+        request: Request<proto::DeleteBackupRequest>,
+    ) -> Reply<proto::DeleteBackupResponse> {
+        self.audited("DeleteBackup", request, |request| async move {
+            let job = self
+                .node()
+                .backups()
+                .start_delete(&request.repository, &request.backup)
+                .await?;
+            Ok(proto::DeleteBackupResponse { job: job.0 })
+        })
+        .await
+    }
+
     async fn get_schedule(
         &self,
         request: Request<proto::GetScheduleRequest>,

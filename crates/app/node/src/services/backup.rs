@@ -2,7 +2,7 @@
 //!
 //! An operator's command (`commands.rs`) or a schedule (`scheduler.rs`) records a job in the metadata. Every node runs
 //! one task for each job, which does that node's share: `upload.rs` for a backup, `restore.rs` for a restore, and
-//! `maintenance.rs` for verification and pruning. A job therefore outlives its client and the node that started it.
+//! `maintenance.rs` for verification, pruning and deletion. A job therefore outlives its client and the node that started it.
 //! `archive.rs` uploads the commit log, `archive_monitor.rs` closes its gaps, and `point_in_time.rs` plans its replay.
 //! `timelines.rs` keeps the cluster apart from its copies.
 
@@ -312,7 +312,11 @@ impl<W: World> Worker<W> {
                 self.interruptible(None, self.back_up(&task, upload))
                     .await?
             }
-            Task::Verify { .. } | Task::Prune { .. } if !self.service.is_leader() => None,
+            Task::Verify { .. } | Task::Prune { .. } | Task::Delete { .. }
+                if !self.service.is_leader() =>
+            {
+                None
+            }
             Task::Verify {
                 repository,
                 backup,
@@ -323,6 +327,10 @@ impl<W: World> Worker<W> {
             ),
             Task::Prune { repository, keep } => Some(
                 self.interruptible(None, self.prune(repository, keep))
+                    .await?,
+            ),
+            Task::Delete { repository, backup } => Some(
+                self.interruptible(None, self.delete(repository, backup))
                     .await?,
             ),
         };

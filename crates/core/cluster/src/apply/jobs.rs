@@ -120,6 +120,9 @@ impl Metadata {
                 }
             }
             Task::Restore { plan, state } => *state = self.begin_restore(plan)?,
+            Task::Delete { .. } => {
+                self.require_level(Level::BACKUP_DELETION, "Deleting a backup")?;
+            }
             Task::Verify { .. } | Task::Prune { .. } => {}
         }
         self.note_backup_start(&job, false)?;
@@ -212,7 +215,9 @@ impl Metadata {
 
     /// Updates the state of a job's repository, and returns the task that follows the job in a schedule.
     fn record_outcome(&mut self, job: &Job, outcome: JobOutcome) -> Option<Task> {
-        if outcome == JobOutcome::Cancelled || matches!(job.task, Task::Restore { .. }) {
+        if outcome == JobOutcome::Cancelled
+            || matches!(job.task, Task::Restore { .. } | Task::Delete { .. })
+        {
             return None;
         }
         let repository = job.task.repository()?.to_owned();
@@ -253,7 +258,7 @@ impl Metadata {
                 repository,
                 keep: schedule.keep.clone()?,
             }),
-            Task::Prune { .. } | Task::Restore { .. } => None,
+            Task::Prune { .. } | Task::Delete { .. } | Task::Restore { .. } => None,
         }
     }
 

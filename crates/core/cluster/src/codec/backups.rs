@@ -152,6 +152,7 @@ coded_enum!(Task, "task" {
     2 => Verify { repository, backup, is_deep },
     3 => Prune { repository, keep },
     4 => Restore { plan, state },
+    97 => Delete { repository, backup },
 });
 
 coded_enum!(BackupChange, "backup change" {

@@ -9,7 +9,7 @@ pub struct Task {
     /// An identifier that is unique in the cluster, and needs no quoting in a shell.
     pub id: String,
     /// `movement`, `streaming` (one node's part of a movement), `repair`, `background_repair`, `index_build`,
-    /// `view_build`, `hints`, `tombstone_gc`, `compaction`, or a job: `backup`, `restore`, `verify` or `prune`.
+    /// `view_build`, `hints`, `tombstone_gc`, `compaction`, or a job: `backup`, `restore`, `verify`, `prune` or `delete`.
     pub kind: String,
     /// A description of the object of the work.
     pub subject: String,

@@ -213,6 +213,20 @@ impl<W: World> BackupService<W> {
         .await
     }
 
+    /// Starts to delete one backup, even if its manifest is unreadable.
+    pub async fn start_delete(&self, repository: &str, backup: &str) -> Result<Epoch, BackupError> {
+        let change = self.start_of(Task::Delete {
+            repository: repository.to_owned(),
+            backup: backup.to_owned(),
+        });
+        // Nodes of release 0.5.0 must never receive this entry.
+        let metadata = self.latest_metadata().await;
+        metadata.preview(&Transformation::Backup(change.clone()))?;
+        let opened = self.open_owned(repository).await?;
+        opened.check_deletable(backup).await?;
+        self.start(change).await
+    }
+
     /// Sets or removes the schedule of a repository. [`Schedule::since_secs`] is filled in here.
     pub async fn set_schedule(
         &self,
@@ -333,7 +347,7 @@ impl<W: World> BackupService<W> {
             .map(|table| (table.clone(), size(table)))
             .collect();
         if !matches!(found.source, RestoreSource::Snapshot { .. }) {
-            self.check_disk_space(&metadata, &tables)?;
+            check_disk_space(&self.context, &metadata, &tables)?;
         }
         check_nodes_are_up(&self.context, &started)?;
         let job = if request.is_dry_run {
@@ -424,38 +438,6 @@ impl<W: World> BackupService<W> {
         }
     }
 
-    /// Rejects a restore that certainly does not fit. Table files are less compressed than the repository, so one that
-    /// passes can still run out of space.
-    fn check_disk_space(
-        &self,
-        metadata: &Metadata,
-        tables: &[(StagingTable, u64)],
-    ) -> Result<(), BackupError> {
-        let mut needed: BTreeMap<HostId, u64> = BTreeMap::new();
-        for (table, bytes) in tables {
-            for (range, replicas) in metadata.staging_ranges(table) {
-                for replica in replicas.natural.iter() {
-                    *needed.entry(replica.host_id).or_default() +=
-                        (*bytes as f64 * range.fraction()) as u64;
-                }
-            }
-        }
-        for (host, bytes) in needed {
-            if let Some(free) = self
-                .context
-                .cluster
-                .gossiped_number(host, ApplicationState::Free)
-                && free < bytes
-            {
-                return Err(BackupError::invalid(format!(
-                    "node {} would receive at least {bytes} bytes, but has only {free} bytes of disk space available",
-                    self.context.cluster.named(host)
-                )));
-            }
-        }
-        Ok(())
-    }
-
     async fn latest_metadata(&self) -> Arc<Metadata> {
         self.metadata_service.catch_up().await;
         self.context.current_metadata()
@@ -518,6 +500,37 @@ impl<W: World> BackupService<W> {
             _ => Err(BackupError::Interrupted),
         }
     }
+}
+
+/// Rejects a restore that certainly does not fit. Table files are less compressed than the repository, so one that
+/// passes can still run out of space.
+fn check_disk_space<W: World>(
+    context: &NodeContext<W>,
+    metadata: &Metadata,
+    tables: &[(StagingTable, u64)],
+) -> Result<(), BackupError> {
+    let mut needed: BTreeMap<HostId, u64> = BTreeMap::new();
+    for (table, bytes) in tables {
+        for (range, replicas) in metadata.staging_ranges(table) {
+            for replica in replicas.natural.iter() {
+                *needed.entry(replica.host_id).or_default() +=
+                    (*bytes as f64 * range.fraction()) as u64;
+            }
+        }
+    }
+    for (host, bytes) in needed {
+        if let Some(free) = context
+            .cluster
+            .gossiped_number(host, ApplicationState::Free)
+            && free < bytes
+        {
+            return Err(BackupError::invalid(format!(
+                "node {} would receive at least {bytes} bytes, but has only {free} bytes of disk space available",
+                context.cluster.named(host)
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects the backup that has just `started` if it would have to wait for replicas that are down.

@@ -36,7 +36,9 @@ impl<W: World> BackupService<W> {
         if let Some(name) = task.repository()
             && (!matches!(task, Task::Verify { .. }) || is_alerting(&metadata, name))
         {
-            self.check_coverage(name, may_omit).await;
+            // The backup before a deleted one may omit a table.
+            let has_news = may_omit || matches!(task, Task::Delete { .. });
+            self.check_coverage(name, has_news).await;
         }
     }
 

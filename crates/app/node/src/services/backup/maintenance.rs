@@ -1,4 +1,4 @@
-//! The verification and pruning jobs, which one node runs alone. Each returns a summary of its result.
+//! The verification, pruning and deletion jobs, which one node runs alone. Each returns a summary of its result.
 
 use super::commands::parse_retention;
 use super::point_in_time::KEEP_SECS_DEFAULT;
@@ -81,12 +81,22 @@ impl<W: World> Worker<W> {
         ))
     }
 
-    pub(super) async fn prune(&self, repository: &str, keep: &str) -> Result<String, BackupError> {
+    pub(super) async fn delete(&self, name: &str, backup: &str) -> Result<String, BackupError> {
+        let repository = self.service.open_owned(name).await?;
+        repository
+            .delete_backup(backup, self.service.now_secs())
+            .await?;
+        Ok(format!(
+            "deleted backup {backup}; pruning frees its space 24 hours after it finds the objects unused"
+        ))
+    }
+
+    pub(super) async fn prune(&self, name: &str, keep: &str) -> Result<String, BackupError> {
         let (window_start, now_secs) = (
-            self.service.window_start_secs(repository),
+            self.service.window_start_secs(name),
             self.service.now_secs(),
         );
-        let repository = self.service.open_owned(repository).await?;
+        let repository = self.service.open_owned(name).await?;
         let report = repository
             .prune(&parse_retention(keep)?, window_start, now_secs, false)
             .await?;
@@ -115,8 +125,13 @@ impl<W: World> Worker<W> {
                 RESTART_GRACE_SECS / (24 * 60 * 60)
             ),
         };
+        let log_holder = report.log_holder.as_ref().map_or_else(String::new, |id| {
+            format!(
+                "; the archive is kept beyond its window for backup {id}: back up its tables again, or run `quorate admin backup delete {name}/{id}`"
+            )
+        });
         Ok(format!(
-            "backups kept: {}, removed: {}; objects deleted: {}, to be deleted after 24 hours: {}{shared}{held}",
+            "backups kept: {}, removed: {}; objects deleted: {}, to be deleted after 24 hours: {}{shared}{held}{log_holder}",
             report.kept.len(),
             report.removed.len(),
             report.objects_deleted + log_objects,

@@ -453,6 +453,29 @@ fn a_schedule_runs_once_per_slot_and_prunes_only_after_verification() {
 }
 
 #[test]
+fn the_deletion_of_a_backup_excludes_other_jobs_of_its_repository() {
+    let mut cluster = Cluster::new();
+    let delete = Task::Delete {
+        repository: "r".to_owned(),
+        backup: "b".to_owned(),
+    };
+    let verify = |repository: &str| Task::Verify {
+        repository: repository.to_owned(),
+        backup: "b".to_owned(),
+        is_deep: false,
+    };
+    cluster.start(verify("r"), 0, false).unwrap();
+    assert!(cluster.start(delete.clone(), 0, false).is_err());
+    cluster.finish_job(JobOutcome::Succeeded);
+    cluster.start(delete, 0, false).unwrap();
+    assert!(cluster.start(verify("r"), 0, false).is_err());
+    cluster.start(verify("other"), 0, false).unwrap();
+    assert_eq!(cluster.finish_job(JobOutcome::Failed), "delete");
+    let state = cluster.0.backups.repositories.get("r").unwrap();
+    assert!(state.failed.is_empty());
+}
+
+#[test]
 fn failed_scheduled_backup_is_repeated_with_growing_pauses() {
     const DAY: u32 = 86_400;
     let mut state = RepositoryState {
