@@ -15,6 +15,8 @@ const BLOCK_BYTES: u64 = 2 << 10;
 const CHUNK_BYTES_MIN: usize = 1 << 20;
 const CHUNK_BYTES: u64 = 1 << 20;
 const CHUNK_BYTES_MAX: usize = 4_000 << 10;
+/// The length above which a block does not repeat the key of the previous one. The keys would outweigh the rows.
+const REPEATED_KEY_BYTES_MAX: usize = 512;
 /// In place of a key's length: the entry belongs to the same partition as the previous one.
 const SAME_KEY: u32 = u32::MAX;
 /// Added to the number of a base block, in place of a block's length.
@@ -34,8 +36,9 @@ const TRUNCATED: CorruptChunk = CorruptChunk("it ends within a block");
 #[derive(Debug, Default)]
 pub struct ChunkBuilder {
     bytes: Vec<u8>,
-    /// The offset and the last partition key of the unfinished block.
-    block: Option<(usize, Bytes)>,
+    /// The offset of the unfinished block.
+    block: Option<usize>,
+    last_key: Option<Bytes>,
     tokens: Option<(Token, Token)>,
     anchor: u64,
 }
@@ -56,19 +59,19 @@ pub struct RawChunk {
 impl ChunkBuilder {
     /// Adds an entry. Returns whether the chunk should end with it.
     pub fn push(&mut self, token: Token, key: &Bytes, entry: &Entry) -> bool {
-        let (start, previous) = self.block.take().unzip();
-        let start = start.unwrap_or_else(|| {
+        let may_omit_key = self.block.is_some() || key.len() > REPEATED_KEY_BYTES_MAX;
+        if self.block.is_none() {
             self.bytes.put_u32(0);
-            self.bytes.len()
-        });
-        if previous.as_ref() == Some(key) {
+            self.block = Some(self.bytes.len());
+        }
+        if may_omit_key && self.last_key.as_ref() == Some(key) {
             self.bytes.put_u32(SAME_KEY);
         } else {
             put_sized(key, &mut self.bytes);
         }
         put_sized(&entry.suffix, &mut self.bytes);
         put_sized(&entry.fragment, &mut self.bytes);
-        self.block = Some((start, key.clone()));
+        self.last_key = Some(key.clone());
         self.tokens = Some((self.tokens.map_or(token, |(first, _)| first), token));
         self.anchor = (murmur3_h1(&entry.suffix) ^ token.value()) as u64;
         // An entry ends a block or chunk with a probability that is proportional to its size.
@@ -86,7 +89,7 @@ impl ChunkBuilder {
     }
 
     fn end_block(&mut self) {
-        if let Some((start, _)) = self.block.take() {
+        if let Some(start) = self.block.take() {
             let length = (self.bytes.len() - start) as u32;
             self.bytes.splice(start - 4..start, length.to_be_bytes());
         }
@@ -203,6 +206,29 @@ mod tests {
     use proptest::prelude::*;
     use quorate_data::Row;
     use quorate_data::key::row_suffix;
+
+    #[test]
+    fn a_chunk_holds_a_long_partition_key_once() {
+        let key = Bytes::from(vec![7; 65_535]);
+        let token = Token::of_key(&key);
+        let entry = |number: u8| Entry {
+            suffix: row_suffix(&[&[0x40][..], &[number; 2_048][..], &[0x38][..]].concat()),
+            fragment: Row::default().encode(),
+        };
+        let entries: Vec<Entry> = (1..=8).map(entry).collect();
+        let mut builder = ChunkBuilder::default();
+        for entry in &entries {
+            builder.push(token, &key, entry);
+        }
+        let bytes = builder.finish().unwrap().bytes;
+        assert!(bytes.len() < 2 * key.len(), "{} bytes", bytes.len());
+        let blocks = split(bytes, &[]).unwrap();
+        assert_eq!(blocks.len(), entries.len());
+        assert_eq!(
+            partitions(blocks),
+            Ok(vec![(token, PartitionData { key, entries })])
+        );
+    }
 
     proptest! {
         #[test]

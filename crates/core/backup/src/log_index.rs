@@ -239,6 +239,7 @@ impl LogIndex {
             *last = (name.to.secs, name.to.position).max(*last);
         }
         let archive = catalog.backups.archive.as_ref();
+        let saved: BTreeSet<_> = manifest.tables.iter().map(|table| table.version).collect();
         for table in catalog
             .base_tables()
             .filter(|table| selection.includes(&table.keyspace, &table.name))
@@ -251,9 +252,7 @@ impl LogIndex {
                 id: table.id,
                 truncated: table.truncated,
             };
-            if created <= backup_epoch
-                && manifest.tables.iter().any(|saved| saved.version == version)
-            {
+            if created <= backup_epoch && saved.contains(&version) {
                 continue;
             }
             replay.without_base.insert(table.id);

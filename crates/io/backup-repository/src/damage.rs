@@ -3,17 +3,14 @@
 //! A mark alone never fails a job. The object is read again first, because an operator may have repaired it.
 
 use crate::repository::{DATA, is_id};
-use crate::{Repository, RepositoryError};
+use crate::{Pipeline, Repository, RepositoryError};
 use bytes::Bytes;
 use futures_util::future::join;
-use futures_util::{StreamExt, stream};
 use quorate_backup::{Chunk, Damage, Manifest};
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
 pub(crate) const DAMAGED: &str = "damaged/";
-/// The number of chunks that are examined at once. Each takes up to about 12 MiB.
-const CHUNKS_AT_ONCE: usize = 8;
 
 /// The result of examining chunks.
 #[derive(Debug, Default)]
@@ -148,12 +145,15 @@ impl Repository {
         chunks.retain(|chunk| !chunk.is_packed() || packs.insert(chunk.base.id));
         let mut findings = Findings::default();
         let mut chunks = chunks.into_iter();
-        let mut running = stream::FuturesOrdered::new();
+        let mut running = Pipeline::default();
         loop {
-            for chunk in chunks.by_ref().take(CHUNKS_AT_ONCE - running.len()) {
-                running.push_back(self.examine_chunk(chunk, depth, marked));
-            }
-            let Some(result) = running.next().await else {
+            running.fill(&mut chunks, |chunk| {
+                // The whole pack of a small chunk is downloaded.
+                let pack_bytes = chunk.base.slice.map(|slice| u64::from(slice.pack_bytes));
+                let check = self.examine_chunk(chunk, depth, marked);
+                (pack_bytes.unwrap_or(chunk.bytes), check)
+            });
+            let Some(result) = running.pop().await else {
                 return Ok(findings);
             };
             if let Some((object, error)) = result? {

@@ -31,7 +31,7 @@ mod writer;
 pub use damage::Findings;
 pub use error::{RepositoryError, StoreError};
 pub use keys::Key;
-pub use log::{LOG_READS_AT_ONCE, LogListing};
+pub use log::LogListing;
 pub use parts::{PartGroup, Parts};
 pub use pipeline::Pipeline;
 pub use prune::{GRACE_SECS, PruneReport};

@@ -3,15 +3,18 @@
 
 use crate::prune::GRACE_SECS;
 use crate::repository::is_id;
-use crate::{Repository, RepositoryError, StoreError};
+use crate::{Pipeline, Repository, RepositoryError, StoreError};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_backup::{LogContents, LogName, REPLAY_MARGIN_SECS, log_needed_since};
 use quorate_types::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of log objects that are downloaded at once. Each has up to about 8 MiB.
-pub const LOG_READS_AT_ONCE: usize = 8;
+/// The number of log objects that are downloaded at once, and the uncompressed size at which no further one starts.
+const LOG_READS_AT_ONCE: usize = 8;
+const LOG_BYTES_AT_ONCE: u64 = 40 << 20;
+/// The size of an object that ends with the largest write. Most have up to 8 MiB.
+const OBJECT_BYTES_MAX: u64 = 24 << 20;
 const DELETES_AT_ONCE: usize = 32;
 /// The suffix of the empty object that marks a log object as corrupt.
 const CORRUPT: &str = ".corrupt";
@@ -37,6 +40,12 @@ impl LogListing {
 
 const fn is_replayed(name: &LogName, started_secs: u32) -> bool {
     name.to.secs >= started_secs.saturating_sub(REPLAY_MARGIN_SECS)
+}
+
+/// Estimates the uncompressed size of an object from its span of the log. One that spans segments counts as the largest.
+fn bytes_of(name: &LogName) -> u64 {
+    let span = name.to.position.abs_diff(name.from.position);
+    span.min(OBJECT_BYTES_MAX)
 }
 
 pub(crate) fn directory(cluster: ClusterId) -> String {
@@ -139,9 +148,20 @@ impl Repository {
         cluster: ClusterId,
         names: Vec<LogName>,
     ) -> impl Stream<Item = (LogName, Result<LogContents, RepositoryError>)> + Send + Unpin {
-        stream::iter(names)
-            .map(move |name| async move { (name, self.read_log(cluster, &name).await) })
-            .buffered(LOG_READS_AT_ONCE)
+        let reads: Pipeline<'_, (LogName, Result<LogContents, RepositoryError>)> =
+            Pipeline::with_limits(LOG_READS_AT_ONCE, LOG_BYTES_AT_ONCE);
+        let state = (names.into_iter(), reads);
+        let objects = stream::unfold(state, move |(mut names, mut reads)| async move {
+            while !reads.is_full()
+                && let Some(name) = names.next()
+            {
+                let read = async move { (name, self.read_log(cluster, &name).await) };
+                reads.push(bytes_of(&name), read);
+            }
+            let object = reads.pop().await?;
+            Some((object, (names, reads)))
+        });
+        objects.boxed()
     }
 
     /// Reads back the objects that a restore of the backup with this start time may replay. Fails if it finds new

@@ -1,10 +1,14 @@
-//! Very large manifests, and very many small tables.
+//! Very large manifests and log objects, and very many small tables.
 
 use super::*;
 use crate::repository::to_json;
 use crate::sealing::{CONTENT_BYTES_MAX, seal};
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use quorate_backup::LogName;
 use quorate_types::HostId;
 use std::collections::BTreeSet;
+use std::task::Poll;
 
 #[test]
 fn a_manifest_above_the_size_limit_of_chunks_is_read_back() {
@@ -117,4 +121,49 @@ fn a_series_of_backups_does_not_scatter_its_chunks_over_packs() {
         first.is_disjoint(&packs(&manifest)),
         "a mostly unused pack is still needed"
     );
+}
+
+#[test]
+fn log_objects_with_large_writes_are_read_two_at_a_time() {
+    for (span, expected) in [(1 << 20, 8), (23 << 20, 2), (1 << 32, 2)] {
+        let (store, repository) = create(b"");
+        let name = |number: u64| {
+            let (from, to) = (number * span, (number + 1) * span);
+            LogName::parse(&format!("{}/10-{from}-10-{to}-0-0", CLUSTER.0)).unwrap()
+        };
+        let names: Vec<LogName> = (0..9).map(name).collect();
+        for name in &names {
+            now(repository.write_log(CLUSTER, name, Bytes::new())).unwrap();
+        }
+        // Offloaded work yields once, so all reads that have started get their objects before the first one ends.
+        let mut access = access(&store, b"");
+        access.runtime = Arc::new(YieldingRuntime);
+        let reader = now(Repository::open(access)).unwrap();
+        let mut objects = reader.read_logs(CLUSTER, names);
+        assert!(now(objects.next()).unwrap().1.is_ok());
+        lock(&store.0).clear();
+        let rest: Vec<_> = now(objects.collect());
+        let read = rest.iter().filter(|(_, contents)| contents.is_ok());
+        assert_eq!(1 + read.count(), expected, "objects of {span} bytes");
+    }
+}
+
+struct YieldingRuntime;
+
+impl Runtime for YieldingRuntime {
+    fn fill_random(&self, buffer: &mut [u8]) {
+        buffer.fill(0);
+    }
+
+    fn offload(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        work();
+        let mut has_yielded = false;
+        Box::pin(std::future::poll_fn(move |context| {
+            if std::mem::replace(&mut has_yielded, true) {
+                return Poll::Ready(());
+            }
+            context.waker().wake_by_ref();
+            Poll::Pending
+        }))
+    }
 }

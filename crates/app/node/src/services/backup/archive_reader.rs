@@ -3,10 +3,12 @@
 
 use super::BackupError;
 use super::point_in_time::{catalog_of, time};
-use futures_util::{StreamExt, stream};
-use quorate_backup::{LogIndex, LogName, Manifest, REPLAY_MARGIN_SECS, restored_without_backup};
+use futures_util::StreamExt;
+use quorate_backup::{
+    LogContents, LogIndex, LogName, Manifest, REPLAY_MARGIN_SECS, restored_without_backup,
+};
 use quorate_cluster::{Metadata, Refused, Selection};
-use quorate_repository::{LOG_READS_AT_ONCE, LogListing, Repository};
+use quorate_repository::{LogListing, Repository};
 use quorate_types::ClusterId;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -55,7 +57,10 @@ pub(super) async fn read_catalog(
     cluster: ClusterId,
     name: LogName,
 ) -> Result<Metadata, BackupError> {
-    let contents = repository.read_log(cluster, &name).await?;
+    catalog_in(&repository.read_log(cluster, &name).await?)
+}
+
+fn catalog_in(contents: &LogContents) -> Result<Metadata, BackupError> {
     Ok(Metadata::decode(&contents.catalog).map_err(Refused::from)?)
 }
 
@@ -100,14 +105,12 @@ impl<'a> ArchiveReader<'a> {
 
         let repository = self.repository;
         let cluster = found.catalog.cluster_id;
-        let mut catalogs = stream::iter(found.index.catalogs_with_restores(ended_secs, until_secs))
-            .map(
-                |name| async move { (name.to.secs, read_catalog(repository, cluster, name).await) },
-            )
-            .buffered(LOG_READS_AT_ONCE);
-        while let Some((secs, catalog)) = catalogs.next().await {
-            if let Some(table) = restored_without_backup(manifest, &catalog?, &scope) {
-                until_secs = secs;
+        let names = found.index.catalogs_with_restores(ended_secs, until_secs);
+        let mut objects = repository.read_logs(cluster, names);
+        while let Some((name, contents)) = objects.next().await {
+            if let Some(table) = restored_without_backup(manifest, &catalog_in(&contents?)?, &scope)
+            {
+                until_secs = name.to.secs;
                 limit = Some(Limit::Restored(table));
                 break;
             }
@@ -224,16 +227,13 @@ impl<'a> ArchiveReader<'a> {
             has_gap: periods.is_empty() && last_secs > manifest.header.ended_secs,
             corruption: listing.describe_corruption(cluster, started_secs),
         };
-        let mut periods = stream::iter(periods)
-            .map(|period| async move {
-                (
-                    period,
-                    read_catalog(repository, cluster, period.catalog).await,
-                )
-            })
-            .buffered(LOG_READS_AT_ONCE);
-        while let Some((period, catalog)) = periods.next().await {
-            found.catalog = catalog?;
+        let names: Vec<LogName> = periods.iter().map(|period| period.catalog).collect();
+        let mut objects = repository.read_logs(cluster, names);
+        let mut periods = periods.into_iter();
+        while let Some(period) = periods.next()
+            && let Some((_, contents)) = objects.next().await
+        {
+            found.catalog = catalog_in(&contents?)?;
             found.covered_secs = found
                 .index
                 .covered_until(&period, &found.catalog, selection);

@@ -88,12 +88,12 @@ pub(super) fn partial_warning(mut tables: Vec<String>) -> Option<String> {
 
 /// Returns the warning for a restore that replaces some transactional tables and keeps others.
 pub(super) fn unreplaced_warning(metadata: &Metadata, restored: &[StagingTable]) -> Option<String> {
-    let is_replaced = |table: &&Arc<TableSchema>| {
-        let mut names = restored
-            .iter()
-            .map(|one| (&one.keyspace[..], &one.name[..]));
-        names.any(|name| name == (&table.keyspace[..], &table.name[..]))
-    };
+    let restored: BTreeSet<(&str, &str)> = restored
+        .iter()
+        .map(|table| (&table.keyspace[..], &table.name[..]))
+        .collect();
+    let is_replaced =
+        |table: &&Arc<TableSchema>| restored.contains(&(&table.keyspace[..], &table.name[..]));
     let (replaced, kept): (Vec<_>, Vec<_>) = metadata
         .base_tables()
         .filter(|table| table.is_transactional())

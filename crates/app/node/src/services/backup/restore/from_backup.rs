@@ -71,17 +71,15 @@ impl<W: World> Step<'_, W> {
             .await?
             .with_pack_cache();
         let mut manifest = repository.manifest(backup).await?;
+        let tables = self.state.tables.iter();
+        let staging: BTreeMap<_, _> = tables.map(|table| (table.source, table)).collect();
         for table in &mut manifest.tables {
             if let Some(ranges) = lost.get(&table.version.id) {
                 table.exclude(ranges);
             }
-            let placement = self
-                .state
-                .tables
-                .iter()
-                .filter(|staging| staging.source == table.version.id)
-                .flat_map(|staging| self.metadata.staging_ranges(staging))
-                .collect();
+            let placement = staging
+                .get(&table.version.id)
+                .map_or_else(Vec::new, |staging| self.metadata.staging_ranges(staging));
             table.retain_chunks_in(&ranges_of(self.worker.context().me(), placement));
         }
         let as_of_secs = replay.map_or(manifest.header.started_secs, |replay| replay.until_secs);
@@ -190,15 +188,13 @@ impl<W: World> Step<'_, W> {
         replay: Option<&LogReplay>,
     ) -> Result<Vec<Download<'m>>, BackupError> {
         let (me, mut downloads) = (self.worker.context().me(), Vec::new());
+        let tables = manifest.tables.iter();
+        let by_id: BTreeMap<_, _> = tables.map(|saved| (saved.version.id, saved)).collect();
         for table in &self.state.tables {
             if replay.is_some_and(|replay| replay.without_base.contains(&table.source)) {
                 continue;
             }
-            let saved = manifest
-                .tables
-                .iter()
-                .find(|saved| saved.version.id == table.source);
-            let saved = saved.ok_or_else(|| {
+            let saved = by_id.get(&table.source).copied().ok_or_else(|| {
                 BackupError::invalid(format!("the manifest lacks table {}", table.source))
             })?;
             let owned =
