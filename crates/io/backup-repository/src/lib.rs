@@ -10,6 +10,7 @@
 
 mod chunk_upload;
 mod damage;
+mod deletion;
 mod error;
 mod keys;
 mod log;
@@ -30,7 +31,7 @@ mod writer;
 pub use damage::Findings;
 pub use error::{RepositoryError, StoreError};
 pub use keys::Key;
-pub use log::{LOG_READS_AT_ONCE, LogListing};
+pub use log::LogListing;
 pub use parts::{PartGroup, Parts};
 pub use pipeline::Pipeline;
 pub use prune::{GRACE_SECS, PruneReport};
