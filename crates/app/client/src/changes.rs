@@ -111,7 +111,7 @@ impl Changes {
         self
     }
 
-    /// Fills [`RowChange::current`], which costs a read at `QUORUM` for each change.
+    /// Fills [`RowChange::current`], which costs a read at `QUORUM` for each changed partition of a page.
     pub const fn with_rows(mut self) -> Self {
         self.request.rows = true;
         self

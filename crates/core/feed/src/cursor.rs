@@ -85,6 +85,18 @@ impl Cursor {
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
+    /// Returns its approximate memory.
+    pub fn bytes(&self) -> usize {
+        let resumes = self.scan.iter().chain(&self.lookup);
+        let positions: usize = resumes
+            .map(|resume| &resume.after)
+            .chain(self.rescans.0.iter().map(|rescan| &rescan.after))
+            .flatten()
+            .map(|position| position.key.len() + position.suffix.len())
+            .sum();
+        size_of_val(self.streams.as_slice()) + size_of_val(self.rescans.0.as_slice()) + positions
+    }
+
     /// Reads [`Self::encode`].
     pub fn decode(text: &str) -> Result<Self, FeedError> {
         let bytes = Bytes::from(

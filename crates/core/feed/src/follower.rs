@@ -196,6 +196,28 @@ impl Follower {
             .pop_front_if(|segment| segment.end.offset <= end.offset)
             .is_some()
         {}
+        if lane.queue.is_empty() {
+            lane.queue.shrink_to_fit();
+        }
+    }
+
+    /// Returns its memory, which is mostly that of the segments that have been read ahead.
+    pub fn bytes(&self) -> usize {
+        let of_lane = |lane: &Lane| {
+            // A body keeps the whole encoding of its segment.
+            let bodies: usize = lane.queue.iter().map(|segment| segment.body.len()).sum();
+            size_of::<Lane>() + 2 * size_of::<Segment>() * lane.queue.capacity() + bodies
+        };
+        self.cursor.bytes() + self.lanes.iter().map(of_lane).sum::<usize>()
+    }
+
+    /// Drops the segments that can be read again. The first of each stream stays, because a stream that waits at a TRUNCATE
+    /// would otherwise read it without a pause.
+    pub fn drop_read_ahead(&mut self) {
+        for lane in &mut self.lanes {
+            lane.queue.truncate(1);
+            lane.queue.shrink_to_fit();
+        }
     }
 
     /// Returns whether a page could deliver or read anything without a new head.

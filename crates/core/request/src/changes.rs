@@ -3,8 +3,8 @@
 use crate::{Options, Reservation};
 use quorate_cluster::TableSchema;
 use quorate_feed::{ChangeId, Cursor, Follower, Place, Start, TransactionTag};
-use quorate_query::changes::PartitionChange;
-use quorate_types::HostId;
+use quorate_query::changes::{ChangeDecoder, Lookup, PartitionChange, RawPartition};
+use quorate_types::{HostId, RequestError};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -31,6 +31,32 @@ pub struct Subscription {
     pub opened_micros: u64,
     /// The time before which all changes have been delivered. The node reads it for its metrics.
     pub delivered_micros: Arc<AtomicU64>,
+    /// The memory of the subscription between its pages.
+    pub held: Reservation,
+    /// The state of the reads of current rows.
+    pub lookups: RowLookups,
+}
+
+/// Sizes the *rounds* in which current rows are read. The size of a row is unknown until it arrives, so rounds grow only
+/// while their rows are used.
+#[derive(Debug)]
+pub struct RowLookups {
+    /// The number of partitions that the next round reads at once.
+    pub partitions_max: usize,
+    /// The number of changes in the next round.
+    pub changes_max: usize,
+    /// The rows of the change within which the cursor has stopped, the position after that change, and their memory.
+    pub unfinished: Option<(Lookup, Place, Reservation)>,
+}
+
+impl Default for RowLookups {
+    fn default() -> Self {
+        Self {
+            partitions_max: 1,
+            changes_max: usize::MAX,
+            unfinished: None,
+        }
+    }
 }
 
 impl Subscription {
@@ -47,6 +73,8 @@ impl Subscription {
             follower: None,
             opened_micros: 0,
             delivered_micros: Arc::default(),
+            held: Reservation::default(),
+            lookups: RowLookups::default(),
         }
     }
 }
@@ -54,10 +82,12 @@ impl Subscription {
 /// Consecutive events of a feed.
 #[derive(Debug)]
 pub struct ChangePage {
-    /// The schema under which the events were decoded.
+    /// The schema under which the events are decoded.
     pub table: Arc<TableSchema>,
-    /// The events in order.
-    pub events: Vec<ChangeEvent>,
+    /// Whether the table's masks apply to the consumer.
+    pub hides_values: bool,
+    /// The events in order. They are not masked, so a client must get them only through [`Self::decoder`].
+    pub events: Vec<ChangeEvent<RawPartition>>,
     /// The position after them.
     pub cursor: Cursor,
     /// Whether the node knows of no further event.
@@ -68,13 +98,29 @@ pub struct ChangePage {
     pub held: Reservation,
 }
 
-/// An event in a feed.
+impl ChangePage {
+    /// Returns the decoder for the events.
+    pub fn decoder(&self) -> ChangeDecoder<'_> {
+        ChangeDecoder::with_masks(&self.table, self.hides_values)
+    }
+
+    /// Decodes all events at once.
+    pub fn decode(&self) -> Result<Vec<ChangeEvent>, RequestError> {
+        let decoder = self.decoder();
+        self.events
+            .iter()
+            .map(|event| event.try_map(|raw| decoder.decode(raw)))
+            .collect()
+    }
+}
+
+/// An event in a feed. `P` is the form of its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ChangeEvent {
+pub enum ChangeEvent<P = PartitionChange> {
     /// A write.
-    Change(LoggedChange),
+    Change(LoggedChange<P>),
     /// Stored data, from the initial scan, from a rescan, or after a change that [has more rows](LoggedChange::has_more_rows).
-    Stored(PartitionChange),
+    Stored(P),
     /// The initial scan has ended.
     ScanFinished,
     /// The table was truncated.
@@ -85,9 +131,33 @@ pub enum ChangeEvent {
     ReplicaLost(HostId),
 }
 
+impl<P> ChangeEvent<P> {
+    /// Returns the same event with another form of its data.
+    pub fn try_map<Q, E>(
+        &self,
+        convert: impl FnOnce(&P) -> Result<Q, E>,
+    ) -> Result<ChangeEvent<Q>, E> {
+        Ok(match self {
+            Self::Change(change) => ChangeEvent::Change(LoggedChange {
+                id: change.id,
+                stream: change.stream,
+                end: change.end,
+                transaction: change.transaction,
+                partition: convert(&change.partition)?,
+                has_more_rows: change.has_more_rows,
+            }),
+            Self::Stored(partition) => ChangeEvent::Stored(convert(partition)?),
+            Self::ScanFinished => ChangeEvent::ScanFinished,
+            Self::Truncate => ChangeEvent::Truncate,
+            Self::Schema => ChangeEvent::Schema,
+            Self::ReplicaLost(host) => ChangeEvent::ReplicaLost(*host),
+        })
+    }
+}
+
 /// A write with its position in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LoggedChange {
+pub struct LoggedChange<P = PartitionChange> {
     /// Its ID.
     pub id: ChangeId,
     /// Its stream.
@@ -97,7 +167,7 @@ pub struct LoggedChange {
     /// The transaction, if it was part of one.
     pub transaction: Option<TransactionTag>,
     /// The write.
-    pub partition: PartitionChange,
+    pub partition: P,
     /// Whether its current rows did not fit, and continue in [`ChangeEvent::Stored`] events.
     pub has_more_rows: bool,
 }

@@ -12,7 +12,7 @@ mod memory;
 mod shedding;
 mod throttle;
 
-pub use changes::{ChangeEvent, ChangePage, LoggedChange, Subscription};
+pub use changes::{ChangeEvent, ChangePage, LoggedChange, RowLookups, Subscription};
 pub use failure::Failure;
 pub use markers::{check_marker_digest, marker_digest};
 pub use memory::{

@@ -7,16 +7,21 @@
 //! other connections have exhausted the budget. This also keeps most requests from touching the node's
 //! counter, which all threads share.
 //!
+//! Change feeds stay open and read without being asked, so `feeds.rs` limits their part of the budget.
+//!
 //! # Invariants
 //!
 //! * **H1** A reservation is released when its [`Reservation`] is dropped, however the request ends.
 //! * **H2** The node's counter is the sum of the connections' counters, each rounded down to a multiple of
 //!   [`FREE_BYTES`].
 
+mod feeds;
+
+use feeds::{FeedUsage, Purpose};
 use quorate_query::EVALUATION_BYTES_MAX;
 use quorate_types::RequestError;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The free allowance: a connection can reserve up to this size without charging the node's budget.
@@ -43,6 +48,7 @@ pub struct Memory {
     used: AtomicIsize,
     bytes_max: usize,
     is_short: AtomicBool,
+    feeds: FeedUsage,
 }
 
 /// One connection's share of the memory budget. Clones refer to the same account.
@@ -53,6 +59,9 @@ pub struct Share(Arc<Account>);
 struct Account {
     memory: Arc<Memory>,
     used: AtomicUsize,
+    purpose: Purpose,
+    /// The separate account for the pages of the connection's change feeds.
+    feed_pages: OnceLock<Share>,
 }
 
 /// A memory reservation, released on drop. The default value belongs to no connection and is not counted.
@@ -78,6 +87,22 @@ pub enum MemoryExhausted {
         "The node is close to its memory limit and is temporarily rejecting large requests; retry later"
     )]
     Process,
+    /// Open change feeds have used up their part of the budget.
+    #[error(
+        "Too many change feeds are open on this node: they may take {bytes_max} bytes, a quarter of client_memory_bytes; close some, or use another node"
+    )]
+    Subscriptions {
+        /// The size of that part in bytes.
+        bytes_max: usize,
+    },
+    /// Pages of change feeds have used up their part of the budget.
+    #[error(
+        "The node is overloaded: unsent pages of change feeds hold more than their limit of {bytes_max} bytes of memory; retry later"
+    )]
+    FeedPages {
+        /// The size of that part in bytes.
+        bytes_max: usize,
+    },
 }
 
 impl From<MemoryExhausted> for RequestError {
@@ -93,6 +118,7 @@ impl Memory {
             used: AtomicIsize::new(0),
             bytes_max,
             is_short: AtomicBool::new(false),
+            feeds: FeedUsage::default(),
         })
     }
 
@@ -114,9 +140,15 @@ impl Memory {
 
     /// Creates the share of a new connection.
     pub fn share(self: &Arc<Self>) -> Share {
+        self.account(Purpose::Requests)
+    }
+
+    fn account(self: &Arc<Self>, purpose: Purpose) -> Share {
         Share(Arc::new(Account {
             memory: Arc::clone(self),
             used: AtomicUsize::new(0),
+            purpose,
+            feed_pages: OnceLock::new(),
         }))
     }
 }
@@ -203,15 +235,25 @@ impl Share {
     }
 
     /// Returns whether this connection exceeds its free allowance while the node's budget is nearly exhausted,
-    /// so that it may cause other requests to be rejected.
+    /// or that of change feeds, so that it may cause other requests to be rejected.
     pub fn is_blocking_others(&self) -> bool {
         let memory = &self.0.memory;
-        !self.is_within_free_allowance() && memory.used() > memory.bytes_max / 8 * 7
+        let is_exhausted = memory.used() > memory.bytes_max / 8 * 7;
+        let pages = self.0.feed_pages.get();
+        let has_pages = pages.is_some_and(|pages| !pages.is_within_free_allowance());
+        if has_pages {
+            is_exhausted || !self.may_start_feed_page()
+        } else {
+            is_exhausted && !self.is_within_free_allowance()
+        }
     }
 
     /// Adds `bytes` to the counters. They are added even if the budget is exceeded and an error is returned.
     fn add(&self, bytes: usize) -> Result<(), MemoryExhausted> {
         let account = &*self.0;
+        if let Some(counter) = account.feed_counter() {
+            counter.fetch_add(bytes, Ordering::Relaxed);
+        }
         let before = account.used.fetch_add(bytes, Ordering::Relaxed);
         let added = round_down(before + bytes) - round_down(before);
         if added == 0 {
@@ -235,6 +277,9 @@ impl Share {
 
     fn subtract(&self, bytes: usize) {
         let account = &*self.0;
+        if let Some(counter) = account.feed_counter() {
+            counter.fetch_sub(bytes, Ordering::Relaxed);
+        }
         let before = account.used.fetch_sub(bytes, Ordering::Relaxed);
         assert!(before >= bytes, "H1: only what is held is given back");
         let subtracted = round_down(before) - round_down(before - bytes);

@@ -132,22 +132,40 @@ impl<S> MessageBody<S> {
     }
 }
 
-fn append(message: &impl Message, buffer: &mut BytesMut) -> Result<(), Status> {
-    let length = message.encoded_len();
-    if length > RESPONSE_BYTES_MAX {
-        return Err(Status::out_of_range(format!(
-            "the response of {length} bytes is too large; the limit is {RESPONSE_BYTES_MAX} bytes"
-        )));
-    }
-    buffer.reserve(PREFIX_BYTES + length);
-    buffer.put_u8(0);
-    buffer.put_u32(length as u32);
-    // `encode` would compute the length again.
-    message.encode_raw(buffer);
-    Ok(())
+/// An item of a response body.
+pub(crate) trait Outbound {
+    /// Appends its bytes.
+    fn append(&self, buffer: &mut BytesMut) -> Result<(), Status>;
 }
 
-impl<T: Message, S: Stream<Item = Result<T, Status>> + Unpin> http_body::Body for MessageBody<S> {
+impl<T: Message> Outbound for T {
+    fn append(&self, buffer: &mut BytesMut) -> Result<(), Status> {
+        let length = self.encoded_len();
+        if length > RESPONSE_BYTES_MAX {
+            return Err(Status::out_of_range(format!(
+                "the response of {length} bytes is too large; the limit is {RESPONSE_BYTES_MAX} bytes"
+            )));
+        }
+        buffer.reserve(PREFIX_BYTES + length);
+        buffer.put_u8(0);
+        buffer.put_u32(length as u32);
+        // `encode` would compute the length again.
+        self.encode_raw(buffer);
+        Ok(())
+    }
+}
+
+/// Consecutive bytes of a message that is already encoded, with its prefix.
+pub(crate) struct Chunk(pub(crate) Vec<u8>);
+
+impl Outbound for Chunk {
+    fn append(&self, buffer: &mut BytesMut) -> Result<(), Status> {
+        buffer.extend_from_slice(&self.0);
+        Ok(())
+    }
+}
+
+impl<T: Outbound, S: Stream<Item = Result<T, Status>> + Unpin> http_body::Body for MessageBody<S> {
     type Data = Bytes;
     type Error = Status;
 
@@ -168,7 +186,7 @@ impl<T: Message, S: Stream<Item = Result<T, Status>> + Unpin> http_body::Body fo
                 Poll::Pending => break,
                 Poll::Ready(None) => *messages = None,
                 Poll::Ready(Some(next)) => {
-                    if let Err(error) = next.and_then(|message| append(&message, buffer)) {
+                    if let Err(error) = next.and_then(|message| message.append(buffer)) {
                         (*messages, *status) = (None, Some(error));
                     }
                 }

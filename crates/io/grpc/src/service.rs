@@ -1,7 +1,7 @@
 //! The `Quorate` gRPC service: passes statements, sessions and cluster watches to the frontend.
 
 use crate::admission::{Caller, Unsent, UnsentResponses};
-use crate::framing::{MessageBody, MessageReader, RawBody};
+use crate::framing::{MessageBody, MessageReader, Outbound, RawBody};
 use crate::proto::quorate_server::Quorate;
 use crate::values::{ValueFormat, decoded_bytes, parts_bytes};
 use crate::{changes, convert, errors, load, proto, snapshot};
@@ -43,10 +43,10 @@ pub(crate) type Outgoing<T> = (Result<T, Status>, Unsent);
 /// Tonic's view of a stream of responses. The messages are in a [`RawBody`].
 type ResponseStream<T> = stream::Empty<Result<T, Status>>;
 
-/// Builds the response of a streaming call.
-fn streaming_response<T: Message + 'static>(
+/// Builds the response of a streaming call whose messages have the type `M`.
+fn streaming_response<T: Outbound + Send + 'static, M>(
     mut outgoing: mpsc::Receiver<Outgoing<T>>,
-) -> Response<ResponseStream<T>> {
+) -> Response<ResponseStream<M>> {
     let reservations = UnsentResponses::default();
     let mut response = Response::new(stream::empty());
     response.extensions_mut().insert(reservations.clone());

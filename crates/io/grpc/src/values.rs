@@ -9,6 +9,8 @@ use quorate_value::text::format_text;
 use quorate_value::{CqlType, Value, nested_part_count, parts, year_month_day};
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
+/// Protobuf libraries decode at most 100 nested messages, and each level of a value takes two.
+pub(crate) const DEPTH_MAX: usize = 45;
 
 /// The representation of the types that protobuf has no scalar for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,13 +104,11 @@ pub(crate) fn to_proto(
     cell: Option<Bytes>,
     format: ValueFormat,
 ) -> proto::Value {
-    // Protobuf libraries decode at most 100 nested messages, and each level of a value takes two.
-    const DEPTH_MAX: usize = 45;
     nested_value(cql_type, cell, format, DEPTH_MAX)
 }
 
 /// Converts a value. Parts that lie more than `depth_left` levels inside it stay wire bytes.
-fn nested_value(
+pub(crate) fn nested_value(
     cql_type: &CqlType,
     cell: Option<Bytes>,
     format: ValueFormat,

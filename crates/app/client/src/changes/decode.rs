@@ -157,6 +157,7 @@ impl Decoder {
             current: row
                 .current
                 .map(|current| row_of(&self.schema.columns, current.values)),
+            current_follows: row.current_follows,
         })
     }
 

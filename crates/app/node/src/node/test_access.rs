@@ -11,6 +11,7 @@ use crate::node::startup::Startup;
 use crate::replica::LocalReplica;
 use crate::services::barriers::BarrierService;
 use crate::services::counters::CounterService;
+use crate::services::feed::FeedService;
 use crate::services::lwt::LwtService;
 use crate::services::recovery::RecoveryService;
 use crate::services::repair::session::RangeComparer;
@@ -59,6 +60,10 @@ impl<W: World> Node<W> {
 
     pub(crate) fn counter_service(&self) -> &Arc<CounterService<W>> {
         &self.0.data.counter_service
+    }
+
+    pub(crate) fn feeds(&self) -> &Arc<FeedService<W>> {
+        &self.0.data.feeds
     }
 
     pub(crate) fn views(&self) -> &Arc<ViewService<W>> {

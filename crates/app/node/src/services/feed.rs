@@ -3,7 +3,7 @@
 //! `sequencer.rs` moves changes from the outboxes, which `outboxes.rs` serves, to the log, which `log.rs` reads and writes.
 //! `consumer.rs` builds pages from the log, with the help of `base_reads.rs` and `late_writes.rs`.
 //! `upkeep.rs` and `id_watermark.rs` have the periodic work.
-//! `window.rs` reads the log for CQL clients, with the help of `lookback.rs`.
+//! `window.rs` reads the log for CQL clients, with the help of `lookback.rs` and `runs.rs`.
 //! `replicas.rs` chooses consistency levels from the replicas that answer.
 //! `status.rs` supplies metrics and reports.
 
@@ -18,6 +18,7 @@ mod lookback;
 pub(crate) mod outboxes;
 mod repairs;
 mod replicas;
+mod runs;
 pub(crate) mod sequencer;
 pub(crate) mod status;
 pub(crate) mod upkeep;
@@ -65,6 +66,7 @@ pub(crate) struct FeedService<W: World> {
     batch_replayer: Arc<BatchReplayer<W>>,
     pub(crate) heads: heads::Heads,
     summaries: Mutex<lookback::SummaryCache>,
+    runs: Mutex<runs::RunCache>,
     activity: Mutex<BTreeMap<TableId, Activity>>,
 }
 
@@ -104,6 +106,7 @@ impl<W: World> FeedService<W> {
             batch_replayer: batch_replayer.clone(),
             heads: heads::Heads::default(),
             summaries: Mutex::default(),
+            runs: Mutex::default(),
             activity: Mutex::default(),
         })
     }

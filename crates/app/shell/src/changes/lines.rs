@@ -1,4 +1,4 @@
-//! Formats events as JSON Lines. `docs/develop/changes.md` describes the fields.
+//! Formats events as JSON Lines. `docs/reference/changes.md` describes the fields.
 
 use crate::format::json_value;
 use quorate_client::{
@@ -128,6 +128,9 @@ impl Lines {
             Some(current) => self.key("current").columns(current),
             None if self.has_rows => self.key("current").put(()),
             None => {}
+        }
+        if row.current_follows {
+            self.key("current_follows").put(true);
         }
     }
 

@@ -161,3 +161,16 @@ fn head_of_a_minority_that_is_behind_the_cursor_is_not_a_divergence() {
     assert_eq!(follower.on_minority_head(0, stale), Ok(true));
     assert_eq!(follower.heads(), [(0, Some(head))]);
 }
+
+#[test]
+fn follower_holds_only_its_read_ahead_and_can_drop_it() {
+    let idle = Follower::new(first_cursor(2)).bytes();
+    let mut follower = follow(first_cursor(2), [&[(20, 0), (40, 0)], &[(10, 0), (30, 0)]]);
+    let with_read_ahead = follower.bytes();
+    follower.drop_read_ahead();
+    assert!((idle + 1..with_read_ahead).contains(&follower.bytes()));
+    assert_eq!(deliver(&mut follower, usize::MAX), [10, 20]);
+    assert_eq!(follower.bytes(), idle);
+    assert!(idle < 1 << 10, "{idle}");
+    assert_eq!(follower.missing().len(), 2);
+}

@@ -4,16 +4,16 @@
 //! table ignore timestamps and apply its rows in order. A change therefore omits the data that an earlier change has
 //! superseded, and a deletion is followed by the earlier data that survives it.
 
-use super::corrupt;
+use super::{corrupt, merged_entries};
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::change::Change;
-use quorate_data::key::{header_suffix, split_range_tombstone};
-use quorate_data::partition::RangeTombstones;
+use quorate_data::key::{header_suffix, row_suffix, split_range_tombstone};
 use quorate_data::reconcile::{merge_fragments, merge_rows, newest_timestamp, oldest_timestamp};
-use quorate_data::{Cell, CellState, Entry, EntryKind, Row, Tombstone, spelling};
+use quorate_data::{Cell, CellState, Entry, EntryKind, Row, Slice, Tombstone, spelling};
 use quorate_types::{NowInSeconds, RequestError, Token};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 /// The memory of an entry beyond its bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
@@ -100,14 +100,14 @@ impl WriteSummary {
 }
 
 /// The earlier writes that can conflict with some changes, which are then [applied](Self::apply) in the order of the log.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct WriteHistory {
     partitions: BTreeMap<Bytes, PartitionHistory>,
     oldest: i64,
     bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct PartitionHistory {
     /// The suffixes of the rows in the changes that will be applied.
     rows: BTreeSet<Bytes>,
@@ -117,12 +117,18 @@ struct PartitionHistory {
     hashes: Vec<u32>,
     /// The oldest timestamp of the changes that will be applied. Older writes cannot affect them.
     oldest: i64,
-    /// The newest timestamp in `fragments`.
+    /// The newest timestamp of the writes.
     newest: i64,
     /// The newest timestamp of their partition and range deletions.
     newest_wide: i64,
-    /// The merged writes by suffix.
+    /// The newest timestamp of each of their rows.
+    newest_by_row: BTreeMap<Bytes, i64>,
+    /// Their partition and range deletions.
+    deletions: Deletions,
+    /// Their merged rows by suffix.
     fragments: BTreeMap<Bytes, Bytes>,
+    /// The rows that are not yet in `fragments`. Only a change that is out of order needs them merged.
+    unmerged: Vec<Entry>,
 }
 
 impl WriteHistory {
@@ -141,7 +147,10 @@ impl WriteHistory {
                         oldest: i64::MAX,
                         newest: i64::MIN,
                         newest_wide: i64::MIN,
+                        newest_by_row: BTreeMap::new(),
+                        deletions: Deletions::default(),
                         fragments: BTreeMap::new(),
+                        unmerged: Vec::new(),
                     });
             partition.oldest = partition.oldest.min(oldest_in(change));
             oldest = oldest.min(partition.oldest);
@@ -208,7 +217,7 @@ impl WriteHistory {
             if partition.is_wide || is_wide(entry) || partition.rows.contains(&entry.suffix) {
                 self.bytes += bytes_of(entry);
                 // The copies keep the history from holding the whole segment.
-                partition.merge(Entry {
+                partition.add(Entry {
                     suffix: Bytes::copy_from_slice(&entry.suffix),
                     fragment: Bytes::copy_from_slice(&entry.fragment),
                 })?;
@@ -230,27 +239,79 @@ impl WriteHistory {
         };
         let is_in_order = oldest_in(change) > partition.newest_related(&change.entries);
         for entry in &change.entries {
-            partition.merge(entry.clone())?;
+            partition.add(entry.clone())?;
         }
         if is_in_order {
             Ok(change.entries.clone())
         } else {
+            partition.merge()?;
             partition.effect_of(&change.entries, table, now)
         }
     }
 }
 
 /// The partition and range tombstones of a partition or a change.
+#[derive(Debug, Clone, Default)]
 struct Deletions {
     partition: Option<Tombstone>,
-    ranges: RangeTombstones,
+    /// The bounds at which the newest range tombstone changes, each with the one that applies after it.
+    steps: BTreeMap<Bytes, Option<Tombstone>>,
 }
 
 impl Deletions {
+    fn range_at(&self, position: &[u8]) -> Option<Tombstone> {
+        let mut earlier = self.steps.range::<[u8], _>((Unbounded, Included(position)));
+        earlier.next_back().and_then(|(_, tombstone)| *tombstone)
+    }
+
+    fn add_range(&mut self, slice: &Slice, deletion: Option<Tombstone>) {
+        if slice.is_empty() {
+            return;
+        }
+        let (start, end) = (&slice.start.0, &slice.end.0);
+        for bound in [start, end] {
+            let tombstone = self.range_at(bound);
+            self.steps.insert(bound.clone(), tombstone);
+        }
+        let mut before = self.steps.range::<Bytes, _>((Unbounded, Excluded(start)));
+        let mut previous = before.next_back().and_then(|(_, tombstone)| *tombstone);
+        let mut redundant = Vec::new();
+        for (bound, tombstone) in self
+            .steps
+            .range_mut::<Bytes, _>((Included(start), Included(end)))
+        {
+            if bound < end {
+                *tombstone = deletion.max(*tombstone);
+            }
+            if *tombstone == previous {
+                redundant.push(bound.clone());
+            }
+            previous = *tombstone;
+        }
+        for bound in &redundant {
+            self.steps.remove(bound);
+        }
+    }
+
     fn covering(&self, suffix: &[u8]) -> Option<Tombstone> {
         let framed = suffix.strip_prefix(&[EntryKind::Row.byte()]);
         self.partition
-            .max(framed.and_then(|framed| self.ranges.covering(framed)))
+            .max(framed.and_then(|framed| self.range_at(framed)))
+    }
+
+    /// Returns the suffixes of those rows that are covered.
+    fn covered<'r>(&self, rows: &'r BTreeMap<Bytes, Bytes>) -> Vec<&'r Bytes> {
+        if self.partition.is_some() {
+            return rows.keys().collect();
+        }
+        let mut covered = Vec::new();
+        for ((start, tombstone), end) in self.steps.iter().zip(self.steps.keys().skip(1)) {
+            if tombstone.is_some() {
+                let within = rows.range(row_suffix(start)..row_suffix(end));
+                covered.extend(within.map(|(suffix, _)| suffix));
+            }
+        }
+        covered
     }
 }
 
@@ -274,23 +335,42 @@ impl PartitionHistory {
         }
         entries
             .iter()
-            .filter_map(|entry| self.fragments.get(&entry.suffix))
-            .map(|fragment| newest_of(fragment))
+            .filter_map(|entry| self.newest_by_row.get(&entry.suffix).copied())
             .fold(self.newest_wide, i64::max)
     }
 
-    fn merge(&mut self, mut entry: Entry) -> Result<(), RequestError> {
+    fn add(&mut self, entry: Entry) -> Result<(), RequestError> {
         let newest = newest_of(&entry.fragment);
         self.newest = self.newest.max(newest);
-        if is_wide(&entry) {
-            self.newest_wide = self.newest_wide.max(newest);
+        if !is_wide(&entry) {
+            let of_row = self
+                .newest_by_row
+                .entry(entry.suffix.clone())
+                .or_insert(newest);
+            *of_row = newest.max(*of_row);
+            self.unmerged.push(entry);
+            return Ok(());
         }
-        if let Some(earlier) = self.fragments.get(&entry.suffix) {
-            let mut merged = Vec::new();
-            merge_fragments(earlier, &entry.fragment, &mut merged).map_err(corrupt)?;
-            entry.fragment = merged.into();
+        self.newest_wide = self.newest_wide.max(newest);
+        let deletion = decode(&entry.fragment)?.deletion;
+        if entry.suffix == header_suffix() {
+            self.deletions.partition = self.deletions.partition.max(deletion);
+        } else {
+            let slice = split_range_tombstone(&entry.suffix).map_err(corrupt)?;
+            self.deletions.add_range(&slice, deletion);
         }
-        self.fragments.insert(entry.suffix, entry.fragment);
+        Ok(())
+    }
+
+    fn merge(&mut self) -> Result<(), RequestError> {
+        for mut entry in merged_entries(std::mem::take(&mut self.unmerged))? {
+            if let Some(earlier) = self.fragments.get(&entry.suffix) {
+                let mut merged = Vec::new();
+                merge_fragments(earlier, &entry.fragment, &mut merged).map_err(corrupt)?;
+                entry.fragment = merged.into();
+            }
+            self.fragments.insert(entry.suffix, entry.fragment);
+        }
         Ok(())
     }
 
@@ -300,22 +380,6 @@ impl PartitionHistory {
             .map_or_else(|| Ok(Row::default()), decode)
     }
 
-    fn deletions(&self) -> Result<Deletions, RequestError> {
-        let kind = EntryKind::RangeTombstone.byte();
-        let mut ranges = Vec::new();
-        for (suffix, fragment) in self
-            .fragments
-            .range(Bytes::from(vec![kind])..Bytes::from(vec![kind + 1]))
-        {
-            let slice = split_range_tombstone(suffix).map_err(corrupt)?;
-            ranges.extend(decode(fragment)?.deletion.map(|deletion| (slice, deletion)));
-        }
-        Ok(Deletions {
-            partition: self.row(&header_suffix())?.deletion,
-            ranges: RangeTombstones::new(ranges),
-        })
-    }
-
     /// Returns the effect of a change that has been merged.
     fn effect_of(
         &self,
@@ -323,20 +387,19 @@ impl PartitionHistory {
         table: &TableSchema,
         now: NowInSeconds,
     ) -> Result<Vec<Entry>, RequestError> {
-        let all = self.deletions()?;
+        let all = &self.deletions;
         let mut effect = Vec::new();
-        let mut partition = None;
-        let mut ranges = Vec::new();
+        let mut own = Deletions::default();
         let mut rows = BTreeMap::new();
         for entry in entries {
             let row = decode(&entry.fragment)?;
             match EntryKind::of_suffix(&entry.suffix) {
                 Some(EntryKind::Header) if row.deletion == all.partition => {
-                    partition = row.deletion;
+                    own.partition = row.deletion;
                 }
                 Some(EntryKind::RangeTombstone) if row.deletion > all.partition => {
                     let slice = split_range_tombstone(&entry.suffix).map_err(corrupt)?;
-                    ranges.extend(row.deletion.map(|deletion| (slice, deletion)));
+                    own.add_range(&slice, row.deletion);
                     effect.push(entry.clone());
                 }
                 Some(EntryKind::Static | EntryKind::Row) => {
@@ -345,21 +408,10 @@ impl PartitionHistory {
                 _ => {}
             }
         }
-        let deletes_rows = partition.is_some() || !ranges.is_empty();
-        let own = Deletions {
-            partition,
-            ranges: RangeTombstones::new(ranges),
-        };
-        if deletes_rows {
-            for suffix in self.fragments.keys() {
-                let kind = EntryKind::of_suffix(suffix);
-                if matches!(kind, Some(EntryKind::Static | EntryKind::Row))
-                    && own.covering(suffix).is_some()
-                {
-                    rows.entry(suffix).or_default();
-                }
-            }
+        for suffix in own.covered(&self.fragments) {
+            rows.entry(suffix).or_default();
         }
+        let mut partition = own.partition;
         for (suffix, written) in rows {
             let merged = merge_rows(&self.row(suffix)?, &deletion_row(all.covering(suffix)));
             let mut row = surviving_part(written, &merged);

@@ -3,14 +3,18 @@
 //! The libraries ignore write timestamps. The rows are therefore ordered by timestamp, with deletions after the writes that
 //! they cover, so that applying them in order has the effect of the change.
 
-use super::{CellChange, Element, PartitionChange, RangeBound, RowChange, Values, corrupt};
+use super::{
+    CellChange, ChangeDecoder, Element, RangeBound, RawPartition, RowChange, Values, corrupt,
+};
 use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema, log_table};
-use quorate_data::{ColumnId, Expiring};
+use quorate_data::field::Field;
+use quorate_data::{Cell, CellState, ColumnId, Expiring, Liveness, Row};
 use quorate_types::RequestError;
 use quorate_value::ordered::decode_component;
 use quorate_value::{CqlType, Scalar, encode_elements, encode_parts, iter_parts};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use uuid::{Timestamp, Uuid};
 
 const TRUE: Bytes = Bytes::from_static(&[1]);
@@ -28,17 +32,111 @@ enum Operation {
     UpperExclusive = 8,
 }
 
-/// A row of a log table, without its primary key.
+/// Values with the IDs of their log columns.
+type LogValues = Vec<(u32, Bytes)>;
+
+/// A row of a log table, without the keys of the log and of the base table.
 #[derive(Debug)]
-pub(super) struct LogRow {
-    pub(super) timestamp: i64,
+struct LogRow {
+    timestamp: i64,
     is_deletion: bool,
-    pub(super) values: Vec<(ColumnId, Bytes)>,
+    values: LogValues,
 }
 
 impl LogRow {
     fn set(&mut self, column: Option<&Column>, value: Bytes) {
-        self.values.extend(column.map(|column| (column.id, value)));
+        self.values
+            .extend(column.map(|column| (u32::from(column.id.0), value)));
+    }
+}
+
+/// The place of a row in [`LogRows::buffer`].
+#[derive(Debug)]
+struct RowSpans {
+    timestamp: i64,
+    is_deletion: bool,
+    clustering: Range<usize>,
+    values: Range<usize>,
+}
+
+/// The log rows of one change, of which any can be read without the others. Keys are stored once, so these rows are not
+/// much larger than the change.
+#[derive(Debug)]
+pub struct LogRows {
+    /// The feed time of the change.
+    pub time: u64,
+    /// Encoded [`LogValues`].
+    buffer: Bytes,
+    key: Range<usize>,
+    rows: Vec<RowSpans>,
+    end_of_batch: Option<ColumnId>,
+}
+
+impl LogRows {
+    /// Returns the number of rows.
+    pub const fn count(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Returns their memory.
+    pub fn bytes(&self) -> usize {
+        size_of::<Self>() + self.buffer.len() + size_of_val(self.rows.as_slice())
+    }
+
+    /// Returns the fragment of the row with a sequence number. It keeps the timestamp of its write.
+    pub(super) fn fragment(&self, sequence: usize) -> Option<Bytes> {
+        let spans = self.rows.get(sequence)?;
+        let timestamp = spans.timestamp;
+        let cell = |column: ColumnId, value: Bytes| Cell {
+            column,
+            path: None,
+            timestamp,
+            state: CellState::Live(value),
+        };
+        let mut cells = Vec::new();
+        for span in [&self.key, &spans.clustering, &spans.values] {
+            for (id, value) in LogValues::parse(&self.buffer.slice(span.clone()))? {
+                cells.push(cell(ColumnId(id as u16), value));
+            }
+        }
+        if sequence + 1 == self.rows.len() {
+            cells.extend(self.end_of_batch.map(|column| cell(column, TRUE)));
+        }
+        cells.sort_unstable_by_key(|cell| cell.column);
+        let row = Row {
+            liveness: Some(Liveness {
+                timestamp,
+                expiring: None,
+            }),
+            cells,
+            ..Row::default()
+        };
+        Some(row.encode())
+    }
+}
+
+/// Collects the rows of a change.
+#[derive(Default)]
+struct LogRowsWriter {
+    buffer: Vec<u8>,
+    rows: Vec<RowSpans>,
+}
+
+impl LogRowsWriter {
+    fn put(&mut self, values: &LogValues) -> Range<usize> {
+        let start = self.buffer.len();
+        values.put(&mut self.buffer);
+        start..self.buffer.len()
+    }
+
+    fn push(&mut self, clustering: Range<usize>, row: &LogRow) {
+        let values = self.put(&row.values);
+        self.rows.push(RowSpans {
+            timestamp: row.timestamp,
+            is_deletion: row.is_deletion,
+            clustering,
+            values,
+        });
     }
 }
 
@@ -100,14 +198,22 @@ impl<'t> LogLayout<'t> {
         }
     }
 
-    /// Returns the rows of a change in order.
-    pub(super) fn rows(&self, change: &PartitionChange) -> Result<Vec<LogRow>, RequestError> {
-        let key = &change.key;
-        let mut rows = Vec::new();
-        for row in &change.rows {
-            self.add_row(key, row, &mut rows)?;
+    /// Returns the rows of a change with a feed time. It decodes one base row at a time.
+    pub fn rows(
+        &self,
+        decoder: &ChangeDecoder<'_>,
+        time: u64,
+        change: &RawPartition,
+    ) -> Result<LogRows, RequestError> {
+        let mut key = decoder.key(&change.key)?;
+        let mut out = LogRowsWriter::default();
+        for row in change.rows() {
+            self.add_row(&decoder.row(row, &mut key)?, &mut out)?;
         }
-        for range in &change.ranges {
+        for entry in change.ranges() {
+            let Some(range) = decoder.range(entry)? else {
+                continue;
+            };
             let (lower, upper) = self.in_value_order(&range.start, &range.end);
             for (bound, inclusive, exclusive) in [
                 (lower, Operation::LowerInclusive, Operation::LowerExclusive),
@@ -118,18 +224,42 @@ impl<'t> LogLayout<'t> {
                 } else {
                     exclusive
                 };
-                rows.push(self.new_row(operation, range.deleted_at, key, &bound.prefix));
+                let clustering = out.put(&self.clustering_values(&bound.prefix));
+                out.push(clustering, &self.new_row(operation, range.deleted_at));
             }
         }
-        if let Some(timestamp) = change.deleted_at {
-            rows.push(self.new_row(Operation::DeletePartition, timestamp, key, &[]));
+        if let Some(timestamp) = change.deleted_at()? {
+            let clustering = out.put(&LogValues::new());
+            out.push(
+                clustering,
+                &self.new_row(Operation::DeletePartition, timestamp),
+            );
         }
+        let key = out.put(&self.key_values(0, &key));
         // The sort is stable, which keeps the two bounds of a range together.
-        rows.sort_by_key(|row| (row.timestamp, row.is_deletion));
-        if let Some(last) = rows.last_mut() {
-            last.set(self.end_of_batch, TRUE);
-        }
-        Ok(rows)
+        out.rows.sort_by_key(|row| (row.timestamp, row.is_deletion));
+        out.rows.shrink_to_fit();
+        Ok(LogRows {
+            time,
+            buffer: out.buffer.into_boxed_slice().into(),
+            key,
+            rows: out.rows,
+            end_of_batch: self.end_of_batch.map(|column| column.id),
+        })
+    }
+
+    /// Maps the values of consecutive key columns to those of the log.
+    fn key_values(&self, first: usize, values: &[Option<Bytes>]) -> LogValues {
+        self.columns
+            .iter()
+            .skip(first)
+            .zip(values)
+            .filter_map(|(columns, value)| Some((u32::from(columns.value?.id.0), value.clone()?)))
+            .collect()
+    }
+
+    fn clustering_values(&self, values: &[Option<Bytes>]) -> LogValues {
+        self.key_values(self.base.partition_key().len(), values)
     }
 
     /// Swaps the bounds of a range over a descending column, because clients compare with `>` and then `<`.
@@ -150,34 +280,19 @@ impl<'t> LogLayout<'t> {
         }
     }
 
-    fn new_row(
-        &self,
-        operation: Operation,
-        timestamp: i64,
-        key: &Values,
-        clustering: &[Option<Bytes>],
-    ) -> LogRow {
+    fn new_row(&self, operation: Operation, timestamp: i64) -> LogRow {
         let mut row = LogRow {
             timestamp,
             is_deletion: !matches!(operation, Operation::Update | Operation::Insert),
             values: Vec::new(),
         };
         row.set(self.operation, Bytes::copy_from_slice(&[operation as u8]));
-        for (columns, value) in self.columns.iter().zip(key.iter().chain(clustering)) {
-            if let Some(value) = value {
-                row.set(columns.value, value.clone());
-            }
-        }
         row
     }
 
-    fn add_row(
-        &self,
-        key: &Values,
-        change: &RowChange,
-        rows: &mut Vec<LogRow>,
-    ) -> Result<(), RequestError> {
-        let clustering = change.clustering.as_deref().unwrap_or_default();
+    fn add_row(&self, change: &RowChange, out: &mut LogRowsWriter) -> Result<(), RequestError> {
+        let values = change.clustering.as_deref().unwrap_or_default();
+        let clustering = out.put(&self.clustering_values(values));
         let marker = change
             .marker
             .map(|marker| WriteTime::new(marker.timestamp, marker.expiring));
@@ -187,7 +302,7 @@ impl<'t> LogLayout<'t> {
             } else {
                 Operation::Update
             };
-            let mut row = self.new_row(operation, time.timestamp, key, clustering);
+            let mut row = self.new_row(operation, time.timestamp);
             if let Some(ttl) = time.ttl {
                 row.set(
                     self.ttl,
@@ -200,10 +315,10 @@ impl<'t> LogLayout<'t> {
                     columns.fill(run, &mut row)?;
                 }
             }
-            rows.push(row);
+            out.push(clustering.clone(), &row);
         }
         if let Some(timestamp) = change.deleted_at {
-            rows.push(self.new_row(Operation::DeleteRow, timestamp, key, clustering));
+            out.push(clustering, &self.new_row(Operation::DeleteRow, timestamp));
         }
         Ok(())
     }

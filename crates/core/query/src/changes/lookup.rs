@@ -1,17 +1,108 @@
 //! The read of the rows that a change affects.
 
+use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema};
 use quorate_data::key::{
-    ONLY_ROW_SUFFIX, as_clustering, range_tombstone_suffix, split_range_tombstone, static_suffix,
+    ONLY_ROW_SUFFIX, as_clustering, range_tombstone_suffix, row_suffix, split_range_tombstone,
+    static_suffix,
 };
 use quorate_data::memory::MemoryTable;
+use quorate_data::reconcile::merge_fragments;
 use quorate_data::{
     Bound, DataReply, Entry, EntryKind, FragmentView, Mutation, PartitionData, Position,
     ReadCommand, Slice, partition,
 };
+use quorate_types::Token;
+
+/// The number of slices in one read, and the size of their bounds. With all slices, each page of a large change would cost
+/// as much as the change.
+const SLICES_MAX: usize = 8_192;
+const SLICES_BYTES_MAX: usize = 1 << 20;
+/// The memory of a slice beyond its bounds.
+const SLICE_OVERHEAD_BYTES: usize = 96;
+
+/// The rows that some entries write or delete in one partition.
+#[derive(Debug)]
+pub struct Lookup {
+    /// The partition key.
+    pub key: Bytes,
+    slices: Vec<Slice>,
+    bytes: usize,
+}
+
+/// Returns the position after an entry. It shares no memory with a reply, so a cursor can keep it.
+pub fn position_at(key: &[u8], suffix: &[u8]) -> Position {
+    Position {
+        token: Token::of_key(key),
+        key: Bytes::copy_from_slice(key),
+        suffix: Bytes::copy_from_slice(suffix),
+        rows_seen: 0,
+    }
+}
+
+fn bounds_bytes(slice: &Slice) -> usize {
+    slice.start.0.len() + slice.end.0.len()
+}
+
+impl Lookup {
+    /// Returns the lookup for entries in any order. It shares no memory with them.
+    pub fn new(key: &[u8], entries: &[Entry]) -> Self {
+        let slices = touched_slices(entries);
+        let bounds: usize = slices.iter().map(bounds_bytes).sum();
+        Self {
+            key: Bytes::copy_from_slice(key),
+            bytes: key.len() + bounds + SLICE_OVERHEAD_BYTES * slices.len(),
+            slices,
+        }
+    }
+
+    /// Returns its memory.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the slices of the read that follows a position, and those of later reads.
+    fn split_after(&self, after: Option<&Position>) -> (&[Slice], &[Slice]) {
+        let passed = match after {
+            Some(after) if after.suffix == Position::END => self.slices.len(),
+            Some(after) if let Some(row) = after.suffix.strip_prefix(&[EntryKind::Row.byte()]) => {
+                let end = Slice::point(row).end;
+                self.slices.partition_point(|slice| slice.end <= end)
+            }
+            _ => 0,
+        };
+        let (_, rest) = self.slices.split_at(passed);
+        let mut count = 0;
+        let mut bytes = 0;
+        for slice in rest.iter().take(SLICES_MAX) {
+            count += 1;
+            bytes += bounds_bytes(slice);
+            if bytes >= SLICES_BYTES_MAX {
+                break;
+            }
+        }
+        rest.split_at(count)
+    }
+
+    /// Returns the slices of the read that follows a position.
+    pub fn slices_after(&self, after: Option<&Position>) -> Vec<Slice> {
+        self.split_after(after).0.to_vec()
+    }
+
+    /// Gives the reply to that read a `stopped_at`, if it has reached the end of its slices and others remain.
+    pub fn continue_reply(&self, after: Option<&Position>, reply: &mut DataReply) {
+        let stop = reply.stopped_at.as_ref();
+        if stop.is_none_or(|stop| stop.suffix == Position::END)
+            && let ([.., last], [_, ..]) = self.split_after(after)
+        {
+            let end = last.as_point().unwrap_or_else(|| last.end.0.clone());
+            reply.stopped_at = Some(position_at(&self.key, &row_suffix(&end)));
+        }
+    }
+}
 
 /// Returns the rows that these entries write or delete, as the slices of a read.
-pub fn touched_slices(entries: &[Entry]) -> Vec<Slice> {
+fn touched_slices(entries: &[Entry]) -> Vec<Slice> {
     let mut slices: Vec<Slice> = entries
         .iter()
         .filter_map(|entry| match EntryKind::of_suffix(&entry.suffix)? {
@@ -111,15 +202,20 @@ pub fn clipped_to_page(
     entries
 }
 
-/// Returns whether one page of a read of those slices lacks a part of the write. The rows of other pages do not count.
+/// Returns whether the entries of a reply have this one, or a newer version of all its data.
+fn includes(stored: &[Entry], written: &Entry) -> bool {
+    let index = stored.partition_point(|entry| entry.suffix < written.suffix);
+    stored.get(index).is_some_and(|entry| {
+        let mut merged = Vec::new();
+        entry.suffix == written.suffix
+            && (entry.fragment == written.fragment
+                || merge_fragments(&entry.fragment, &written.fragment, &mut merged).is_ok()
+                    && entry.fragment == merged)
+    })
+}
+
+/// Returns whether one page of a [`Lookup`] lacks a part of the write. The rows of other pages do not count.
 pub fn lacks(command: &ReadCommand, reply: &DataReply, write: &Mutation) -> bool {
-    if reply
-        .partitions
-        .first()
-        .is_some_and(|stored| stored.entries == write.entries)
-    {
-        return false;
-    }
     let mut command = ReadCommand {
         purge_before_secs: 0,
         ..command.clone()
@@ -142,14 +238,28 @@ pub fn lacks(command: &ReadCommand, reply: &DataReply, write: &Mutation) -> bool
         // The page has ended before the first row.
         None => command.slices.clear(),
     }
-    let is_in_page = |entry: &&Entry| {
-        EntryKind::of_suffix(&entry.suffix) != Some(EntryKind::Row)
-            || Some(&entry.suffix) > first.as_ref() && entry.suffix <= last
+    let is_in_page = |entry: &&Entry| match EntryKind::of_suffix(&entry.suffix) {
+        Some(EntryKind::Row) => Some(&entry.suffix) > first.as_ref() && entry.suffix <= last,
+        Some(EntryKind::RangeTombstone) if let Ok(range) = split_range_tombstone(&entry.suffix) => {
+            let slices = &command.slices;
+            let index = slices.partition_point(|slice| slice.end <= range.start);
+            slices.get(index).is_some_and(|slice| slice.overlaps(&range))
+        }
+        _ => true,
     };
     let part = Mutation {
         entries: write.entries.iter().filter(is_in_page).cloned().collect(),
         ..Mutation::new(write.table, write.epoch, write.key.clone())
     };
+    // The comparison below makes several copies of each row.
+    if let Some(stored) = reply.partitions.first()
+        && part
+            .entries
+            .iter()
+            .all(|entry| includes(&stored.entries, entry))
+    {
+        return false;
+    }
     let mut table = MemoryTable::default();
     for stored in &reply.partitions {
         table.apply(&Mutation::of_copy(write.table, write.epoch, stored.clone()));

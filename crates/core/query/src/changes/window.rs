@@ -2,13 +2,12 @@
 //!
 //! A reply covers at most one clustering slice of one stream. Its `stopped_at` leads the SELECT to the others.
 
-use super::{LogLayout, PartitionChange};
+use super::{LogRows, corrupt};
 use bytes::Bytes;
 use quorate_cluster::log_table::stream_id;
 use quorate_data::key::{as_clustering, row_suffix};
 use quorate_data::{
-    Bound, Cell, CellState, DataReply, Entry, EntryKind, Liveness, PartitionData, Position,
-    ReadCommand, ReadTarget, Row,
+    Bound, DataReply, Entry, EntryKind, PartitionData, Position, ReadCommand, ReadTarget,
 };
 use quorate_types::{RequestError, Token};
 use quorate_value::Scalar;
@@ -65,16 +64,21 @@ fn clustering(stream: u8, time: u64, sequence: i32) -> Bytes {
 /// Returns the first feed time for which a monotonic predicate holds. A bound can lie anywhere between two rows, so this is
 /// simpler than decoding it.
 fn first_time(holds: impl Fn(u64) -> bool) -> u64 {
-    let mut times = 0..TIME_LIMIT;
-    while !times.is_empty() {
-        let middle = times.start.midpoint(times.end);
+    first_below(TIME_LIMIT, holds)
+}
+
+/// Returns the first number below a limit for which a monotonic predicate holds, or else the limit.
+fn first_below(limit: u64, holds: impl Fn(u64) -> bool) -> u64 {
+    let mut numbers = 0..limit;
+    while !numbers.is_empty() {
+        let middle = numbers.start.midpoint(numbers.end);
         if holds(middle) {
-            times.end = middle;
+            numbers.end = middle;
         } else {
-            times.start = middle + 1;
+            numbers.start = middle + 1;
         }
     }
-    times.start
+    numbers.start
 }
 
 impl<'c> Window<'c> {
@@ -181,9 +185,9 @@ impl<'c> Window<'c> {
         self.command.limits.reply_bytes as usize
     }
 
-    /// Returns the size of the rows that have been added.
-    pub const fn bytes(&self) -> usize {
-        self.bytes
+    /// Returns whether the read continues an earlier one in this stream.
+    pub const fn is_resumed(&self) -> bool {
+        self.after.is_some()
     }
 
     /// Returns whether the reply has reached a limit.
@@ -198,53 +202,40 @@ impl<'c> Window<'c> {
         slices
             .get(index)
             .is_some_and(|slice| slice.contains(framed))
-            && self.after.is_none_or(|after| {
-                if self.is_reversed() {
-                    framed < after
-                } else {
-                    framed > after
-                }
-            })
     }
 
-    /// Adds the selected rows of the next change, as far as they fit. They keep the timestamps of its writes.
-    pub fn add(
-        &mut self,
-        layout: &LogLayout<'_>,
-        time: u64,
-        change: &PartitionChange,
-    ) -> Result<(), RequestError> {
-        let mut rows: Vec<_> = (0..).zip(layout.rows(change)?).collect();
+    /// Returns the sequence numbers of those rows of a change that earlier reads have not passed.
+    fn unread(&self, rows: &LogRows) -> Range<usize> {
+        let count = rows.count();
+        let Some(after) = self.after else {
+            return 0..count;
+        };
+        let framed = |sequence: u64| clustering(self.stream, rows.time, sequence as i32);
         if self.is_reversed() {
-            rows.reverse();
+            0..first_below(count as u64, |sequence| framed(sequence) >= after) as usize
+        } else {
+            first_below(count as u64, |sequence| framed(sequence) > after) as usize..count
         }
-        for (sequence, mut row) in rows {
-            if self.is_full() {
-                break;
+    }
+
+    /// Adds the selected rows of the next change, as far as they fit.
+    pub fn add(&mut self, rows: &LogRows) -> Result<(), RequestError> {
+        let mut unread = self.unread(rows);
+        while !self.is_full()
+            && let Some(sequence) = if self.is_reversed() {
+                unread.next_back()
+            } else {
+                unread.next()
             }
-            let framed = clustering(self.stream, time, sequence);
+        {
+            let framed = clustering(self.stream, rows.time, sequence as i32);
             if !self.selects(&framed) {
                 continue;
             }
-            let timestamp = row.timestamp;
-            row.values.sort_unstable_by_key(|(column, _)| *column);
-            let cells = row.values.into_iter().map(|(column, value)| Cell {
-                column,
-                path: None,
-                timestamp,
-                state: CellState::Live(value),
-            });
-            let row = Row {
-                liveness: Some(Liveness {
-                    timestamp,
-                    expiring: None,
-                }),
-                cells: cells.collect(),
-                ..Row::default()
-            };
+            let fragment = rows.fragment(sequence);
             let entry = Entry {
                 suffix: row_suffix(&framed),
-                fragment: row.encode(),
+                fragment: fragment.ok_or_else(|| corrupt("a log row is malformed"))?,
             };
             self.bytes += entry.suffix.len() + entry.fragment.len();
             self.entries.push(entry);

@@ -3,10 +3,10 @@
 use crate::support::TestDb;
 use bytes::Bytes;
 use quorate_cluster::{Column, TableSchema};
-use quorate_data::{Mutation, ReadCommand, ReadTarget, Slice};
+use quorate_data::{DataReply, Mutation, ReadCommand, ReadTarget, Slice};
 use quorate_query::changes::{
-    CellChange, ChangeDecoder, Element, PartitionChange, RangeBound, clipped_to_page, lacks,
-    touched_slices,
+    CellChange, ChangeDecoder, Element, Lookup, PagePlan, PartitionChange, RangeBound,
+    RawPartition, clipped_to_page, lacks,
 };
 use quorate_query::{Found, Plan, RowPlan};
 use quorate_types::NowInSeconds;
@@ -38,7 +38,8 @@ fn decode<'a>(
 ) -> (&'a TableSchema, ChangeDecoder<'a>, PartitionChange) {
     let table = db.metadata.table_by_id(write.table).unwrap();
     let decoder = ChangeDecoder::new(&db.metadata, table, db.actor);
-    let change = decoder.decode(&write.key, &write.entries).unwrap();
+    let raw = RawPartition::new(write.key.clone(), write.entries.clone());
+    let change = decoder.decode(&raw).unwrap();
     (table, decoder, change)
 }
 
@@ -117,7 +118,7 @@ fn check(db: &mut TestDb, script: &str) {
 
 fn lookup(db: &TestDb, write: &Mutation) -> ReadCommand {
     ReadCommand {
-        slices: touched_slices(&write.entries),
+        slices: Lookup::new(&write.key, &write.entries).slices_after(None),
         ..ReadCommand::all_of(
             (write.table, write.epoch),
             ReadTarget::Partition(write.key.clone()),
@@ -128,12 +129,13 @@ fn lookup(db: &TestDb, write: &Mutation) -> ReadCommand {
 }
 
 fn current(db: &TestDb, write: &Mutation) -> String {
-    let (table, decoder, mut change) = decode(db, write);
+    let (table, decoder, _) = decode(db, write);
+    let now = NowInSeconds(db.now);
+    let mut raw = RawPartition::new(write.key.clone(), write.entries.clone());
     for stored in &db.reply(&lookup(db, write)).partitions {
-        decoder
-            .add_current(&mut change, &stored.entries, NowInSeconds(db.now))
-            .unwrap();
+        raw = raw.with_current(&decoder.live_rows(&stored.entries, now).unwrap(), now);
     }
+    let change = decoder.decode(&raw).unwrap();
     let rows = change.rows.iter().map(|row| {
         row.current.as_ref().map_or("absent".to_owned(), |values| {
             values_text(table.columns(), values)
@@ -305,6 +307,67 @@ fn each_page_of_a_lookup_is_compared_with_its_own_part_of_the_write() {
     }
 }
 
+#[test]
+fn current_row_has_the_values_that_select_returns() {
+    let mut db = database();
+    let write = mutation(
+        &mut db,
+        "UPDATE t SET l = [7, 6], m = {'p': 1, 'q': 2}, n = {1.50, 2}, u.y = 'z', v = 'x' WHERE k = 1 AND a = 2 AND b = 3",
+    );
+    db.apply(std::slice::from_ref(&write));
+    db.ok("UPDATE t SET m = m - {'p'} WHERE k = 1 AND a = 2 AND b = 3");
+    assert_eq!(current(&db, &write), db.rows("SELECT * FROM t"));
+}
+
+/// Returns an update of the first rows of partition 1.
+fn update_of(db: &mut TestDb, rows: usize) -> Mutation {
+    let numbers: Vec<String> = (0..rows).map(|number| number.to_string()).collect();
+    let numbers = numbers.join(", ");
+    mutation(
+        db,
+        &format!("UPDATE t SET v = 1 WHERE k = 1 AND c IN ({numbers})"),
+    )
+}
+
+#[test]
+fn lookup_of_many_rows_names_each_of_them_in_one_read() {
+    let mut db = TestDb::with(&["CREATE TABLE t (k int, c int, v int, PRIMARY KEY (k, c))"]);
+    let write = update_of(&mut db, 9_000);
+    let lookup = Lookup::new(&write.key, &write.entries);
+    let mut counts = Vec::new();
+    let mut after = None;
+    while counts.is_empty() || after.is_some() {
+        counts.push(lookup.slices_after(after.as_ref()).len());
+        let mut reply = DataReply::default();
+        lookup.continue_reply(after.as_ref(), &mut reply);
+        after = reply.stopped_at;
+    }
+    assert_eq!(counts, [8_192, 808]);
+}
+
+#[test]
+fn page_of_a_scan_ends_by_the_null_columns_of_its_current_rows() {
+    let columns: Vec<String> = (0..1_000).map(|number| format!("c{number} int")).collect();
+    let columns = columns.join(", ");
+    let create = format!("CREATE TABLE t (k int, c int, v int, {columns}, PRIMARY KEY (k, c))");
+    let mut db = TestDb::with(&[&create]);
+    let write = update_of(&mut db, 1_000);
+    db.apply(std::slice::from_ref(&write));
+    let plan = PagePlan::new(&decode(&db, &write).1);
+    for (has_current, expected_pages) in [(false, 1), (true, 2)] {
+        let mut command = lookup(&db, &write);
+        let mut pages = Vec::new();
+        while pages.is_empty() || command.after.is_some() {
+            let mut reply = db.reply(&command);
+            plan.cut(&mut reply, command.after.as_ref(), has_current);
+            pages.push(reply.partitions.remove(0).entries);
+            command.after = reply.stopped_at;
+        }
+        assert_eq!(pages.len(), expected_pages);
+        assert_eq!(pages.concat(), write.entries);
+    }
+}
+
 /// Reads a partition in pages of one row, and returns them as a rescan delivers them.
 fn clipped_pages(db: &TestDb, write: &Mutation) -> Vec<PartitionChange> {
     let (table, decoder, _) = decode(db, write);
@@ -318,7 +381,8 @@ fn clipped_pages(db: &TestDb, write: &Mutation) -> Vec<PartitionChange> {
         for stored in &reply.partitions {
             let (after, stopped_at) = (command.after.as_ref(), reply.stopped_at.as_ref());
             let entries = clipped_to_page(table, stored, after, stopped_at);
-            pages.push(decoder.decode(&write.key, &entries).unwrap());
+            let raw = RawPartition::new(write.key.clone(), entries);
+            pages.push(decoder.decode(&raw).unwrap());
         }
         command.after = reply.stopped_at;
         if command.after.is_none() {

@@ -7,7 +7,9 @@ use quorate_data::change::Change;
 use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
 use quorate_data::{Entry, Mutation, ReadCommand, ReadTarget, Row, partition};
-use quorate_query::changes::{ChangeDecoder, PendingEffects, Values, WriteHistory, WriteSummary};
+use quorate_query::changes::{
+    ChangeDecoder, PendingEffects, RawPartition, Values, WriteHistory, WriteSummary,
+};
 use quorate_types::NowInSeconds;
 
 const NOW: NowInSeconds = NowInSeconds(0);
@@ -96,12 +98,11 @@ fn live_rows(
     let target = ReadTarget::Partition(write.key.clone());
     let command = ReadCommand::all_of((write.table, write.epoch), target, NOW, u32::MAX);
     let decoder = ChangeDecoder::new(&db.metadata, schema, None);
-    let mut all = decoder.decode(&write.key, &[]).unwrap();
-    // The static row is then listed too.
-    all.deleted_at = Some(0);
+    let mut raw = RawPartition::new(write.key.clone(), Vec::new());
     for stored in partition::read(table, &command).unwrap().partitions {
-        decoder.add_current(&mut all, &stored.entries, NOW).unwrap();
+        raw.current = decoder.live_rows(&stored.entries, NOW).unwrap();
     }
+    let all = decoder.decode(&raw).unwrap();
     all.rows.into_iter().filter_map(|row| row.current).collect()
 }
 

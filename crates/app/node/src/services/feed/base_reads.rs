@@ -14,9 +14,8 @@ use quorate_coordinator::is_past_gc_grace;
 use quorate_data::reconcile::oldest_timestamp;
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget, Slice};
 use quorate_feed::{Cursor, Record, Rescan, Resume};
-use quorate_query::changes::{lacks, touched_slices};
+use quorate_query::changes::{Lookup, lacks, merged_entries};
 use quorate_types::{ConsistencyLevel, NowInSeconds, ProtocolBug, RequestError, Token, TokenRange};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The size of one reply.
@@ -24,9 +23,11 @@ const REPLY_BYTES: u32 = 256 << 10;
 /// The number of replies that are read to find one change. A deletion can cover any number of surviving rows.
 const REPLIES_MAX: usize = 128;
 
-/// The first page of the current rows of a change.
+/// The current rows of some changes to one partition. Only those of a single change can be incomplete.
 pub(super) struct CurrentRows {
     pub(super) reply: DataReply,
+    /// The number of changes.
+    pub(super) changes: usize,
     /// Whether the change may be only on a replica that has not been read.
     pub(super) may_lack_change: bool,
 }
@@ -180,65 +181,113 @@ impl<'a, W: World> BaseReads<'a, W> {
             .await
     }
 
-    fn lookup_of(&self, record: &Record, after: Option<Position>) -> ReadCommand {
+    fn lookup_of(&self, lookup: &Lookup, after: Option<Position>) -> ReadCommand {
         self.command(
-            ReadTarget::Partition(record.change.key.clone()),
-            touched_slices(&record.change.entries),
+            ReadTarget::Partition(lookup.key.clone()),
+            lookup.slices_after(after.as_ref()),
             after,
         )
     }
 
-    /// Reads a page of the rows that a change affects.
+    /// Reads a page of the rows that some changes affect.
     pub(super) async fn look_up(
         &self,
-        record: &Record,
+        lookup: &Lookup,
         after: Option<Position>,
     ) -> Result<DataReply, RequestError> {
         let level = match self.table.options.consistency.min_read_level {
             Some(level @ (ConsistencyLevel::All | ConsistencyLevel::EachQuorum)) => level,
             _ => self.log.quorum_level(),
         };
-        self.read(level, self.lookup_of(record, after)).await
+        self.look_up_at(level, lookup, after).await
     }
 
-    /// Returns the first page of current rows for each of some changes. Each reflects its change and all earlier ones,
-    /// unless one of them is marked.
+    async fn look_up_at(
+        &self,
+        level: ConsistencyLevel,
+        lookup: &Lookup,
+        after: Option<Position>,
+    ) -> Result<DataReply, RequestError> {
+        let command = self.lookup_of(lookup, after.clone());
+        let mut reply = self.read(level, command).await?;
+        lookup.continue_reply(after.as_ref(), &mut reply);
+        Ok(reply)
+    }
+
+    fn write_of(&self, record: &Record) -> Mutation {
+        Mutation {
+            table: self.table.id,
+            // An earlier epoch would make the write a new change.
+            epoch: record.change.epoch.max(self.log.feed.id.epoch),
+            key: record.change.key.clone(),
+            entries: record.change.entries.clone(),
+        }
+    }
+
+    /// Returns the current rows for the first of some changes to one partition, and for as many of the later ones as one
+    /// read can serve. The rows reflect those changes and all earlier ones, unless one of them is marked.
     pub(super) async fn current_rows(
         &self,
-        records: &[(u8, Record)],
-    ) -> Result<Vec<CurrentRows>, RequestError> {
-        let mut checks = Vec::new();
-        for (_, record) in records {
-            checks.push(self.bring_to_quorum(record));
-        }
-        let mut keys = BTreeSet::new();
-        let mut reads = Vec::new();
-        for (presence, (_, record)) in try_join_all(checks).await?.into_iter().zip(records) {
-            let is_first = keys.insert(&record.change.key);
-            reads.push(async move {
-                let may_lack_change = matches!(presence, Presence::Unknown);
-                let reply = match presence {
-                    Presence::Found(reply) if is_first => reply,
-                    // An earlier change to the partition may have reached a quorum only after that read.
-                    _ => self.look_up(record, None).await?,
-                };
-                Ok::<_, RequestError>(CurrentRows {
+        first: &Record,
+        mut later: &[&Record],
+    ) -> Result<CurrentRows, RequestError> {
+        while !later.is_empty() {
+            if let Some(reply) = self.read_together(first, later).await? {
+                return Ok(CurrentRows {
                     reply,
-                    may_lack_change,
-                })
-            });
+                    changes: 1 + later.len(),
+                    may_lack_change: false,
+                });
+            }
+            later = later.split_at(later.len() / 2).0;
         }
-        try_join_all(reads).await
+        let lookup = Lookup::new(&first.change.key, &first.change.entries);
+        let presence = self.bring_to_quorum(first, &lookup).await?;
+        let may_lack_change = matches!(presence, Presence::Unknown);
+        let reply = match presence {
+            Presence::Found(reply) => reply,
+            Presence::Restored | Presence::Unknown => self.look_up(&lookup, None).await?,
+        };
+        Ok(CurrentRows {
+            reply,
+            changes: 1,
+            may_lack_change,
+        })
+    }
+
+    /// Reads the rows of several changes, if they fit into one reply and a quorum has all the changes.
+    async fn read_together(
+        &self,
+        first: &Record,
+        later: &[&Record],
+    ) -> Result<Option<DataReply>, RequestError> {
+        let mut write = self.write_of(first);
+        for record in later {
+            write.entries.extend_from_slice(&record.change.entries);
+        }
+        write.entries = merged_entries(write.entries)?;
+        let lookup = Lookup::new(&write.key, &write.entries);
+        let reply = self.look_up(&lookup, None).await?;
+        let is_usable = reply.stopped_at.is_none()
+            && (self.are_truncated(first, later)
+                || !lacks(&self.lookup_of(&lookup, None), &reply, &write));
+        Ok(is_usable.then_some(reply))
+    }
+
+    fn are_truncated(&self, first: &Record, later: &[&Record]) -> bool {
+        let epochs = later.iter().map(|record| record.change.epoch);
+        let epoch = epochs.fold(first.change.epoch, Ord::max);
+        epoch.max(self.log.feed.id.epoch) < self.table.truncated
     }
 
     /// Returns whether a quorum is known to have the write of a change, given the first page of its rows.
     async fn has_write(
         &self,
-        record: &Record,
+        lookup: &Lookup,
         write: &Mutation,
         first: &DataReply,
     ) -> Result<bool, RequestError> {
-        if lacks(&self.lookup_of(record, None), first, write) {
+        if lacks(&self.lookup_of(lookup, None), first, write) {
             return Ok(false);
         }
         let mut after = first.stopped_at.clone();
@@ -246,8 +295,8 @@ impl<'a, W: World> BaseReads<'a, W> {
             if after.is_none() {
                 break;
             }
-            let reply = self.look_up(record, after.clone()).await?;
-            if lacks(&self.lookup_of(record, after), &reply, write) {
+            let reply = self.look_up(lookup, after.clone()).await?;
+            if lacks(&self.lookup_of(lookup, after), &reply, write) {
                 return Ok(false);
             }
             after = reply.stopped_at;
@@ -256,13 +305,11 @@ impl<'a, W: World> BaseReads<'a, W> {
     }
 
     /// Reads the rows of a change from all replicas, which repairs them. Returns whether it has reached their end.
-    async fn repair(&self, record: &Record) -> Result<bool, RequestError> {
+    async fn repair(&self, lookup: &Lookup) -> Result<bool, RequestError> {
+        let level = every_replica(self.log.metadata, &self.table);
         let mut after = None;
         for _ in 0..REPLIES_MAX {
-            after = self
-                .read_all_replicas(self.lookup_of(record, after))
-                .await?
-                .stopped_at;
+            after = self.look_up_at(level, lookup, after).await?.stopped_at;
             if after.is_none() {
                 return Ok(true);
             }
@@ -271,28 +318,27 @@ impl<'a, W: World> BaseReads<'a, W> {
     }
 
     /// Brings a change to a quorum, unless it is there. No further change would correct a sink that got the older rows.
-    async fn bring_to_quorum(&self, record: &Record) -> Result<Presence, RequestError> {
+    async fn bring_to_quorum(
+        &self,
+        record: &Record,
+        lookup: &Lookup,
+    ) -> Result<Presence, RequestError> {
         let service = self.log.service;
-        let reply = self.look_up(record, None).await?;
-        let write = Mutation {
-            table: self.table.id,
-            // An earlier epoch would make the write a new change.
-            epoch: record.change.epoch.max(self.log.feed.id.epoch),
-            key: record.change.key.clone(),
-            entries: record.change.entries.clone(),
-        };
+        let reply = self.look_up(lookup, None).await?;
+        let write = self.write_of(record);
         if write.epoch < self.table.truncated
-            || self.has_write(record, &write, &reply).await?
+            || self.has_write(lookup, &write, &reply).await?
             || ProtocolBug::RowsWithoutWriteBack.is_injected()
         {
             return Ok(Presence::Found(reply));
         }
+        drop(reply);
         // The change may be absent because it was purged together with its tombstone. Read repair copies it only if a
         // replica still has it.
         let repaired = if self.can_rescan() && !self.log.absent_replicas().is_empty() {
             Ok(false)
         } else {
-            self.repair(record).await
+            self.repair(lookup).await
         };
         let metadata = self.log.metadata;
         let may_be_elsewhere = metadata.movement.is_some()

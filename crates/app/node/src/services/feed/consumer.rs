@@ -1,6 +1,9 @@
 //! Opens a consumer's subscription, and waits for and builds its pages.
 
 mod page;
+mod round;
+#[cfg(test)]
+mod tests;
 
 use super::base_reads::BaseReads;
 use super::heads::HEAD_AGE_MAX;
@@ -29,9 +32,30 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const STALL_MICROS: u64 = 30_000_000;
 /// How far ahead a start time may be, to allow for the client's clock.
 const START_AHEAD_MAX_MICROS: u64 = 5_000_000;
+/// The memory of an idle subscription without its position: its task, its channel and its stream's buffers.
+const SUBSCRIPTION_BYTES: usize = 11 << 10;
+/// The time for which a page waits while those of other feeds hold their memory, and the interval of its checks.
+const MEMORY_WAIT: Duration = Duration::from_secs(1);
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Waits until a subscription's next page should be built.
+pub(crate) async fn wait<W: World>(service: &FeedService<W>, subscription: &mut Subscription) {
+    wait_for_events(service, subscription).await;
+    let context = &service.context;
+    // The memory of an unfinished change passes to its next page.
+    if let Some(share) = &subscription.options.share
+        && subscription.lookups.unfinished.is_none()
+        && subscription.follower.as_ref().is_some_and(Follower::has_work)
+    {
+        let started_at = context.now();
+        while !share.may_start_feed_page() && context.now().since(started_at) < MEMORY_WAIT {
+            context.world.sleep(MEMORY_POLL_INTERVAL).await;
+        }
+    }
+}
 
 /// Waits until a subscription's next page may have an event, or is due as a heartbeat.
-pub(crate) async fn wait<W: World>(service: &FeedService<W>, subscription: &mut Subscription) {
+async fn wait_for_events<W: World>(service: &FeedService<W>, subscription: &mut Subscription) {
     let context = &service.context;
     let Some(follower) = &mut subscription.follower else {
         let is_known = {
@@ -96,7 +120,8 @@ async fn build_page<W: World>(
             page.add_scan(&mut follower.cursor).await?;
         } else {
             let mut failure = refresh(log, &mut follower).await?;
-            page.add_next(&mut follower).await?;
+            page.add_next(&mut follower, &mut subscription.lookups)
+                .await?;
             if is_rescan_due(log, &follower.cursor) {
                 match Box::pin(page.add_rescan(&mut follower)).await {
                     Err(FeedError::Request(error)) if subscription.stops_at_end => {
@@ -110,7 +135,7 @@ async fn build_page<W: World>(
                 follower.is_rescanning = false;
             }
             // A stream without a majority does not hold up the others.
-            if page.events.is_empty()
+            if page.is_empty()
                 && let Some(error) = failure.or_else(|| stall_of(log, subscription, &follower))
             {
                 return Err(error.into());
@@ -131,16 +156,37 @@ async fn build_page<W: World>(
     let is_settled =
         follower.cursor.epoch == log.metadata.epoch && !is_rescan_due(log, &follower.cursor);
     let is_caught_up = complete_before.is_some() && is_settled;
+    let is_last =
+        subscription.stops_at_end && follower.has_reached(subscription.opened_micros) && is_settled;
+    let cursor = follower.cursor.clone();
+    keep(subscription, follower);
     Ok(ChangePage {
-        table: log.base.clone(),
-        events: page.events,
-        held: page.held,
         is_caught_up,
-        is_last: subscription.stops_at_end
-            && follower.has_reached(subscription.opened_micros)
-            && is_settled,
-        cursor: subscription.follower.insert(follower).cursor.clone(),
+        is_last,
+        ..page.finish(cursor)
     })
+}
+
+/// Returns the memory of a subscription without its follower.
+fn request_bytes(subscription: &Subscription) -> usize {
+    let cursor = match &subscription.start {
+        Start::Cursor(cursor) => cursor.bytes(),
+        _ => 0,
+    };
+    SUBSCRIPTION_BYTES + size_of_val(subscription.streams.as_slice()) + cursor
+}
+
+/// Stores a follower until the next page, with the segments that it has read ahead if there is memory for them.
+fn keep(subscription: &mut Subscription, mut follower: Follower) {
+    let fixed_bytes = request_bytes(subscription);
+    let held = &mut subscription.held;
+    if let Some(share) = &subscription.options.share
+        && (held.resize(fixed_bytes + follower.bytes()).is_err() || !share.may_read_ahead())
+    {
+        follower.drop_read_ahead();
+        held.count(fixed_bytes + follower.bytes());
+    }
+    subscription.follower = Some(follower);
 }
 
 /// Returns whether rows were read without some replica, and a read can now reach all replicas.
@@ -216,6 +262,10 @@ async fn open<W: World>(
     subscription: &mut Subscription,
 ) -> Result<Follower, FeedError> {
     let service = log.service;
+    if let Some(share) = &subscription.options.share {
+        let held = share.hold_subscription(request_bytes(subscription));
+        subscription.held = held.map_err(RequestError::from)?;
+    }
     // Another node may have observed a future timestamp, and used it in a change ID, before this node hears of it.
     let lead_micros = CLOCK_SKEW_TRUSTED.as_micros() as u64 + SKEW_MICROS;
     let clock = service.context.clock.next_timestamp();

@@ -286,7 +286,9 @@ impl<'a, W: World> Log<'a, W> {
                 .await
             {
                 Ok(parts) if parts.len() == segment.parts as usize => {
-                    return decode(&parts.concat());
+                    let body = parts.concat();
+                    drop(parts);
+                    return decode(&body);
                 }
                 _ if source == Source::Available => {}
                 Ok(_)

@@ -19,7 +19,7 @@ use std::sync::Arc;
 const STREAM_BYTES: usize = 8 << 20;
 const FEED_BYTES: usize = 64 << 20;
 /// The size that each segment adds to that of its changes, which limits the number of reads.
-const SEGMENT_COST_BYTES: usize = 4 << 10;
+pub(super) const SEGMENT_COST_BYTES: usize = 4 << 10;
 /// The memory of the summaries of all feeds, and that of one summary beyond its hashes.
 const CACHE_BYTES: usize = 16 << 20;
 const SUMMARY_OVERHEAD_BYTES: usize = 256;
@@ -67,6 +67,8 @@ pub(super) struct Lookback<'a, W: World> {
     stream: u8,
     /// The segments that have been read and not used, from the oldest.
     segments: Vec<Segment>,
+    /// The cost of the segments that [`Self::fill`] had to read, in bytes.
+    pub(super) cost: usize,
 }
 
 impl<'a, W: World> Lookback<'a, W> {
@@ -75,6 +77,7 @@ impl<'a, W: World> Lookback<'a, W> {
             log,
             stream,
             segments: Vec::new(),
+            cost: 0,
         }
     }
 
@@ -125,7 +128,8 @@ impl<'a, W: World> Lookback<'a, W> {
                     let Some(segment) = self.segment_at(place).await? else {
                         return Ok(Some(place.time));
                     };
-                    held.resize(
+                    self.cost += segment.bytes as usize + SEGMENT_COST_BYTES;
+                    held.resize_capped(
                         held_bytes + history.bytes() + MEMORY_PER_BYTE * segment.bytes as usize,
                     )?;
                     let records = match log.records(&segment, segment.start.offset).await {
@@ -146,7 +150,7 @@ impl<'a, W: World> Lookback<'a, W> {
     }
 
     /// Returns the segment that ends at a position, unless it has expired.
-    async fn segment_at(&mut self, end: Place) -> Result<Option<Segment>, RequestError> {
+    pub(super) async fn segment_at(&mut self, end: Place) -> Result<Option<Segment>, RequestError> {
         self.segments
             .retain(|segment| segment.end.offset <= end.offset);
         for source in [Source::Available, Source::Serial] {

@@ -2,33 +2,60 @@
 //!
 //! Clients never return to a time window that they have read. A window is therefore answered only when the head of its
 //! stream has reached its end, after which no change can enter it (**CF6**).
+//!
+//! Rows are computed in [runs](Run). The first run of a query fills one reply. Each later one is half as large as the
+//! segments that were read for the one before, so that the cost of paging is proportional to the rows.
 
 use super::consumer::lacks_epoch;
 use super::log::Log;
-use super::lookback::{Lookback, MEMORY_PER_BYTE};
+use super::lookback::{Lookback, MEMORY_PER_BYTE, SEGMENT_COST_BYTES};
 use super::replicas::Source;
+use super::runs::{Run, RunKey};
 use crate::World;
 use futures_util::future::select;
 use quorate_cluster::TableSchema;
-use quorate_data::{DataReply, ReadCommand};
+use quorate_data::{DataReply, Entry, ReadCommand};
 use quorate_feed::{FeedError, Head, Record, Segment};
-use quorate_query::changes::{ChangeDecoder, LogLayout, PendingEffects, Window, WriteHistory};
+use quorate_query::changes::{
+    ChangeDecoder, LogLayout, LogRows, PendingEffects, RawPartition, Window, WriteHistory,
+};
 use quorate_request::Reservation;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, NowInSeconds, ProtocolBug, RequestError};
 use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// How far in the future a window may end.
 const AHEAD_MAX: Duration = Duration::from_secs(5);
 /// The interval at which a waiting read repeats its request for a head.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A reply ends after segments of this size, so that decoding does not delay the thread's other requests.
+/// The size of the segments that suffices for a reply. More would delay the thread's other requests.
 const DECODED_BYTES_MAX: usize = 256 << 10;
+/// The limit for the size of a run that exceeds a reply, for both its segments and its rows.
+const RUN_BYTES_MAX: usize = 2 << 20;
 /// The memory for each byte that a deletion repeats: the effect and its rows.
 const MEMORY_PER_REPEATED_BYTE: usize = 2;
+/// The factor between the numbers of changes in successive steps of a reversed run.
+const STEP_GROWTH: usize = 4;
+
+/// The rows of a run that is being computed, in reading order.
+struct Progress {
+    changes: Vec<LogRows>,
+    rows: usize,
+    bytes: usize,
+    /// The size that the run should reach, even if a reply needs less.
+    bytes_min: usize,
+}
+
+impl Progress {
+    fn is_enough(&self, window: &Window<'_>) -> bool {
+        !self.changes.is_empty()
+            && self.bytes >= self.bytes_min
+            && (self.rows > window.rows_max() || self.bytes >= window.bytes_max())
+    }
+}
 
 /// Reads a log table for one role.
 pub(crate) struct WindowReader<'a, W: World> {
@@ -108,18 +135,103 @@ impl<'a, W: World> WindowReader<'a, W> {
         if head.end.offset == 0 {
             window.pass(head.end.time);
         }
-        let segments = self.next_segments(&mut window).await?;
-        let segments = self.read_segments(&window, segments, held).await?;
-        let mut history = Box::pin(self.read_history(&window, &segments, held)).await?;
-        for (segment, records) in &segments {
-            self.add_segment(&mut window, &mut history, segment, records, held)?;
-            if window.is_full() {
-                break;
+        let key = RunKey {
+            stream: self.log.stream_id(window.stream),
+            epoch: self.log.metadata.epoch,
+            hides_values: self.decoder.hides_values(),
+        };
+        let (next_time, passed_time) = if window.is_reversed() {
+            (window.times.end.saturating_sub(1), window.times.end)
+        } else {
+            (window.times.start, window.times.start.saturating_sub(1))
+        };
+        let mut run = self.cached_run(&window, key, next_time);
+        let is_cached = run.is_some();
+        if !is_cached {
+            let previous = self.cached_run(&window, key, passed_time);
+            let bytes_min = previous.map_or(0, |run| RUN_BYTES_MAX.min(run.cost / 2));
+            run = Box::pin(self.compute_run(&mut window, bytes_min, held)).await?;
+        }
+        if let Some(run) = run {
+            if run.may_be_superseded {
+                self.warn_of_superseded_values();
+            }
+            run.add_to(&mut window)?;
+            if !is_cached && !window.times.is_empty() {
+                let service = self.log.service;
+                lock(&service.runs).insert(key, run, service.context.now());
             }
         }
         let reply = window.finish();
         held.resize(reply.bytes())?;
         Ok(reply)
+    }
+
+    /// Returns a run that covers a feed time. A new query gets none, because it must notice changes that have expired.
+    fn cached_run(&self, window: &Window<'_>, key: RunKey, time: u64) -> Option<Arc<Run>> {
+        if !window.is_resumed() || window.times.is_empty() {
+            return None;
+        }
+        let service = self.log.service;
+        lock(&service.runs).find(key, time, service.context.now())
+    }
+
+    /// Computes the next rows of a window: those for one reply, and at least `bytes_min` of them.
+    async fn compute_run(
+        &self,
+        window: &mut Window<'_>,
+        bytes_min: usize,
+        held: &mut Reservation,
+    ) -> Result<Option<Arc<Run>>, RequestError> {
+        let segments = self.next_segments(window).await?;
+        let segments = self
+            .read_segments(window, segments, bytes_min, held)
+            .await?;
+        let (Some((first, _)), Some((last, _))) = (segments.first(), segments.last()) else {
+            return Ok(None);
+        };
+        let (earlier, records) = split_records(window, &segments);
+        let mut history = history_for(&records);
+        let mut lookback = Lookback::new(self.log, window.stream);
+        let mut may_be_superseded = false;
+        if !history.is_empty() {
+            let unread_time = lookback.fill(&mut history, first, held).await?;
+            let oldest = history.oldest_timestamp();
+            may_be_superseded = unread_time.is_some_and(|time| oldest < time.cast_signed());
+        }
+        for record in earlier {
+            history.add(&record.change)?;
+        }
+        let mut progress = Progress {
+            changes: Vec::new(),
+            rows: 0,
+            bytes: 0,
+            bytes_min,
+        };
+        let mut times = window.times.clone();
+        if window.is_reversed() {
+            self.apply_backward(window, &history, &records, &mut progress, held)?;
+        } else {
+            self.apply_forward(window, &mut history, &records, &mut progress, held)?;
+        }
+        let is_cut = progress.changes.len() < records.len();
+        match (progress.changes.last(), window.is_reversed()) {
+            (Some(rows), true) if is_cut => times.start = rows.time,
+            (Some(rows), false) if is_cut => times.end = rows.time + 1,
+            (_, true) if first.start.offset == 0 => {}
+            (_, true) => times.start = times.start.max(first.start.time + 1),
+            (_, false) => times.end = times.end.min(last.end.time + 1),
+        }
+        if window.is_reversed() {
+            progress.changes.reverse();
+        }
+        let own_cost: usize = segments.iter().map(|(segment, _)| cost_of(segment)).sum();
+        Ok(Some(Arc::new(Run {
+            times,
+            changes: progress.changes,
+            may_be_superseded,
+            cost: own_cost + lookback.cost,
+        })))
     }
 
     /// Returns a head of the window's stream that has reached a feed time.
@@ -209,17 +321,22 @@ impl<'a, W: World> WindowReader<'a, W> {
         Ok(segments)
     }
 
-    /// Returns the first segments that can fill a reply, each with all its changes. No TRUNCATE lies between them.
+    /// Returns the segments for a run from the oldest, each with all its changes. No TRUNCATE lies between them.
     async fn read_segments(
         &self,
         window: &Window<'_>,
         segments: Vec<Segment>,
+        cost_min: usize,
         held: &mut Reservation,
     ) -> Result<Vec<(Segment, Vec<Record>)>, RequestError> {
+        let mut ahead = segments.into_iter();
+        let mut behind = Lookback::new(self.log, window.stream);
         let mut read: Vec<(Segment, Vec<Record>)> = Vec::new();
         let mut bytes = 0;
+        let mut cost = 0;
         let mut changes = 0;
-        for segment in segments {
+        let mut next = ahead.next();
+        while let Some(segment) = next {
             if read
                 .first()
                 .is_some_and(|(first, _)| first.truncation != segment.truncation)
@@ -232,14 +349,39 @@ impl<'a, W: World> WindowReader<'a, W> {
             if !offsets.is_empty() {
                 changes += (offsets.end - offsets.start) as usize;
                 bytes += segment.bytes as usize;
-                held.resize(MEMORY_PER_BYTE * bytes)?;
+                held.resize_capped(MEMORY_PER_BYTE * bytes)?;
                 records = self.read_records(window.stream, &segment).await?;
             }
-            let ends_window = segment.end.time + 1 >= window.times.end;
+            cost += cost_of(&segment);
+            let (start, end) = (segment.start, segment.end);
+            let ends_window = if window.is_reversed() {
+                segment.reaches_back_to(window.times.start)
+            } else {
+                end.time + 1 >= window.times.end
+            };
             read.push((segment, records));
-            if ends_window || bytes >= DECODED_BYTES_MAX || changes > window.rows_max() {
+            let fills_reply = bytes >= DECODED_BYTES_MAX || changes > window.rows_max();
+            if ends_window || fills_reply && cost >= cost_min {
                 break;
             }
+            if window.is_reversed() {
+                // The count of the changes does not bound the reads if the reply has no limit.
+                if cost >= RUN_BYTES_MAX {
+                    break;
+                }
+                next = behind.segment_at(start).await?;
+                continue;
+            }
+            if ahead.as_slice().is_empty() && cost < cost_min {
+                // After a failure or a hole, the next read finds the cause.
+                let (time, source) = (end.time + 1, Source::Available);
+                let later = self.log.segments_from(window.stream, time, source).await;
+                ahead = later.unwrap_or_default().into_iter();
+            }
+            next = ahead.next().filter(|segment| segment.start == end); // CF5
+        }
+        if window.is_reversed() {
+            read.reverse();
         }
         Ok(read)
     }
@@ -268,91 +410,88 @@ impl<'a, W: World> WindowReader<'a, W> {
         }
     }
 
-    /// Returns the writes that precede some segments, and can conflict with their changes in the window.
-    async fn read_history(
-        &self,
-        window: &Window<'_>,
-        segments: &[(Segment, Vec<Record>)],
-        held: &mut Reservation,
-    ) -> Result<WriteHistory, RequestError> {
-        let mut history = WriteHistory::new(
-            segments
-                .iter()
-                .flat_map(|(_, records)| records)
-                .filter(|record| window.times.contains(&record.end.time))
-                .map(|record| &record.change),
-        );
-        let oldest = history.oldest_timestamp();
-        if let Some((first, _)) = segments.first()
-            && !history.is_empty()
-        {
-            let mut lookback = Lookback::new(self.log, window.stream);
-            let unread_time = lookback.fill(&mut history, first, held).await?;
-            if unread_time.is_some_and(|time| oldest < time.cast_signed()) {
-                lock(&self.warnings).insert(format!(
-                    "The result may include overwritten values: some writes to {} have older timestamps than the earliest change with which they could be compared; compare writetime(), or use `quorate changes --rows`",
-                    self.log.base.full_name()
-                ));
-            }
-        }
-        Ok(history)
+    fn warn_of_superseded_values(&self) {
+        lock(&self.warnings).insert(format!(
+            "The result may include overwritten values: some writes to {} have older timestamps than the earliest change with which they could be compared; compare writetime(), or use `quorate changes --rows`",
+            self.log.base.full_name()
+        ));
     }
 
-    /// Adds the effects of a segment's changes, as far as they fit. `held` already has the memory of the changes.
-    fn add_segment(
+    /// Adds a change to a history, and returns its effect.
+    fn apply(&self, history: &mut WriteHistory, record: &Record) -> Result<Vec<Entry>, RequestError> {
+        let now = NowInSeconds(u32::try_from(record.end.time / 1_000_000).unwrap_or(u32::MAX));
+        history.apply(&record.change, self.log.base, now)
+    }
+
+    fn add_effect(
         &self,
-        window: &mut Window<'_>,
-        history: &mut WriteHistory,
-        segment: &Segment,
-        records: &[Record],
-        held: &mut Reservation,
+        progress: &mut Progress,
+        time: u64,
+        effect: &RawPartition,
     ) -> Result<(), RequestError> {
-        let held_bytes = held.bytes();
-        let mut pending = PendingEffects::new(window.bytes_max());
-        for Record { end, change, .. } in records {
-            if end.time < window.times.start {
-                history.add(change)?;
-            } else if end.time < window.times.end {
-                let now = NowInSeconds(u32::try_from(end.time / 1_000_000).unwrap_or(u32::MAX));
-                pending.push(end.time, change, history.apply(change, self.log.base, now)?);
-                held.resize(
-                    held_bytes
-                        + window.bytes()
-                        + MEMORY_PER_REPEATED_BYTE * pending.repeated_bytes(),
-                )?;
-                if !window.is_reversed() {
-                    self.add_effects(window, &mut pending)?;
-                    if window.is_full() {
-                        return Ok(());
-                    }
-                }
-            }
-        }
-        self.add_effects(window, &mut pending)?;
-        if window.is_full() {
-            return Ok(());
-        }
-        held.resize(held_bytes)?;
-        window.pass(match pending.dropped_time() {
-            _ if !window.is_reversed() => segment.end.time,
-            Some(time) => time + 1,
-            None if segment.start.offset == 0 => 0,
-            None => segment.start.time + 1,
-        });
+        let rows = self.layout.rows(&self.decoder, time, effect)?;
+        progress.rows += rows.count();
+        progress.bytes += rows.bytes();
+        progress.changes.push(rows);
         Ok(())
     }
 
-    /// Adds effects from the newest, until the window is full.
-    fn add_effects(
+    /// Computes the rows of the first changes. `held` already has the memory of the changes.
+    fn apply_forward(
         &self,
-        window: &mut Window<'_>,
-        pending: &mut PendingEffects,
+        window: &Window<'_>,
+        history: &mut WriteHistory,
+        records: &[&Record],
+        progress: &mut Progress,
+        held: &mut Reservation,
     ) -> Result<(), RequestError> {
-        while !window.is_full()
-            && let Some(effect) = pending.pop()
-        {
-            let change = self.decoder.decode(&effect.key, &effect.entries)?;
-            window.add(&self.layout, effect.time, &change)?;
+        let held_bytes = held.bytes();
+        for record in records {
+            if progress.is_enough(window) {
+                break;
+            }
+            let effect = RawPartition::new(record.change.key.clone(), self.apply(history, record)?);
+            self.add_effect(progress, record.end.time, &effect)?;
+            held.resize_capped(held_bytes + progress.bytes)?;
+        }
+        Ok(())
+    }
+
+    /// Computes the rows of the last changes, in steps of a growing size. A change that precedes a step is only added to
+    /// the history, because its effect can repeat a whole partition.
+    fn apply_backward(
+        &self,
+        window: &Window<'_>,
+        before: &WriteHistory,
+        mut records: &[&Record],
+        progress: &mut Progress,
+        held: &mut Reservation,
+    ) -> Result<(), RequestError> {
+        let held_bytes = held.bytes();
+        let mut step_len = 1;
+        while !records.is_empty() && !progress.is_enough(window) {
+            let (earlier, step) = records.split_at(records.len().saturating_sub(step_len));
+            let mut history = before.clone();
+            for record in earlier {
+                history.add(&record.change)?;
+            }
+            let mut pending = PendingEffects::new(window.bytes_max().max(progress.bytes_min));
+            for record in step {
+                let effect = self.apply(&mut history, record)?;
+                pending.push(record.end.time, &record.change, effect);
+                let repeated = MEMORY_PER_REPEATED_BYTE * pending.repeated_bytes();
+                held.resize_capped(held_bytes + progress.bytes + repeated)?;
+            }
+            while let Some(effect) = pending.pop() {
+                let partition = RawPartition::new(effect.key, effect.entries);
+                self.add_effect(progress, effect.time, &partition)?;
+            }
+            // A further step would leave a hole in the run.
+            if pending.dropped_time().is_some() {
+                break;
+            }
+            records = earlier;
+            step_len *= STEP_GROWTH;
         }
         Ok(())
     }
@@ -381,4 +520,24 @@ impl<'a, W: World> WindowReader<'a, W> {
             ))),
         }
     }
+}
+
+const fn cost_of(segment: &Segment) -> usize {
+    segment.bytes as usize + SEGMENT_COST_BYTES
+}
+
+/// Returns the changes of some segments that precede a window, and those within it.
+fn split_records<'r>(
+    window: &Window<'_>,
+    segments: &'r [(Segment, Vec<Record>)],
+) -> (Vec<&'r Record>, Vec<&'r Record>) {
+    segments
+        .iter()
+        .flat_map(|(_, records)| records)
+        .filter(|record| record.end.time < window.times.end)
+        .partition(|record| record.end.time < window.times.start)
+}
+
+fn history_for(records: &[&Record]) -> WriteHistory {
+    WriteHistory::new(records.iter().map(|record| &record.change))
 }

@@ -143,7 +143,7 @@ impl Consumer {
             for _ in 0..pages {
                 let page = node.next_changes(&mut subscription).await?;
                 if peer.strong_count() > 0 {
-                    this.store(index, page.events, &page.cursor)?;
+                    this.store(index, page.decode()?, &page.cursor)?;
                 }
                 if page.is_last {
                     break;

@@ -1,0 +1,198 @@
+//! Tests of the size and the cost of the pages of a feed and of its log table.
+
+use crate::World;
+use crate::services::feed::sequencer::Sequencer;
+use crate::testing::{TestCluster, with_nodes};
+use quorate_feed::Start;
+use quorate_query::BoundValue;
+use quorate_query::changes::{RowChange, Values};
+use quorate_request::{
+    ChangeEvent, Execute, Frontend, Memory, Options, Outcome, Statement, Subscription,
+};
+use quorate_types::ConsistencyLevel;
+use quorate_types::sync::lock;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The clients' memory. A page of a feed can reserve a quarter of it.
+const CLIENT_BYTES: usize = 1 << 20;
+const LOG: &str = "SELECT \"cdc$time\", \"cdc$batch_seq_no\", c, v FROM ks.t_scylla_cdc_log \
+                   WHERE \"cdc$stream_id\" = 0x00000000000000000000000000000001";
+
+/// Creates `ks.t` with a feed of one stream.
+fn create(cluster: &TestCluster, columns: &str) {
+    cluster.finalize();
+    cluster.publish(&cluster.changed(
+        "CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}",
+    ));
+    cluster.publish(&cluster.changed(&format!(
+        "CREATE TABLE ks.t ({columns}) WITH cdc = {{'enabled': true, 'streams': 1}}"
+    )));
+}
+
+async fn execute(cluster: &TestCluster, text: &str, blobs: &[usize], options: Options) -> Outcome {
+    let blob = |bytes: &usize| BoundValue::Wire(vec![7; *bytes].into());
+    let request = Execute {
+        statement: Statement::Text(text.to_owned()),
+        values: blobs.iter().map(blob).collect(),
+        names: None,
+        options: Options {
+            consistency: Some(ConsistencyLevel::One),
+            ..options
+        },
+    };
+    cluster.node(1).execute(request).await.unwrap().outcome
+}
+
+/// Runs a statement whose markers are blobs of some sizes.
+async fn write(cluster: &TestCluster, text: &str, blobs: &[usize]) {
+    execute(cluster, text, blobs, Options::default()).await;
+}
+
+async fn publish(cluster: &TestCluster) {
+    let node = cluster.node(1);
+    node.world().spawn(Sequencer::run(node.feeds().clone()));
+    cluster.sleep(Duration::from_secs(1)).await;
+}
+
+/// Reads the feed with current rows to its end, and returns the rows of each page that has any.
+async fn pages(cluster: &TestCluster, start: Start) -> Vec<Vec<RowChange>> {
+    let memory = Memory::new(CLIENT_BYTES);
+    let mut subscription = Subscription::new("ks".to_owned(), "t".to_owned(), start);
+    subscription.wants_rows = true;
+    subscription.stops_at_end = true;
+    subscription.options.share = Some(memory.share());
+    let node = cluster.node(1);
+    let mut pages = Vec::new();
+    loop {
+        let page = node.next_changes(&mut subscription).await.unwrap();
+        let mut rows = Vec::new();
+        for event in page.decode().unwrap() {
+            match event {
+                ChangeEvent::Change(change) => rows.extend(change.partition.rows),
+                ChangeEvent::Stored(stored) => rows.extend(stored.rows),
+                _ => {}
+            }
+        }
+        if !rows.is_empty() {
+            pages.push(rows);
+        }
+        if page.is_last {
+            drop(page);
+            assert_eq!(memory.used(), 0, "an idle feed takes nothing from requests");
+            return pages;
+        }
+    }
+}
+
+fn numbers(count: usize) -> String {
+    let numbers: Vec<String> = (0..count).map(|number| number.to_string()).collect();
+    numbers.join(", ")
+}
+
+#[test]
+fn pages_end_by_the_repeated_keys_of_current_rows() {
+    with_nodes(1, async |cluster| {
+        create(cluster, "k blob, c int, v int, PRIMARY KEY (k, c)");
+        let update = format!("UPDATE ks.t SET v = 1 WHERE k = ? AND c IN ({})", numbers(100));
+        write(cluster, &update, &[65_000]).await;
+        publish(cluster).await;
+        for start in [Start::Oldest, Start::InitialScan] {
+            let mut delivered = Vec::new();
+            for mut rows in pages(cluster, start).await {
+                rows.retain(|row| row.current.is_some());
+                assert!(rows.len() <= 16, "{}", rows.len());
+                delivered.extend(rows.into_iter().map(|row| row.clustering));
+            }
+            assert_eq!(delivered.len(), 100);
+            assert_eq!(delivered.into_iter().collect::<BTreeSet<_>>().len(), 100);
+        }
+    });
+}
+
+#[test]
+fn change_and_row_larger_than_the_clients_memory_are_delivered() {
+    with_nodes(1, async |cluster| {
+        create(cluster, "k int PRIMARY KEY, b blob, v int");
+        let bytes = CLIENT_BYTES + 1;
+        write(cluster, "INSERT INTO ks.t (k, b) VALUES (1, ?)", &[bytes]).await;
+        write(cluster, "INSERT INTO ks.t (k, v) VALUES (1, 7)", &[]).await;
+        publish(cluster).await;
+        for (start, events) in [(Start::Oldest, 2), (Start::InitialScan, 1)] {
+            let rows = pages(cluster, start).await.concat();
+            assert_eq!(rows.len(), events);
+            let current = rows[events - 1].current.as_ref().unwrap();
+            assert_eq!(current[1].as_ref().unwrap().len(), bytes);
+        }
+    });
+}
+
+#[test]
+fn page_has_a_large_busy_row_once_and_a_small_one_each_time() {
+    with_nodes(1, async |cluster| {
+        create(cluster, "k int PRIMARY KEY, l list<blob>");
+        for _ in 0..20 {
+            write(cluster, "UPDATE ks.t SET l = l + [?] WHERE k = 1", &[500]).await;
+            write(cluster, "UPDATE ks.t SET l = l + [?] WHERE k = 2", &[5]).await;
+        }
+        publish(cluster).await;
+        let pages = pages(cluster, Start::Oldest).await;
+        assert_eq!(pages.len(), 1);
+        let (large, small): (Vec<_>, Vec<_>) = pages[0]
+            .iter()
+            .partition(|row| row.cells[0].value.as_ref().unwrap().len() == 500);
+        assert_eq!((large.len(), small.len()), (20, 20));
+        assert!(small.iter().all(|row| row.current.is_some()));
+        let (last, earlier) = large.split_last().unwrap();
+        assert!(earlier.iter().all(|row| row.current_follows && row.current.is_none()));
+        let list = last.current.as_ref().unwrap()[1].as_ref().unwrap();
+        assert_eq!(list.len(), 4 + 20 * 504);
+    });
+}
+
+/// Returns the rows of a query, and the number of runs that were computed for its pages.
+async fn paged(cluster: &TestCluster, text: &str, page_size: u32) -> (Vec<Values>, usize) {
+    let mut rows = Vec::new();
+    let mut paging_state = None;
+    loop {
+        let options = Options {
+            page_size: Some(page_size),
+            paging_state,
+            ..Options::default()
+        };
+        let Outcome::Rows(page) = execute(cluster, text, &[], options).await else {
+            panic!("{text} has no rows");
+        };
+        rows.extend(page.rows);
+        paging_state = page.paging_state;
+        if paging_state.is_none() {
+            let node = cluster.node(1);
+            let runs = lock(&node.feeds().runs).clear();
+            return (rows, runs);
+        }
+    }
+}
+
+#[test]
+fn log_table_resumes_within_changes_in_both_directions() {
+    with_nodes(1, async |cluster| {
+        create(cluster, "k int, c int, v int, PRIMARY KEY (k, c)");
+        let update = format!("UPDATE ks.t SET v = 1 WHERE k = 1 AND c IN ({})", numbers(40));
+        write(cluster, &update, &[]).await;
+        for timestamp in 1..=4 {
+            let deletion = format!("DELETE FROM ks.t USING TIMESTAMP {timestamp} WHERE k = 1");
+            write(cluster, &deletion, &[]).await;
+        }
+        publish(cluster).await;
+        let (mut expected, _) = paged(cluster, LOG, 1_000).await;
+        // Each deletion is followed by the rows that survive it.
+        assert_eq!(expected.len(), 40 + 4 * 41);
+        for order in ["ASC", "DESC"] {
+            let text = format!("{LOG} ORDER BY \"cdc$time\" {order}");
+            let (rows, runs) = paged(cluster, &text, 7).await;
+            assert_eq!(rows, expected, "{order}");
+            assert!((1..=10).contains(&runs), "{order}: {runs} runs for 30 pages");
+            expected.reverse();
+        }
+    });
+}
