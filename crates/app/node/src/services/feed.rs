@@ -4,7 +4,7 @@
 //! `wakeups.rs` tells it which streams need that. `limits.rs` and `large_changes.rs` bound its memory.
 //! `consumer.rs` builds pages from the log, with the help of `base_reads.rs` and `late_writes.rs`.
 //! `upkeep.rs` and `id_watermark.rs` have the periodic work.
-//! `window.rs` reads the log for CQL clients, with the help of `lookback.rs`.
+//! `window.rs` reads the log for CQL clients, with the help of `lookback.rs` and `runs.rs`.
 //! `replicas.rs` chooses consistency levels from the replicas that answer.
 //! `status.rs` supplies metrics and reports.
 
@@ -21,6 +21,7 @@ mod lookback;
 pub(crate) mod outboxes;
 mod repairs;
 mod replicas;
+mod runs;
 pub(crate) mod sequencer;
 pub(crate) mod status;
 pub(crate) mod upkeep;
@@ -70,6 +71,7 @@ pub(crate) struct FeedService<W: World> {
     pub(crate) heads: heads::Heads,
     limits: limits::PublishLimits,
     summaries: Mutex<lookback::SummaryCache>,
+    runs: Mutex<runs::RunCache>,
     activity: Mutex<BTreeMap<TableId, Activity>>,
 }
 
@@ -110,6 +112,7 @@ impl<W: World> FeedService<W> {
             heads: heads::Heads::default(),
             limits: limits::PublishLimits::default(),
             summaries: Mutex::default(),
+            runs: Mutex::default(),
             activity: Mutex::default(),
         })
     }
