@@ -132,7 +132,11 @@ impl Mutation {
     /// Writes a row fragment (or static row, or partition deletion) at a suffix; merged with what
     /// the mutation already writes there. Static rows have no liveness, headers only a deletion.
     pub fn insert(&mut self, suffix: Bytes, row: &Row) {
-        let fragment = row.encode();
+        self.insert_encoded(suffix, row.encode());
+    }
+
+    /// Like [`Self::insert`], for an encoded row.
+    pub fn insert_encoded(&mut self, suffix: Bytes, fragment: Bytes) {
         let position = self
             .entries
             .binary_search_by(|entry| entry.suffix.cmp(&suffix));

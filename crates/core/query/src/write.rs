@@ -20,6 +20,7 @@ mod prefetch;
 mod preview;
 mod restamp;
 mod rows;
+mod spill;
 mod template;
 mod transaction;
 mod update;

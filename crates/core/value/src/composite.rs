@@ -6,8 +6,10 @@
 //! concatenation of its elements, each prefixed with its length unless the element type has a fixed
 //! width.
 
+mod large;
 mod reader;
 
+pub(crate) use large::sorted_large_collection;
 pub use reader::{Parts, iter_parts, nested_part_count, part_count};
 
 use crate::meter::{Meter, Unmetered};

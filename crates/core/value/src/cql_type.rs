@@ -6,7 +6,7 @@
 
 mod compat;
 
-use crate::composite::{Parts, assemble, iter_parts};
+use crate::composite::{Parts, assemble, iter_parts, sorted_large_collection};
 use crate::meter::{Meter, Unmetered};
 use crate::name::quoted_name;
 use crate::{InvalidValue, Scalar};
@@ -271,6 +271,9 @@ impl CqlType {
         }
         let mark = meter.allocated();
         let given = iter_parts(self, wire)?;
+        if let Some(canonical) = sorted_large_collection(self, wire, &given, meter)? {
+            return Ok(canonical);
+        }
         meter.allocate(given.len() * size_of::<Bytes>())?;
         let mut parts = Vec::with_capacity(given.len());
         for (part_type, part) in given {

@@ -7,6 +7,7 @@
 //! timestamp, so that the order of the elements is the order of the commits.
 
 use super::Stamp;
+use super::spill::{Spill, write_in_chunks};
 use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::expr::{Expr, Scope, check_overflow};
@@ -148,7 +149,8 @@ impl Change {
         }
     }
 
-    /// Writes the change into `row`. `before` is the existing row, for changes that need it.
+    /// Writes the change into `row`. `before` is the existing row, for changes that need it. Most cells of a large set
+    /// or map go to `spill` instead, if there is one.
     #[inline]
     pub(super) fn write(
         &self,
@@ -157,6 +159,7 @@ impl Change {
         scope: &mut Scope<'_>,
         before: Option<&Row>,
         row: &mut Row,
+        spill: Option<&mut Spill>,
     ) -> Result<(), RequestError> {
         // Fast path for the common case, a single cell.
         if let Self::Value(value) = self {
@@ -167,7 +170,7 @@ impl Change {
             }
             return Ok(());
         }
-        self.write_elements(column, stamp, scope, before, row)
+        self.write_elements(column, stamp, scope, before, row, spill)
     }
 
     fn write_elements(
@@ -177,6 +180,7 @@ impl Change {
         scope: &mut Scope<'_>,
         before: Option<&Row>,
         row: &mut Row,
+        spill: Option<&mut Spill>,
     ) -> Result<(), RequestError> {
         match self {
             Self::Value(_) => {}
@@ -190,6 +194,13 @@ impl Change {
                 }
                 if let Bound::Value(value) = value {
                     let (budget, written) = (scope.budget, row.cells.len());
+                    if matches!(cql_type, CqlType::Set(_) | CqlType::Map(..)) {
+                        let write = |chunk: &Bytes, row: &mut Row| {
+                            let no_paths = |_| Vec::new();
+                            stamp.write_collection(column, cql_type, chunk, no_paths, budget, row)
+                        };
+                        return write_in_chunks(cql_type, &value, budget, row, spill, write);
+                    }
                     let paths = |count| match stamp.list_order {
                         ListOrder::Statement(index) if is_whole => {
                             first_paths(count, stamp.timestamp, index)
@@ -221,12 +232,16 @@ impl Change {
             }
             Self::Removed(set, value) => {
                 if let Bound::Value(value) = value.term(scope)? {
-                    scope.budget.charge(cells_bytes(set, &value))?;
-                    for (element_type, element) in parts(set, &value).map_err(of_value)? {
-                        let path =
-                            path_of_key(element_type, element.unwrap_or_default(), scope.budget)?;
-                        row.cells.push(stamp.cell(column, Some(path), None));
-                    }
+                    let budget = scope.budget;
+                    write_in_chunks(set, &value, budget, row, spill, |chunk, row| {
+                        budget.charge(cells_bytes(set, chunk))?;
+                        for (element_type, element) in parts(set, chunk).map_err(of_value)? {
+                            let path =
+                                path_of_key(element_type, element.unwrap_or_default(), budget)?;
+                            row.cells.push(stamp.cell(column, Some(path), None));
+                        }
+                        Ok(())
+                    })?;
                 }
             }
             Self::Element {

@@ -1,5 +1,6 @@
 //! Builds the mutations of a bound statement: liveness markers, cells and tombstones.
 
+use super::spill::Spill;
 use super::{Assigned, Found, ModifyPlan, Stamp};
 use crate::error::invalid;
 use crate::expr::Scope;
@@ -69,8 +70,13 @@ impl ModifyPlan {
         if self.needs_rows() {
             return self.read_dependent_mutations(&keys, &rows, stamp, scope, found);
         }
-        let mut static_row = self.changed_statics(rows.len(), stamp, scope, None)?;
-        let mut row = changed(&self.regulars, stamp, scope, None)?;
+        let mut static_spill = Spill::default();
+        let mut static_row =
+            self.changed_statics(rows.len(), stamp, scope, None, Some(&mut static_spill))?;
+        let static_spill = static_spill.finish(scope.budget)?;
+        let mut spill = Spill::default();
+        let mut row = changed(&self.regulars, stamp, scope, None, Some(&mut spill))?;
+        let spill = spill.finish(scope.budget)?;
         if self.is_increment() {
             sum_increments(&mut static_row);
             sum_increments(&mut row);
@@ -85,7 +91,8 @@ impl ModifyPlan {
         }
         let writes_row = !row.is_empty();
         // Limit the total size: the static row is repeated for each key, and the values for each row.
-        let (static_bytes, row_bytes) = (static_row.value_bytes(), row.value_bytes());
+        let static_bytes = static_row.value_bytes() + static_spill.as_ref().map_or(0, Bytes::len);
+        let row_bytes = row.value_bytes() + spill.as_ref().map_or(0, Bytes::len);
         KeyProduct::ONE
             .times(keys.iter().map(|key| key.len() + static_bytes))?
             .times(
@@ -106,10 +113,16 @@ impl ModifyPlan {
             let mut mutation = self.mutation(key);
             if !static_row.is_empty() && names_rows {
                 mutation.insert(static_suffix(), &static_row);
+                if let Some(cells) = &static_spill {
+                    mutation.insert_encoded(static_suffix(), cells.clone());
+                }
             }
             if writes_row {
                 for clustering in &rows {
                     self.insert_row(&mut mutation, clustering, &row);
+                    if let Some(cells) = &spill {
+                        mutation.insert_encoded(row_suffix(&clustering.framed), cells.clone());
+                    }
                 }
             }
             mutation
@@ -164,15 +177,16 @@ impl ModifyPlan {
         stamp: Stamp,
         scope: &mut Scope<'_>,
         before: Option<&Row>,
+        spill: Option<&mut Spill>,
     ) -> Result<Row, RequestError> {
-        let mut row = changed(&self.statics, stamp, scope, before)?;
+        let mut row = changed(&self.statics, stamp, scope, before, spill)?;
         if rows > 1 && self.statics.iter().any(|one| !one.change.is_pure()) {
             KeyProduct::ONE.times(std::iter::repeat_n(row.value_bytes(), rows))?;
             for _ in 1..rows {
                 scope
                     .budget
                     .charge_each(self.statics.len(), 2 * size_of::<Cell>())?;
-                let again = changed(&self.statics, stamp, scope, before)?;
+                let again = changed(&self.statics, stamp, scope, before, None)?;
                 row.cells.extend(again.cells);
             }
         }
@@ -231,7 +245,7 @@ impl ModifyPlan {
         for key in keys {
             let mut mutation = self.mutation(key.clone());
             let before = found.static_row(self.table.id, key).or(Some(&empty));
-            let static_row = self.changed_statics(rows.len(), stamp, scope, before)?;
+            let static_row = self.changed_statics(rows.len(), stamp, scope, before, None)?;
             if !static_row.is_empty() && (!rows.is_empty() || !self.writes_rows) {
                 scope
                     .budget
@@ -243,7 +257,7 @@ impl ModifyPlan {
                     .row(self.table.id, key, &clustering.framed)
                     .or(Some(&empty));
                 let mark = scope.budget.used();
-                let row = changed(&self.regulars, stamp, scope, before)?;
+                let row = changed(&self.regulars, stamp, scope, before, None)?;
                 scope.budget.keep(
                     mark,
                     clustering.framed.len() + encoded_bytes(&row, row.value_bytes()),
@@ -364,6 +378,7 @@ fn changed(
     stamp: Stamp,
     scope: &mut Scope<'_>,
     before: Option<&Row>,
+    mut spill: Option<&mut Spill>,
 ) -> Result<Row, RequestError> {
     let mut row = Row {
         cells: Vec::with_capacity(assigned.len()),
@@ -372,7 +387,8 @@ fn changed(
     let mut before = before.map(Cow::Borrowed);
     for Assigned { column, change } in assigned {
         let written = row.cells.len();
-        change.write(*column, stamp, scope, before.as_deref(), &mut row)?;
+        let spill = spill.as_deref_mut();
+        change.write(*column, stamp, scope, before.as_deref(), &mut row, spill)?;
         if let Some(before) = &mut before {
             // Later operations on the same list must see this change.
             for cell in row.cells.iter().skip(written) {

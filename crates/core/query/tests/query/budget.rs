@@ -278,6 +278,29 @@ fn large_values_and_long_scans_fit_a_small_budget() {
 }
 
 #[test]
+fn large_set_takes_less_than_a_hundred_bytes_for_each_element() {
+    const COUNT: i32 = 70_000;
+    let mut db = db();
+    // One chunk of cells takes about 5 MiB.
+    db.limits.bytes_max = 5 * MIB + 100 * COUNT as usize;
+    let descending: Vec<_> = (0..COUNT).rev().map(i32::to_be_bytes).collect();
+    db.run_with(
+        "UPDATE t SET v = 'kept', s = ? WHERE k = 4 AND c = 1",
+        &[BoundValue::Wire(encode_elements(&descending))],
+    )
+    .unwrap();
+    db.run_with(
+        "UPDATE t SET s = s - ? WHERE k = 4 AND c = 1",
+        &[integers(COUNT - 2)],
+    )
+    .unwrap();
+    assert_eq!(
+        db.rows("SELECT collection_min(s) + collection_count(s) FROM t WHERE k = 4"),
+        COUNT.to_string()
+    );
+}
+
+#[test]
 fn conditional_batch_shares_its_values_between_statements() {
     let mut db = db();
     db.limits = TestLimits::NONE;
