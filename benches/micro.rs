@@ -191,6 +191,7 @@ fn messages(bench: &mut Bench) -> anyhow::Result<()> {
             }],
         }],
         stopped_at: None,
+        is_partial: false,
     };
     let sent = reply.encode();
     bench.measure("encode a reply of one row, 10 cells", || {
@@ -274,6 +275,7 @@ fn statements(bench: &mut Bench) -> anyhow::Result<()> {
                 .collect(),
         }],
         stopped_at: None,
+        is_partial: false,
     };
     let bounds = values.get(..2).unwrap_or_default();
     bench.measure("bind a SELECT, shape 100 rows of 7 expressions", || {

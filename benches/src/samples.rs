@@ -121,6 +121,7 @@ pub fn point_read(number: u64) -> ReadCommand {
             tombstones: 100_000,
         },
         after: None,
+        cells: None,
     }
 }
 

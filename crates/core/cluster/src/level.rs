@@ -56,6 +56,8 @@ impl Level {
     pub const LWT_EXPIRY: Self = Self(6);
     /// The first level at which every repair decides the open Paxos proposals, and its checkpoint records that.
     pub const PAXOS_REPAIR: Self = Self(6);
+    /// The first level at which a read can ask for a part of a large row, or for the growth that a write would cause.
+    pub const LARGE_ROWS: Self = Self(6);
     /// The first level at which nodes gossip the peers that they do not reach.
     pub const LINKS: Self = Self(6);
     /// The first level at which a failed scheduled backup is repeated within its interval.

@@ -12,6 +12,7 @@ pub mod change;
 pub mod counter;
 pub mod field;
 pub mod fragment;
+pub mod growth;
 pub mod index;
 pub mod key;
 pub mod memory;

@@ -4,11 +4,13 @@
 //! The coordinator encodes a mutation once, and replicas store its fragments unchanged. Decoding therefore validates
 //! everything.
 
+use crate::fragment::codec::{self, FragmentWriter, ItemRef};
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, varint_len};
 use crate::key::{header_suffix, range_tombstone_suffix};
 use crate::reconcile::merge_or_quarantine;
 use crate::{
-    Cell, CellState, Entry, EntryKind, FragmentView, PartitionData, Row, Slice, Tombstone,
+    CellRef, CellStateRef, CorruptFragment, Entry, EntryKind, FragmentView, PartitionData, Row,
+    Slice, Tombstone,
 };
 use bytes::Bytes;
 use quorate_types::{Epoch, TableId, Token};
@@ -92,30 +94,56 @@ pub struct CorruptMutation {
     pub what: &'static str,
 }
 
-/// Halves an entry recursively until each part fits or is a single cell. Its tombstones go into the first part.
+/// Splits an entry into parts that each fit or are a single cell. Its marker and its deletion go into the first part.
 fn split(entry: Entry, bytes_max: usize) -> Vec<Entry> {
     let is_paxos_state = EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::PaxosState);
     if is_paxos_state || entry.is_change() || entry.fragment.len() <= bytes_max {
         return vec![entry];
     }
-    let Ok(mut first) = Row::decode(&entry.fragment) else {
+    let Ok(parts) = split_fragment(&entry.fragment, bytes_max) else {
         return vec![entry];
     };
-    let second = Row {
-        cells: first.cells.split_off(first.cells.len() / 2),
-        ..Row::default()
-    };
-    if first == Row::default() || second.cells.is_empty() {
-        return vec![entry];
-    }
-    let halves = [first, second].map(|half| Entry {
+    let part = |fragment| Entry {
         suffix: entry.suffix.clone(),
-        fragment: half.encode(),
-    });
-    halves
-        .into_iter()
-        .flat_map(|half| split(half, bytes_max))
-        .collect()
+        fragment,
+    };
+    parts.into_iter().map(part).collect()
+}
+
+/// Splits a fragment without decoding it, because decoded cells can take twenty times its memory.
+fn split_fragment(fragment: &[u8], bytes_max: usize) -> Result<Vec<Bytes>, CorruptFragment> {
+    /// An upper bound for the encoding of a head, and of an item without its path and value.
+    const FIELD_BYTES: usize = 40;
+    let size = |item: &ItemRef<'_>| match item {
+        ItemRef::Cell(cell) => {
+            let value = match cell.state {
+                CellStateRef::Live(value) | CellStateRef::Expiring(value, _) => value.len(),
+                CellStateRef::Tombstone { .. } => 0,
+            };
+            FIELD_BYTES + cell.path.map_or(0, <[u8]>::len) + value
+        }
+        ItemRef::ColumnDeletion(..) => FIELD_BYTES,
+    };
+    let (mut head, mut items) = codec::open(fragment)?;
+    let mut next = items.next()?;
+    let mut parts = Vec::new();
+    loop {
+        let mut out = Vec::new();
+        let mut is_empty = head.is_empty();
+        let mut bytes = FIELD_BYTES;
+        let mut writer = FragmentWriter::new(&std::mem::take(&mut head), &mut out);
+        while let Some(item) = next.filter(|item| is_empty || bytes + size(item) <= bytes_max) {
+            writer.item(&item);
+            bytes += size(&item);
+            is_empty = false;
+            next = items.next()?;
+        }
+        out.shrink_to_fit();
+        parts.push(Bytes::from(out));
+        if next.is_none() {
+            return Ok(parts);
+        }
+    }
 }
 
 impl Mutation {
@@ -220,7 +248,7 @@ impl Mutation {
         // The other half is for the key, and for the lengths of entries.
         let half = bytes_max / 2;
         if self.entries.iter().map(bytes_of).sum::<usize>() <= half
-            || self.encode().len() <= bytes_max
+            || self.encoded_len() <= bytes_max
         {
             return vec![self];
         }
@@ -248,10 +276,11 @@ impl Mutation {
 
     /// Returns whether the mutation contains only tombstones.
     pub fn only_deletes(&self) -> bool {
-        let is_deleted = |cell: &Cell| matches!(cell.state, CellState::Tombstone { .. });
-        let only_deletes = |row: Row| row.liveness.is_none() && row.cells.iter().all(is_deleted);
-        self.stored_entries()
-            .all(|entry| Row::decode_shared(&entry.fragment).is_ok_and(only_deletes))
+        let is_deleted = |cell: CellRef<'_>| matches!(cell.state, CellStateRef::Tombstone { .. });
+        self.stored_entries().all(|entry| {
+            FragmentView::parse(&entry.fragment)
+                .is_ok_and(|row| row.liveness().is_none() && row.cells().all(is_deleted))
+        })
     }
 
     /// Returns whether the mutation changes the partition's Paxos state.

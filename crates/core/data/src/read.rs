@@ -6,6 +6,7 @@
 use crate::{CellState, Row, Slice};
 use bytes::Bytes;
 use quorate_types::{Epoch, NowInSeconds, TableId, Token, TokenRange};
+use std::sync::Arc;
 
 /// One entry of a partition: its key's suffix (kind and clustering) and its encoded fragment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,6 +42,8 @@ pub struct ReadCommand {
     /// The replica-side filter. `None` returns everything, including the tombstones needed for merging with other
     /// replicas.
     pub choice: Option<ReplicaFilter>,
+    /// The cells to return of a large row, or `None` for all. Requires format level 6.
+    pub cells: Option<Arc<CellSelection>>,
 }
 
 /// The partitions that a read covers.
@@ -60,13 +63,18 @@ pub enum ReadTarget {
     PaxosStates(TokenRange),
     /// Specific rows of specific partitions in the range. The partitions are in token order.
     Points(TokenRange, Vec<Point>),
+    /// The [`RowGrowth`](crate::growth::RowGrowth) that these entries of a write would cause in one partition. The
+    /// command's other options are ignored. Requires format level 6.
+    Growth(Bytes, Vec<Entry>),
 }
 
 impl ReadTarget {
     /// Returns the token range that contains the target.
     pub fn tokens(&self) -> TokenRange {
         match self {
-            Self::Partition(key) | Self::Entries(key, _) => TokenRange::only(Token::of_key(key)),
+            Self::Partition(key) | Self::Entries(key, _) | Self::Growth(key, _) => {
+                TokenRange::only(Token::of_key(key))
+            }
             Self::Range(range)
             | Self::Copy(range)
             | Self::PaxosStates(range)
@@ -119,6 +127,8 @@ pub struct DataReply {
     pub chosen: Option<Box<Chosen>>,
     /// The cost of the read. Replicas with equal contents may differ in it, so it is not encoded, digested or compared.
     pub scanned: ScanCounts,
+    /// Whether the command's selection was applied to a row. It is not digested.
+    pub is_partial: bool,
 }
 
 impl PartialEq for DataReply {
@@ -126,6 +136,7 @@ impl PartialEq for DataReply {
         self.partitions == other.partitions
             && self.stopped_at == other.stopped_at
             && self.chosen == other.chosen
+            && self.is_partial == other.is_partial
     }
 }
 
@@ -142,6 +153,7 @@ pub struct PartitionData {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RowDigest(pub u128);
 
+mod cells;
 mod codec;
 mod counts;
 pub(crate) mod digest;
@@ -153,9 +165,10 @@ mod predicate;
 mod rows;
 pub(crate) mod window;
 
+pub use cells::{CellSelection, PageParts};
 pub use codec::CorruptReadMessage;
 pub use counts::{ReplyTrailer, ScanCounts};
-pub(crate) use digest::{has_same_content, put_content};
+pub(crate) use digest::{LARGE_BYTES, has_same_content, lacking_items, put_content};
 pub use filter::{Chosen, Nearest, ReadOutput, ReplicaFilter};
 pub use merge::{MergedRead, merge_replies};
 pub use nearest::{NearestRows, Ranked};
@@ -191,6 +204,7 @@ impl ReadCommand {
                 tombstones: u32::MAX,
             },
             after: None,
+            cells: None,
         }
     }
 

@@ -278,6 +278,11 @@ impl Merger {
         }
     }
 
+    /// Returns the merge of all pushed fragments, which is empty if there were none, and frees the spare buffer.
+    pub(crate) fn into_merged(self) -> Vec<u8> {
+        self.merged
+    }
+
     /// Returns a copy of the result of [`Merger::finish`], and resets the merger.
     pub fn take(&mut self) -> Bytes {
         let bytes = Bytes::copy_from_slice(self.finish());

@@ -179,6 +179,7 @@ pub(crate) fn read_command(rows: u32) -> ReadCommand {
             tombstones: 1_000,
         },
         after: None,
+        cells: None,
     }
 }
 

@@ -110,5 +110,6 @@ pub(crate) fn full_scan(table: TableId, now: u32, gc_grace: Duration) -> ReadCom
             tombstones: u32::MAX,
         },
         after: None,
+        cells: None,
     }
 }

@@ -16,13 +16,18 @@ use crate::state::State;
 use crate::table::Table;
 use crate::work_budget::WorkBudget;
 use bytes::Bytes;
+use quorate_data::growth::RowGrowth;
 use quorate_data::partition::ReadError;
 use quorate_data::reconcile::Versions;
 use quorate_data::{DataReply, ReadCommand, ReadTarget, partition};
 use quorate_engine::EngineError;
-use quorate_types::TableId;
+use quorate_types::{TableId, Token};
 use route::{is_bulk, wants_indexes};
 use std::sync::atomic::Ordering::Relaxed;
+
+/// The shadowed data in a row that is being written, from which its partition is swept at once. Otherwise a row that
+/// is deleted and filled repeatedly would keep all its earlier contents until the next tombstone GC.
+const SHADOWED_BYTES_MAX: u64 = 4 << 20;
 
 /// The way in which a read gets a consistent state. A snapshot takes RocksDB's global mutex, so short reads avoid it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,6 +125,12 @@ fn read_table(
             .counters
             .tombstones_read
             .fetch_add(u64::from(tombstones), Relaxed);
+    }
+    if let (ReadTarget::Growth(key, _), Ok(reply)) = (&command.target, &reply)
+        && RowGrowth::all_in(reply).any(|growth| growth.shadowed >= SHADOWED_BYTES_MAX)
+    {
+        let token = Token::of_key(key).to_sorted_bytes();
+        state.backlog.sweep(table.id, token);
     }
     reply.map_err(|error| refused(table.id, error))
 }

@@ -620,6 +620,7 @@ fn every_batch(now: NowInSeconds) -> ReadCommand {
             tombstones: u32::MAX,
         },
         after: None,
+        cells: None,
     }
 }
 

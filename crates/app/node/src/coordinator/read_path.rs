@@ -213,6 +213,7 @@ impl<W: World> Reader<W> {
             ReadTarget::Entries(..)
             | ReadTarget::Copy(_)
             | ReadTarget::PaxosStates(_)
+            | ReadTarget::Growth(..)
             | ReadTarget::Points(..) => {
                 let message =
                     "internal error: this kind of read cannot be coordinated across replicas"

@@ -302,6 +302,7 @@ fn may_keep(host: HostId, target: &ReadTarget) -> bool {
         ReadTarget::Range(_)
         | ReadTarget::Copy(_)
         | ReadTarget::PaxosStates(_)
+        | ReadTarget::Growth(..)
         | ReadTarget::Points(..) => true,
         ReadTarget::Partition(id) | ReadTarget::Entries(id, _) => {
             id.last_chunk::<6>() == host.0.as_bytes().last_chunk::<6>()

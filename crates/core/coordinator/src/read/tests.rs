@@ -59,6 +59,7 @@ fn command() -> ReadCommand {
             tombstones: 1_000,
         },
         after: None,
+        cells: None,
     }
 }
 

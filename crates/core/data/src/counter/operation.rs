@@ -222,6 +222,7 @@ mod tests {
                 tombstones: all,
             },
             after: None,
+            cells: None,
         };
         let reply = partition::read(table, &command).unwrap();
         reply.partitions.iter().map(|one| one.entries.len()).sum()

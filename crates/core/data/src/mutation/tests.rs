@@ -1,9 +1,9 @@
 //! Tests that mutations round-trip, and that malformed mutations are rejected.
 
 use super::*;
-use crate::Bound;
 use crate::fragment::samples::*;
 use crate::key::{row_suffix, static_suffix};
+use crate::{Bound, Cell, CellState};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

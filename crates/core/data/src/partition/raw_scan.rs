@@ -62,7 +62,7 @@ fn as_stored<P: Pairs>(
         match EntryKind::of_suffix(suffix) {
             Some(EntryKind::Header) => return Ok(None),
             Some(EntryKind::PaxosState) => {}
-            _ => reply.take(&key, suffix, fragment),
+            _ => reply.take_selected(command, &key, suffix, fragment),
         }
         if reply.bytes >= command.limits.reply_bytes as usize {
             let suffix = Bytes::copy_from_slice(suffix);
@@ -165,12 +165,27 @@ struct ReplyBuilder {
     partitions: Vec<(Bytes, Vec<[Range<usize>; 2]>)>,
     /// The approximate size of the reply.
     bytes: usize,
+    is_partial: bool,
 }
 
 /// The assumed overhead of a partition or an entry, in addition to its data.
 const OVERHEAD_BYTES: usize = 64;
 
 impl ReplyBuilder {
+    /// Adds the cells of an entry that the command selects. A quarantined entry is added whole.
+    fn take_selected(&mut self, command: &ReadCommand, key: &Bytes, suffix: &[u8], stored: &[u8]) {
+        if let Some(selection) = &command.cells
+            && selection.applies_to(stored)
+            && let Ok(selected) = selection.apply(stored, None, command.now)
+        {
+            self.is_partial = true;
+            self.bytes += selection.charged_bytes(stored);
+            self.take(key, suffix, &selected);
+        } else {
+            self.take(key, suffix, stored);
+        }
+    }
+
     fn take(&mut self, key: &Bytes, suffix: &[u8], fragment: &[u8]) {
         let start = self.buffer.len();
         self.buffer.extend_from_slice(suffix);
@@ -201,6 +216,7 @@ impl ReplyBuilder {
         DataReply {
             partitions: partitions.collect(),
             stopped_at,
+            is_partial: self.is_partial,
             ..DataReply::default()
         }
     }
@@ -268,6 +284,7 @@ mod tests {
             reversed: false,
             limits,
             after: None,
+            cells: None,
         };
         loop {
             let reply = read(table, &command).unwrap();

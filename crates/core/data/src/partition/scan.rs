@@ -54,6 +54,8 @@ pub(super) struct Scan<'c> {
     /// The size of the data that the previous page also contained. It does not count against the byte limit; otherwise
     /// a large static row would reduce every page to one row.
     repeated_bytes: usize,
+    /// The bytes for which the rows count that the command's selection was applied to. They add to the buffer's size.
+    selected_bytes: usize,
     /// The key of each finished partition, and its number of `spans`.
     partitions: SmallVec<[(Bytes, usize); 1]>,
     spans: Vec<Span>,
@@ -95,6 +97,7 @@ impl<'c> Scan<'c> {
             stopped_at: None,
             buffer: Vec::with_capacity(command.reply_capacity()),
             repeated_bytes: 0,
+            selected_bytes: 0,
             partitions: SmallVec::new(),
             spans: Vec::new(),
             live_rows: 0,
@@ -173,7 +176,7 @@ impl<'c> Scan<'c> {
     }
 
     fn has_enough_bytes(&self) -> bool {
-        self.buffer.len().saturating_sub(self.repeated_bytes)
+        (self.buffer.len() + self.selected_bytes).saturating_sub(self.repeated_bytes)
             >= self.command.limits.reply_bytes as usize
     }
 
@@ -195,7 +198,14 @@ impl<'c> Scan<'c> {
         } else {
             self.command.purge_before_secs
         };
-        let verdict = normalize(fragment, covering, now, purge, &mut self.buffer)?;
+        let verdict = match self.command.cells.as_deref() {
+            Some(selection) if selection.applies_to(fragment) => {
+                self.selected_bytes += selection.charged_bytes(fragment);
+                let selected = selection.apply(fragment, covering, now)?;
+                normalize(&selected, covering, now, purge, &mut self.buffer)?
+            }
+            _ => normalize(fragment, covering, now, purge, &mut self.buffer)?,
+        };
         self.tombstones = self.tombstones.saturating_add(verdict.tombstones);
         if verdict.empty {
             self.buffer.truncate(start);
@@ -405,6 +415,7 @@ impl<'c> Scan<'c> {
                 .map(|it| Box::new(it.finish(&mut partitions))),
             partitions,
             stopped_at: self.stopped_at,
+            is_partial: self.selected_bytes > 0,
         }
     }
 }
@@ -576,7 +587,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
     fn enter<E>(&self, scan: &mut Scan<'_>) -> Result<bool, ReadError<E>> {
         let after = scan.command.after.as_ref();
         if after.is_some_and(|after| after.key == self.key) {
-            scan.repeated_bytes = scan.buffer.len();
+            scan.repeated_bytes = scan.buffer.len() + scan.selected_bytes;
         }
         let Some(filter_state) = &mut scan.filter_state else {
             return Ok(true);

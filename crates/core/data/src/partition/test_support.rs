@@ -340,6 +340,7 @@ pub(crate) fn everything() -> ReadCommand {
         reversed: false,
         limits: UNLIMITED,
         after: None,
+        cells: None,
     }
 }
 

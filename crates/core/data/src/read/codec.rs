@@ -1,6 +1,6 @@
 //! The wire encoding of read commands, replies and positions (`docs/formats/read-reply.md`).
 
-use super::{Chosen, Point, ReplicaFilter};
+use super::{CellSelection, Chosen, Point, ReplicaFilter};
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, read_bool};
 use crate::{
     Bound, DataReply, Entry, EntryKind, Limits, PartitionData, Position, ReadCommand, ReadTarget,
@@ -8,6 +8,7 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_types::{Epoch, NowInSeconds, TableId, Token, TokenRange};
+use std::sync::Arc;
 use uuid::Uuid;
 
 /// The format version that is written.
@@ -16,6 +17,8 @@ const VERSION: u8 = 1;
 const VERSION_FILTERED: u8 = 2;
 /// The version byte of replies that contain candidate keys.
 const VERSION_KEYS: u8 = 3;
+/// The bit of the version byte that marks a command with a selection of cells, and a reply to which it was applied.
+const HAS_SELECTION: u8 = 0x40;
 
 const TARGET_PARTITION: u8 = 0;
 const TARGET_RANGE: u8 = 1;
@@ -23,6 +26,7 @@ const TARGET_ENTRIES: u8 = 2;
 const TARGET_COPY: u8 = 3;
 const TARGET_PAXOS_STATES: u8 = 4;
 const TARGET_POINTS: u8 = 5;
+const TARGET_GROWTH: u8 = 0x20;
 
 /// The maximum capacity that is preallocated for a count received from a peer.
 const RESERVED_MAX: usize = 1024;
@@ -52,7 +56,7 @@ impl ReadCommand {
     /// Returns the wire encoding. Empty slices are omitted.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(COMMAND_BYTES_USUAL);
-        out.push(version_with(self.choice.is_some()));
+        out.push(version_with(self.choice.is_some()) | selection_bit(self.cells.is_some()));
         out.extend_from_slice(self.table.0.as_bytes());
         put_varint(self.epoch.0, &mut out);
         out.extend_from_slice(&self.now.0.to_be_bytes());
@@ -81,6 +85,15 @@ impl ReadCommand {
                     put_sized(suffix, &mut out);
                 }
             }
+            ReadTarget::Growth(key, entries) => {
+                out.push(TARGET_GROWTH);
+                put_sized(key, &mut out);
+                put_varint(entries.len() as u64, &mut out);
+                for entry in entries {
+                    put_sized(&entry.suffix, &mut out);
+                    put_sized(&entry.fragment, &mut out);
+                }
+            }
         }
         put_slices(&self.slices, &mut out);
         out.push(u8::from(self.reversed));
@@ -96,6 +109,9 @@ impl ReadCommand {
         put_position(self.after.as_ref(), &mut out);
         if let Some(choice) = &self.choice {
             choice.put(&mut out);
+        }
+        if let Some(selection) = &self.cells {
+            selection.put(&mut out);
         }
         Bytes::from(out)
     }
@@ -123,6 +139,8 @@ impl ReadCommand {
         let after = read_position(&mut input, &bytes)?;
         let choice = has_choice.then(|| ReplicaFilter::read(&mut input, &bytes));
         let choice = choice.transpose()?;
+        let selection = has_selection(&bytes).then(|| CellSelection::read(&mut input, &bytes));
+        let selection = selection.transpose()?.map(Arc::new);
         input.end()?;
         Ok(Self {
             choice,
@@ -135,6 +153,7 @@ impl ReadCommand {
             reversed,
             limits,
             after,
+            cells: selection,
         })
     }
 }
@@ -186,10 +205,11 @@ impl DataReply {
     /// Returns the wire encoding.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.capacity_hint());
-        out.push(match &self.chosen {
+        let version = match &self.chosen {
             Some(chosen) if chosen.is_keys => VERSION_KEYS,
             chosen => version_with(chosen.is_some()),
-        });
+        };
+        out.push(version | selection_bit(self.is_partial));
         put_varint(self.partitions.len() as u64, &mut out);
         for partition in &self.partitions {
             put_sized(&partition.key, &mut out);
@@ -237,6 +257,7 @@ impl DataReply {
             partitions,
             stopped_at,
             scanned: crate::ScanCounts::NONE,
+            is_partial: has_selection(&bytes),
         })
     }
 }
@@ -269,15 +290,28 @@ const fn version_with(is_choice: bool) -> u8 {
     if is_choice { VERSION_FILTERED } else { VERSION }
 }
 
+const fn selection_bit(is_set: bool) -> u8 {
+    if is_set { HAS_SELECTION } else { 0 }
+}
+
+fn has_selection(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(|byte| byte & HAS_SELECTION != 0)
+}
+
+/// Returns the version of a command or reply.
+fn version_of(bytes: &[u8]) -> u8 {
+    bytes.first().map_or(VERSION, |byte| byte & !HAS_SELECTION)
+}
+
 /// Reads the version byte. Also returns whether a filter or a filter summary follows at the end of the message.
 fn open_versioned(bytes: &[u8], last: u8) -> Result<(ByteReader<'_>, bool), DecodeError> {
-    let version = bytes.first().unwrap_or(&VERSION);
-    if !(VERSION_FILTERED..=last).contains(version) {
-        return Ok((open(bytes)?, false));
-    }
+    let version = version_of(bytes);
     let mut input = ByteReader::new(bytes);
+    if !(VERSION..=last).contains(&version) {
+        return Err(input.error("version 1"));
+    }
     input.byte("a version")?;
-    Ok((input, true))
+    Ok((input, version != VERSION))
 }
 
 fn read_chosen(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Box<Chosen>, DecodeError> {
@@ -287,7 +321,7 @@ fn read_chosen(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Box<Chosen>,
         rows_read: input.varint_u32("a count of rows read")?,
         read_to: read_position(input, bytes)?,
         is_whole: true,
-        is_keys: bytes.first() == Some(&VERSION_KEYS),
+        is_keys: version_of(bytes) == VERSION_KEYS,
     }))
 }
 
@@ -312,6 +346,12 @@ fn read_target(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<ReadTarget, 
                 key,
                 suffixes.collect::<Result<_, _>>()?,
             ))
+        }
+        TARGET_GROWTH => {
+            let key = input.sized_shared(bytes, "a partition key")?;
+            let count = input.count("a count of entries")?;
+            let entries = (0..count).map(|_| read_entry(input, bytes));
+            Ok(ReadTarget::Growth(key, entries.collect::<Result<_, _>>()?))
         }
         _ => Err(error),
     }

@@ -3,7 +3,11 @@
 //! Replicas may legitimately differ in a tombstone's local deletion time, and in whether a sweep has already converted
 //! an expired cell into a tombstone. The digest covers a reply's *content*, which excludes these differences.
 
-use crate::fragment::codec::ItemRef;
+mod large;
+
+pub(crate) use large::{LARGE_BYTES, lacking_items};
+
+use crate::fragment::codec::{Head, ItemRef};
 use crate::fragment::reader::{put_sized, put_varint};
 use crate::fragment::{CellStateRef, codec};
 use crate::{DataReply, ReadCommand, RowDigest};
@@ -21,7 +25,11 @@ const WITH_PATH: u8 = 0x80;
 impl DataReply {
     /// Returns the digest of the reply. Replies to `command` with the same content have the same digest.
     pub fn digest(&self, command: &ReadCommand) -> RowDigest {
-        let mut content = Vec::with_capacity(self.capacity_hint());
+        let capacity = self.capacity_hint();
+        if capacity > LARGE_BYTES && self.chosen.is_none() && large::has_large_row(self) {
+            return large::digest(self, command.now);
+        }
+        let mut content = Vec::with_capacity(if self.chosen.is_some() { 64 } else { capacity });
         if let Some(chosen) = &self.chosen {
             content.extend_from_slice(&chosen.candidates.encode());
             if let Some(position) = &self.stopped_at {
@@ -102,6 +110,15 @@ pub(crate) fn put_content(fragment: &[u8], now: NowInSeconds, out: &mut Vec<u8>)
 
 fn put_items(fragment: &[u8], now: NowInSeconds, out: &mut Vec<u8>) -> Option<()> {
     let (head, mut items) = codec::open(fragment).ok()?;
+    put_head(&head, out);
+    while let Some(item) = items.next().ok()? {
+        put_item(&item, now, out);
+    }
+    Some(())
+}
+
+#[inline]
+fn put_head(head: &Head, out: &mut Vec<u8>) {
     if let Some(liveness) = head.liveness {
         out.push(LIVENESS);
         put_timestamp(liveness.timestamp, out);
@@ -114,39 +131,40 @@ fn put_items(fragment: &[u8], now: NowInSeconds, out: &mut Vec<u8>) -> Option<()
         out.push(DELETION);
         put_timestamp(deletion.deleted_at, out);
     }
-    while let Some(item) = items.next().ok()? {
-        match item {
-            ItemRef::ColumnDeletion(column, tombstone) => {
-                out.push(COLUMN_DELETION);
-                put_varint(u64::from(column.0), out);
-                put_timestamp(tombstone.deleted_at, out);
+}
+
+#[inline]
+fn put_item(item: &ItemRef<'_>, now: NowInSeconds, out: &mut Vec<u8>) {
+    match *item {
+        ItemRef::ColumnDeletion(column, tombstone) => {
+            out.push(COLUMN_DELETION);
+            put_varint(u64::from(column.0), out);
+            put_timestamp(tombstone.deleted_at, out);
+        }
+        ItemRef::Cell(cell) => {
+            let kind = match cell.state {
+                CellStateRef::Live(_) => LIVE,
+                CellStateRef::Expiring(_, expiring) if !expiring.has_expired(now) => EXPIRING,
+                CellStateRef::Expiring(..) | CellStateRef::Tombstone { .. } => DEAD,
+            };
+            let path_flag = if cell.path.is_some() { WITH_PATH } else { 0 };
+            out.push(kind | path_flag);
+            put_varint(u64::from(cell.column.0), out);
+            put_timestamp(cell.timestamp, out);
+            if let Some(path) = cell.path {
+                put_sized(path, out);
             }
-            ItemRef::Cell(cell) => {
-                let kind = match cell.state {
-                    CellStateRef::Live(_) => LIVE,
-                    CellStateRef::Expiring(_, expiring) if !expiring.has_expired(now) => EXPIRING,
-                    CellStateRef::Expiring(..) | CellStateRef::Tombstone { .. } => DEAD,
-                };
-                let path_flag = if cell.path.is_some() { WITH_PATH } else { 0 };
-                out.push(kind | path_flag);
-                put_varint(u64::from(cell.column.0), out);
-                put_timestamp(cell.timestamp, out);
-                if let Some(path) = cell.path {
-                    put_sized(path, out);
+            match cell.state {
+                CellStateRef::Expiring(value, expiring) if kind == EXPIRING => {
+                    put_varint(u64::from(expiring.ttl), out);
+                    put_varint(u64::from(expiring.expiry), out);
+                    put_sized(value, out);
                 }
-                match cell.state {
-                    CellStateRef::Expiring(value, expiring) if kind == EXPIRING => {
-                        put_varint(u64::from(expiring.ttl), out);
-                        put_varint(u64::from(expiring.expiry), out);
-                        put_sized(value, out);
-                    }
-                    CellStateRef::Live(value) => put_sized(value, out),
-                    CellStateRef::Expiring(..) | CellStateRef::Tombstone { .. } => {}
-                }
+                CellStateRef::Live(value) => put_sized(value, out),
+                CellStateRef::Expiring(..) | CellStateRef::Tombstone { .. } => {}
             }
         }
     }
-    Some(())
 }
 
 fn put_timestamp(timestamp: i64, out: &mut Vec<u8>) {

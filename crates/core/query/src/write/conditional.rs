@@ -212,6 +212,7 @@ impl<'p> Conditional<'p> {
                 tombstones: TOMBSTONES_MAX,
             },
             after: None,
+            cells: None,
         };
         let points = |rows: &BTreeSet<&Bytes>| {
             let rows = rows.iter().filter_map(|row| row.get(1..));

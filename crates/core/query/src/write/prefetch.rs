@@ -68,6 +68,7 @@ pub(super) fn row_read(
             tombstones: TOMBSTONES_MAX,
         },
         after: None,
+        cells: None,
     }
 }
 

@@ -206,6 +206,7 @@ fn rows(name: &str, snapshot: &Snapshot<'_>) -> Vec<String> {
             tombstones: u32::MAX,
         },
         after: None,
+        cells: None,
     };
     let reply = read(&filled, &command).unwrap();
     let mut lines = Vec::new();

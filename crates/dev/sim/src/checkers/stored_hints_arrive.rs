@@ -79,6 +79,7 @@ fn partition_of(table: &MemoryTable, mutation: &Mutation) -> Option<DataReply> {
             tombstones: u32::MAX,
         },
         after: None,
+        cells: None,
     };
     partition::read(table, &command).ok()
 }

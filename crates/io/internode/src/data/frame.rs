@@ -46,9 +46,9 @@ const HISTORY_BYTES: usize = 8;
 
 const NOT_DATA: &str = "internal error: this reply cannot be sent on a data connection";
 
-/// The limit for a reply. It exceeds that for requests because a row is read as a whole, and can grow beyond the
-/// size of any one write.
-pub(crate) const REPLY_BYTES_MAX: usize = 1 << 30;
+/// The limit for a reply, which is the most that the length of a frame can state. A reply has at least one row, which
+/// can be far larger than any request.
+pub(crate) const REPLY_BYTES_MAX: usize = u32::MAX as usize;
 /// Size of the frame header: kind, id, epoch and clock.
 const HEAD_BYTES: usize = 1 + 8 + 8 + 8;
 pub(super) const LENGTH_BYTES: usize = 4;

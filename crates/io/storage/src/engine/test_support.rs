@@ -179,6 +179,7 @@ pub(crate) fn command(table: u128, target: ReadTarget, slices: Vec<Slice>) -> Re
             tombstones: u32::MAX,
         },
         after: None,
+        cells: None,
     }
 }
 

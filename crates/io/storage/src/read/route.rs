@@ -33,6 +33,7 @@ impl Route {
         };
         match &command.target {
             ReadTarget::Entries(_, suffixes) if suffixes.len() <= SMALL_ROWS_MAX => Self::Small,
+            ReadTarget::Growth(_, entries) if entries.len() <= SMALL_ROWS_MAX => Self::Small,
             ReadTarget::Partition(_) if is_vector_search() => Self::Search,
             ReadTarget::Partition(_) if asks_for_few_rows(command) => Self::Small,
             ReadTarget::Partition(_) if command.after.is_none() => Self::Slice,
@@ -92,7 +93,7 @@ pub(super) const fn is_bulk(command: &ReadCommand) -> bool {
     match command.target {
         ReadTarget::Copy(_) | ReadTarget::PaxosStates(_) => true,
         ReadTarget::Range(_) | ReadTarget::Points(..) => command.limits.tombstones == u32::MAX,
-        ReadTarget::Partition(_) | ReadTarget::Entries(..) => false,
+        ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Growth(..) => false,
     }
 }
 

@@ -126,6 +126,7 @@ async fn read<W: World>(
             tombstones: u32::MAX,
         },
         after: None,
+        cells: None,
     };
     let mut reply = replica
         .context

@@ -534,6 +534,7 @@ fn read_command<W: World>(
             tombstones: TOMBSTONES_MAX,
         },
         after: None,
+        cells: None,
     }
 }
 

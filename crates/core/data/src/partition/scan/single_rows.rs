@@ -82,6 +82,11 @@ impl Scan<'_> {
     #[inline]
     fn buffer_single_row(&mut self, fragment: &[u8]) -> Option<Span> {
         let (command, start) = (self.command, self.buffer.len());
+        if let Some(selection) = &command.cells
+            && selection.applies_to(fragment)
+        {
+            return None;
+        }
         self.buffer.extend_from_slice(&ONLY_ROW_SUFFIX);
         let middle = self.buffer.len();
         let filter = self.filter_state.as_ref();

@@ -36,6 +36,7 @@ fn encoding_matches_documented_examples() {
             tombstones: 100_000,
         },
         after: None,
+        cells: None,
     };
     let bytes = command.encode();
     assert_eq!(bytes, example(FORMAT, "command"), "{:02x?}", &bytes[..]);
@@ -52,6 +53,7 @@ fn encoding_matches_documented_examples() {
             }],
         }],
         stopped_at: Some(position()),
+        is_partial: false,
     };
     let bytes = reply.encode();
     assert_eq!(bytes, example(FORMAT, "reply"), "{:02x?}", &bytes[..]);

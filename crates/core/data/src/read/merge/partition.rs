@@ -2,8 +2,8 @@
 
 use crate::key::{header_suffix, range_tombstone_suffix, split_range_tombstone, static_suffix};
 use crate::range_tombstones::RangeTombstones;
-use crate::read::has_same_content;
 use crate::read::window::{Window, compare_suffixes};
+use crate::read::{LARGE_BYTES, has_same_content, lacking_items};
 use crate::reconcile::{Merger, RowVerdict, normalize};
 use crate::{
     CorruptFragment, Entry, EntryKind, FragmentView, Position, ReadCommand, Row, Tombstone,
@@ -326,7 +326,8 @@ impl PartitionMerge<'_, '_> {
             return Ok((false, None));
         }
         let mut merged = Vec::new();
-        let verdict = normalize_for_merge(self.command, merger.finish(), covering, &mut merged)?;
+        let verdict =
+            normalize_for_merge(self.command, &merger.into_merged(), covering, &mut merged)?;
         if verdict.empty {
             return Ok((false, None));
         }
@@ -340,7 +341,15 @@ impl PartitionMerge<'_, '_> {
             fragment: same.cloned().unwrap_or_else(|| Bytes::from(merged)),
         };
         for (own, repairs) in versions.iter().zip(repairs) {
-            if !self.is_up_to_date(*own, &entry.fragment, covering)? {
+            if let Some(own) = own
+                && own.len().max(entry.fragment.len()) > LARGE_BYTES
+            {
+                let lacking = lacking_items(own, &entry.fragment, self.command.now)?;
+                repairs.extend(lacking.map(|fragment| Entry {
+                    suffix: suffix.clone(),
+                    fragment: fragment.into(),
+                }));
+            } else if !self.is_up_to_date(*own, &entry.fragment, covering)? {
                 repairs.push(entry.clone());
             }
         }

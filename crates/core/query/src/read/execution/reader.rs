@@ -236,6 +236,7 @@ impl Reader {
                 tombstones: self.tombstones_max,
             },
             after: pending.after.clone(),
+            cells: None,
         })
     }
 

@@ -104,3 +104,20 @@ fn cleanup_and_truncation_empty_the_list() {
     truncate(&engine, 2);
     assert_eq!(engine.max_partition_bytes(table_id(1)), None);
 }
+
+#[test]
+fn deleted_large_row_is_swept_when_its_growth_is_measured() {
+    let (engine, _dir) = start();
+    apply(&engine, insert(1, b"k", 1, &vec![7; 4 << 20], 1));
+    delete(&engine, b"k", [header_suffix()]);
+    let entry = quorate_data::Entry {
+        suffix: row_suffix(&clustering(1)),
+        fragment: Row::default().encode(),
+    };
+    let target = ReadTarget::Growth(Bytes::from_static(b"k"), vec![entry]);
+    until("the shadowed cell is removed", || {
+        let reply = block_on(engine.read(command(1, target.clone(), Vec::new()))).unwrap();
+        let growth = quorate_data::growth::RowGrowth::all_in(&reply).next();
+        growth.is_some_and(|growth| growth.before == 0 && growth.shadowed == 0)
+    });
+}
