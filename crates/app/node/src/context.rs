@@ -26,6 +26,7 @@ pub(crate) mod markers;
 mod namesakes;
 pub(crate) mod peer_calls;
 pub(crate) mod published;
+pub(crate) mod row_parts;
 pub(crate) mod runs;
 pub(crate) mod silence;
 pub(crate) mod sources;

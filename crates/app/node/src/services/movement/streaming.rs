@@ -7,9 +7,11 @@ use super::lanes::Lanes;
 use crate::World;
 use crate::context::is_paused;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::row_parts::first_part;
 use crate::replica::storage_error::StorageError;
 use quorate_cluster::{MovementStep, Replica, TableSchema};
-use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget};
+use quorate_data::read::PageParts;
+use quorate_data::{DataReply, Mutation, PartitionData, Position, ReadCommand, ReadTarget};
 use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
 use quorate_pace::PagePace;
 use quorate_repair::stream_window::{SourceRank, StreamWindow};
@@ -79,7 +81,7 @@ impl<W: World> MovementService<W> {
         };
         let command = self.copy_command(table.id, metadata.epoch, range);
         let page = match self.read_page(lanes, &set.natural, &command).await {
-            Ok(page) if page.stopped_at.is_none() => page,
+            Ok(page) if page.stopped_at.is_none() && !page.is_partial => page,
             Ok(_) | Err(_) => return Ok(false),
         };
         let _writer = writers.acquire().await;
@@ -96,7 +98,10 @@ impl<W: World> MovementService<W> {
     /// Returns the command for the first page of a range. Its size is set for each source.
     fn copy_command(&self, table: TableId, epoch: Epoch, range: TokenRange) -> ReadCommand {
         let now = self.context.clock.expiry_time();
-        ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, 0)
+        ReadCommand {
+            cells: first_part(&self.context),
+            ..ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, 0)
+        }
     }
 
     /// Streams at least one page, and returns the position at which the last one ended.
@@ -112,11 +117,52 @@ impl<W: World> MovementService<W> {
             .await
             .map_err(StorageError::Engine)?;
         let page = self.read_page(lanes, sources, &command).await?;
-        if ingests {
+        if page.is_partial {
+            Box::pin(self.stream_parts(lanes, sources, &command, page, ingests)).await
+        } else if ingests {
             self.ingest_pages(lanes, sources, command, page).await
         } else {
             self.log_page(&command, page).await
         }
+    }
+
+    /// Stores the first part of a page that has a large row, and then streams the other parts one at a time. Returns the
+    /// position at which the page ended.
+    async fn stream_parts(
+        &self,
+        lanes: &Lanes,
+        sources: &[Arc<Replica>],
+        command: &ReadCommand,
+        mut page: DataReply,
+        ingests: bool,
+    ) -> Result<Option<Position>, MovementError> {
+        let mut parts = PageParts::new(command, page.stopped_at.take());
+        let mut bytes = 0;
+        loop {
+            bytes += page.bytes();
+            if !ingests {
+                self.log_partitions(command, page.partitions).await?;
+            } else if !page.partitions.is_empty() {
+                // A file holds each row once, so each part needs its own.
+                let mut ingestion = self.context.engine().ingest((command.table, command.epoch));
+                let added = ingestion.add(page.partitions).await;
+                added.map_err(StorageError::Engine)?;
+                ingestion.finish().await.map_err(StorageError::Engine)?;
+            }
+            let Some(next) = parts.next_command() else {
+                break;
+            };
+            page = self.read_page(lanes, sources, &next).await?;
+            parts.on_part(page.stopped_at.take());
+        }
+        let end = parts.end();
+        self.progress_tracker.record_page(
+            command.table,
+            command.target.tokens(),
+            [&command.after, &end],
+            bytes,
+        );
+        Ok(end)
     }
 
     /// Writes a page through the commit log, and returns the position at which it ended.
@@ -126,20 +172,7 @@ impl<W: World> MovementService<W> {
         page: DataReply,
     ) -> Result<Option<Position>, MovementError> {
         let bytes = page.bytes();
-        let pieces = |copied| {
-            self.context
-                .split_mutation(Mutation::of_copy(command.table, command.epoch, copied))
-        };
-        let pieces = page
-            .partitions
-            .into_iter()
-            .flat_map(pieces)
-            .map(Into::into)
-            .collect();
-        self.replica
-            .apply_all(pieces)
-            .await
-            .map_err(StorageError::Engine)?;
+        self.log_partitions(command, page.partitions).await?;
         self.progress_tracker.record_page(
             command.table,
             command.target.tokens(),
@@ -149,8 +182,25 @@ impl<W: World> MovementService<W> {
         Ok(page.stopped_at)
     }
 
-    /// Ingests `first` and the next pages until they fill a file, a read fails or the metadata changes. Returns the
-    /// position at which they ended.
+    async fn log_partitions(
+        &self,
+        command: &ReadCommand,
+        partitions: Vec<PartitionData>,
+    ) -> Result<(), StorageError> {
+        let pieces = |copied| {
+            self.context
+                .split_mutation(Mutation::of_copy(command.table, command.epoch, copied))
+        };
+        let pieces = partitions
+            .into_iter()
+            .flat_map(pieces)
+            .map(Into::into)
+            .collect();
+        Ok(self.replica.apply_all(pieces).await?)
+    }
+
+    /// Ingests `first` and the next pages until they fill a file, a read fails or is partial, or the metadata changes.
+    /// Returns the position at which they ended.
     async fn ingest_pages(
         &self,
         lanes: &Lanes,
@@ -179,7 +229,8 @@ impl<W: World> MovementService<W> {
                 && total < INGESTION_BYTES
                 && context.epoch() == command.epoch
             {
-                next = self.read_page(lanes, sources, &command).await.ok();
+                let read = self.read_page(lanes, sources, &command).await;
+                next = read.ok().filter(|page| !page.is_partial);
             }
         }
         ingestion.finish().await.map_err(StorageError::Engine)?;

@@ -217,6 +217,46 @@ fn truncate_does_not_bypass_a_datacenter() {
 }
 
 #[test]
+fn large_row_is_streamed_in_parts() {
+    let config = crate::NodeConfig {
+        mutation_bytes_max: 4 << 10,
+        ..Default::default()
+    };
+    crate::testing::with_config(2, 0, &config, async |cluster| {
+        cluster.finalize();
+        let table = cluster.create_table(2, DAY).id;
+        cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD m map<int, text>"));
+        for key in 0..40 {
+            let value = "x".repeat(500);
+            let update = format!("UPDATE ks.t SET m[{key}] = '{value}' WHERE k = 1");
+            let all = ConsistencyLevel::All;
+            cluster.execute(1, &update, all).await.unwrap();
+        }
+        let node = cluster.node(2);
+        let range = TokenRange::only(Token::of_key(&1_i32.to_be_bytes()));
+        let cleared = node.engine().clear(table, vec![range]);
+        cleared.await.unwrap();
+        let metadata = node.current_metadata();
+        let mut sources = metadata.replicas_in(table, range.end()).unwrap().natural.to_vec();
+        sources.retain(|source| source.host_id == host(1));
+        let now = node.context().clock.expiry_time();
+        let whole = ReadCommand::all_of((table, metadata.epoch), ReadTarget::Copy(range), now, 1);
+        let in_parts = ReadCommand {
+            cells: crate::context::row_parts::first_part(node.context()),
+            ..whole.clone()
+        };
+        let lanes = lanes::Lanes::default();
+        cluster.take_calls();
+        let streamed = node.movements().stream_pages(&lanes, &sources, in_parts);
+        streamed.await.unwrap();
+        assert_eq!(cluster.take_calls().len(), 8);
+        let copy = node.engine().read(whole.clone()).await.unwrap();
+        let original = cluster.node(1).engine().read(whole).await.unwrap();
+        assert!(copy.bytes() > 20_000 && copy == original);
+    });
+}
+
+#[test]
 fn the_pieces_of_a_large_row_are_queued_one_at_a_time() {
     let config = crate::NodeConfig {
         mutation_bytes_max: 512 << 10,

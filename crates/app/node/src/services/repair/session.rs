@@ -15,6 +15,7 @@
 mod corruption;
 pub(crate) mod incremental;
 mod merged_page;
+mod parts;
 pub(crate) mod proposals;
 pub(crate) mod unseen;
 mod watermarks;
@@ -23,6 +24,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::fence::behind;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::row_parts::first_part;
 use crate::replica::LocalReplica;
 use crate::services::movement_progress::ProgressTracker;
 use bytes::Bytes;
@@ -407,8 +409,23 @@ impl<W: World> RepairSession<'_, W> {
         command: &ReadCommand,
         digests: &[PageDigest],
     ) -> Result<(u64, Option<Position>), PeerFailure> {
-        let replies = self.read_unknown(command, digests).await?;
+        let mut command = command.clone();
+        command.cells = first_part(&self.comparer.context);
+        let replies = self.read_unknown(&command, digests).await?;
+        if replies.iter().any(|reply| reply.is_partial) {
+            return Box::pin(self.repair_in_parts(&command, replies)).await;
+        }
+        self.send_lacking(&command, replies).await
+    }
+
+    /// Merges the replies of all replicas, and returns as [`Self::repair_page`] does.
+    async fn send_lacking(
+        &self,
+        command: &ReadCommand,
+        replies: Vec<DataReply>,
+    ) -> Result<(u64, Option<Position>), PeerFailure> {
         let merged = merge_replies(command, &replies).map_err(PeerFailure::corrupt)?;
+        drop(replies);
         let mut by_host = self.hosts.iter().zip(&merged.repairs);
         if by_host.any(|(host, lacking)| *host != self.comparer.context.me() && !lacking.is_empty())
         {

@@ -101,6 +101,42 @@ fn tombstone_is_purged_only_after_all_replicas_are_known_to_have_it() {
 }
 
 #[test]
+fn large_row_is_repaired_in_parts() {
+    let config = crate::NodeConfig {
+        mutation_bytes_max: 4 << 10,
+        ..Default::default()
+    };
+    crate::testing::with_config(3, 0, &config, async |cluster| {
+        cluster.finalize();
+        cluster.create_table(3, GRACE_SECS);
+        cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD m map<int, text>"));
+        let table = cluster.table();
+        // Each replica misses a third of the elements.
+        for key in 0..42 {
+            let absent = 1 + key % 3;
+            let value = "x".repeat(500);
+            let update = format!("UPDATE ks.t SET m[{key}] = '{value}' WHERE k = 1");
+            cluster.set_up(absent, false);
+            let written = cluster.execute(1 + absent % 3, &update, Quorum).await;
+            written.unwrap();
+            cluster.set_up(absent, true);
+        }
+        cluster.take_calls();
+        assert_eq!(repair(cluster, 1, &table).await.incomplete, 0);
+        let parts = cluster.take_calls().into_iter().filter(|(_, _, request)| {
+            matches!(request, quorate_internode::PeerRequest::Read(command)
+                if ReadCommand::decode(command.clone()).unwrap().cells.is_some())
+        });
+        assert!(parts.count() > 8);
+        let first = old_row(&cluster.node(1), &table).await;
+        assert!(first.encoded_len() > 42 * 500);
+        for number in [2, 3] {
+            assert_eq!(old_row(&cluster.node(number), &table).await, first);
+        }
+    });
+}
+
+#[test]
 fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, 0);
