@@ -279,6 +279,7 @@ impl Read {
                 let wants_keys = |_| matches!(self.phase, Phase::CollectingKeys);
                 let has_keys = reply.chosen.as_ref().map(|chosen| chosen.is_keys);
                 has_keys != self.command.choice.as_ref().map(wants_keys)
+                    || reply.is_partial && self.command.cells.is_none()
             }
             Reply::Digest(_) | Reply::Pending | Reply::Failed(_) => false,
         };
@@ -477,11 +478,27 @@ impl Read {
             .unzip()
     }
 
+    /// Returns whether the replies differ, and one of them has only some cells of a row.
+    fn has_differing_partial_rows(&self) -> bool {
+        self.contacts
+            .iter()
+            .find_map(|contact| match &contact.reply {
+                Reply::Data(reply) if reply.is_partial => Some(reply),
+                Reply::Data(_) | Reply::Digest(_) | Reply::Pending | Reply::Failed(_) => None,
+            })
+            .is_some_and(|partial| !self.digests_agree(partial))
+    }
+
     fn reconcile(&mut self, effects: &mut Vec<Effect>) {
         let tally = self.tally(true);
         self.received = tally.received();
         if !tally.is_satisfied() || !self.check_requirement(effects) {
             return;
+        }
+        if self.has_differing_partial_rows() {
+            // SEL2: the omitted cells may decide whether a row is live, and read repair needs their values.
+            self.command.cells = None;
+            return self.ask_again(true, effects);
         }
         self.mark_replies_used();
         let (hosts, replies) = self.take_data();

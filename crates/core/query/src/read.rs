@@ -10,6 +10,7 @@ mod group;
 mod ids;
 mod message_limit;
 mod nearest;
+mod needed_cells;
 mod order;
 mod paging;
 mod planner;
@@ -59,6 +60,7 @@ struct Shape {
     /// The sources of `outputs`, if they can be copied without evaluation.
     projection: Option<Vec<projection::OutputSource>>,
     selected: Selected,
+    needed_cells: needed_cells::NeededCells,
     clause: Where,
     /// Whether the statement has ALLOW FILTERING and needs it.
     filters_rows: bool,

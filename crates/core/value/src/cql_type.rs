@@ -125,6 +125,16 @@ impl CqlType {
         }
     }
 
+    /// Whether a value can have more than a few dozen bytes.
+    pub const fn can_be_large(&self) -> bool {
+        matches!(
+            self.scalar(),
+            None | Some(
+                Scalar::Ascii | Scalar::Text | Scalar::Blob | Scalar::Varint | Scalar::Decimal
+            )
+        )
+    }
+
     /// Whether each element of a value is stored in its own cell: a collection or user type that is
     /// not frozen.
     pub const fn is_multi_cell(&self) -> bool {

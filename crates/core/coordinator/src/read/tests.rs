@@ -165,6 +165,38 @@ fn agreeing_quorum_answers_once() {
 }
 
 #[test]
+fn partial_rows_that_differ_are_read_again_whole() {
+    let partial = |name, timestamp| {
+        let reply = DataReply {
+            is_partial: true,
+            ..rows(timestamp)
+        };
+        Input::Data(host(name), reply)
+    };
+    let start = || {
+        let selection = quorate_data::read::CellSelection::of_columns(Vec::new(), Vec::new());
+        let command = ReadCommand {
+            cells: Some(Arc::new(selection)),
+            ..command()
+        };
+        let (mut read, _) = Read::range(plan(ConsistencyLevel::Quorum, "").unwrap(), command, true);
+        assert!(read.on(Duration::ZERO, partial('a', 7)).is_empty());
+        read
+    };
+    let agreed = start().on(Duration::ZERO, partial('b', 7));
+    assert_eq!(describe(agreed), ["rows 7"]);
+    let mut read = start();
+    let differed = read.on(Duration::ZERO, partial('b', 8));
+    assert_eq!(describe(differed), ["data? a", "data? b"]);
+    assert!(read.command().cells.is_none());
+    assert!(read.on(Duration::ZERO, partial('a', 8)).is_empty(), "late");
+    assert_eq!(
+        run_script((read, Vec::new()), "a=7 b=8 a~"),
+        "repair a x1; rows 8"
+    );
+}
+
+#[test]
 fn a_digest_that_comes_first_waits_for_the_data() {
     assert_eq!(
         play(ConsistencyLevel::Quorum, "b#7 a=7"),

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 pub(crate) struct Slots {
     positions: Vec<usize>,
     by_position: BTreeMap<usize, usize>,
+    /// The number of times that each slot was added.
+    uses: Vec<usize>,
 }
 
 impl Slots {
@@ -17,8 +19,17 @@ impl Slots {
         let slot = *self.by_position.entry(position).or_insert(next);
         if slot == next {
             self.positions.push(position);
+            self.uses.push(0);
+        }
+        if let Some(uses) = self.uses.get_mut(slot) {
+            *uses += 1;
         }
         slot
+    }
+
+    /// Returns an upper bound of the number of places in which a slot is read.
+    pub(crate) fn uses(&self, slot: usize) -> usize {
+        self.uses.get(slot).copied().unwrap_or(0)
     }
 
     /// Returns whether the column at `position` is read.

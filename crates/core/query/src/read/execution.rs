@@ -30,7 +30,7 @@ use crate::expr::{RowValues, Scope};
 use crate::function::{Runner, Sandbox};
 use crate::term::{Bound, Context};
 use bytes::Bytes;
-use quorate_cluster::Metadata;
+use quorate_cluster::{Level, Metadata};
 use quorate_data::read::{LiveCells, ReplicaFilter};
 use quorate_data::{Entry, EntryKind, PartitionData, Position, ReadTarget};
 use quorate_types::{NowInSeconds, RequestError, Token};
@@ -175,6 +175,7 @@ impl SelectExecution {
         let (now, now_millis) = (context.now, context.now_millis);
         let (result_bytes_max, page_bytes_max) = (context.result_bytes_max, context.page_bytes_max);
         let ids = setup::ids(&shape, context);
+        let selects_cells = context.format_level >= Level::LARGE_ROWS;
         let mut scope = Scope {
             markers: &markers,
             json: &[],
@@ -213,6 +214,9 @@ impl SelectExecution {
             )
         });
         let mut reader = Reader::new(&shape, metadata, now, choice, &mut scope)?;
+        if selects_cells {
+            reader.cells = shape.needed_cells.bind(&scope)?;
+        }
         let ResumedQuery {
             current,
             after,
@@ -287,6 +291,11 @@ impl SelectExecution {
     /// Sets the number of tombstones after which a replica refuses a read.
     pub const fn set_tombstones_max(&mut self, count: u32) {
         self.reader.tombstones_max = count;
+    }
+
+    /// Makes replicas return all cells of large rows, and not only those that the query needs.
+    pub fn read_whole_rows(&mut self) {
+        self.reader.cells = None;
     }
 
     /// Returns the keys of the partitions that the query names. A scan has none.

@@ -1,5 +1,6 @@
 //! Compiles a SELECT into a [`SelectPlan`]. The validity checks run in the same order as in Cassandra.
 
+use super::needed_cells::NeededCells;
 use super::{Grouping, SelectPlan, Shape, nearest, order};
 use crate::error::invalid;
 use crate::expr::{Expr, Slots, Typed};
@@ -119,7 +120,9 @@ pub(super) fn shape(
         shows_static_only,
         text: select.to_string(),
         projection: None,
+        needed_cells: NeededCells::All,
     };
+    shape.needed_cells = NeededCells::of(&shape);
     shape.projection = shape.plan_projection();
     Ok(shape)
 }

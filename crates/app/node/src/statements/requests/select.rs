@@ -224,6 +224,7 @@ impl<W: World> Executor<W> {
         let (mut held, bytes) = (Reservation::default(), reply.bytes());
         // A single reply is consumed at once, and its rows are counted then.
         if !is_single || bytes > FREE_BYTES {
+            check_row_sizes(request, &reply)?;
             held = nothing();
             held.resize(bytes)?;
         }
@@ -234,9 +235,11 @@ impl<W: World> Executor<W> {
     async fn read_observed(
         &self,
         read: &ReadRequest,
-        command: ReadCommand,
+        mut command: ReadCommand,
         observation: &Observation,
     ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
+        // The version of a row depends on all its cells.
+        command.cells = None;
         let (reply, mut receipt) = self.reader.read(&read.with_receipt(), command).await?;
         self.history
             .finish_observation(observation, Some(&reply), &mut receipt);
@@ -264,6 +267,10 @@ impl<W: World> Executor<W> {
                 plan.bind(&request.metadata, context, page_size, paging_state)
             })?;
         self.guard_select(request, plan, &mut execution)?;
+        if request.level.is_serial() || reads_serially(request, plan, &execution) {
+            // SEL2: a Paxos round merges the rows of its replicas, and stores them where they are missing.
+            execution.read_whole_rows();
+        }
         if request.options.accepts_encoded_rows {
             // Encoded rows are sent as they are, so the size limit of a page also limits the message.
             execution.allow_encoded_rows();
@@ -317,6 +324,19 @@ impl<W: World> Executor<W> {
 
 /// The reply to one read, with its receipt and the memory that is reserved for it.
 pub(super) type ReadResult = Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError>;
+
+/// Refuses a reply with a row that no retry could fit into the memory for clients.
+fn check_row_sizes(request: &Request<'_>, reply: &DataReply) -> Result<(), RequestError> {
+    let share = request.options.share.as_ref();
+    let bytes_max = share.map_or(usize::MAX, Share::evaluation_bytes_max);
+    let mut entries = reply.partitions.iter().flat_map(|one| &one.entries);
+    if entries.any(|entry| entry.fragment.len() > bytes_max) {
+        return Err(RequestError::Invalid(format!(
+            "A selected row has more than {bytes_max} bytes, the most that client_memory_bytes allows: select fewer columns, or single elements of its collections"
+        )));
+    }
+    Ok(())
+}
 
 /// Reads several partitions of a transactional table on one snapshot.
 async fn snapshot_reads<W: World>(

@@ -11,10 +11,11 @@ use crate::expr::Scope;
 use crate::view::ViewMapping;
 use bytes::Bytes;
 use quorate_cluster::{Metadata, Setting};
-use quorate_data::read::{ReadOutput, ReplicaFilter};
+use quorate_data::read::{CellSelection, ReadOutput, ReplicaFilter};
 use quorate_data::{DataReply, Limits, Position, ReadCommand, ReadTarget, Slice};
 use quorate_types::{NowInSeconds, RequestError, Token};
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// The maximum number of partitions that are read concurrently.
 const CONCURRENT_PARTITIONS_MAX: u64 = 32;
@@ -51,6 +52,8 @@ pub(super) struct Reader {
     reply_bytes: usize,
     /// The filters that are pushed down to replicas.
     pub(super) choice: Option<ReplicaFilter>,
+    /// The cells that replicas return of a large row.
+    pub(super) cells: Option<Arc<CellSelection>>,
 }
 
 #[derive(Debug)]
@@ -109,6 +112,7 @@ impl Reader {
             awaited_replies: 0,
             reply_bytes: 0,
             choice,
+            cells: None,
         })
     }
 
@@ -236,7 +240,7 @@ impl Reader {
                 tombstones: self.tombstones_max,
             },
             after: pending.after.clone(),
-            cells: None,
+            cells: self.cells.clone(),
         })
     }
 
