@@ -7,6 +7,7 @@ pub(crate) mod hints;
 mod late_writes;
 pub(crate) mod read_path;
 pub(crate) mod recorder;
+pub(crate) mod row_limit;
 mod sampling;
 pub(crate) mod session;
 pub(crate) mod view_entries;

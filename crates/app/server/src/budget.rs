@@ -64,6 +64,12 @@ impl Budget {
         }
     }
 
+    /// Returns the default limit for a row. RocksDB holds about five copies of a row to compact it, and a read of the
+    /// same row may hold as many.
+    pub(crate) fn row_bytes_max(&self) -> usize {
+        (self.limit / 16).clamp(32 << 20, 256 << 20)
+    }
+
     /// Returns a warning if the memtables cannot work as configured. Unlike the cache, they do not shrink on demand.
     pub(crate) fn warning(&self) -> Option<String> {
         let bytes = self.engine.write_buffer_bytes;

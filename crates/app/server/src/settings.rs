@@ -112,6 +112,7 @@ pub struct Settings {
     pub(crate) stop_delay_ms: u64,
     pub(crate) client_connections_max: usize,
     pub(crate) client_memory_bytes: usize,
+    pub(crate) row_bytes_max: usize,
     /// The certificate that the node presents to clients, or an empty path.
     pub client_tls_certificate: PathBuf,
     pub(crate) client_tls_key: PathBuf,
@@ -228,6 +229,7 @@ impl Default for Settings {
             stop_delay_ms: 5_000,
             client_connections_max: 1_000,
             client_memory_bytes: 0,
+            row_bytes_max: 0,
             client_tls_certificate: PathBuf::new(),
             client_tls_key: PathBuf::new(),
             client_tls_authority: PathBuf::new(),
@@ -437,6 +439,11 @@ impl Settings {
             CLIENT_BYTES_MIN >> 20
         );
         ensure!(
+            self.row_bytes_max == 0 || ((16 << 20)..=(2 << 30)).contains(&self.row_bytes_max),
+            "row_bytes_max is {} bytes, expected 0 (automatic) or 16 MiB to 2 GiB",
+            self.row_bytes_max
+        );
+        ensure!(
             ["refuse", "drop"].contains(&self.audit_on_full.as_str()),
             "audit_on_full is '{}', expected refuse or drop",
             self.audit_on_full
@@ -575,6 +582,10 @@ impl Settings {
 
     /// Returns the configuration of the node's services.
     pub(crate) fn node(&self) -> anyhow::Result<NodeConfig> {
+        let mutation_bytes_max = self
+            .engine()?
+            .mutation_bytes_max()
+            .min(quorate_internode::PAYLOAD_BYTES_MAX);
         Ok(NodeConfig {
             cluster_name: self.cluster_name.clone(),
             seeds: self.seed_endpoints()?,
@@ -605,10 +616,11 @@ impl Settings {
             phi_threshold: self.phi_threshold,
             timestamp_ahead_max: (self.timestamp_ahead_max_ms > 0)
                 .then(|| Duration::from_millis(self.timestamp_ahead_max_ms)),
-            mutation_bytes_max: self
-                .engine()?
-                .mutation_bytes_max()
-                .min(quorate_internode::PAYLOAD_BYTES_MAX),
+            mutation_bytes_max,
+            row_bytes_max: match self.row_bytes_max {
+                0 => self.budget().row_bytes_max().max(mutation_bytes_max),
+                bytes => bytes,
+            },
             prepared_statements_max: self.prepared_statements_max,
             leader_memory_bytes: self.budget().clients,
             // Decoded pages of small rows take several times this much.
@@ -892,6 +904,7 @@ mod tests {
             ("rack=", "rack is empty"),
             ("advertise_address=interface:none0", "none0"),
             ("client_memory_bytes=1000", "client_memory_bytes"),
+            ("row_bytes_max=1000", "row_bytes_max"),
             ("internode_compression=zip", "internode_compression"),
             ("internode_secret=sesame", "internode_secret"),
             ("internode_secret_alternate=sesame", "at least 16"),

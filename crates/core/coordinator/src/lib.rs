@@ -25,6 +25,7 @@ mod receipt;
 mod recovery;
 mod ring_pieces;
 mod ring_read;
+pub mod row_limit;
 mod silence;
 mod throttle;
 pub mod write;

@@ -74,6 +74,8 @@ pub struct NodeConfig {
     pub timestamp_ahead_max: Option<Duration>,
     /// The maximum size of a mutation in bytes. It must fit into the commit log of every replica.
     pub mutation_bytes_max: usize,
+    /// The size beyond which the writes that this node coordinates may not grow a row.
+    pub row_bytes_max: usize,
     /// The maximum number of cached prepared statements.
     pub prepared_statements_max: usize,
     /// The maximum size of the prepared statement cache in bytes.
@@ -199,6 +201,7 @@ impl Default for NodeConfig {
             phi_threshold: 8.0,
             timestamp_ahead_max: None,
             mutation_bytes_max: (16 << 20) - 64,
+            row_bytes_max: 256 << 20,
             prepared_statements_max: 10_000,
             prepared_statements_bytes_max: 64 << 20,
             leader_memory_bytes: 256 << 20,

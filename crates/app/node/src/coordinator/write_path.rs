@@ -21,6 +21,7 @@ use crate::coordinator::hints::{
     HintStore, PendingHint, accepts_late_writes, predates_legacy_truncation,
 };
 use crate::coordinator::recorder::Recorder;
+use crate::coordinator::row_limit::RowLimit;
 use crate::coordinator::session::Session;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
@@ -129,6 +130,7 @@ pub(crate) struct Writer<W: World> {
     pub(super) metadata_service: Arc<MetadataService<W>>,
     pub(super) replica: Arc<LocalReplica<W>>,
     pub(super) hint_store: Arc<HintStore<W>>,
+    pub(crate) row_limit: RowLimit<W>,
 }
 
 impl<W: World> Writer<W> {
@@ -143,6 +145,7 @@ impl<W: World> Writer<W> {
             metadata_service: metadata_service.clone(),
             replica: replica.clone(),
             hint_store: hint_store.clone(),
+            row_limit: RowLimit::new(context, replica),
         })
     }
 

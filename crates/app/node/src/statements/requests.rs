@@ -31,6 +31,7 @@ mod prepare;
 mod report;
 mod request_ids;
 mod rerun;
+mod row_limit;
 mod select;
 mod snapshot_check;
 mod transaction;

@@ -42,7 +42,7 @@ pub enum BoundValue {
 impl BoundValue {
     /// Returns the size of the value's content.
     #[inline]
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         match self {
             Self::Wire(bytes) => bytes.len(),
             Self::Text(text) => text.len(),

@@ -1,6 +1,7 @@
 //! Executes conditional statements and `SETTLE`, from the plan and values to the decision of the partition's leader.
 
 use super::request_ids::id_of_key;
+use super::row_limit::{check_rows, sample_statements};
 use super::{Executor, Request};
 use crate::World;
 use crate::replica::acceptor::unix_micros;
@@ -16,6 +17,7 @@ use quorate_lwt::accept::transactional_level;
 use quorate_query::{BoundValue, Conditional, Plan, verdict};
 use quorate_request::{Outcome, Response};
 use quorate_types::{ConsistencyLevel, RequestError, Token};
+use std::iter;
 use std::sync::Arc;
 
 /// A statement with its values, and their names if they have some.
@@ -59,6 +61,11 @@ impl<W: World> Executor<W> {
         let mut warnings = self.guard_conditional(request, &conditional, serial_level)?;
         if request.sample_weight > 0 {
             self.sample_partitions(request, true, [(table.id, conditional.key())]);
+        }
+        if let Some(sampling) = sample_statements(self, request, statements, iter::once(table.id)) {
+            let written =
+                self.with_context(request, &[], None, |context| conditional.preview(context));
+            Box::pin(check_rows(self, request, &written, sampling)).await?;
         }
         let values = conditional.values();
         let own = statements.iter().map(|(cached, ..)| Arc::clone(cached));

@@ -4,6 +4,7 @@
 //! the request, which the client can repeat.
 
 use super::report::RequestSummary;
+use super::row_limit::check_rows;
 use super::{Executor, Request};
 use crate::World;
 use crate::services::prepared::CachedStatement;
@@ -34,6 +35,10 @@ struct Accepted {
     plain: Vec<Mutation>,
     /// A logged batch for each row that has view entries. The row's own mutation comes first.
     logged: Vec<Vec<Mutation>>,
+    /// The index in the request of each of `plain`, until [`reject_full_rows`] takes them.
+    plain_rows: Vec<usize>,
+    /// The same for `logged`.
+    logged_rows: Vec<usize>,
 }
 
 impl Accepted {
@@ -74,7 +79,7 @@ impl<W: World> Executor<W> {
         };
         // Reading, compiling and writing each have a timeout of their own.
         request.started = self.context.now();
-        let (accepted, mut loaded) = self.with_context(&request, &[], None, |context| {
+        let (mut accepted, mut loaded) = self.with_context(&request, &[], None, |context| {
             self.compile_rows(
                 &request,
                 &plan,
@@ -84,6 +89,8 @@ impl<W: World> Executor<W> {
                 &mut held,
             )
         })?;
+        reject_full_rows(self, &request, &mut accepted, &mut loaded.rejected).await?;
+        accepted.plain = plan.merge_partitions(accepted.plain);
         if load.is_dry_run {
             return Ok(loaded);
         }
@@ -190,12 +197,13 @@ impl<W: World> Executor<W> {
             held.resize(held.bytes() + 2 * bytes + batch.len() * WRITE_OVERHEAD_BYTES)?;
             if batch.len() > 1 {
                 accepted.logged.push(std::mem::take(&mut batch));
+                accepted.logged_rows.push(index);
             } else {
                 accepted.plain.append(&mut batch);
+                accepted.plain_rows.push(index);
             }
         }
         loaded.warnings.truncate(WARNINGS_MAX);
-        accepted.plain = plan.merge_partitions(accepted.plain);
         Ok((accepted, loaded))
     }
 
@@ -245,5 +253,49 @@ impl<W: World> Executor<W> {
         let (plain, logged) = join(self.writer.write(&write, plain), join_all(logged)).await;
         plain?;
         logged.into_iter().try_for_each(|outcome| outcome.map(drop))
+    }
+}
+
+/// Rejects the rows that would grow a stored row beyond its limit.
+async fn reject_full_rows<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    accepted: &mut Accepted,
+    rejected: &mut Vec<RejectedRow>,
+) -> Result<(), RequestError> {
+    let plain_rows = std::mem::take(&mut accepted.plain_rows);
+    for (index, mutation) in plain_rows.into_iter().zip(std::mem::take(&mut accepted.plain)) {
+        let mutations = std::slice::from_ref(&mutation);
+        let rejection = rejection_of(executor, request, index, mutations).await?;
+        match rejection {
+            Some(rejection) => rejected.push(rejection),
+            None => accepted.plain.push(mutation),
+        }
+    }
+    let logged_rows = std::mem::take(&mut accepted.logged_rows);
+    for (index, batch) in logged_rows.into_iter().zip(std::mem::take(&mut accepted.logged)) {
+        let rejection = rejection_of(executor, request, index, &batch).await?;
+        match rejection {
+            Some(rejection) => rejected.push(rejection),
+            None => accepted.logged.push(batch),
+        }
+    }
+    rejected.sort_by_key(|rejection| rejection.row);
+    Ok(())
+}
+
+/// Returns the rejection of the row with this index, if its mutations do not fit.
+async fn rejection_of<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    index: usize,
+    mutations: &[Mutation],
+) -> Result<Option<RejectedRow>, RequestError> {
+    let Some(sampling) = executor.writer.row_limit.sample(mutations) else {
+        return Ok(None);
+    };
+    match Box::pin(check_rows(executor, request, mutations, sampling)).await {
+        Err(error @ RequestError::Invalid(_)) => Ok(Some(RejectedRow::invalid(index, &error))),
+        checked => checked.map(|()| None),
     }
 }

@@ -1,5 +1,6 @@
 //! Executes `INSERT`, `UPDATE`, `DELETE` and batches, from the plan to a receipt.
 
+use super::row_limit::check_rows;
 use super::{Executor, Request};
 use crate::World;
 use crate::coordinator::read_path::{Freshness, ReadRequest};
@@ -100,6 +101,9 @@ impl<W: World> Executor<W> {
             }
             check_id(id, self.context.clock.unix_micros())
                 .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
+        }
+        if let Some(sampling) = self.writer.row_limit.sample(&mutations) {
+            Box::pin(check_rows(self, request, &mutations, sampling)).await?;
         }
         let single = mutations.len() <= 1;
         let write_type = match (single, logged) {

@@ -1,6 +1,7 @@
 //! Tests of client requests on in-process nodes.
 
 mod large_pages;
+mod large_rows;
 mod monitor;
 mod prepared;
 mod receipts;

@@ -3,6 +3,7 @@
 use super::conditional::StatementInput;
 use super::guardrails::guard_transaction;
 use super::request_ids::{id_of_key, id_of_timestamp};
+use super::row_limit::{check_rows, sample_statements};
 use super::{Executor, Request};
 use crate::World;
 use crate::coordinator::read_path::ReadRequest;
@@ -66,6 +67,17 @@ pub(super) async fn run_transaction<W: World>(
     let is_batch = explicit.is_none() && !matches!(plans.as_slice(), [(RowPlan::Modify(_), ..)]);
     let mut warnings = guard_transaction(executor, request, &transaction, is_batch)?;
     warnings.extend(transaction.warnings());
+    if writes {
+        let sampling = {
+            let tables = transaction.partitions().iter().map(|one| one.table.id);
+            sample_statements(executor, request, statements, tables)
+        };
+        if let Some(sampling) = sampling {
+            let written =
+                executor.with_context(request, &[], None, |context| transaction.preview(context));
+            Box::pin(check_rows(executor, request, &written, sampling)).await?;
+        }
+    }
     if request.sample_weight > 0 {
         let partitions = transaction.partitions().iter();
         executor.sample_partitions(

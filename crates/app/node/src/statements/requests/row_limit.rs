@@ -1,0 +1,42 @@
+//! Applies the limit on the size of a row to the writes of clients.
+
+use super::conditional::StatementInput;
+use super::{Executor, Request};
+use crate::World;
+use quorate_cluster::Setting;
+use quorate_coordinator::row_limit::Sampling;
+use quorate_data::Mutation;
+use quorate_query::BoundValue;
+use quorate_types::{RequestError, TableId};
+
+/// Counts an LWT or a transaction that writes to `tables`. Returns the argument for [`check_rows`] if it must be checked.
+#[inline]
+pub(super) fn sample_statements<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    statements: &[StatementInput<'_>],
+    tables: impl Iterator<Item = TableId>,
+) -> Option<Sampling> {
+    // The first attempt was checked, and may itself have filled the row. A refusal would deny that it was applied.
+    if request.options.operation.is_some_and(|key| key.is_repeated) {
+        return None;
+    }
+    let sizes = statements.iter().map(|(cached, values, _)| {
+        cached.text.len() + values.iter().map(BoundValue::bytes).sum::<usize>()
+    });
+    executor.writer.row_limit.sample_request(sizes.sum(), tables)
+}
+
+/// Refuses mutations that would grow a row beyond the limit.
+pub(super) async fn check_rows<W: World>(
+    executor: &Executor<W>,
+    request: &Request<'_>,
+    mutations: &[Mutation],
+    sampling: Sampling,
+) -> Result<(), RequestError> {
+    let deadline = request.deadline(executor.context.live.duration(Setting::WriteTimeout));
+    let limit = &executor.writer.row_limit;
+    limit
+        .check(&request.metadata, mutations, sampling, deadline)
+        .await
+}

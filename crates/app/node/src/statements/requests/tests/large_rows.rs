@@ -1,0 +1,117 @@
+//! Tests of the limit on the size of a row, and of reads of a part of a large row.
+
+use crate::NodeConfig;
+use crate::testing::{TestCluster, with_config, with_nodes};
+use bytes::Bytes;
+use quorate_request::{Execute, Frontend, Memory, Options, Outcome, Statement};
+use quorate_types::ConsistencyLevel::{All, Quorum};
+use quorate_types::RequestError;
+
+/// Creates `ks.t (k, v, m)` with this many replicas.
+fn create_table(cluster: &TestCluster, replicas: u32) {
+    cluster.finalize();
+    cluster.create_table(replicas, 86_400);
+    cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD m map<int, text>"));
+}
+
+/// Returns a statement that sets an element of 10 kB.
+fn put(key: u32) -> String {
+    let value = "x".repeat(10_000);
+    format!("UPDATE ks.t SET m[{key}] = '{value}' WHERE k = 1")
+}
+
+async fn assert_refused(cluster: &TestCluster, node: u32, statement: &str) {
+    let result = cluster.execute(node, statement, Quorum).await.map(drop);
+    assert!(
+        matches!(&result, Err(RequestError::Invalid(error)) if error.contains("row_bytes_max")),
+        "{result:?}"
+    );
+}
+
+#[test]
+fn full_row_refuses_growth_but_accepts_overwrites_and_deletions() {
+    let config = NodeConfig {
+        row_bytes_max: 45_000,
+        ..NodeConfig::default()
+    };
+    with_config(4, 0, &config, async |cluster| {
+        create_table(cluster, 3);
+        for key in 1..=4 {
+            cluster.execute(key, &put(key), All).await.unwrap();
+        }
+        // One of the coordinators is not a replica.
+        for node in 1..=4 {
+            assert_refused(cluster, node, &put(5)).await;
+        }
+        assert_refused(cluster, 1, &format!("{} IF EXISTS", put(5))).await;
+        let batch = format!("BEGIN BATCH {} APPLY BATCH", put(5));
+        assert_refused(cluster, 2, &batch).await;
+        for accepted in [
+            put(4),
+            "UPDATE ks.t SET v = 1 WHERE k = 1".to_owned(),
+            "DELETE m[9] FROM ks.t WHERE k = 1".to_owned(),
+            "DELETE m[1] FROM ks.t WHERE k = 1".to_owned(),
+            put(5),
+            "DELETE FROM ks.t WHERE k = 1".to_owned(),
+            put(6),
+        ] {
+            cluster.execute(1, &accepted, All).await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn refused_write_leaves_no_hint_for_a_replica_that_is_down() {
+    let config = NodeConfig {
+        row_bytes_max: 15_000,
+        ..NodeConfig::default()
+    };
+    with_config(3, 0, &config, async |cluster| {
+        create_table(cluster, 3);
+        cluster.execute(1, &put(1), All).await.unwrap();
+        cluster.set_up(3, false);
+        assert_refused(cluster, 1, &put(2)).await;
+        let down = cluster.node(3).me();
+        assert_eq!(cluster.node(1).engine().hints_for(down), 0);
+    });
+}
+
+#[test]
+fn columns_and_elements_of_a_large_row_are_read_without_the_rest() {
+    with_nodes(2, async |cluster| {
+        create_table(cluster, 2);
+        for key in 0..20 {
+            cluster.execute(1, &put(key), All).await.unwrap();
+        }
+        // The client's memory is too small for the whole row.
+        let select = async |selection: &str| {
+            let request = Execute {
+                statement: Statement::Text(format!("SELECT {selection} FROM ks.t WHERE k = 1")),
+                values: Vec::new(),
+                names: None,
+                options: Options {
+                    consistency: Some(All),
+                    share: Some(Memory::new(200_000).share()),
+                    ..Options::default()
+                },
+            };
+            let response = cluster.node(1).execute(request).await;
+            response.map(|response| match response.outcome {
+                Outcome::Rows(page) => {
+                    let values = page.rows.iter().flatten();
+                    values.map(|value| value.as_ref().map(Bytes::len)).collect()
+                }
+                _ => Vec::new(),
+            })
+        };
+        assert_eq!(select("v").await.unwrap(), [None]);
+        assert_eq!(
+            select("k, m[3], m[99]").await.unwrap(),
+            [Some(4), Some(10_000), None]
+        );
+        for selection in ["*", "m[3], collection_count(m)"] {
+            let error = select(selection).await.unwrap_err();
+            assert!(error.to_string().contains("client_memory_bytes"), "{error}");
+        }
+    });
+}
