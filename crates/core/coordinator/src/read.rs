@@ -496,7 +496,7 @@ impl Read {
             return;
         }
         if self.has_differing_partial_rows() {
-            // SEL2: the omitted cells may decide whether a row is live, and read repair needs their values.
+            // CE2: the omitted cells may decide whether a row is live, and read repair needs their values.
             self.command.cells = None;
             return self.ask_again(true, effects);
         }

@@ -2,9 +2,9 @@
 //!
 //! # Invariants
 //!
-//! * **SEL1** The merge of all parts of a row is the row. Each part has the row's marker and its row and column
+//! * **CE1** The merge of all parts of a row is the row. Each part has the row's marker and its row and column
 //!   deletions, so it can be stored alone.
-//! * **SEL2** A row that is reduced to some columns is live exactly if the whole row is. It may contain cells without
+//! * **CE2** A row that is reduced to some columns is live exactly if the whole row is. It may contain cells without
 //!   their values, so it must never be stored, nor merged with a row that differs from it.
 
 use crate::fragment::codec::{self, FragmentWriter, ItemRef};
@@ -30,14 +30,14 @@ const KIND_COLUMNS: u8 = 1;
 /// The cells that a read returns of a large row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CellSelection {
-    /// One of the parts into which a hash of their columns and paths divides the cells (**SEL1**).
+    /// One of the parts into which a hash of their columns and paths divides the cells (**CE1**).
     Part {
         /// The number of the part.
         index: u8,
         /// The size up to which a row is returned whole.
         whole_bytes_max: u32,
     },
-    /// The cells that a query needs (**SEL2**). Both lists are sorted.
+    /// The cells that a query needs (**CE2**). Both lists are sorted.
     Columns {
         /// The columns that are returned with all their cells.
         whole: Vec<ColumnId>,
@@ -100,7 +100,7 @@ impl CellSelection {
         let has_marker = head
             .liveness
             .is_some_and(|marker| marker.is_live(now) && is_visible(marker.timestamp));
-        // SEL2: if nothing that is selected keeps the row alive, one cell of each column stands for the others. A
+        // CE2: if nothing that is selected keeps the row alive, one cell of each column stands for the others. A
         // single cell would not do, because the replica does not know which columns have been dropped.
         let mut needs_witnesses = matches!(self, Self::Columns { .. }) && !has_marker;
         let mut ahead = items.clone();

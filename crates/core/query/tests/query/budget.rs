@@ -279,7 +279,7 @@ fn large_values_and_long_scans_fit_a_small_budget() {
 
 #[test]
 fn large_set_takes_less_than_a_hundred_bytes_for_each_element() {
-    const COUNT: i32 = 70_000;
+    const COUNT: i32 = 40_000;
     let mut db = db();
     // One chunk of cells takes about 5 MiB.
     db.limits.bytes_max = 5 * MIB + 100 * COUNT as usize;

@@ -268,7 +268,7 @@ impl<W: World> Executor<W> {
             })?;
         self.guard_select(request, plan, &mut execution)?;
         if request.level.is_serial() || reads_serially(request, plan, &execution) {
-            // SEL2: a Paxos round merges the rows of its replicas, and stores them where they are missing.
+            // CE2: a Paxos round merges the rows of its replicas, and stores them where they are missing.
             execution.read_whole_rows();
         }
         if request.options.accepts_encoded_rows {

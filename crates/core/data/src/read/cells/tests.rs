@@ -110,7 +110,7 @@ fn parts_of_large_rows_add_up_to_the_table() {
                 break;
             }
         }
-        assert!(copy == table, "SEL1");
+        assert!(copy == table, "CE1");
     }
 }
 
@@ -142,7 +142,7 @@ fn reduced_row_has_the_selected_cells_and_is_live_like_the_whole_row() {
         reduced(1, vec![], vec![(MAP, path(42))]),
         [(MAP, 1_000), (spelling::COLUMN, 2)]
     );
-    assert_eq!(reduced(1, vec![], vec![]), [(SMALL, 0), (MAP, 0)], "SEL2");
-    assert_eq!(reduced(6, vec![SMALL], vec![]), [(MAP, 0)], "SEL2");
-    assert!(reduced(9, vec![SMALL], vec![]).is_empty(), "SEL2");
+    assert_eq!(reduced(1, vec![], vec![]), [(SMALL, 0), (MAP, 0)], "CE2");
+    assert_eq!(reduced(6, vec![SMALL], vec![]), [(MAP, 0)], "CE2");
+    assert!(reduced(9, vec![SMALL], vec![]).is_empty(), "CE2");
 }

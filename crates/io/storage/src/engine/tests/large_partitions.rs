@@ -108,7 +108,13 @@ fn cleanup_and_truncation_empty_the_list() {
 #[test]
 fn deleted_large_row_is_swept_when_its_growth_is_measured() {
     let (engine, _dir) = start();
-    apply(&engine, insert(1, b"k", 1, &vec![7; 4 << 20], 1));
+    for column in 3..14 {
+        let mut row = live_row(&vec![7; 400_000], 1);
+        row.cells[0].column = quorate_data::ColumnId(column);
+        let mut write = mutation(1, b"k");
+        write.insert(row_suffix(&clustering(1)), &row);
+        apply(&engine, write.into());
+    }
     delete(&engine, b"k", [header_suffix()]);
     let entry = quorate_data::Entry {
         suffix: row_suffix(&clustering(1)),

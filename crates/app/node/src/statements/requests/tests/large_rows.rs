@@ -99,7 +99,8 @@ fn columns_and_elements_of_a_large_row_are_read_without_the_rest() {
             response.map(|response| match response.outcome {
                 Outcome::Rows(page) => {
                     let values = page.rows.iter().flatten();
-                    values.map(|value| value.as_ref().map(Bytes::len)).collect()
+                    let lengths = values.map(|value| value.as_ref().map(Bytes::len));
+                    lengths.collect::<Vec<_>>()
                 }
                 _ => Vec::new(),
             })
