@@ -122,6 +122,7 @@ pub fn point_read(number: u64) -> ReadCommand {
             tombstones: 100_000,
         },
         after: None,
+        cells: None,
     }
 }
 

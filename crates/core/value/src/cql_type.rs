@@ -6,7 +6,7 @@
 
 mod compat;
 
-use crate::composite::{Parts, assemble, iter_parts};
+use crate::composite::{Parts, assemble, iter_parts, sorted_large_collection};
 use crate::meter::{Meter, Unmetered};
 use crate::name::quoted_name;
 use crate::{InvalidValue, Scalar};
@@ -123,6 +123,16 @@ impl CqlType {
             Self::Scalar(scalar) => Some(*scalar),
             _ => None,
         }
+    }
+
+    /// Whether a value can have more than a few dozen bytes.
+    pub const fn can_be_large(&self) -> bool {
+        matches!(
+            self.scalar(),
+            None | Some(
+                Scalar::Ascii | Scalar::Text | Scalar::Blob | Scalar::Varint | Scalar::Decimal
+            )
+        )
     }
 
     /// Whether each element of a value is stored in its own cell: a collection or user type that is
@@ -271,6 +281,9 @@ impl CqlType {
         }
         let mark = meter.allocated();
         let given = iter_parts(self, wire)?;
+        if let Some(canonical) = sorted_large_collection(self, wire, &given, meter)? {
+            return Ok(canonical);
+        }
         meter.allocate(given.len() * size_of::<Bytes>())?;
         let mut parts = Vec::with_capacity(given.len());
         for (part_type, part) in given {

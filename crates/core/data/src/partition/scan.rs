@@ -60,6 +60,8 @@ pub(super) struct Scan<'c> {
     repeated_bytes: usize,
     /// The size of the partition keys beyond [`FREE_KEY_BYTES`] each. They are not in the buffer.
     key_bytes: usize,
+    /// The bytes for which the rows count that the command's selection was applied to. They add to the buffer's size.
+    selected_bytes: usize,
     /// The key of each finished partition, and its number of `spans`.
     partitions: SmallVec<[(Bytes, usize); 1]>,
     spans: Vec<Span>,
@@ -102,6 +104,7 @@ impl<'c> Scan<'c> {
             buffer: Vec::with_capacity(command.reply_capacity()),
             repeated_bytes: 0,
             key_bytes: 0,
+            selected_bytes: 0,
             partitions: SmallVec::new(),
             spans: Vec::new(),
             live_rows: 0,
@@ -180,7 +183,7 @@ impl<'c> Scan<'c> {
     }
 
     fn has_enough_bytes(&self) -> bool {
-        self.buffer.len().saturating_sub(self.repeated_bytes) + self.key_bytes
+        (self.buffer.len() + self.selected_bytes).saturating_sub(self.repeated_bytes) + self.key_bytes
             >= self.command.limits.reply_bytes.bytes()
     }
 
@@ -202,7 +205,14 @@ impl<'c> Scan<'c> {
         } else {
             self.command.purge_before_secs
         };
-        let verdict = normalize(fragment, covering, now, purge, &mut self.buffer)?;
+        let verdict = match self.command.cells.as_deref() {
+            Some(selection) if selection.applies_to(fragment) => {
+                self.selected_bytes += selection.charged_bytes(fragment);
+                let selected = selection.apply(fragment, covering, now)?;
+                normalize(&selected, covering, now, purge, &mut self.buffer)?
+            }
+            _ => normalize(fragment, covering, now, purge, &mut self.buffer)?,
+        };
         self.tombstones = self.tombstones.saturating_add(verdict.tombstones);
         if verdict.empty {
             self.buffer.truncate(start);
@@ -419,6 +429,7 @@ impl<'c> Scan<'c> {
             partitions,
             stopped_at: self.stopped_at,
             charge: Charge::default(),
+            is_partial: self.selected_bytes > 0,
         }
     }
 }
@@ -590,7 +601,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
     fn enter<E>(&self, scan: &mut Scan<'_>) -> Result<bool, ReadError<E>> {
         let after = scan.command.after.as_ref();
         if after.is_some_and(|after| after.key == self.key) {
-            scan.repeated_bytes = scan.buffer.len();
+            scan.repeated_bytes = scan.buffer.len() + scan.selected_bytes;
         }
         let Some(filter_state) = &mut scan.filter_state else {
             return Ok(true);

@@ -341,6 +341,7 @@ pub(crate) fn everything() -> ReadCommand {
         reversed: false,
         limits: UNLIMITED,
         after: None,
+        cells: None,
     }
 }
 

@@ -78,6 +78,7 @@ pub(super) fn row_read(
             tombstones: TOMBSTONES_MAX,
         },
         after: None,
+        cells: None,
     }
 }
 

@@ -150,6 +150,7 @@ fn command_for(instance: &PaxosInstance, target: ReadTarget, slices: Vec<Slice>)
             tombstones: u32::MAX,
         },
         after: None,
+        cells: None,
     }
 }
 

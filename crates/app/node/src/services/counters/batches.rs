@@ -540,6 +540,7 @@ fn read_command<W: World>(
             tombstones: u32::MAX,
         },
         after: None,
+        cells: None,
     }
 }
 

@@ -11,10 +11,11 @@ use crate::expr::Scope;
 use crate::view::ViewMapping;
 use bytes::Bytes;
 use quorate_cluster::{Metadata, Setting};
-use quorate_data::read::{ReadOutput, ReplicaFilter};
+use quorate_data::read::{CellSelection, ReadOutput, ReplicaFilter};
 use quorate_data::{DataReply, Limits, Position, ReadBudget, ReadCommand, ReadTarget, Slice};
 use quorate_types::{NowInSeconds, RequestError, Token};
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// The maximum number of partitions that are read concurrently.
 const CONCURRENT_PARTITIONS_MAX: u64 = 32;
@@ -53,6 +54,8 @@ pub(super) struct Reader {
     reply_bytes: usize,
     /// The filters that are pushed down to replicas.
     pub(super) choice: Option<ReplicaFilter>,
+    /// The cells that replicas return of a large row.
+    pub(super) cells: Option<Arc<CellSelection>>,
 }
 
 #[derive(Debug)]
@@ -112,6 +115,7 @@ impl Reader {
             concurrency_max: u64::MAX,
             reply_bytes: 0,
             choice,
+            cells: None,
         })
     }
 
@@ -254,6 +258,7 @@ impl Reader {
                 tombstones: self.tombstones_max,
             },
             after: pending.after.clone(),
+            cells: self.cells.clone(),
         })
     }
 
