@@ -121,6 +121,26 @@ struct Queue {
     traffic: ConnectionTraffic,
 }
 
+impl Queue {
+    /// Returns whether a call with `bytes` of payload fits, after discarding abandoned calls at the front if needed.
+    ///
+    /// A large call needs an empty queue. Its own request may just have abandoned a small one, such as the measurement
+    /// of a row that the local replica answered first, and would do so again at every retry.
+    #[inline]
+    fn make_room(&mut self, bytes: usize) -> bool {
+        // A callback must not run under the lock, so it waits for the connection's task.
+        let is_abandoned =
+            |call: &mut Call| matches!(&call.reply, Completion::Channel(to) if to.is_closed());
+        while !self.limit.admits(self.calls.len(), bytes) {
+            let Some(call) = self.calls.pop_front_if(is_abandoned) else {
+                return false;
+            };
+            self.limit.remove(frame::payload_bytes(&call.request));
+        }
+        true
+    }
+}
+
 #[derive(Debug)]
 struct Call {
     header: MessageHeader,
@@ -231,7 +251,7 @@ impl PeerConnection {
             reply,
         };
         let mut queue = lock(&self.0.queue);
-        let is_full = !queue.limit.admits(queue.calls.len(), bytes);
+        let is_full = !queue.make_room(bytes);
         let refused = if queue.is_closed {
             Some(CallError::Broken)
         } else {

@@ -164,6 +164,26 @@ async fn many_connections_share_the_queue_of_a_peer_without_shrinking_it() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn abandoned_call_does_not_keep_a_large_write_out_of_the_queue() {
+    const QUEUE_BYTES: usize = 4_000;
+    let _clock = hold_clock();
+    let (_, to, ..) = start_until(&reserve_port(), [None, None], 100, std::future::pending()).await;
+    let config = PeersConfig {
+        queue_bytes_max: QUEUE_BYTES,
+        ..config(None)
+    };
+    let pool = Pool::new(config, TransportOptions::default(), Arc::default());
+    let wanted = write(&pool, &to, 0, false, 10);
+    let large = write(&pool, &to, 0, false, QUEUE_BYTES);
+    assert_eq!(large.await, Err(CallError::Overloaded));
+    assert_eq!(wanted.await, Ok(PeerReply::Done));
+
+    drop(write(&pool, &to, 0, false, 10));
+    let large = write(&pool, &to, 0, false, QUEUE_BYTES);
+    assert_eq!(large.await, Ok(PeerReply::Done));
+}
+
 /// Queues a write on the connection of a thread.
 fn write(
     pool: &Pool,
