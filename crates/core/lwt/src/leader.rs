@@ -203,7 +203,7 @@ impl LeaderState {
             requests.div_ceil(2)
         };
         let rejection = (is_single && !reproposes).then(|| {
-            format!("Rejected an oversized mutation ({bytes}/{bytes_max}) of an LWT; the sizes are in bytes")
+            format!("Rejected an oversized mutation ({bytes}/{bytes_max}) of an LWT; the sizes are in bytes, and the rows count twice if the table has a change feed. Write less in one statement")
         });
         Err(Oversized { rejection })
     }

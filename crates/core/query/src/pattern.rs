@@ -22,6 +22,16 @@ use std::sync::Arc;
 /// The memory for the distinct patterns of a schema.
 const SCHEMA_BYTES_MAX: usize = 64 << 20;
 
+/// The part of a pattern that an error quotes. Clients get 1,000 bytes of a message, and the cause comes last.
+const QUOTED_BYTES_MAX: usize = 100;
+
+/// Returns a pattern in quotes, or its beginning if it is long.
+fn quoted(pattern: &str) -> String {
+    let (start, rest) = pattern.split_at(pattern.floor_char_boundary(QUOTED_BYTES_MAX));
+    let ellipsis = if rest.is_empty() { "" } else { "..." };
+    format!("'{start}{ellipsis}'")
+}
+
 /// The patterns of a schema. Once compiled, they stay so while this value exists.
 #[derive(Default)]
 pub struct Patterns {
@@ -207,6 +217,15 @@ mod tests {
         ] {
             let message = check(&[], pattern, SCHEMA_BYTES_MAX).unwrap_err();
             assert!(message.contains(cause), "{message}");
+        }
+    }
+
+    #[test]
+    fn the_error_for_a_long_pattern_has_room_for_its_cause() {
+        for (end, cause) in [("(", "unclosed group"), ("(a{1000}){1000}", "compiles to")] {
+            let pattern = format!("a{}{end}", "ä".repeat(1_000));
+            let message = check(&[], &pattern, SCHEMA_BYTES_MAX).unwrap_err();
+            assert!(message.contains(cause) && message.len() < 400, "{message}");
         }
     }
 

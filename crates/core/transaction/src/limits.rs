@@ -26,7 +26,7 @@ pub fn check_written(bytes: usize, mutation_bytes_max: usize) -> Result<(), Requ
         format!("{limit} bytes, a quarter of the maximum size of a mutation")
     };
     Err(RequestError::Invalid(format!(
-        "A transaction may write at most {limit}, but this one writes {bytes} bytes; nothing was written"
+        "A transaction may write at most {limit}, but this one writes {bytes} bytes; nothing was written. Write large values outside the transaction"
     )))
 }
 

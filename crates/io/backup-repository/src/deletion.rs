@@ -18,7 +18,8 @@ impl Repository {
     pub async fn check_deletable(&self, backup: &str) -> Result<(), RepositoryError> {
         match self.deletion_target(backup).await? {
             Target::Absent => self.access.unusable(&format!(
-                "has no complete backup '{backup}'; see `quorate admin backup list`"
+                "has no complete backup '{backup}'; see `quorate admin backup list {}`",
+                self.access.name
             )),
             Target::Listed(_) | Target::Unreadable => Ok(()),
         }

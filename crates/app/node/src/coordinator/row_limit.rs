@@ -123,7 +123,7 @@ impl<W: World> RowLimit<W> {
                 Ok(RowVerdict::Fits) | Err(_) => return Ok(()),
                 Ok(RowVerdict::Full) => {
                     return Err(RequestError::Invalid(format!(
-                        "The write would grow {} beyond {} bytes, the limit row_bytes_max. Deleted and expired elements count until they are purged: overwrite or delete a column, or spread the data over several rows",
+                        "The write would grow {} beyond {} bytes, the limit row_bytes_max; delete or overwrite some of its data, or use several rows. The keys of deleted and expired elements count until they are purged, or until the whole column is overwritten or deleted",
                         describe_row(),
                         self.context.config.row_bytes_max
                     )));

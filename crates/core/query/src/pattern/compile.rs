@@ -1,6 +1,6 @@
 //! Compiles one pattern into a lazy DFA, within limits on memory and work.
 
-use super::dialect;
+use super::{dialect, quoted};
 use crate::error::invalid;
 use quorate_types::RequestError;
 use regex_automata::MatchKind;
@@ -46,12 +46,14 @@ pub(super) struct Compiled {
 pub(super) fn compile(pattern: &str, limits: Limits) -> Result<Compiled, RequestError> {
     let too_large = |advice: String| {
         invalid(format!(
-            "The regular expression '{pattern}' is too large: {advice}"
+            "The regular expression {} is too large: {advice}",
+            quoted(pattern)
         ))
     };
     let malformed = |cause: &str| {
         invalid(format!(
-            "String '{pattern}' is not a valid regular expression: {cause}"
+            "String {} is not a valid regular expression: {cause}",
+            quoted(pattern)
         ))
     };
     let rewritten = match dialect::from_java(pattern, limits.folding_work) {

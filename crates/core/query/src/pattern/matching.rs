@@ -1,7 +1,7 @@
 //! Matches text against a pattern, with bounded work and within the request's deadline.
 
 use super::compile::{Compiled, STATE_BYTES};
-use super::registry;
+use super::{quoted, registry};
 use crate::budget::Budget;
 use crate::error::invalid;
 use quorate_types::RequestError;
@@ -117,8 +117,9 @@ fn run(
         }
         if states.clear_count() - earlier_refills > REFILLS_MAX {
             return Err(invalid(format!(
-                "Matching a value of {} bytes against the regular expression '{pattern}' builds more than {} bytes of states: use a shorter value or a simpler expression",
+                "Matching a value of {} bytes against the regular expression {} builds more than {} bytes of states: use a shorter value or a simpler expression",
                 text.len(),
+                quoted(pattern),
                 REFILLS_MAX * STATE_BYTES
             )));
         }

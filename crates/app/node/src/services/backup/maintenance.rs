@@ -87,7 +87,7 @@ impl<W: World> Worker<W> {
             .delete_backup(backup, self.service.now_secs())
             .await?;
         Ok(format!(
-            "deleted backup {backup}; pruning frees its space 24 hours after it finds the objects unused"
+            "deleted backup {backup}; to free its space, prune the repository twice, at least 24 hours apart"
         ))
     }
 

@@ -519,7 +519,7 @@ impl<W: World> Planner<'_, W> {
     fn unreadable(&self, error: RepositoryError) -> BackupError {
         if error.is_bad_object() {
             self.refusal(&format!(
-                "{error}; repair or delete that object, or name another backup as {}/ID",
+                "{error}; repair that object, delete its backup with `quorate admin backup delete {0}/ID`, or name another backup as {0}/ID",
                 self.name
             ))
         } else {

@@ -277,7 +277,7 @@ async fn open<W: World>(
             let own: Vec<u8> = cursor.streams.iter().map(|(stream, _)| *stream).collect();
             if !subscription.streams.is_empty() && own != streams {
                 return Err(RequestError::Invalid(format!(
-                    "the cursor is for the streams {own:?}, not for {streams:?}"
+                    "the cursor is for the streams {own:?}, not for {streams:?}; omit the streams, or start without this cursor"
                 ))
                 .into());
             }
