@@ -196,7 +196,8 @@ impl RowWatch {
             allowances.remove(&emptiest);
         }
         let bits = allowances.keys().map(|(table, ..)| table_bit(*table));
-        self.tables.store(bits.fold(0, |all, bit| all | bit), Relaxed);
+        self.tables
+            .store(bits.fold(0, |all, bit| all | bit), Relaxed);
     }
 }
 
@@ -240,7 +241,9 @@ mod tests {
 
     fn is_due(watch: &RowWatch, mutation: &Mutation) -> bool {
         let offset = watch.count(mutation.entries[0].fragment.len());
-        !watch.due_rows(mutation, &mut Sampling::From(offset)).is_empty()
+        !watch
+            .due_rows(mutation, &mut Sampling::From(offset))
+            .is_empty()
     }
 
     #[test]

@@ -109,7 +109,9 @@ pub(crate) fn measure<P: Pairs>(
     let header = pairs
         .get(&storage_key(&header_suffix()))
         .map_err(ReadError::Store)?;
-    let header = header.as_deref().and_then(|it| FragmentView::parse(it).ok());
+    let header = header
+        .as_deref()
+        .and_then(|it| FragmentView::parse(it).ok());
     let deletions: Vec<&Entry> = written.iter().filter(|entry| !is_row(entry)).collect();
     let mut entries = Vec::new();
     for entry in written.iter().filter(|entry| is_row(entry)) {

@@ -92,17 +92,17 @@ async fn send_page(
     let mut writer = MessageWriter::measuring();
     encoder.write(&mut writer).await?;
     let Measured { lengths, message } = writer.finish_measuring()?;
-    let last = if let Some(message) = message.filter(|bytes| held.resize_capped(bytes.len()).is_ok())
-    {
-        (Ok(Chunk(message)), caller.unsent(held))
-    } else {
-        // One chunk each is in the writer, the channel and the connection.
-        held.count(held.bytes() + lengths.message.min(3 * CHUNK_BYTES));
-        let unsent = caller.unsent(held);
-        let mut writer = MessageWriter::sending(lengths, pages);
-        encoder.write(&mut writer).await?;
-        (Ok(writer.finish_sending()), unsent)
-    };
+    let last =
+        if let Some(message) = message.filter(|bytes| held.resize_capped(bytes.len()).is_ok()) {
+            (Ok(Chunk(message)), caller.unsent(held))
+        } else {
+            // One chunk each is in the writer, the channel and the connection.
+            held.count(held.bytes() + lengths.message.min(3 * CHUNK_BYTES));
+            let unsent = caller.unsent(held);
+            let mut writer = MessageWriter::sending(lengths, pages);
+            encoder.write(&mut writer).await?;
+            (Ok(writer.finish_sending()), unsent)
+        };
     // The client may have disconnected.
     let _ = pages.send(last).await;
     Ok(())

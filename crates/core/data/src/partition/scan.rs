@@ -183,7 +183,8 @@ impl<'c> Scan<'c> {
     }
 
     fn has_enough_bytes(&self) -> bool {
-        (self.buffer.len() + self.selected_bytes).saturating_sub(self.repeated_bytes) + self.key_bytes
+        (self.buffer.len() + self.selected_bytes).saturating_sub(self.repeated_bytes)
+            + self.key_bytes
             >= self.command.limits.reply_bytes.bytes()
     }
 

@@ -10,8 +10,7 @@
 use crate::fragment::codec::{self, FragmentWriter, ItemRef};
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
 use crate::{
-    CellRef, CellStateRef, ColumnId, CorruptFragment, Position, ReadCommand, Tombstone,
-    spelling,
+    CellRef, CellStateRef, ColumnId, CorruptFragment, Position, ReadCommand, Tombstone, spelling,
 };
 use bytes::Bytes;
 use quorate_types::{NowInSeconds, murmur3_h1};

@@ -243,7 +243,9 @@ pub fn lacks(command: &ReadCommand, reply: &DataReply, write: &Mutation) -> bool
         Some(EntryKind::RangeTombstone) if let Ok(range) = split_range_tombstone(&entry.suffix) => {
             let slices = &command.slices;
             let index = slices.partition_point(|slice| slice.end <= range.start);
-            slices.get(index).is_some_and(|slice| slice.overlaps(&range))
+            slices
+                .get(index)
+                .is_some_and(|slice| slice.overlaps(&range))
         }
         _ => true,
     };

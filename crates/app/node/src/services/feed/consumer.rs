@@ -45,7 +45,10 @@ pub(crate) async fn wait<W: World>(service: &FeedService<W>, subscription: &mut 
     // The memory of an unfinished change passes to its next page.
     if let Some(share) = &subscription.options.share
         && subscription.lookups.unfinished.is_none()
-        && subscription.follower.as_ref().is_some_and(Follower::has_work)
+        && subscription
+            .follower
+            .as_ref()
+            .is_some_and(Follower::has_work)
     {
         let started_at = context.now();
         while !share.may_start_feed_page() && context.now().since(started_at) < MEMORY_WAIT {

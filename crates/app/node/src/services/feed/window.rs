@@ -418,7 +418,11 @@ impl<'a, W: World> WindowReader<'a, W> {
     }
 
     /// Adds a change to a history, and returns its effect.
-    fn apply(&self, history: &mut WriteHistory, record: &Record) -> Result<Vec<Entry>, RequestError> {
+    fn apply(
+        &self,
+        history: &mut WriteHistory,
+        record: &Record,
+    ) -> Result<Vec<Entry>, RequestError> {
         let now = NowInSeconds(u32::try_from(record.end.time / 1_000_000).unwrap_or(u32::MAX));
         history.apply(&record.change, self.log.base, now)
     }

@@ -11,7 +11,9 @@ use crate::context::row_parts::first_part;
 use crate::replica::storage_error::StorageError;
 use quorate_cluster::{MovementStep, Replica, TableSchema};
 use quorate_data::read::PageParts;
-use quorate_data::{DataReply, Mutation, PartitionData, Position, ReadBudget, ReadCommand, ReadTarget};
+use quorate_data::{
+    DataReply, Mutation, PartitionData, Position, ReadBudget, ReadCommand, ReadTarget,
+};
 use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
 use quorate_pace::PagePace;
 use quorate_repair::stream_window::{SourceRank, StreamWindow};

@@ -251,7 +251,11 @@ fn large_row_is_streamed_in_parts() {
         let cleared = node.engine().clear(table, vec![range]);
         cleared.await.unwrap();
         let metadata = node.current_metadata();
-        let mut sources = metadata.replicas_in(table, range.end()).unwrap().natural.to_vec();
+        let mut sources = metadata
+            .replicas_in(table, range.end())
+            .unwrap()
+            .natural
+            .to_vec();
         sources.retain(|source| source.host_id == host(1));
         let now = node.context().clock.expiry_time();
         let whole = ReadCommand::all_of((table, metadata.epoch), ReadTarget::Copy(range), now, 1);

@@ -264,7 +264,10 @@ async fn reject_full_rows<W: World>(
     rejected: &mut Vec<RejectedRow>,
 ) -> Result<(), RequestError> {
     let plain_rows = std::mem::take(&mut accepted.plain_rows);
-    for (index, mutation) in plain_rows.into_iter().zip(std::mem::take(&mut accepted.plain)) {
+    for (index, mutation) in plain_rows
+        .into_iter()
+        .zip(std::mem::take(&mut accepted.plain))
+    {
         let mutations = std::slice::from_ref(&mutation);
         let rejection = rejection_of(executor, request, index, mutations).await?;
         match rejection {
@@ -273,7 +276,10 @@ async fn reject_full_rows<W: World>(
         }
     }
     let logged_rows = std::mem::take(&mut accepted.logged_rows);
-    for (index, batch) in logged_rows.into_iter().zip(std::mem::take(&mut accepted.logged)) {
+    for (index, batch) in logged_rows
+        .into_iter()
+        .zip(std::mem::take(&mut accepted.logged))
+    {
         let rejection = rejection_of(executor, request, index, &batch).await?;
         match rejection {
             Some(rejection) => rejected.push(rejection),

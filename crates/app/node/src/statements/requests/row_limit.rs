@@ -24,7 +24,10 @@ pub(super) fn sample_statements<W: World>(
     let sizes = statements.iter().map(|(cached, values, _)| {
         cached.text.len() + values.iter().map(BoundValue::bytes).sum::<usize>()
     });
-    executor.writer.row_limit.sample_request(sizes.sum(), tables)
+    executor
+        .writer
+        .row_limit
+        .sample_request(sizes.sum(), tables)
 }
 
 /// Refuses mutations that would grow a row beyond the limit.

@@ -40,7 +40,7 @@ impl Conditional<'_> {
                 tombstones: TOMBSTONES_MAX,
             },
             after: None,
- cells: None,
+            cells: None,
         };
         let points = |rows: &BTreeSet<&Bytes>| {
             let rows = rows.iter().filter_map(|row| row.get(1..));

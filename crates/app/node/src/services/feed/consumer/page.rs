@@ -191,7 +191,11 @@ impl<'a, W: World> PageBuilder<'a, W> {
     }
 
     /// Reserves the memory of a reply to a read from `after`, and cuts it to the size of the page.
-    fn admit(&mut self, reply: &mut DataReply, after: Option<&Position>) -> Result<(), RequestError> {
+    fn admit(
+        &mut self,
+        reply: &mut DataReply,
+        after: Option<&Position>,
+    ) -> Result<(), RequestError> {
         self.reserve(memory_of(reply))?;
         self.plan.cut(reply, after, self.wants_rows);
         reply.stopped_at = stop_of(reply);
@@ -308,7 +312,9 @@ impl<'a, W: World> PageBuilder<'a, W> {
         let records: Vec<(u8, Record)> = bodies
             .flat_map(|(records, (stream, _))| records.into_iter().map(|record| (*stream, record)))
             .collect();
-        let counts = records.iter().map(|(_, record)| record.change.entries.len());
+        let counts = records
+            .iter()
+            .map(|(_, record)| record.change.entries.len());
         self.reserve(ENTRY_BYTES * counts.sum::<usize>())?;
         Ok(records)
     }

@@ -94,7 +94,10 @@ fn numbers(count: usize) -> String {
 fn pages_end_by_the_repeated_keys_of_current_rows() {
     with_nodes(1, async |cluster| {
         create(cluster, "k blob, c int, v int, PRIMARY KEY (k, c)");
-        let update = format!("UPDATE ks.t SET v = 1 WHERE k = ? AND c IN ({})", numbers(100));
+        let update = format!(
+            "UPDATE ks.t SET v = 1 WHERE k = ? AND c IN ({})",
+            numbers(100)
+        );
         write(cluster, &update, &[65_000]).await;
         publish(cluster).await;
         for start in [Start::Oldest, Start::InitialScan] {
@@ -144,7 +147,11 @@ fn page_has_a_large_busy_row_once_and_a_small_one_each_time() {
         assert_eq!((large.len(), small.len()), (20, 20));
         assert!(small.iter().all(|row| row.current.is_some()));
         let (last, earlier) = large.split_last().unwrap();
-        assert!(earlier.iter().all(|row| row.current_follows && row.current.is_none()));
+        assert!(
+            earlier
+                .iter()
+                .all(|row| row.current_follows && row.current.is_none())
+        );
         let list = last.current.as_ref().unwrap()[1].as_ref().unwrap();
         assert_eq!(list.len(), 4 + 20 * 504);
     });
@@ -177,7 +184,10 @@ async fn paged(cluster: &TestCluster, text: &str, page_size: u32) -> (Vec<Values
 fn log_table_resumes_within_changes_in_both_directions() {
     with_nodes(1, async |cluster| {
         create(cluster, "k int, c int, v int, PRIMARY KEY (k, c)");
-        let update = format!("UPDATE ks.t SET v = 1 WHERE k = 1 AND c IN ({})", numbers(40));
+        let update = format!(
+            "UPDATE ks.t SET v = 1 WHERE k = 1 AND c IN ({})",
+            numbers(40)
+        );
         write(cluster, &update, &[]).await;
         for timestamp in 1..=4 {
             let deletion = format!("DELETE FROM ks.t USING TIMESTAMP {timestamp} WHERE k = 1");
@@ -191,7 +201,10 @@ fn log_table_resumes_within_changes_in_both_directions() {
             let text = format!("{LOG} ORDER BY \"cdc$time\" {order}");
             let (rows, runs) = paged(cluster, &text, 7).await;
             assert_eq!(rows, expected, "{order}");
-            assert!((1..=10).contains(&runs), "{order}: {runs} runs for 30 pages");
+            assert!(
+                (1..=10).contains(&runs),
+                "{order}: {runs} runs for 30 pages"
+            );
             expected.reverse();
         }
     });
