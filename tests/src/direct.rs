@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 /// Timeout of a call. It is long because tests run in parallel, and a node may get a tenth of a core.
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// The largest message that a node accepts.
-const MESSAGE_BYTES_MAX: usize = 64 << 20;
+const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
 /// A channel that adds credentials to each call.
 type Authorized = InterceptedService<Channel, Access>;

@@ -7,7 +7,7 @@ use prost::Message;
 use prost::encoding::{decode_varint, uint64};
 
 /// The maximum size of a received message, the same as on the server.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// The compression flag and the length.
 const PREFIX_BYTES: usize = 5;
 /// The field number of the ID, in requests and responses.
@@ -55,6 +55,14 @@ pub(crate) fn response_id(message: &[u8]) -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn message_with_the_largest_row_is_awaited() {
+        let mut received = BytesMut::new();
+        received.put_u8(0);
+        received.put_u32(240 << 20);
+        assert_eq!(take_message(&mut received), Ok(None));
+    }
 
     #[test]
     fn messages_are_found_wherever_the_stream_is_cut() {

@@ -10,6 +10,10 @@ use quorate_storage::MemorySettings;
 pub(crate) const CLIENT_BYTES_MIN: usize = 32 << 20;
 /// Upper bound of the default client memory. The setting may exceed it.
 const CLIENT_BYTES_MAX: usize = 4 << 30;
+/// The lowest limit for a row, which admits the largest write.
+pub(crate) const ROW_BYTES_MIN: usize = 16 << 20;
+/// The highest limit for a row: three quarters of the largest response of either protocol.
+const ROW_BYTES_MAX: usize = 192 << 20;
 /// Fixed overhead: the program itself, its connections, movements and repair.
 const FIXED_BYTES: usize = 192 << 20;
 /// Minimum size of the cache and of the memtables.
@@ -68,7 +72,13 @@ impl Budget {
     /// Returns the default limit for a row. RocksDB holds about five copies of a row to compact it, and a read of the
     /// same row may hold as many.
     pub(crate) fn row_bytes_max(&self) -> usize {
-        (self.limit / 16).clamp(32 << 20, 256 << 20)
+        (self.limit / 16).clamp(ROW_BYTES_MIN, self.readable_row_bytes())
+    }
+
+    /// Returns the highest limit for a row. A row can exceed its limit by a quarter, and must still fit in a result,
+    /// which may take half of the clients' memory.
+    pub(crate) fn readable_row_bytes(&self) -> usize {
+        (self.clients / 8 * 3).clamp(ROW_BYTES_MIN, ROW_BYTES_MAX)
     }
 
     /// Returns a warning if the memtables cannot work as configured. Unlike the cache, they do not shrink on demand.
@@ -109,6 +119,16 @@ impl Budget {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn row_beyond_its_limit_fits_in_a_result() {
+        for (limit, clients) in [(512, 0), (4_096, 0), (65_536, 0), (65_536, 64)] {
+            let budget = Budget::new(limit << 20, None, [clients << 20, 0, 0]);
+            let share = quorate_request::Memory::new(budget.clients).share();
+            assert!(budget.row_bytes_max() <= budget.readable_row_bytes());
+            assert!(budget.readable_row_bytes() / 4 * 5 < share.result_bytes_max());
+        }
+    }
 
     /// Returns the budgets of clients, memtables and cache. All values are in MiB.
     fn budget_mib(machine: usize, given: Option<usize>, set: [usize; 3]) -> [usize; 3] {

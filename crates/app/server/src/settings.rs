@@ -13,7 +13,7 @@ pub use input::DOCUMENTED;
 pub(crate) use tls::Identities;
 
 use crate::addresses::address_of_interface;
-use crate::budget::{Budget, CLIENT_BYTES_MIN};
+use crate::budget::{Budget, CLIENT_BYTES_MIN, ROW_BYTES_MIN};
 use crate::limits::{cgroup_limit_bytes, machine_bytes};
 use anyhow::{Context, bail, ensure};
 use input::Input;
@@ -439,9 +439,12 @@ impl Settings {
             CLIENT_BYTES_MIN >> 20
         );
         ensure!(
-            self.row_bytes_max == 0 || ((16 << 20)..=(2 << 30)).contains(&self.row_bytes_max),
-            "row_bytes_max is {} bytes, expected 0 (automatic) or 16 MiB to 2 GiB",
-            self.row_bytes_max
+            self.row_bytes_max == 0
+                || (ROW_BYTES_MIN..=self.budget().readable_row_bytes())
+                    .contains(&self.row_bytes_max),
+            "row_bytes_max is {} bytes, expected 0 (automatic) or 16 to {} MiB; clients cannot read rows above three eighths of client_memory_bytes, or above 192 MiB",
+            self.row_bytes_max,
+            self.budget().readable_row_bytes() >> 20
         );
         ensure!(
             ["refuse", "drop"].contains(&self.audit_on_full.as_str()),
@@ -625,7 +628,7 @@ impl Settings {
                 .then(|| Duration::from_millis(self.timestamp_ahead_max_ms)),
             mutation_bytes_max,
             row_bytes_max: match self.row_bytes_max {
-                0 => self.budget().row_bytes_max().max(mutation_bytes_max),
+                0 => self.budget().row_bytes_max(),
                 bytes => bytes,
             },
             prepared_statements_max: self.prepared_statements_max,
@@ -912,6 +915,7 @@ mod tests {
             ("advertise_address=interface:none0", "none0"),
             ("client_memory_bytes=1000", "client_memory_bytes"),
             ("row_bytes_max=1000", "row_bytes_max"),
+            ("row_bytes_max=268435456", "row_bytes_max"),
             ("internode_compression=zip", "internode_compression"),
             ("internode_secret=sesame", "internode_secret"),
             ("internode_secret_alternate=sesame", "at least 16"),

@@ -20,8 +20,8 @@ use tonic::{Code, Status};
 
 /// Size of the prefix of a message: a compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
-/// Maximum size of a response message.
-pub(crate) const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// Maximum size of a response message. As on the native protocol, it holds the largest result.
+pub(crate) const RESPONSE_BYTES_MAX: usize = quorate_request::RESULT_BYTES_MAX;
 /// The initial capacity of a buffer.
 const BUFFER_BYTES: usize = 8 << 10;
 /// Responses that are ready are joined until they reach this size.
