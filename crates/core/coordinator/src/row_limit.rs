@@ -34,6 +34,8 @@ pub enum Sampling {
     From(u64),
     /// All of them, because the request was sampled before its fragments were known.
     All,
+    /// All of them, whatever their allowances, because the fragments stand for values of unknown size.
+    Unsized,
 }
 
 /// A written row that must be measured.
@@ -129,7 +131,7 @@ impl RowWatch {
         for entry in &mutation.entries {
             let bytes = entry.fragment.len();
             let is_sampled = match sampling {
-                Sampling::All => true,
+                Sampling::All | Sampling::Unsized => true,
                 Sampling::From(offset) => {
                     let start = *offset;
                     *offset += bytes as u64;
@@ -146,7 +148,7 @@ impl RowWatch {
             }
             let id = row_id(mutation, entry);
             let is_required = match lock(&self.allowances).get_mut(&id) {
-                Some(left) if *left >= added_bytes => {
+                Some(left) if *left >= added_bytes && *sampling != Sampling::Unsized => {
                     *left -= added_bytes;
                     continue;
                 }

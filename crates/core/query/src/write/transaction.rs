@@ -360,6 +360,22 @@ impl<'p> Transaction<'p> {
         mutations.collect()
     }
 
+    /// Returns whether the transaction can grow a row by a value that it copies from stored rows.
+    pub fn copies_values(&self) -> bool {
+        self.statements.iter().any(|(plan, _)| plan.copies_values())
+    }
+
+    /// Like [`Self::preview`], but with only a small placeholder for each copied value.
+    pub fn preview_copies(&self, context: &mut Context<'_>) -> Vec<Mutation> {
+        let statements = self.statements.iter().enumerate();
+        let mutations = statements.flat_map(|(index, (plan, markers))| {
+            self.seed.run(Caller::Statement(index), context, |context| {
+                plan.preview_copies(self.markers(*markers), context)
+            })
+        });
+        mutations.collect()
+    }
+
     fn markers(&self, statement: usize) -> &[Bound] {
         self.markers.get(statement).map_or(&[], Vec::as_slice)
     }

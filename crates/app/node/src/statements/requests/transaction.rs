@@ -3,7 +3,7 @@
 use super::conditional::StatementInput;
 use super::guardrails::guard_transaction;
 use super::request_ids::{id_of_key, id_of_timestamp};
-use super::row_limit::{check_rows, sample_statements};
+use super::row_limit::{check_copies, check_rows, sample_statements};
 use super::{Executor, Request};
 use crate::World;
 use crate::coordinator::read_path::ReadRequest;
@@ -81,6 +81,9 @@ pub(super) async fn run_transaction<W: World>(
             let written =
                 executor.with_context(request, &[], None, |context| transaction.preview(context));
             Box::pin(check_rows(executor, request, &written, sampling)).await?;
+        }
+        if transaction.copies_values() {
+            Box::pin(check_copies(executor, request, &transaction)).await?;
         }
     }
     if request.sample_weight > 0 {

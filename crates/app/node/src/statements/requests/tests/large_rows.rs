@@ -61,6 +61,34 @@ fn full_row_refuses_growth_but_accepts_overwrites_and_deletions() {
 }
 
 #[test]
+fn transaction_cannot_copy_a_value_into_a_full_row() {
+    let config = NodeConfig {
+        row_bytes_max: 10_100,
+        ..NodeConfig::default()
+    };
+    with_config(1, 0, &config, async |cluster| {
+        create_table(cluster, 1);
+        cluster.publish(&cluster.changed(
+            "CREATE TABLE ks.c (k int PRIMARY KEY, t text, m map<int, text>) WITH transactional_mode = 'full'",
+        ));
+        let value = "x".repeat(10_000);
+        let fill = format!("UPDATE ks.c SET t = '{value}' WHERE k = 1");
+        cluster.execute(1, &fill, Quorum).await.unwrap();
+        let copy = |assignment: &str, key: u32| {
+            format!(
+                "BEGIN TRANSACTION LET r = (SELECT t FROM ks.c WHERE k = 1); \
+                 UPDATE ks.c SET {assignment} WHERE k = {key}; COMMIT TRANSACTION"
+            )
+        };
+        assert_refused(cluster, 1, &copy("m[1] = r.t", 1)).await;
+        for accepted in [copy("t = r.t", 1), copy("m[1] = r.t", 2)] {
+            cluster.execute(1, &accepted, Quorum).await.unwrap();
+        }
+        assert_refused(cluster, 1, &copy("m[2] = r.t", 2)).await;
+    });
+}
+
+#[test]
 fn refused_write_leaves_no_hint_for_a_replica_that_is_down() {
     let config = NodeConfig {
         row_bytes_max: 15_000,
