@@ -50,7 +50,9 @@ impl LoadTarget {
                 .iter()
                 .all(|rejection| rejection.row != piece.index)
         });
-        rejected.extend(self.send(cx, client, &pieces, false).await?);
+        let mut refused = self.send(cx, client, &pieces, false).await?;
+        note_stored_pieces(&pieces, &mut refused);
+        rejected.append(&mut refused);
         rejected.sort_by_key(|rejection| rejection.row);
         rejected.dedup_by_key(|rejection| rejection.row);
         Ok(rejected)
@@ -107,6 +109,26 @@ impl LoadTarget {
             backoff = cx.backoff();
         }
         Ok(rejected)
+    }
+}
+
+/// Adds a warning to the rejections of each row of which other pieces were stored. A dry run cannot prevent that,
+/// because only the stored pieces together reach the target's limit for a row.
+fn note_stored_pieces(pieces: &[Piece<'_>], rejected: &mut [RejectedRow]) {
+    rejected.sort_by_key(|rejection| rejection.row);
+    for of_row in rejected.chunk_by_mut(|one, next| one.row == next.row) {
+        let refused = of_row.len();
+        for rejection in of_row {
+            let sent = pieces.iter().filter(|piece| piece.index == rejection.row);
+            let sent = sent.count();
+            if sent > refused {
+                rejection.reason = format!(
+                    "the target now has an incomplete row, because it stored only {} of {sent} parts: {}",
+                    sent - refused,
+                    rejection.reason
+                );
+            }
+        }
     }
 }
 
@@ -249,6 +271,19 @@ mod tests {
             ]
         );
         assert!(matches!(rejected[..], [RejectedRow { row: 3, .. }]));
+    }
+
+    #[test]
+    fn rejection_says_that_other_pieces_were_stored() {
+        let rows = [row(3, REQUEST_BYTES / 2), row(1, 9)];
+        let mut rejected = [0, 1].map(|index| RejectedRow {
+            row: index,
+            reason: "full".to_owned(),
+            counter_changed: false,
+        });
+        note_stored_pieces(&pieces(&rows).0, &mut rejected);
+        assert!(rejected[0].reason.ends_with("only 2 of 3 parts: full"));
+        assert_eq!(rejected[1].reason, "full");
     }
 
     #[test]
