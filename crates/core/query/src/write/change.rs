@@ -18,7 +18,7 @@ use bytes::Bytes;
 use quorate_data::{CellState, ColumnId, Row, spelling};
 use quorate_types::RequestError;
 use quorate_value::ordered::{encode_component, may_lose_bytes, normal_form, try_encode_component};
-use quorate_value::{ArithmeticOp, CqlType, Scalar, arithmetic, iter_parts, parts};
+use quorate_value::{ArithmeticOp, CqlType, Scalar, arithmetic, iter_parts, part_count, parts};
 use uuid::{Timestamp, Uuid};
 
 /// 1970-01-01, in the time of UUIDs: 100 ns since 1582.
@@ -149,8 +149,8 @@ impl Change {
         }
     }
 
-    /// Writes the change into `row`. `before` is the existing row, for changes that need it. Most cells of a large set
-    /// or map go to `spill` instead, if there is one.
+    /// Writes the change into `row`. `before` is the existing row, for changes that need it. Most cells of a large
+    /// collection go to `spill` instead, if there is one.
     #[inline]
     pub(super) fn write(
         &self,
@@ -194,14 +194,9 @@ impl Change {
                 }
                 if let Bound::Value(value) = value {
                     let (budget, written) = (scope.budget, row.cells.len());
-                    if matches!(cql_type, CqlType::Set(_) | CqlType::Map(..)) {
-                        let write = |chunk: &Bytes, row: &mut Row| {
-                            let no_paths = |_| Vec::new();
-                            stamp.write_collection(column, cql_type, chunk, no_paths, budget, row)
-                        };
-                        return write_in_chunks(cql_type, &value, budget, row, spill, write);
-                    }
-                    let paths = |count| match stamp.list_order {
+                    let count = list_length(cql_type, &value);
+                    let paths = match stamp.list_order {
+                        _ if count == 0 => no_paths(),
                         ListOrder::Statement(index) if is_whole => {
                             first_paths(count, stamp.timestamp, index)
                         }
@@ -210,24 +205,28 @@ impl Change {
                         }
                         _ => next_paths(count, false, scope),
                     };
-                    stamp.write_collection(column, cql_type, &value, paths, budget, row)?;
+                    stamp.write_collection(column, (cql_type, &value), paths, budget, row, spill)?;
                 }
             }
             Self::Prepended(cql_type, value) => {
                 if let Bound::Value(value) = value.term(scope)? {
-                    scope.budget.charge(cells_bytes(cql_type, &value))?;
-                    let values = parts(cql_type, &value).map_err(of_value)?;
-                    let paths = match stamp.list_order {
+                    let (budget, count) = (scope.budget, part_count(cql_type, &value));
+                    let mut paths = match stamp.list_order {
                         ListOrder::Committed(index) => {
                             let place = (index, row.cells.len());
-                            committed_paths(values.len(), true, stamp.timestamp, place)
+                            committed_paths(count, true, stamp.timestamp, place)
                         }
-                        _ => next_paths(values.len(), true, scope),
+                        _ => next_paths(count, true, scope),
                     };
-                    for (path, (_, element)) in paths.into_iter().zip(values) {
-                        let element = element.map(|element| value.slice_ref(element));
-                        row.cells.push(stamp.cell(column, Some(path), element));
-                    }
+                    write_in_chunks(cql_type, &value, budget, row, spill, |chunk, row| {
+                        budget.charge(cells_bytes(cql_type, chunk))?;
+                        let elements = iter_parts(cql_type, chunk).map_err(of_value)?;
+                        for ((_, element), path) in elements.zip(&mut paths) {
+                            let element = element.map(|element| chunk.slice_ref(element));
+                            row.cells.push(stamp.cell(column, Some(path), element));
+                        }
+                        Ok(())
+                    })?;
                 }
             }
             Self::Removed(set, value) => {
@@ -445,9 +444,23 @@ impl Stamp {
     pub(super) fn write_collection(
         self,
         column: ColumnId,
+        (cql_type, wire): (&CqlType, &Bytes),
+        mut paths: ListPaths,
+        budget: &Budget<'_>,
+        row: &mut Row,
+        spill: Option<&mut Spill>,
+    ) -> Result<(), RequestError> {
+        write_in_chunks(cql_type, wire, budget, row, spill, |chunk, row| {
+            self.write_chunk(column, cql_type, chunk, &mut paths, budget, row)
+        })
+    }
+
+    fn write_chunk(
+        self,
+        column: ColumnId,
         cql_type: &CqlType,
         wire: &Bytes,
-        new_paths: impl FnOnce(usize) -> Vec<Bytes>,
+        paths: &mut ListPaths,
         budget: &Budget<'_>,
         row: &mut Row,
     ) -> Result<(), RequestError> {
@@ -482,9 +495,9 @@ impl Stamp {
                 }
             }
             _ => {
-                let elements = new_paths(count).into_iter().zip(present);
+                let elements = present.zip(paths);
                 row.cells
-                    .extend(elements.map(|(path, (_, element))| cell(path, element)));
+                    .extend(elements.map(|((_, element), path)| cell(path, element)));
             }
         }
         Ok(())
@@ -556,7 +569,7 @@ pub(super) fn path_of_field(index: usize) -> Bytes {
 
 /// Returns the paths for a list that is written as a whole. They are the same for every write with this
 /// timestamp.
-pub(super) fn first_paths(count: usize, timestamp: i64, statement: usize) -> Vec<Bytes> {
+pub(super) fn first_paths(count: usize, timestamp: i64, statement: usize) -> ListPaths {
     let [_, _, node @ ..] = timestamp.to_be_bytes();
     let first = Uuid::new_v1(Timestamp::from_gregorian_time(MIRROR_TICKS, 0), &node);
     let ids = (0..clock_reads(count))
@@ -572,7 +585,7 @@ pub(super) fn path_of_position(position: usize) -> Bytes {
 }
 
 /// Returns the paths for consecutive list elements that are appended or, if `is_in_front` is set, prepended.
-fn next_paths(count: usize, is_in_front: bool, scope: &mut Scope<'_>) -> Vec<Bytes> {
+fn next_paths(count: usize, is_in_front: bool, scope: &mut Scope<'_>) -> ListPaths {
     let mut ids: Vec<Uuid> = (0..clock_reads(count))
         .map(|_| scope.ids.time_uuid())
         .collect();
@@ -589,7 +602,7 @@ fn committed_paths(
     is_in_front: bool,
     timestamp: i64,
     (statement, written): (usize, usize),
-) -> Vec<Bytes> {
+) -> ListPaths {
     /// The memory limit of a request allows fewer statements and fewer cells than this.
     const NUMBERS: u64 = 1 << 24;
     /// A later time could not be mirrored, so timestamps centuries ahead share this many ticks before it.
@@ -604,12 +617,12 @@ fn committed_paths(
         first = (NUMBERS * NUMBERS).saturating_sub(first + count as u64);
     }
     let time = Timestamp::from_gregorian_time(ticks, 0);
-    let ids = (first..first + count as u64).map(|number| {
+    let ids = (first..first + count as u64).map(move |number| {
         let [_, _, node @ ..] = number.to_be_bytes();
         // Time UUIDs sort by signed bytes.
         Uuid::new_v1(time, &node.map(|byte| byte ^ 0x80))
     });
-    ids.map(path_of_id).collect()
+    Box::new(ids.map(path_of_id))
 }
 
 /// Returns the number of time UUIDs to generate for `count` elements. One serves many elements, so that a long
@@ -618,13 +631,29 @@ const fn clock_reads(count: usize) -> usize {
     count.div_ceil(TICKS * SEQUENCES)
 }
 
-fn list_paths(ids: Vec<Uuid>, count: usize) -> Vec<Bytes> {
+/// The paths of consecutive list elements. Each is built when it is needed.
+pub(super) type ListPaths = Box<dyn Iterator<Item = Bytes>>;
+
+/// Returns the paths for a value that has no list elements. It does not allocate.
+fn no_paths() -> ListPaths {
+    Box::new(std::iter::empty())
+}
+
+/// Returns the number of elements of a list, or 0 for another type.
+pub(super) fn list_length(cql_type: &CqlType, wire: &[u8]) -> usize {
+    match cql_type.unfrozen() {
+        CqlType::List(_) => part_count(cql_type, wire),
+        _ => 0,
+    }
+}
+
+fn list_paths(ids: Vec<Uuid>, count: usize) -> ListPaths {
     let numbered = ids.into_iter().flat_map(|id| {
         let each = (0..TICKS).flat_map(|tick| (0..SEQUENCES).map(move |sequence| (tick, sequence)));
         each.map(move |(tick, sequence)| numbered(id, tick, sequence))
     });
     let paths = numbered.take(count);
-    paths.map(path_of_id).collect()
+    Box::new(paths.map(path_of_id))
 }
 
 /// UUID ticks per microsecond.

@@ -12,6 +12,7 @@ pub use row::{LoadCell, LoadElement, LoadMarker, LoadRow, RejectedRow};
 
 use super::change::ListOrder;
 use super::constraints::{self, Nulls};
+use super::spill::Spill;
 use super::{EXPIRY_SECS_MAX, Found, Stamp, TTL_SECS_MAX, check_timestamp};
 use crate::budget::Budget;
 use crate::error::invalid;
@@ -230,11 +231,18 @@ impl LoadPlan {
     ) -> Result<Mutation, RequestError> {
         let mut fragments = Fragments::default();
         fragments.regulars.cells.reserve(row.cells.len());
+        let (mut static_spill, mut regular_spill) = (Spill::default(), Spill::default());
         for cell in &row.cells {
             let column = self.column(cell)?;
+            let spill = if column.is_static() {
+                &mut static_spill
+            } else {
+                &mut regular_spill
+            };
+            let target = (fragments.of(column), spill);
             clock
                 .stamp(cell.timestamp, cell.expires_at)
-                .and_then(|stamp| write_cell(column, cell, stamp, budget, fragments.of(column)))
+                .and_then(|stamp| write_cell(column, cell, stamp, budget, target))
                 .map_err(|error| in_column(column, &error))?;
         }
         // As with INSERT, rows of a compact table have no marker unless the table has no regular columns.
@@ -252,7 +260,17 @@ impl LoadPlan {
             });
         }
         let deletion = row.deleted_at.map(|timestamp| clock.stamp(timestamp, None));
-        self.mutation(key, fragments, deletion.transpose()?)
+        let mut mutation = self.mutation(key, fragments, deletion.transpose()?)?;
+        if let Some(cells) = static_spill.finish(budget)? {
+            mutation.insert_encoded(static_suffix(), cells);
+        }
+        // The last chunk is in the fragments, so a key without a clustering has been rejected.
+        if let Some((cells, clustering)) =
+            regular_spill.finish(budget)?.zip(key.clustering.as_ref())
+        {
+            mutation.insert_encoded(row_suffix(clustering), cells);
+        }
+        Ok(mutation)
     }
 
     fn mutation(

@@ -1,7 +1,6 @@
-//! Encodes a large set or map in chunks, so that only one chunk exists as [`Cell`](quorate_data::Cell)s at a time.
+//! Encodes a large collection in chunks, so that only one chunk exists as [`Cell`](quorate_data::Cell)s at a time.
 //!
-//! A cell takes about twenty times the memory of its encoding. Lists need no chunks, because their long paths let far
-//! fewer elements fit into one write.
+//! A cell takes about twenty times the memory of its encoding.
 
 use crate::budget::Budget;
 use crate::error::of_value;
@@ -11,7 +10,7 @@ use quorate_data::reconcile::merge_or_quarantine;
 use quorate_types::RequestError;
 use quorate_value::{CqlType, encode_parts, iter_parts, part_count};
 
-/// The number of parts in a chunk. It is even, so that a map entry stays whole.
+/// The number of parts in a chunk. It is even, so that a map entry stays whole. No user-defined type has that many.
 const CHUNK_PARTS: usize = 16 << 10;
 
 /// The cells of a row that have been encoded already.
@@ -43,7 +42,7 @@ pub(super) fn write_in_chunks(
     budget: &Budget<'_>,
     row: &mut Row,
     spill: Option<&mut Spill>,
-    write: impl Fn(&Bytes, &mut Row) -> Result<(), RequestError>,
+    mut write: impl FnMut(&Bytes, &mut Row) -> Result<(), RequestError>,
 ) -> Result<(), RequestError> {
     let spill = match spill {
         Some(spill) if part_count(cql_type, wire) > CHUNK_PARTS => spill,

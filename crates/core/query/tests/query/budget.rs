@@ -301,6 +301,29 @@ fn large_set_takes_less_than_a_hundred_bytes_for_each_element() {
 }
 
 #[test]
+fn large_lists_and_json_are_encoded_in_chunks() {
+    const COUNT: i32 = 60_000;
+    let mut db = TestDb::with(&["CREATE TABLE big (k int PRIMARY KEY, l list<int>, s set<int>)"]);
+    db.limits.bytes_max = 5 * MIB + 120 * COUNT as usize;
+    db.run_with("UPDATE big SET l = ? WHERE k = 1", &[integers(COUNT)])
+        .unwrap();
+    let descending: Vec<i32> = (0..COUNT).rev().collect();
+    let json = format!("{{\"k\": 2, \"s\": {descending:?}}}");
+    db.run_with("INSERT INTO big JSON ?", &[BoundValue::Wire(json.into())])
+        .unwrap();
+    db.limits = TestLimits::NONE;
+    let ascending: Vec<i32> = (0..COUNT).collect();
+    assert_eq!(
+        db.rows("SELECT l FROM big WHERE k = 1"),
+        format!("{ascending:?}")
+    );
+    assert_eq!(
+        db.rows("SELECT collection_count(s) FROM big WHERE k = 2"),
+        COUNT.to_string()
+    );
+}
+
+#[test]
 fn conditional_batch_shares_its_values_between_statements() {
     let mut db = db();
     db.limits = TestLimits::NONE;

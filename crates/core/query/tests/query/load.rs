@@ -102,6 +102,21 @@ fn cells_keep_their_timestamps_and_expiry_and_lose_to_later_writes() {
 }
 
 #[test]
+fn collection_of_several_chunks_is_loaded_whole() {
+    let mut db = TestDb::with(SCHEMA);
+    let elements: Vec<Bytes> = (0..20_000).map(int).collect();
+    let cells = ["s", "l"].map(|column| LoadCell {
+        value: Some(quorate_value::encode_elements(&elements)),
+        ..cell(column, Whole, None, 10)
+    });
+    load(&mut db, &row(&[1, 2], &cells)).unwrap();
+    assert_eq!(
+        db.rows("SELECT collection_count(s), collection_count(l) FROM t"),
+        "20000 20000"
+    );
+}
+
+#[test]
 fn list_positions_keep_their_order() {
     let mut db = TestDb::with(SCHEMA);
     let positions = [0, 127, 128, 255, 256, 16_383, 16_384, 200_000, i32::MAX];

@@ -1,6 +1,8 @@
 //! Parses values from JSON. As in Cassandra, error messages describe the offending JSON value by
 //! the Java class that it would be parsed to.
 
+mod large;
+
 use super::{invalid, parse_text};
 use crate::composite::assemble;
 use crate::meter::{Meter, Unmetered};
@@ -86,14 +88,27 @@ fn read(
     raw: &RawValue,
     meter: &dyn Meter,
 ) -> Result<Option<Bytes>, InvalidValue> {
-    let text = raw.get();
+    read_text(cql_type, raw.get(), meter)
+}
+
+/// Reads a text that is valid JSON, and has no surrounding space.
+fn read_text(
+    cql_type: &CqlType,
+    text: &str,
+    meter: &dyn Meter,
+) -> Result<Option<Bytes>, InvalidValue> {
     let mark = meter.allocated();
-    meter.allocate(if text.starts_with(['[', '{']) {
+    let bytes = if text.starts_with(['[', '{']) {
         members_bytes(text)
     } else {
         2 * text.len()
-    })?;
-    let value = read_value(cql_type, text, meter)?;
+    };
+    let value = if large::applies(cql_type, text, bytes) {
+        Some(large::read_collection(cql_type, text, meter)?)
+    } else {
+        meter.allocate(bytes)?;
+        read_value(cql_type, text, meter)?
+    };
     meter.free_to(mark);
     meter.allocate(value.as_ref().map_or(0, Bytes::len))?;
     Ok(value)

@@ -4,7 +4,10 @@ use super::{LoadCell, LoadElement};
 use crate::budget::Budget;
 use crate::error::{invalid, of_value};
 use crate::write::Stamp;
-use crate::write::change::{first_paths, path_of_field, path_of_key, path_of_position};
+use crate::write::change::{
+    first_paths, list_length, path_of_field, path_of_key, path_of_position,
+};
+use crate::write::spill::Spill;
 use bytes::Bytes;
 use quorate_cluster::Column;
 use quorate_data::Row;
@@ -23,13 +26,13 @@ pub(super) fn validated(
         .map_err(|error| budget.error(error))
 }
 
-/// Writes a change to a column other than a counter into `row`.
+/// Writes a change to a column other than a counter into `row`. Most cells of a large collection go to `spill`.
 pub(super) fn write_cell(
     column: &Column,
     cell: &LoadCell,
     stamp: Stamp,
     budget: &Budget<'_>,
-    row: &mut Row,
+    (row, spill): (&mut Row, &mut Spill),
 ) -> Result<(), RequestError> {
     let value_as = |cql_type: &CqlType| {
         cell.value
@@ -39,7 +42,7 @@ pub(super) fn write_cell(
     };
     let (path, value) = match (&cell.element, &column.cql_type) {
         (LoadElement::Whole, whole) if whole.is_multi_cell() => {
-            return replace_elements(column, value_as(whole)?, stamp, budget, row);
+            return replace_elements(column, value_as(whole)?, stamp, budget, row, spill);
         }
         (LoadElement::Whole, whole) => (None, value_as(whole)?),
         (LoadElement::Key(key), CqlType::Set(element)) => {
@@ -96,6 +99,7 @@ fn replace_elements(
     stamp: Stamp,
     budget: &Budget<'_>,
     row: &mut Row,
+    spill: &mut Spill,
 ) -> Result<(), RequestError> {
     let Some(value) = value else {
         row.column_deletions.push((column.id, stamp.tombstone()));
@@ -103,6 +107,7 @@ fn replace_elements(
     };
     row.column_deletions
         .push((column.id, stamp.tombstone_of_older()));
-    let paths = |count| first_paths(count, stamp.timestamp, 0);
-    stamp.write_collection(column.id, &column.cql_type, &value, paths, budget, row)
+    let paths = first_paths(list_length(&column.cql_type, &value), stamp.timestamp, 0);
+    let collection = (&column.cql_type, &value);
+    stamp.write_collection(column.id, collection, paths, budget, row, Some(spill))
 }
