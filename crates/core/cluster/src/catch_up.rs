@@ -20,6 +20,8 @@
 //! * **CU3** Every record names an existing table and a node that has not left.
 //! * **CU4** While a table has a [`LatePart`], the snapshot is kept and none of the table's tombstones is purged. A
 //!   TRUNCATE removes the part. Its rows are therefore not lost, and cannot return after a deletion.
+//! * **CU5** A replica of a [stranded](CatchUp::is_stranded) range serves it only after every current replica has its
+//!   rows, and it has theirs. No transaction can run there before, so no future timestamp has to be lowered.
 
 use crate::{Access, Change, Level, Metadata, NodeState, Refused, ReplicaSet};
 use quorate_types::{Epoch, HostId, TableId};
@@ -126,6 +128,20 @@ impl CatchUp {
     #[inline]
     pub fn is_behind(&self, table: TableId, host: HostId) -> bool {
         self.record(table, host).is_some()
+    }
+
+    /// Returns whether a range is *stranded*: removals have left replicas that are behind, and too few others for any of
+    /// them to catch up. Each then repairs the range with all current replicas (**CU5**).
+    pub fn is_stranded(&self, table: TableId, replicas: &ReplicaSet) -> bool {
+        let hosts = || replicas.natural.iter().map(|replica| replica.host_id);
+        let sources: Vec<HostId> = hosts()
+            .filter(|host| !self.is_behind(table, *host))
+            .collect();
+        let can_catch_up = |host| {
+            let record = self.record(table, host);
+            record.is_some_and(|behind| behind.can_catch_up(replicas, host, &sources))
+        };
+        sources.len() < replicas.natural.len() && !hosts().any(can_catch_up)
     }
 
     /// Returns the tables on which a node is behind.
@@ -241,6 +257,15 @@ impl Metadata {
         Ok(())
     }
 
+    /// Returns whether two nodes are behind on a table, and share a stranded range of it (**CU5**).
+    pub fn are_stranded_together(&self, table: TableId, hosts: [HostId; 2]) -> bool {
+        let catch_up = &self.catch_up;
+        hosts.iter().all(|host| catch_up.is_behind(table, *host))
+            && self.ranges_by_id(table).iter().any(|(_, set)| {
+                hosts.iter().all(|host| set.is_natural(*host)) && catch_up.is_stranded(table, set)
+            })
+    }
+
     /// Returns the error for work that cannot finish without some of the `needed` nodes.
     pub fn lacks_majority(&self, reason: BehindReason, needed: &BTreeSet<HostId>) -> Refused {
         Refused::Invalid(format!(
@@ -349,6 +374,26 @@ mod tests {
         assert!(refused.unwrap_err().to_string().contains("10.0.0.2"), "CU1");
         assert!(!metadata.catch_up.is_behind(id, host(2)));
         assert_eq!(Metadata::decode(&metadata.encode()).unwrap(), metadata);
+    }
+
+    #[test]
+    fn range_is_stranded_only_while_no_replica_can_catch_up() {
+        let (mut metadata, id) = three_replicas();
+        let (_, set) = metadata.ranges_by_id(id).remove(0);
+        let epoch = metadata.epoch;
+        for number in 1..=3 {
+            assert!(!metadata.catch_up.is_stranded(id, &set));
+            assert!(!metadata.are_stranded_together(id, [host(1), host(2)]));
+            metadata
+                .catch_up
+                .add(id, host(number), epoch, BehindReason::Restore);
+        }
+        assert!(metadata.catch_up.is_stranded(id, &set), "CU5");
+        assert!(metadata.are_stranded_together(id, [host(1), host(2)]));
+        metadata
+            .catch_up
+            .add(id, host(3), epoch, BehindReason::LatePart);
+        assert!(!metadata.catch_up.is_stranded(id, &set));
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod late_part;
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::fence::write_liveness;
 use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::MetadataService;
 use crate::services::repair::session::unseen::lower_in_own_ranges;
@@ -218,12 +219,27 @@ impl<W: World> CatchUpService<W> {
                 .iter()
                 .map(|replica| replica.host_id)
                 .filter(|host| *host != me);
-            let (mut sources, missing): (Vec<HostId>, Vec<HostId>) =
-                others.partition(|host| context.liveness_for(table)(*host));
+            let is_stranded = metadata.catch_up.is_stranded(table, &set);
+            let (mut sources, missing): (Vec<HostId>, Vec<HostId>) = others.partition(|host| {
+                if is_stranded {
+                    write_liveness(context, table)(*host)
+                } else {
+                    context.liveness_for(table)(*host)
+                }
+            });
             let mut responsive = sources.clone();
             responsive
                 .retain(|host| !context.silence.contains(*host) && !context.health.is_full(*host));
-            if behind.can_catch_up(&set, me, &responsive) {
+            if is_stranded {
+                // CU5
+                if !missing.is_empty() {
+                    return Err(waiting_for(context, &missing));
+                }
+                let is_behind = |host: &HostId| metadata.catch_up.is_behind(table, *host);
+                if sources.iter().all(is_behind) {
+                    record_loss(context, &metadata, table, part).await?;
+                }
+            } else if behind.can_catch_up(&set, me, &responsive) {
                 sources = responsive;
             } else if !behind.can_catch_up(&set, me, &sources) {
                 return Err(waiting_for(context, &missing));
@@ -268,6 +284,29 @@ impl<W: World> CatchUpService<W> {
             tracing::warn!(%error, "failed to record that this node has caught up; will retry");
         }
     }
+}
+
+/// Records for `quorate admin verify` that a range has lost all replicas that were up to date.
+async fn record_loss<W: World>(
+    context: &NodeContext<W>,
+    metadata: &Metadata,
+    table: TableId,
+    range: TokenRange,
+) -> Result<(), PeerFailure> {
+    let store = &context.loss_store;
+    let before = store.current().clone();
+    store.record(metadata, table, range, context.me());
+    if *store.current() != before
+        && let Some(table) = metadata.table_by_id(table)
+    {
+        tracing::warn!(
+            table = table.full_name(),
+            ?range,
+            "all replicas that were up to date have been removed; rows that the remaining ones lack are lost"
+        );
+    }
+    let persisted = store.persist(&context.world).await;
+    persisted.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))
 }
 
 /// Returns the failure of a step that needs some of these replicas.

@@ -50,16 +50,22 @@ pub(crate) fn check_for_movement<W: World>(
 
 /// Like [`check_for_movement`], but also answers a peer that recovers from a fence. This node may have the only other
 /// copy of a write, and the recovery also reads a replica that is up to date, because it intersects every majority.
+/// It answers the other replicas of a stranded range too (**CU5**).
 #[inline]
 pub(crate) fn check_for_peer<W: World>(
     context: &NodeContext<W>,
     from: HostId,
     planned: (TableId, Epoch),
 ) -> Result<(), PeerFailure> {
+    let is_stranded = || {
+        let metadata = context.current_metadata();
+        metadata.are_stranded_together(planned.0, [from, context.me()])
+    };
     match check_for_movement(context, planned) {
         Err(_) if context.health.is_fenced(from) || context.is_rebuilding(from, planned.0) => {
             Ok(())
         }
+        Err(failure) if !failure.is_stale && is_stranded() => Ok(()),
         checked => checked,
     }
 }
@@ -78,7 +84,13 @@ pub(crate) fn lower_for_recovery<W: World>(
     let ceiling = context.cluster.with_metadata(|metadata| {
         // Finding the tokens of a partition would slow down plain reads.
         metadata.catch_up.record(command.table, context.me())?;
-        metadata.ceiling_while_behind(context.me(), command.table, command.target.tokens())
+        let tokens = command.target.tokens();
+        let replicas = metadata.replicas_in(command.table, tokens.end());
+        // CU5: this node may have the only original of a transaction's write.
+        if replicas.is_some_and(|set| metadata.catch_up.is_stranded(command.table, &set)) {
+            return None;
+        }
+        metadata.ceiling_while_behind(context.me(), command.table, tokens)
     });
     let Some(ceiling) = ceiling else {
         return Ok(());

@@ -58,7 +58,9 @@ async fn lower_where<W: World>(
     let (context, me) = (&comparer.context, comparer.context.me());
     let metadata = context.current_metadata();
     for (range, set) in metadata.ranges_by_id(table) {
-        if !is_chosen(range, &set) {
+        // CU5
+        let is_stranded = set.is_natural(me) && metadata.catch_up.is_stranded(table, &set);
+        if is_stranded || !is_chosen(range, &set) {
             continue;
         }
         let mut hosts: Vec<HostId> = set.natural.iter().map(|replica| replica.host_id).collect();
