@@ -182,6 +182,7 @@ impl Change {
         row: &mut Row,
         spill: Option<&mut Spill>,
     ) -> Result<(), RequestError> {
+        let written = row.cells.len() + spill.as_ref().map_or(0, |spill| spill.cells);
         match self {
             Self::Value(_) => {}
             Self::Deleted => row.column_deletions.push((column, stamp.tombstone())),
@@ -193,8 +194,7 @@ impl Change {
                         .push((column, stamp.tombstone_of_older()));
                 }
                 if let Bound::Value(value) = value {
-                    let (budget, written) = (scope.budget, row.cells.len());
-                    let count = list_length(cql_type, &value);
+                    let (budget, count) = (scope.budget, list_length(cql_type, &value));
                     let paths = match stamp.list_order {
                         _ if count == 0 => no_paths(),
                         ListOrder::Statement(index) if is_whole => {
@@ -213,8 +213,7 @@ impl Change {
                     let (budget, count) = (scope.budget, part_count(cql_type, &value));
                     let mut paths = match stamp.list_order {
                         ListOrder::Committed(index) => {
-                            let place = (index, row.cells.len());
-                            committed_paths(count, true, stamp.timestamp, place)
+                            committed_paths(count, true, stamp.timestamp, (index, written))
                         }
                         _ => next_paths(count, true, scope),
                     };
@@ -440,7 +439,7 @@ fn list_elements(column: ColumnId, row: Option<&Row>) -> Vec<(Bytes, Bytes)> {
 }
 
 impl Stamp {
-    /// Writes the elements of a collection, or the fields of a UDT. `new_paths` generates the paths for a list.
+    /// Writes the elements of a collection, or the fields of a UDT. Only a list uses `paths`.
     pub(super) fn write_collection(
         self,
         column: ColumnId,

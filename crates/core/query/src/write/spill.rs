@@ -17,6 +17,8 @@ const CHUNK_PARTS: usize = 16 << 10;
 #[derive(Debug, Default)]
 pub(super) struct Spill {
     fragments: Vec<Bytes>,
+    /// The number of cells in the fragments.
+    pub(super) cells: usize,
 }
 
 impl Spill {
@@ -68,5 +70,6 @@ pub(super) fn write_in_chunks(
         let fragment = Bytes::copy_from_slice(&cells.encode());
         budget.keep(mark, fragment.len())?;
         spill.fragments.push(fragment);
+        spill.cells += cells.cells.len();
     }
 }

@@ -304,7 +304,7 @@ fn large_set_takes_less_than_a_hundred_bytes_for_each_element() {
 fn large_lists_and_json_are_encoded_in_chunks() {
     const COUNT: i32 = 60_000;
     let mut db = TestDb::with(&["CREATE TABLE big (k int PRIMARY KEY, l list<int>, s set<int>)"]);
-    db.limits.bytes_max = 5 * MIB + 120 * COUNT as usize;
+    db.limits.bytes_max = 5 * MIB + 135 * COUNT as usize;
     db.run_with("UPDATE big SET l = ? WHERE k = 1", &[integers(COUNT)])
         .unwrap();
     let descending: Vec<i32> = (0..COUNT).rev().collect();

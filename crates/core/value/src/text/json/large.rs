@@ -10,7 +10,7 @@ const MEMBERS_BYTES_MIN: usize = 128 << 10;
 
 /// Returns whether a text should be read here, given the memory that the general method needs for its members.
 pub(super) fn applies(cql_type: &CqlType, text: &str, members_bytes: usize) -> bool {
-    members_bytes >= MEMBERS_BYTES_MIN.max(3 * text.len())
+    members_bytes >= MEMBERS_BYTES_MIN.max(text.len())
         && match cql_type.unfrozen() {
             CqlType::List(_) | CqlType::Set(_) => text.starts_with('['),
             CqlType::Map(..) => text.starts_with('{'),
