@@ -25,6 +25,7 @@ mod snapshot_copies;
 pub(crate) mod storage_error;
 mod superseded;
 mod trailer;
+pub(crate) mod urgent_sweeps;
 pub(crate) mod watermarks;
 
 use crate::World;
@@ -77,6 +78,7 @@ pub(crate) struct LocalReplica<W: World> {
     pub(crate) outboxes: outboxes::OutboxState,
     diversion: diversion::Diversion,
     pub(crate) queue_shares: queue_shares::QueueShares,
+    pub(crate) urgent_sweeps: urgent_sweeps::UrgentSweeps,
     /// Whether a schema change is missing from the commit log, so that the archive has a gap.
     lacks_catalog: AtomicBool,
     /// Whether a backup holds the tombstones. This is set before its start is logged, and so before the metadata shows it.
@@ -105,6 +107,7 @@ impl<W: World> LocalReplica<W> {
             outboxes: outboxes::OutboxState::default(),
             diversion: diversion::Diversion::default(),
             queue_shares: queue_shares::QueueShares::default(),
+            urgent_sweeps: urgent_sweeps::UrgentSweeps::default(),
             lacks_catalog: AtomicBool::new(false),
             holds_tombstones: AtomicBool::new(false),
             client_requests: AtomicU32::new(0),
@@ -226,6 +229,7 @@ impl<W: World> LocalReplica<W> {
             ReadTarget::Partition(_) => self.begin_load_sample(),
             _ => None,
         };
+        let is_measurement = matches!(command.target, ReadTarget::Growth(..));
         let reply = self
             .context
             .engine()
@@ -233,6 +237,10 @@ impl<W: World> LocalReplica<W> {
             .await
             .map_err(PeerFailure::of_read)?;
         self.end_load_sample(sample);
+        if is_measurement {
+            let limit = self.context.config.row_bytes_max;
+            self.urgent_sweeps.on_measured(plan.0, &reply, limit);
+        }
         // FN1: a read that was planned before the fence can run long after it, on a slow disk or as a failover.
         if self.context.fence.has_emptied(plan.0) && is_for_client {
             return Err(PeerFailure::new(

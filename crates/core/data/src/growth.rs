@@ -8,7 +8,7 @@ use crate::partition::{PairCursor, Pairs, ReadError};
 use crate::reconcile::merge_fragments;
 use crate::{
     Cell, CellRef, CellState, CellStateRef, ColumnId, CorruptFragment, DataReply, Entry, EntryKind,
-    FragmentView, PartitionData, Row, Tombstone,
+    FragmentView, PartitionData, ReadCommand, Row, Tombstone,
 };
 use bytes::Bytes;
 use quorate_types::Token;
@@ -19,6 +19,9 @@ const CELL_BYTES: usize = 8;
 const EXEMPT_VALUE_BYTES: usize = 256;
 /// For a smaller row, finding the range tombstones over it could cost more than reading it.
 const COVERED_BYTES_MIN: usize = 64 << 10;
+/// The shadowed data in a row that is being written, from which its partition is swept at once. Otherwise a row that
+/// is emptied and filled repeatedly would keep all its earlier contents until tombstone GC reaches it.
+pub const SHADOWED_BYTES_MAX: u64 = 4 << 20;
 
 /// The sizes of one row on one replica, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -27,8 +30,8 @@ pub struct RowGrowth {
     pub before: u64,
     /// The size with the write.
     pub after: u64,
-    /// The size of the cells that a stored partition or range tombstone covers, and that the write does not replace.
-    /// They are read with the row until tombstone GC removes them.
+    /// The size of the data that tombstone GC could remove now, and that the write does not replace: covered cells,
+    /// expired values and purgeable tombstones. Until then, it is read with the row.
     pub shadowed: u64,
 }
 
@@ -101,6 +104,7 @@ fn size_of_cell(cell: &CellRef<'_>) -> u64 {
 /// Answers a read of [`ReadTarget::Growth`](crate::ReadTarget::Growth).
 pub(crate) fn measure<P: Pairs>(
     pairs: &P,
+    command: &ReadCommand,
     key: &Bytes,
     written: &[Entry],
 ) -> Result<DataReply, ReadError<P::Error>> {
@@ -128,7 +132,7 @@ pub(crate) fn measure<P: Pairs>(
             .iter()
             .filter_map(|other| deletion_over(&other.suffix, &other.fragment, &entry.suffix))
             .max();
-        let growth = growth_of(&stored, covering, &entry.fragment, own_covering);
+        let growth = growth_of(command, &stored, covering, &entry.fragment, own_covering);
         let growth = growth.map_err(|source| ReadError::CorruptFragment {
             key: row_key.into(),
             source,
@@ -182,20 +186,21 @@ fn deletion_over(suffix: &[u8], fragment: &[u8], row: &[u8]) -> Option<Tombstone
 
 /// `covering` is the stored tombstone over the row, and `own_covering` that of the write.
 fn growth_of(
+    command: &ReadCommand,
     stored: &[u8],
     covering: Option<Tombstone>,
     written: &[u8],
     own_covering: Option<Tombstone>,
 ) -> Result<RowGrowth, CorruptFragment> {
-    let (before, shadowed) = sizes(stored, covering)?;
+    let (before, shadowed) = sizes(command, stored, covering)?;
     let covering = covering.max(own_covering);
     let view = FragmentView::parse(written)?;
     let (after, left) = if view.is_without_columns() {
-        sizes(stored, covering.max(view.deletion()))?
+        sizes(command, stored, covering.max(view.deletion()))?
     } else {
         let mut merged = Vec::new();
         merge_fragments(stored, written, &mut merged)?;
-        sizes(&merged, covering)?
+        sizes(command, &merged, covering)?
     };
     Ok(RowGrowth {
         before,
@@ -204,18 +209,42 @@ fn growth_of(
     })
 }
 
-/// Returns the size of the cells that survive a tombstone, and of those that it covers.
-fn sizes(fragment: &[u8], covering: Option<Tombstone>) -> Result<(u64, u64), CorruptFragment> {
+/// Returns the size that tombstone GC would keep of a fragment under a tombstone, and the size that it would remove.
+fn sizes(
+    command: &ReadCommand,
+    fragment: &[u8],
+    covering: Option<Tombstone>,
+) -> Result<(u64, u64), CorruptFragment> {
     let mut visible = 0;
     let mut shadowed = 0;
     for cell in FragmentView::parse(fragment)?.cells() {
-        if covering.is_none_or(|over| cell.timestamp > over.deleted_at) {
-            visible += size_of_cell(&cell);
+        let kept = if covering.is_none_or(|over| cell.timestamp > over.deleted_at) {
+            size_after_gc(command, &cell)
         } else {
-            shadowed += size_of_cell(&cell);
-        }
+            0
+        };
+        visible += kept;
+        shadowed += size_of_cell(&cell) - kept;
     }
     Ok((visible, shadowed))
+}
+
+/// Returns the size of a cell once it has lost an expired value, or has been purged.
+fn size_after_gc(command: &ReadCommand, cell: &CellRef<'_>) -> u64 {
+    let deleted_secs = match cell.state {
+        CellStateRef::Expiring(_, expiring) if expiring.has_expired(command.now) => {
+            expiring.written_secs()
+        }
+        CellStateRef::Tombstone {
+            local_deletion_secs,
+        } => local_deletion_secs,
+        CellStateRef::Live(_) | CellStateRef::Expiring(..) => return size_of_cell(cell),
+    };
+    if deleted_secs < command.purge_before_secs {
+        0
+    } else {
+        size_of_cell(cell) - value_of(cell).len() as u64
+    }
 }
 
 #[cfg(test)]
@@ -224,7 +253,7 @@ mod tests {
     use crate::key::row_suffix;
     use crate::memory::MemoryTable;
     use crate::partition::read;
-    use crate::{Mutation, ReadCommand, ReadTarget, Slice};
+    use crate::{Expiring, Mutation, ReadTarget, Slice};
     use quorate_types::{Epoch, NowInSeconds, TableId};
     use uuid::Uuid;
 
@@ -255,6 +284,44 @@ mod tests {
         let reply = DataReply::decode(reply.encode()).unwrap();
         let growth = RowGrowth::all_in(&reply).next().unwrap();
         [growth.before, growth.after, growth.shadowed].map(|bytes| bytes / CELL)
+    }
+
+    #[test]
+    fn expired_values_and_purgeable_tombstones_are_shadowed() {
+        let expiring = Expiring {
+            ttl: 10,
+            expiry: 20,
+        };
+        let cell = |column, state| Cell {
+            column: ColumnId(column),
+            path: None,
+            timestamp: 1,
+            state,
+        };
+        let deleted = CellState::Tombstone {
+            local_deletion_secs: 15,
+        };
+        let row = Row {
+            cells: vec![
+                cell(1, CellState::Expiring(vec![0; 100].into(), expiring)),
+                cell(2, deleted),
+            ],
+            ..Row::default()
+        };
+        for (now, purge_before_secs, expected) in [
+            (19, 15, (116, 0)),
+            (20, 10, (16, 100)),
+            (20, 15, (8, 108)),
+            (20, 16, (0, 116)),
+        ] {
+            let plan = (TableId(Uuid::nil()), Epoch(1));
+            let target = ReadTarget::Partition(Bytes::from("key"));
+            let command = ReadCommand {
+                purge_before_secs,
+                ..ReadCommand::all_of(plan, target, NowInSeconds(now), 0)
+            };
+            assert_eq!(sizes(&command, &row.encode(), None).unwrap(), expected);
+        }
     }
 
     #[test]

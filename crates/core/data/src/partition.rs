@@ -146,7 +146,9 @@ pub fn read_counting<P: Pairs>(
         ReadTarget::Range(range) => read_range(pairs, *range, &mut scan),
         ReadTarget::Points(_, points) => read_points(pairs, points, &mut scan),
         ReadTarget::Entries(key, suffixes) => return look_up(pairs, command, key, suffixes),
-        ReadTarget::Growth(key, entries) => return crate::growth::measure(pairs, key, entries),
+        ReadTarget::Growth(key, entries) => {
+            return crate::growth::measure(pairs, command, key, entries);
+        }
         ReadTarget::Copy(range) => return raw_scan::copy(pairs, command, *range),
         ReadTarget::PaxosStates(range) => return raw_scan::paxos_states(pairs, command, *range),
     };

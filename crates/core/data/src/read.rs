@@ -63,8 +63,8 @@ pub enum ReadTarget {
     PaxosStates(TokenRange),
     /// Specific rows of specific partitions in the range. The partitions are in token order.
     Points(TokenRange, Vec<Point>),
-    /// The [`RowGrowth`](crate::growth::RowGrowth) that these entries of a write would cause in one partition. The
-    /// command's other options are ignored. Requires format level 6.
+    /// The [`RowGrowth`](crate::growth::RowGrowth) that these entries of a write would cause in one partition. Of
+    /// the command's other options, only the time and the purge cutoff apply. Requires format level 6.
     Growth(Bytes, Vec<Entry>),
 }
 

@@ -16,7 +16,7 @@ use crate::state::State;
 use crate::table::Table;
 use crate::work_budget::WorkBudget;
 use bytes::Bytes;
-use quorate_data::growth::RowGrowth;
+use quorate_data::growth::{RowGrowth, SHADOWED_BYTES_MAX};
 use quorate_data::partition::ReadError;
 use quorate_data::reconcile::Versions;
 use quorate_data::{DataReply, ReadCommand, ReadTarget, partition};
@@ -24,10 +24,6 @@ use quorate_engine::EngineError;
 use quorate_types::{TableId, Token};
 use route::{is_bulk, wants_indexes};
 use std::sync::atomic::Ordering::Relaxed;
-
-/// The shadowed data in a row that is being written, from which its partition is swept at once. Otherwise a row that
-/// is deleted and filled repeatedly would keep all its earlier contents until the next tombstone GC.
-const SHADOWED_BYTES_MAX: u64 = 4 << 20;
 
 /// The way in which a read gets a consistent state. A snapshot takes RocksDB's global mutex, so short reads avoid it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

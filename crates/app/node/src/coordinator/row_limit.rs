@@ -123,7 +123,7 @@ impl<W: World> RowLimit<W> {
                 Ok(RowVerdict::Fits) | Err(_) => return Ok(()),
                 Ok(RowVerdict::Full) => {
                     return Err(RequestError::Invalid(format!(
-                        "The write would grow {} beyond {} bytes, the limit row_bytes_max. Deleted and expired elements count until they are purged: overwrite or delete a column, or spread the data over several rows",
+                        "The write would grow {} beyond {} bytes, the limit row_bytes_max. Deleted and expired elements count until their tombstones can be purged, and dropped columns until the row is deleted: overwrite or delete a column, or spread the data over several rows",
                         describe_row(),
                         self.context.config.row_bytes_max
                     )));

@@ -422,6 +422,11 @@ impl<W: World> Startup<W> {
             &self.tombstone_gc,
             TombstoneGc::sweep_rounds,
         );
+        jobs.spawn(
+            "tombstone GC of large rows",
+            &self.tombstone_gc,
+            TombstoneGc::sweep_urgent,
+        );
         jobs.spawn("repair", &self.repairer, RepairService::repair_rounds);
         jobs.spawn("gap repair", &self.repairer, RepairService::repair_gaps);
         jobs.spawn(

@@ -8,9 +8,13 @@ use crate::context::NodeContext;
 use crate::replica::LocalReplica;
 use quorate_cluster::{TableSchema, is_system_keyspace};
 use quorate_engine::{Engine, EngineError, PurgePolicy, SweepReport};
-use quorate_types::TokenRange;
+use quorate_types::{TableId, Token, TokenRange};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The pause after an urgent sweep, which syncs the purge cutoffs to disk.
+const URGENT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The result of a manual compaction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -153,5 +157,51 @@ impl<W: World> TombstoneGc<W> {
     /// Runs a round of tombstone GC at each interval, until the node stops.
     pub(crate) async fn sweep_rounds(self: Arc<Self>) {
         rounds::Rounds::load(self).run().await;
+    }
+
+    /// Sweeps the partitions in which garbage is filling a row, until the node stops. Such a row can be too small a
+    /// part of its table for any round to choose it.
+    pub(crate) async fn sweep_urgent(self: Arc<Self>) {
+        loop {
+            let (table, token) = self.replica.urgent_sweeps.take().await;
+            match self.sweep_partition(table, token).await {
+                Ok(())
+                | Err(
+                    EngineError::Cancelled | EngineError::Closed | EngineError::UnknownTable(_),
+                ) => {}
+                Err(failure) => {
+                    tracing::warn!(%failure, "tombstone GC of a large row failed; will retry");
+                }
+            }
+            self.context.world.sleep(URGENT_PAUSE).await;
+        }
+    }
+
+    async fn sweep_partition(
+        self: &Arc<Self>,
+        id: TableId,
+        token: Token,
+    ) -> Result<(), EngineError> {
+        let metadata = self.context.current_metadata();
+        let table = metadata
+            .table_by_id(id)
+            .ok_or(EngineError::UnknownTable(id))?;
+        let mut ranges = self.sweepable(table).into_iter().map(|(range, _)| range);
+        let Some(range) = ranges.find(|range| range.contains(token)) else {
+            return Ok(());
+        };
+        // The row was measured with the cutoff of its token, which may be later than that of the range.
+        let tokens = TokenRange::only(token);
+        let cutoff = self.replica.purge_before(&metadata, table, tokens);
+        if self.context.clock.purge_time().is_none() || self.is_paused_by_backup(table) {
+            return Ok(());
+        }
+        self.persist_cutoffs(vec![(table, range)]).await?;
+        let policy = PurgePolicy {
+            is_background: true,
+            ..self.policy(table, tokens, cutoff)
+        };
+        let swept = self.context.engine().sweep(id, tokens, policy).await;
+        swept.map(drop)
     }
 }

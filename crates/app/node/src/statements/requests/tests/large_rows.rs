@@ -1,11 +1,12 @@
 //! Tests of the limit on the size of a row, and of reads of a part of a large row.
 
-use crate::NodeConfig;
 use crate::testing::{TestCluster, with_config, with_nodes};
+use crate::{NodeConfig, World};
 use bytes::Bytes;
 use quorate_request::{Execute, Frontend, Memory, Options, Outcome, Statement};
 use quorate_types::ConsistencyLevel::{All, Quorum};
 use quorate_types::RequestError;
+use std::time::Duration;
 
 /// Creates `ks.t (k, v, m)` with this many replicas.
 fn create_table(cluster: &TestCluster, replicas: u32) {
@@ -57,6 +58,26 @@ fn full_row_refuses_growth_but_accepts_overwrites_and_deletions() {
         ] {
             cluster.execute(1, &accepted, All).await.unwrap();
         }
+    });
+}
+
+#[test]
+fn expired_elements_do_not_fill_a_row() {
+    let config = NodeConfig {
+        row_bytes_max: 45_000,
+        ..NodeConfig::default()
+    };
+    with_config(1, 0, &config, async |cluster| {
+        create_table(cluster, 1);
+        let node = cluster.node(1);
+        node.world()
+            .spawn(node.tombstone_gc().clone().sweep_urgent());
+        for key in 0..12 {
+            let update = put(key).replace("SET", "USING TTL 1 SET");
+            cluster.execute(1, &update, All).await.unwrap();
+            cluster.sleep(Duration::from_secs(2)).await;
+        }
+        assert!(node.table_stats(&cluster.table()).sweeps > 0);
     });
 }
 
