@@ -3,7 +3,7 @@
 use super::Evaluation;
 use crate::RoundError;
 use quorate_data::memory::MemoryTable;
-use quorate_data::read::{ExtractSummary, ReadTotal};
+use quorate_data::read::{ExtractSummary, OverBudget, ReadTotal};
 use quorate_data::{
     CellStateRef, DataReply, Entry, EntryKind, FragmentView, Mutation, ReadBudget, ReadCommand,
     partition,
@@ -23,6 +23,13 @@ impl Evaluation<'_> {
                 continue;
             };
             total.admit(command)?;
+            // Each replica has checked only its own rows, and one of format level 5 has not even done that.
+            let merged = self.snapshot.merged.get(*read);
+            if command.limits.rows == u32::MAX
+                && merged.is_some_and(|merged| merged.reply.stopped_at.is_some())
+            {
+                return Err(OverBudget.into());
+            }
             let reply = match self.extract(*read) {
                 None => read_all(&self.table, command)?,
                 Some(extract) if self.has_writes() => {

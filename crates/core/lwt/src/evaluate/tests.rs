@@ -8,8 +8,9 @@ use crate::test_support::{
     accepted, host, id, instance, promised, read_command, row, serial_read, voters, write,
 };
 use crate::{ReplicaPromise, RequestState};
-use quorate_data::partition;
 use quorate_data::paxos_state::Accepted;
+use quorate_data::read::{ColumnFilter, Extractor, RoundRead, Selection};
+use quorate_data::{ReadBudget, partition};
 use quorate_types::{Epoch, Monotonic};
 
 /// The results of a round's requests, and the outcomes that it proposes.
@@ -172,4 +173,40 @@ fn replica_that_lacks_a_row_is_repaired() {
     promises[1].rows = vec![DataReply::default()];
     let (_, repairs) = merge_reads(command.table, Epoch::NONE, &[command], &promises).unwrap();
     assert_eq!(Vec::from_iter(repairs), [(host(2), row(1, 50))]);
+}
+
+#[test]
+fn write_is_refused_if_the_budget_has_ended_its_merged_rows() {
+    let (mut command, mut table) = (read_command(u32::MAX), MemoryTable::default());
+    command.limits.reply_bytes = ReadBudget::new(1);
+    table.apply(&row(1, 50));
+    table.apply(&row(2, 50));
+    let page = partition::read(&table, &command).unwrap();
+    let read = RoundRead {
+        command: command.clone(),
+        selection: Selection::Columns(ColumnFilter::default()),
+    };
+    let mut extractor = Extractor::new(&read);
+    extractor.add(&page).unwrap();
+    let (instance, electorate, commands) = (instance(), voters(3).electorate, [command]);
+    for reply in [extractor.finish(), page] {
+        let promises = quorum(None).map(|one| ReplicaPromise {
+            rows: vec![reply.clone()],
+            ..one
+        });
+        let (merged, _) = merge_reads(instance.table, Epoch::NONE, &commands, &promises).unwrap();
+        let snapshot = Snapshot {
+            electorate: &electorate,
+            promises: Promises(&promises),
+            commands: &commands,
+            merged: &merged,
+            gate: TransactionGate::default(),
+        };
+        let empty = Mutation::new(instance.table, Epoch::NONE, instance.key.clone());
+        let mut evaluation = Evaluation::new(snapshot, 100, empty, std::iter::once(0));
+        let request = write(1);
+        let candidate = RequestState::new(&request, Monotonic(0)).candidate(&request, &[0]);
+        let begun = evaluation.begin(0, candidate);
+        assert!(matches!(begun, Err(RoundError::OverLimit(_))), "{begun:?}");
+    }
 }
