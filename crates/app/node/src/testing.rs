@@ -16,7 +16,8 @@ use quorate_cluster::{
 };
 use quorate_data::memory::MemoryTable;
 use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
-use quorate_data::partition::{PartitionEstimate, estimate_partitions};
+use quorate_data::partition::{Pairs, PartitionEstimate, estimate_partitions};
+use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{DataReply, EncodedMutation, Mutation, PartitionData, ReadCommand};
 use quorate_engine::{
     Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, Ingestion, LogPage,
@@ -763,6 +764,13 @@ impl Engine for TestEngine {
     async fn clear_lost_writes(&self) -> Result<(), EngineError> {
         lock(&self.0).has_lost_writes = false;
         Ok(())
+    }
+
+    fn row_timestamp_bound(&self, table: TableId, storage_key: &[u8]) -> i64 {
+        let stored = lock(&self.0);
+        let table = stored.tables.get(&table);
+        let row = table.and_then(|table| Pairs::get(table, storage_key).unwrap());
+        row.map_or(i64::MIN, |row| newest_timestamp(&row).unwrap_or(i64::MAX))
     }
 
     fn corrupt_tables(&self) -> Vec<TableId> {

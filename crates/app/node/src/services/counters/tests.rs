@@ -2,6 +2,10 @@
 
 use super::*;
 use crate::testing::{Faults, TestCluster, with_nodes};
+use quorate_cluster::Setting;
+use quorate_data::key::ONLY_ROW_SUFFIX;
+use quorate_data::{Cell, CellState, Row};
+use quorate_engine::Engine;
 use quorate_request::{Outcome, Response};
 use quorate_types::Token;
 use uuid::{NoContext, Timestamp, Uuid};
@@ -38,6 +42,43 @@ fn increments_of_all_nodes_add_up() {
         let many = (0..20).map(|index| cluster.execute(1 + index % 3, ADD, ConsistencyLevel::One));
         assert!(join_all(many).await.iter().all(Result::is_ok));
         assert_eq!(value(cluster).await, Some(24));
+    });
+}
+
+#[test]
+fn tombstones_of_a_row_do_not_prevent_an_increment() {
+    // The setting applies only to the SELECT.
+    let config = crate::NodeConfig {
+        live: [(Setting::TombstoneFail, 1_000_000)].into(),
+        ..crate::NodeConfig::default()
+    };
+    crate::testing::with_config(1, 0, &config, async |cluster| {
+        cluster.create_table(1, 864_000);
+        cluster.publish(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
+        let node = cluster.node(1);
+        let metadata = node.current_metadata();
+        let table = metadata.table("ks", "n").unwrap();
+        let column = table.column("c").unwrap().id;
+        let local_deletion_secs = node.context().clock.now_in_seconds().0;
+        let dead_shard = |number: u32| Cell {
+            column,
+            path: Some(Bytes::copy_from_slice(&number.to_be_bytes())),
+            timestamp: 1,
+            state: CellState::Tombstone {
+                local_deletion_secs,
+            },
+        };
+        let row = Row {
+            cells: (0..=100_000).map(dead_shard).collect(),
+            ..Row::default()
+        };
+        let key = Bytes::copy_from_slice(&1_i32.to_be_bytes());
+        let mut mutation = Mutation::new(table.id, metadata.epoch, key);
+        mutation.insert(Bytes::from_static(&ONLY_ROW_SUFFIX), &row);
+        node.engine().apply(mutation.into()).await.unwrap();
+        let level = ConsistencyLevel::One;
+        cluster.execute(1, ADD, level).await.unwrap();
+        assert_eq!(value(cluster).await, Some(1));
     });
 }
 

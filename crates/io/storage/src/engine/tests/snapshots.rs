@@ -4,6 +4,7 @@ use super::*;
 use crate::snapshot_catalog::file_names;
 use crate::truncation_file::Truncation;
 use quorate_data::PartitionData;
+use quorate_data::read::RoundRead;
 
 fn tables() -> Vec<Arc<TableSchema>> {
     vec![
@@ -50,6 +51,53 @@ fn epochs(engine: &DiskEngine) -> Vec<u64> {
         .iter()
         .map(|it| it.epoch.0)
         .collect()
+}
+
+/// Returns the bound that a probe of the row `c = 1` gets.
+fn row_bound(engine: &DiskEngine, table: u128, key: &[u8]) -> i64 {
+    let keys = RoundRead::probe(point(table, key, 1)).row_keys().unwrap();
+    engine.row_timestamp_bound(table_id(table), &keys[0])
+}
+
+#[test]
+fn timestamp_bound_of_a_row_covers_writes_restarts_compaction_and_import() {
+    let (_dir, engine) = with_row();
+    apply(&engine, insert(1, b"other", 1, b"v", 99));
+    assert_eq!(row_bound(&engine, 1, b"k"), 10);
+    // Repair delivers writes in any order.
+    for timestamp in [30, 20] {
+        apply(&engine, insert(1, b"k", 1, b"v", timestamp));
+        assert_eq!(row_bound(&engine, 1, b"k"), 30);
+    }
+    let assert_covered = |engine: &DiskEngine, table: u128| {
+        // A write to another row creates the bounds of single rows again.
+        apply(engine, insert(table, b"third", 1, b"v", 1));
+        let bound = row_bound(engine, table, b"k");
+        assert!((30..=99).contains(&bound), "{bound}");
+    };
+    let engine = reopen(engine, &tables(), &[]);
+    assert_covered(&engine, 1);
+    block_on(engine.flush(None)).unwrap();
+    block_on(engine.compact(table_id(1))).unwrap();
+    let engine = reopen(engine, &tables(), &[]);
+    assert_covered(&engine, 1);
+    block_on(engine.set_snapshots(vec![snapshot_request(5, 1, 0)]));
+    assert_eq!(import(&engine, 3), Ok(true));
+    assert_covered(&engine, 3);
+    let engine = reopen(engine, &tables(), &[snapshot_request(5, 1, 0)]);
+    assert_covered(&engine, 3);
+}
+
+#[test]
+fn timestamp_bound_of_a_row_covers_ingestion() {
+    let (_dir, engine) = with_row();
+    apply(&engine, insert(2, &[1; 4], 1, b"older", 5));
+    assert_eq!(row_bound(&engine, 2, &[1; 4]), 5);
+    ingest(&engine, &[[1; 4]]).unwrap();
+    assert_eq!(row_bound(&engine, 2, &[1; 4]), 10);
+    let engine = reopen(engine, &tables(), &[]);
+    assert_eq!(row_bound(&engine, 2, &[1; 4]), 10);
+    assert_eq!(row_bound(&engine, 9, &[1; 4]), i64::MAX);
 }
 
 #[test]

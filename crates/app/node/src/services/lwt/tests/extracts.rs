@@ -3,9 +3,10 @@
 use super::continuations::message_in;
 use super::*;
 use crate::replica::acceptor::{Prepare, unix_micros};
+use quorate_cluster::Setting;
 use quorate_data::paxos_state::Message;
 use quorate_data::read::{ColumnFilter, ExtractSummary, RoundRead, Selection};
-use quorate_data::{ReadCommand, ReadTarget};
+use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_types::Ballot;
 
 const FULL: &str = "WITH transactional_mode = 'full'";
@@ -49,6 +50,25 @@ fn instance(cluster: &TestCluster) -> PaxosInstance {
     }
 }
 
+/// Returns the reply to the first read of a prepare on node 1.
+async fn first_reply(cluster: &TestCluster, reads: Vec<RoundRead>) -> DataReply {
+    let node = cluster.node(1);
+    let prepare = Prepare {
+        instance: instance(cluster),
+        epoch: node.context().epoch(),
+        ballot: Ballot {
+            micros: unix_micros(node.context()) + 500_000,
+            proposer: host(1),
+        },
+        knows: Ballot::NONE,
+        requests: Vec::new(),
+        reads,
+    };
+    let replica = node.replica();
+    let promise = replica.acceptor().prepare(replica, prepare).await.unwrap();
+    promise.rows[0].clone()
+}
+
 #[test]
 fn blind_write_asks_only_for_a_timestamp() {
     with_nodes(2, async |cluster| {
@@ -61,23 +81,100 @@ fn blind_write_asks_only_for_a_timestamp() {
         run(cluster, "UPDATE ks.x SET n = 1 WHERE k = 1").await;
         let reads = prepared_reads(cluster);
         assert_eq!(reads[0].command.limits.tombstones, u32::MAX);
+        let reply = first_reply(cluster, reads).await;
+        assert!(reply.encode().len() < 40);
+        assert!(ExtractSummary::of(&reply).unwrap().newest > 0);
+    });
+}
 
+#[test]
+fn blind_write_does_not_read_the_row_from_the_store() {
+    with_nodes(1, async |cluster| {
+        let columns = "(k int PRIMARY KEY, n int, t text)";
+        create(cluster, 1, &format!("{columns} {FULL}"));
+        let large = "x".repeat(100_000);
+        let update = format!("UPDATE ks.x SET t = '{large}' WHERE k = 1");
+        run(cluster, &update).await;
+        run(cluster, "UPDATE ks.x SET n = 1 WHERE k = 1").await;
         let node = cluster.node(1);
-        let prepare = Prepare {
-            instance: instance(cluster),
-            epoch: node.context().epoch(),
-            ballot: Ballot {
-                micros: unix_micros(node.context()) + 500_000,
-                proposer: host(1),
-            },
-            knows: Ballot::NONE,
-            requests: Vec::new(),
-            reads,
-        };
-        let replica = node.replica();
-        let promise = replica.acceptor().prepare(replica, prepare).await.unwrap();
-        assert!(promise.rows[0].encode().len() < 40);
-        assert!(ExtractSummary::of(&promise.rows[0]).unwrap().newest > 0);
+        node.engine().take_read_bytes();
+        run(cluster, "UPDATE ks.x SET n = 2 WHERE k = 1").await;
+        let bytes = node.engine().take_read_bytes();
+        assert!(bytes < large.len(), "{bytes}");
+    });
+}
+
+#[test]
+fn probe_finds_a_future_timestamp_in_anything_that_could_hide_the_write() {
+    for (start, end) in [
+        ("UPDATE ks.x", "SET n = 2 WHERE k = 1 AND c = 1"),
+        ("UPDATE ks.x", "SET s = 2 WHERE k = 1"),
+        ("DELETE FROM ks.x", "WHERE k = 1 AND c = 1"),
+        ("DELETE FROM ks.x", "WHERE k = 1 AND c > 0"),
+        ("DELETE FROM ks.x", "WHERE k = 1"),
+    ] {
+        with_nodes(2, async |cluster| {
+            let table = "(k int, c int, s int STATIC, n int, PRIMARY KEY (k, c))";
+            create(cluster, 2, table);
+            cluster.take_calls();
+            let update = "UPDATE ks.x SET n = 1 WHERE k = 1 AND c = 1 IF s = null";
+            assert_eq!(result_of(cluster, 1, update).await, "true");
+            let probe = prepared_reads(cluster).pop().unwrap();
+            assert_eq!(probe.selection, Selection::Timestamp);
+            let future = unix_micros(cluster.node(1).context()) + 3_600_000_000;
+            run(cluster, &format!("{start} USING TIMESTAMP {future} {end}")).await;
+            let reply = first_reply(cluster, vec![probe]).await;
+            let newest = ExtractSummary::of(&reply).unwrap().newest;
+            assert_eq!(newest.unsigned_abs(), future, "{start} {end}");
+        });
+    }
+}
+
+#[test]
+fn tombstones_of_a_row_prevent_no_write_that_reads_nothing() {
+    let config = NodeConfig {
+        live: [(Setting::TombstoneFail, 100)].into(),
+        ..NodeConfig::default()
+    };
+    // At the earlier level, a probe reads whole rows.
+    for level in [Level::TRANSACTIONS, Level::NEWEST] {
+        with_config(1, 0, &config, async |cluster| {
+            let mut metadata = Metadata::clone(&cluster.node(1).current_metadata());
+            metadata.level = level;
+            cluster.publish(&metadata);
+            cluster.create_table(1, DAY);
+            let table = format!("CREATE TABLE ks.x (k int PRIMARY KEY, n int, s set<int>) {FULL}");
+            cluster.publish(&cluster.changed(&table));
+            let elements: Vec<String> = (0..200).map(|one: u32| one.to_string()).collect();
+            let elements = elements.join(", ");
+            let removal = format!("UPDATE ks.x SET s = s - {{{elements}}} WHERE k = 1");
+            for text in [
+                "UPDATE ks.x SET n = 1 WHERE k = 1",
+                "DELETE s FROM ks.x WHERE k = 1",
+                "DELETE FROM ks.x WHERE k = 1",
+            ] {
+                run(cluster, &removal).await;
+                run(cluster, text).await;
+            }
+            assert_eq!(result_of(cluster, 1, "SELECT n FROM ks.x").await, "");
+        });
+    }
+}
+
+#[test]
+fn existence_condition_has_no_tombstone_limit() {
+    with_nodes(2, async |cluster| {
+        create(cluster, 2, "(k int PRIMARY KEY, n int)");
+        cluster.take_calls();
+        for (text, is_limited) in [
+            ("INSERT INTO ks.x (k, n) VALUES (1, 1) IF NOT EXISTS", false),
+            ("UPDATE ks.x SET n = 2 WHERE k = 1 IF n = 1", true),
+            ("DELETE FROM ks.x WHERE k = 1 IF EXISTS", false),
+        ] {
+            assert_eq!(result_of(cluster, 1, text).await, "true");
+            let limit = prepared_reads(cluster)[0].command.limits.tombstones;
+            assert_eq!(limit < u32::MAX, is_limited, "{text}");
+        }
     });
 }
 
