@@ -27,6 +27,7 @@ use crate::field::Field;
 use crate::fragment::reader::{ByteReader, DecodeError};
 use crate::key::paxos_state_suffix;
 use crate::read::digest::murmur3;
+use crate::reconcile::oldest_timestamp;
 use crate::{
     Cell, CellRef, CellState, CellStateRef, ColumnId, CorruptFragment, Entry, FragmentView,
     Mutation, Row,
@@ -93,7 +94,8 @@ pub struct Accepted {
     pub evaluated: LwtOutcomes,
     /// The requests that were re-proposed from earlier ballots.
     pub reproposed: LwtOutcomes,
-    /// The entries that the proposal writes. Once it is decided, only the suffixes remain and the fragments are empty.
+    /// The entries that the proposal writes. Once it is decided, only the suffixes remain, and the first
+    /// fragment may hold [`Self::oldest_timestamp`].
     pub entries: Vec<Entry>,
     /// The transaction state after the proposal, if the table is or was transactional.
     pub transactions: Option<Box<TransactionState>>,
@@ -113,6 +115,20 @@ impl Accepted {
     pub fn micros(&self) -> u64 {
         let version = self.transactions.as_ref().map_or(0, |state| state.version);
         self.ballot.micros.max(version)
+    }
+
+    /// Returns a timestamp before which a decided proposal has written nothing.
+    pub fn oldest_timestamp(&self) -> i64 {
+        let first = self.entries.first().filter(|_| self.is_decided);
+        first
+            .and_then(|entry| <[u8; 8]>::try_from(&entry.fragment[..]).ok())
+            .map_or(i64::MIN, i64::from_be_bytes)
+    }
+
+    /// Adds the proposal to the Paxos state that `mutation` writes. The caller is responsible for **RE1**.
+    pub fn write(&self, mutation: &mut Mutation, datacenter: Option<&Bytes>) {
+        let row = row(ACCEPTED, datacenter, self.ballot, self.value());
+        mutation.insert(paxos_state_suffix(), &row);
     }
 
     fn value(&self) -> Bytes {
@@ -304,11 +320,29 @@ impl Proposal {
     /// Returns the mutation that commits the proposal after a majority has accepted it: the rows, and Paxos state that
     /// lists only their suffixes (**RE1**).
     pub fn decided(&self) -> Mutation {
+        self.with_paxos_state(true, self.rows.entries.clone(), self.names())
+    }
+
+    /// Like [`Self::decided`], but the Paxos state also has the oldest timestamp of the rows (format level 6). A replica
+    /// that lacks the change then need not be sent older cells.
+    pub fn decided_with_oldest(&self) -> Mutation {
+        let rows = self.rows.entries.iter().filter(|entry| !entry.is_change());
+        let oldest = rows
+            .map(|entry| oldest_timestamp(&entry.fragment).unwrap_or(i64::MIN))
+            .min();
+        let mut names = self.names();
+        if let (Some(first), Some(oldest)) = (names.first_mut(), oldest) {
+            first.fragment = Bytes::copy_from_slice(&oldest.to_be_bytes());
+        }
+        self.with_paxos_state(true, self.rows.entries.clone(), names)
+    }
+
+    fn names(&self) -> Vec<Entry> {
         let names = self.rows.entries.iter().map(|entry| Entry {
             suffix: entry.suffix.clone(),
             fragment: Bytes::new(),
         });
-        self.with_paxos_state(true, self.rows.entries.clone(), names.collect())
+        names.collect()
     }
 
     fn with_paxos_state(
@@ -325,18 +359,12 @@ impl Proposal {
             entries,
             transactions: self.transactions.clone().map(Box::new),
         };
-        let row = row(
-            ACCEPTED,
-            self.datacenter.as_ref(),
-            self.ballot,
-            accepted.value(),
-        );
         let mut mutation = Mutation {
             entries: rows,
             key: self.rows.key.clone(),
             ..self.rows
         };
-        mutation.insert(paxos_state_suffix(), &row);
+        accepted.write(&mut mutation, self.datacenter.as_ref());
         mutation
     }
 }

@@ -14,6 +14,7 @@
 mod normalize;
 mod overwrite;
 mod quarantine;
+mod since;
 
 use crate::fragment::codec::{ActiveTombstones, FragmentWriter, Head, ItemRef};
 use crate::fragment::{CellRef, CellStateRef, Expiring, Liveness, codec};
@@ -26,6 +27,7 @@ pub use crate::fragment::codec::QUARANTINED;
 pub use normalize::{RowVerdict, SweepVerdict, normalize, sweep};
 pub use overwrite::{NotedWrite, Version, Versions, newest_timestamp, oldest_timestamp};
 pub use quarantine::{Quarantined, merge_or_quarantine};
+pub use since::written_since;
 
 /// Returns the winner of two versions of a cell.
 #[inline]

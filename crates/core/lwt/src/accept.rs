@@ -251,6 +251,7 @@ pub const fn vote_in(reply: &Reply) -> Option<ProposeReply> {
         | Reply::Verdict(_)
         | Reply::Newest(_)
         | Reply::Page(_)
+        | Reply::Decided(..)
         | Reply::KeptResult(_) => None,
     }
 }

@@ -67,16 +67,8 @@ impl<'r> Reproposal<'r> {
         self
     }
 
-    /// Adds the last decided change. `entries` are its rows as they are stored now.
-    ///
-    /// # Errors
-    /// Fails if the re-proposed rows would exceed half the maximum size of a mutation, or there are too many outcomes.
-    pub fn with_decided(
-        mut self,
-        last: &Accepted,
-        mut entries: Vec<Entry>,
-        mutation_bytes_max: usize,
-    ) -> Result<Self, CatchUp> {
+    /// Returns the mutation that writes some stored entries of the last decided change.
+    pub fn part_of_decided(&self, mut entries: Vec<Entry>) -> Mutation {
         let current_feed = self.feed.map(|feed| feed.epoch);
         entries.retain(|entry| {
             split_suffix(&entry.suffix).is_none_or(|(outbox, _)| {
@@ -84,27 +76,33 @@ impl<'r> Reproposal<'r> {
                     && !ProtocolBug::DecidedWithoutChanges.is_injected()
             })
         });
-        let all = self.rows.entries.iter().chain(&entries);
+        Mutation {
+            entries,
+            key: self.rows.key.clone(),
+            ..self.rows
+        }
+    }
+
+    /// Adds the last decided change. `entries` are its rows as they are stored now.
+    ///
+    /// # Errors
+    /// Fails if the re-proposed rows would exceed half the maximum size of a mutation, or there are too many outcomes.
+    pub fn with_decided(
+        mut self,
+        last: &Accepted,
+        entries: Vec<Entry>,
+        mutation_bytes_max: usize,
+    ) -> Result<Self, CatchUp> {
+        let mut rows = self.part_of_decided(entries);
+        let all = self.rows.entries.iter().chain(&rows.entries);
         let bytes: usize = all
             .map(|entry| entry.suffix.len() + entry.fragment.len())
             .sum();
         self.outcomes
             .extend(last.evaluated.iter().chain(&last.reproposed).copied());
-        let rows = Mutation {
-            entries,
-            key: self.rows.key.clone(),
-            ..self.rows
-        };
         if bytes > mutation_bytes_max / 2 || self.outcomes.len() > OUTCOMES_MAX {
-            let proposal = Proposal {
-                ballot: last.ballot,
-                datacenter: self.instance.datacenter.clone(),
-                evaluated: last.evaluated.clone(),
-                reproposed: last.reproposed.clone(),
-                rows,
-                transactions: last.transactions.as_deref().cloned(),
-            };
-            return Err(CatchUp(proposal.decided()));
+            last.write(&mut rows, self.instance.datacenter.as_ref());
+            return Err(CatchUp(rows));
         }
         self.rows = self.rows.merge(rows);
         Ok(self)

@@ -44,8 +44,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
-pub(crate) use stored::decided_entries;
-use stored::{StoredState, read_state};
+pub(crate) use stored::{DecidedPart, PART_SUFFIXES_MAX, decided_part, in_order, suffixes_of};
+use stored::{StoredState, decided_entries, read_state};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 

@@ -80,6 +80,17 @@ pub enum Message {
         /// The encoded read command.
         command: Bytes,
     },
+    /// Asks a replica for the next part of a decided change that the leader lacks.
+    Decided {
+        /// The partition.
+        instance: PaxosInstance,
+        /// The epoch that the round is planned under.
+        epoch: Epoch,
+        /// Some suffixes of the change, in order.
+        suffixes: Vec<Bytes>,
+        /// The oldest timestamp of the change.
+        oldest: i64,
+    },
 }
 
 /// The reply to an LWT message.
@@ -101,6 +112,8 @@ pub enum Reply {
     KeptResult(Option<KeptResult>),
     /// The encoded data reply to [`Message::Page`].
     Page(Bytes),
+    /// The reply to [`Message::Decided`]: the entries, and the number of leading suffixes for which they are complete.
+    Decided(Vec<Entry>, u32),
 }
 
 /// Asks a replica to reject lower ballots from now on, and to return its state.
@@ -343,6 +356,7 @@ variants! {
         8 Newest { instance, epoch, ranges },
         9 KeptResult(instance, request),
         10 Page { instance, ballot, command },
+        11 Decided { instance, epoch, suffixes, oldest },
     }
     Reply "Reply" {
         1 Answer(answer),
@@ -353,6 +367,7 @@ variants! {
         6 Newest(micros),
         7 KeptResult(result),
         8 Page(rows),
+        9 Decided(entries, count),
     }
     RequestKind "RequestKind" {
         1 Read(command),
@@ -521,6 +536,12 @@ mod tests {
                 stamping: Trailing(None),
             }))),
             Message::IsRunning(id()),
+            Message::Decided {
+                instance: instance(),
+                epoch: Epoch(7),
+                suffixes: vec![Bytes::from_static(&[0x40, 0x38])],
+                oldest: -5,
+            },
             Message::HasReplayed {
                 table: TableId(id().unique),
                 epoch: Epoch(7),

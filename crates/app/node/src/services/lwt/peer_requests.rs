@@ -4,7 +4,7 @@ use super::LwtService;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::drain::{flush, is_drained};
-use crate::replica::acceptor::{Prepare, Refusal, newest_in};
+use crate::replica::acceptor::{Prepare, Refusal, decided_part, newest_in};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
@@ -101,6 +101,18 @@ impl<W: World> LwtService<W> {
                 let page = acceptor.read_page(&self.replica, &instance, ballot, command);
                 page.await
                     .map_or_else(reply_to, |page| Ok(Reply::Page(page.encode())))
+            }
+            .boxed(),
+            Ok(Message::Decided {
+                instance,
+                epoch,
+                suffixes,
+                oldest,
+            }) => async move {
+                let part = decided_part(&self.replica, &instance, epoch, &suffixes, oldest).await;
+                part.map_or_else(reply_to, |part| {
+                    Ok(Reply::Decided(part.entries, part.count as u32))
+                })
             }
             .boxed(),
             Err(corruption) => ready(Err(PeerFailure::corrupt(corruption))).boxed(),

@@ -3,9 +3,11 @@
 //! The decisions are made by the state machines of [`quorate_lwt`]. This module and its children send the messages,
 //! wait, and execute the decisions: `bind` binds the statements, `prepare` and `reconcile` are step C4, `evaluate` is
 //! C5, and `propose` is C6 to C8. If a round is preempted or gets too few replies, the next round retries its requests with
-//! the same ids. `continuation` runs the steps of transactions that need no prepare phase.
+//! the same ids. `continuation` runs the steps of transactions that need no prepare phase, and
+//! `catch_up` passes the last decided change to the replicas that lack it.
 
 mod bind;
+mod catch_up;
 mod continuation;
 mod deletions;
 mod evaluate;

@@ -2,6 +2,7 @@
 
 mod applied_earlier;
 mod budgets;
+mod catching_up;
 mod continuations;
 mod expiry;
 mod extracts;

@@ -1,5 +1,6 @@
 //! Runs a Finish or Forget as a continuation of the partition's last round. [`quorate_lwt::continuation`] has the rules.
 
+use super::catch_up::encode_decided;
 use super::{Item, RoundContext, Rounds};
 use crate::World;
 use crate::coordinator::write_path::{InFlightWrite, ProposalVotes};
@@ -49,7 +50,7 @@ impl<W: World> Rounds<W> {
         queued: &Arc<QueuedRequest>,
     ) -> Result<(), RoundError> {
         let (context, ballot) = (&self.lwt.context, proposal.ballot);
-        let decided = EncodedMutation::from(proposal.decided());
+        let decided = encode_decided(&round_context.metadata, &proposal);
         if decided.bytes().len() > context.config.mutation_bytes_max {
             return Err(RoundError::Changed);
         }

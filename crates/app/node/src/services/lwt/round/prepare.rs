@@ -4,20 +4,20 @@
 use super::{RoundContext, Rounds};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::replica::acceptor::{Prepare, Refusal, decided_entries};
+use crate::replica::acceptor::{Prepare, Refusal};
 use crate::replica::proposal_cutoff::trim_promises;
 use crate::services::lwt::request::QueuedRequest;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use quorate_cluster::Level;
 use quorate_data::Mutation;
-use quorate_data::paxos_state::{Accepted, Message, Reply, RequestId};
+use quorate_data::paxos_state::{Message, Reply, RequestId};
 use quorate_data::read::RoundRead;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::leader::RoundBallot;
 use quorate_lwt::prepare::{PrepareEvent, PreparePhase, RECALL_TIMEOUT, speculation_delay};
-use quorate_lwt::reproposal::{CatchUp, Reproposal};
-use quorate_lwt::{Promises, ReplicaPromise, RoundError};
+use quorate_lwt::{ReplicaPromise, RoundError};
 use quorate_types::{Ballot, Deadline, Epoch, HostId};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -40,7 +40,11 @@ impl<W: World> Rounds<W> {
             instance: self.instance.clone(),
             epoch,
             ballot,
-            knows: own.decided_ballot(),
+            knows: if round_context.metadata.level >= Level::DECIDED_PARTS {
+                highest_ballot(own.host)
+            } else {
+                own.decided_ballot()
+            },
             requests: ids.to_vec(),
             reads: reads.iter().map(RoundRead::encode).collect(),
         });
@@ -115,11 +119,7 @@ impl<W: World> Rounds<W> {
             instance: self.instance.clone(),
             epoch,
             ballot,
-            // Claim to know the highest ballot, so that the local acceptor omits the rows of its last change.
-            knows: Ballot {
-                micros: u64::MAX,
-                proposer: self.lwt.context.me(),
-            },
+            knows: highest_ballot(self.lwt.context.me()),
             requests: ids.to_vec(),
             reads: reads.to_vec(),
         };
@@ -187,42 +187,13 @@ impl<W: World> Rounds<W> {
             Err(RoundError::Behind(failed))
         }
     }
+}
 
-    /// Returns the changes that the round must re-propose. If they are too large, the replicas are sent the decided
-    /// change first and the round is retried.
-    pub(super) async fn reproposal(
-        &mut self,
-        metadata: &quorate_cluster::Metadata,
-        undecided: Option<&Accepted>,
-        lacking: Option<&Accepted>,
-        promises: &[ReplicaPromise],
-    ) -> Result<Reproposal<'_>, RoundError> {
-        let feed = metadata.feed_of(self.instance.table).map(|feed| feed.id);
-        let reproposal = Reproposal::new(&self.instance, metadata.epoch, undecided)
-            .with_feed(feed, self.lwt.context.config.mutation_bytes_max);
-        let Some(last) = lacking else {
-            return Ok(reproposal);
-        };
-        let laggards = self.state.laggards(promises, last);
-        if laggards.is_empty() {
-            return Ok(reproposal);
-        }
-        let stored =
-            if let Some(received) = Promises(promises).entries_of(last, self.lwt.context.me()) {
-                received.to_vec()
-            } else {
-                decided_entries(&self.lwt.replica, &self.instance, last).await?
-            };
-        let decided =
-            match reproposal.with_decided(last, stored, self.lwt.context.config.mutation_bytes_max)
-            {
-                Ok(reproposal) => return Ok(reproposal),
-                Err(CatchUp(decided)) => decided,
-            };
-        let lacking = laggards.iter().map(|host| (*host, decided.clone()));
-        self.repair(lacking.collect()).await?;
-        self.state.on_caught_up(&laggards, last.ballot);
-        Err(RoundError::Changed)
+/// Returns the ballot that a leader claims to know, so that an acceptor omits the rows of its last change.
+const fn highest_ballot(proposer: HostId) -> Ballot {
+    Ballot {
+        micros: u64::MAX,
+        proposer,
     }
 }
 

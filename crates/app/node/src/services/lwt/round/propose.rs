@@ -1,5 +1,6 @@
 //! Gets a round's proposal accepted (steps C6 and C7), commits it, and replies to its requests (step C8).
 
+use super::catch_up::encode_decided;
 use super::{Item, RoundContext, Rounds, update_all};
 use crate::World;
 use crate::context::lag::pending::PendingChange;
@@ -97,7 +98,7 @@ impl<W: World> Rounds<W> {
     ) -> Result<Commit<W>, RoundError> {
         let ballot = proposal.ballot;
         let open = OpenRound::of(&proposal, || self.lwt.context.now());
-        let decided = EncodedMutation::from(proposal.decided());
+        let decided = encode_decided(&round_context.metadata, &proposal);
         let undecided = (!plan.leader_applies || !plan.others_apply)
             .then(|| EncodedMutation::from(proposal.undecided()));
         let change = |applies: bool| match &undecided {
