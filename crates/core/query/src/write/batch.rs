@@ -195,6 +195,7 @@ impl BatchPlan {
                 reads.extend(statement.reads_with(&markers, context)?);
             }
         }
+        super::prefetch::select_same_columns(&mut reads);
         Ok(reads)
     }
 
@@ -278,6 +279,7 @@ pub fn batch_reads(
             reads.extend(plan.reads(&mut with_values(context, values))?);
         }
     }
+    super::prefetch::select_same_columns(&mut reads);
     Ok(reads)
 }
 

@@ -7,16 +7,19 @@ use super::ModifyPlan;
 use crate::expr::Scope;
 use crate::term::{Bound, Context, bind_markers};
 use bytes::Bytes;
-use quorate_cluster::TableSchema;
-use quorate_data::read::live_rows;
+use quorate_cluster::{Level, TableSchema};
+use quorate_data::read::{CellSelection, live_rows};
 use quorate_data::{
     Cell, ColumnId, DataReply, Limits, ReadBudget, ReadCommand, ReadTarget, Row, Slice,
 };
 use quorate_types::{NowInSeconds, RequestError, TableId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Tombstones after which a replica refuses to read one row.
 const TOMBSTONES_MAX: u32 = 100_000;
+/// The limit for the read before a write, which tombstones must not prevent. `u32::MAX` would mark an internal read.
+const TOMBSTONES_ANY: u32 = u32::MAX - 1;
 
 /// The rows read before a write, by table, partition key and framed clustering (`None` for the static row).
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -82,6 +85,24 @@ pub(super) fn row_read(
     }
 }
 
+/// Gives the reads of a batch the same columns, because [`Found`] keeps only the last reply for each row.
+pub(super) fn select_same_columns(reads: &mut [ReadCommand]) {
+    let mut columns = BTreeSet::new();
+    for read in &*reads {
+        if let Some(CellSelection::Columns { whole, .. }) = read.cells.as_deref() {
+            columns.extend(whole.iter().copied());
+        }
+    }
+    if columns.is_empty() {
+        return;
+    }
+    let columns = columns.into_iter().collect();
+    let cells = Arc::new(CellSelection::of_columns(columns, Vec::new()));
+    for read in reads {
+        read.cells = Some(Arc::clone(&cells));
+    }
+}
+
 impl ModifyPlan {
     /// Returns whether the statement must read existing rows before it writes.
     #[inline]
@@ -118,6 +139,10 @@ impl ModifyPlan {
             return Ok(Vec::new());
         }
         let now = context.now;
+        let cells = (context.format_level >= Level::LARGE_ROWS).then(|| {
+            let columns = self.stored_inputs().collect();
+            Arc::new(CellSelection::of_columns(columns, Vec::new()))
+        });
         let mut scope = Scope {
             markers,
             json: &[],
@@ -141,7 +166,12 @@ impl ModifyPlan {
             .iter()
             .flat_map(|key| slices.iter().map(move |slices| (key, slices)));
         Ok(each
-            .map(|(key, slices)| row_read(&self.table, key, slices, now))
+            .map(|(key, slices)| {
+                let mut command = row_read(&self.table, key, slices, now);
+                command.limits.tombstones = TOMBSTONES_ANY;
+                command.cells.clone_from(&cells);
+                command
+            })
             .collect())
     }
 }
