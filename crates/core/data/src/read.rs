@@ -127,7 +127,7 @@ pub struct DataReply {
     pub chosen: Option<Box<Chosen>>,
     /// The cost of the read. Replicas with equal contents may differ in it, so it is not encoded, digested or compared.
     pub scanned: ScanCounts,
-    /// The reply's memory in the pool of the engine that has read it. It is not encoded, digested or compared.
+    /// The reply's memory in the pool of its engine or coordinator. It is not encoded, digested or compared.
     pub charge: Charge,
     /// Whether the command's selection was applied to a row. It is not digested.
     pub is_partial: bool,

@@ -80,7 +80,8 @@ pub struct NodeConfig {
     pub prepared_statements_max: usize,
     /// The maximum size of the prepared statement cache in bytes.
     pub prepared_statements_bytes_max: usize,
-    /// The memory for evaluating the LWTs that the node leads. Their rows have a second pool of this size.
+    /// The memory for evaluating the LWTs that the node leads. Their rows have a second pool of this size, and
+    /// the replies that a coordinator receives have one of half this size.
     pub leader_memory_bytes: usize,
     /// The maximum size of the pages that a range movement has requested and not yet received.
     pub stream_bytes_max: usize,

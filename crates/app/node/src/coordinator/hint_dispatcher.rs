@@ -17,16 +17,19 @@ use futures_util::future::join_all;
 use quorate_cluster::Setting;
 use quorate_coordinator::{HeldHints, HintShare, is_past_gc_grace};
 use quorate_data::Mutation;
-use quorate_engine::{Engine, EngineError, Hint};
+use quorate_engine::{Engine, EngineError, Hint, HintPosition};
 use quorate_gossip::ApplicationState;
 use quorate_pace::Window;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, FailureReason, HostId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The bytes of hints that are read, and then deleted, together.
 const PAGE_BYTES_MAX: usize = 1 << 20;
+/// The bytes of the pages that are being delivered to all targets. One more page can wait in memory.
+const DELIVERED_BYTES_MAX: u32 = 32 << 20;
 /// The maximum bytes of hints appended again in one round. This bounds the cost of a target that rejects all
 /// hints.
 const REWRITTEN_BYTES_MAX: u64 = 16 << 20;
@@ -61,6 +64,38 @@ struct PageOutcome {
     held: u64,
 }
 
+/// Some hints, each with the position after it.
+type HintPage = Vec<(HintPosition, Hint)>;
+
+/// Limits the memory of the pages of all targets. A page can end with a hint of any size, which is known only after the
+/// read.
+struct PageMemory {
+    reading: tokio::sync::Mutex<()>,
+    bytes: Semaphore,
+}
+
+impl PageMemory {
+    fn new() -> Self {
+        Self {
+            reading: tokio::sync::Mutex::new(()),
+            bytes: Semaphore::new(DELIVERED_BYTES_MAX as usize),
+        }
+    }
+
+    /// Reads a target's next page when all earlier pages have their memory, and waits for its own.
+    async fn read<W: World>(
+        &self,
+        context: &NodeContext<W>,
+        target: HostId,
+    ) -> Result<(HintPage, Option<SemaphorePermit<'_>>), EngineError> {
+        let _turn = self.reading.lock().await;
+        let page = context.engine().hints(target, PAGE_BYTES_MAX).await?;
+        let bytes: usize = page.iter().map(|(_, hint)| hint.mutation.len()).sum();
+        let bytes = bytes.min(DELIVERED_BYTES_MAX as usize) as u32;
+        Ok((page, self.bytes.acquire_many(bytes).await.ok()))
+    }
+}
+
 /// Delivers stored hints in the background.
 pub(crate) struct HintDispatcher<W: World> {
     context: Arc<NodeContext<W>>,
@@ -72,6 +107,7 @@ pub(crate) struct HintDispatcher<W: World> {
     held: Mutex<BTreeMap<HostId, HeldHints>>,
     /// The bytes of a group for each target. They fall below this node's share if the target or its link is slow.
     windows: Mutex<BTreeMap<HostId, Window>>,
+    memory: PageMemory,
 }
 
 impl<W: World> HintDispatcher<W> {
@@ -89,6 +125,7 @@ impl<W: World> HintDispatcher<W> {
             served: Mutex::default(),
             held: Mutex::default(),
             windows: Mutex::default(),
+            memory: PageMemory::new(),
         })
     }
 
@@ -142,8 +179,8 @@ impl<W: World> HintDispatcher<W> {
         let layout = context.current_metadata().layout.changed;
         let (mut offered, mut refused, mut rewritten_bytes) = (0, 0, 0);
         while offered < backlog && rewritten_bytes < REWRITTEN_BYTES_MAX {
-            let page = match context.engine().hints(target, PAGE_BYTES_MAX).await {
-                Ok(page) => page,
+            let (page, permit) = match self.memory.read(context, target).await {
+                Ok(admitted) => admitted,
                 Err(failure) => {
                     tracing::error!(target = context.cluster.named(target), %failure, "failed to read hints; delivery will be retried");
                     return;
@@ -191,6 +228,7 @@ impl<W: World> HintDispatcher<W> {
                 tracing::error!(target = context.cluster.named(target), %failure, "failed to delete delivered hints; they will be delivered again");
                 return;
             }
+            drop(permit);
             change.finish(count);
             context.metrics.hints(HintOutcome::Expired, expired);
             context.metrics.hints(HintOutcome::Delivered, delivered);

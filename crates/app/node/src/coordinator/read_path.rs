@@ -26,7 +26,7 @@ use quorate_cluster::{
 };
 use quorate_coordinator::read::{ReadPlan, Requirement};
 use quorate_coordinator::{ErrorBudget, Receipt, RingRead};
-use quorate_data::read::ReplicaFilter;
+use quorate_data::read::{ReadMemory, ReplicaFilter};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_engine::{DiskAdmission, Engine, ReadOrigin};
 use quorate_internode::thread_number;
@@ -96,6 +96,8 @@ pub(crate) struct Reader<W: World> {
     serial_reader: Box<dyn SerialReader>,
     error_budgets: Mutex<BTreeMap<TableId, ErrorBudget>>,
     session_expiry: Mutex<Expiry>,
+    /// The rows that other replicas have sent, until their reads end.
+    received_memory: Arc<ReadMemory>,
 }
 
 impl<W: World> Reader<W> {
@@ -112,6 +114,7 @@ impl<W: World> Reader<W> {
             serial_reader,
             error_budgets: Mutex::default(),
             session_expiry: Mutex::default(),
+            received_memory: ReadMemory::new(context.config.leader_memory_bytes / 2),
         })
     }
 
@@ -238,13 +241,28 @@ impl<W: World> Reader<W> {
             if pieces.is_empty() {
                 break;
             }
-            let reads = pieces.into_iter().map(async |(replicas, piece)| {
-                self.read_part(request, keyspace, &replicas, piece).await
-            });
-            let mut reads: FuturesOrdered<_> = reads.collect();
-            while ring.wants_more()
-                && let Some(read) = reads.next().await
-            {
+            let mut reads = FuturesOrdered::new();
+            for (replicas, piece) in &pieces {
+                reads.push_back(self.read_part(request, keyspace, replicas, piece.clone()));
+            }
+            for (replicas, piece) in &pieces {
+                if !ring.wants_more() {
+                    break;
+                }
+                let concurrent = reads.next().await.filter(|read| {
+                    let is_overloaded = matches!(
+                        read,
+                        Err(ReadAttemptError::Failed(RequestError::Overloaded(_)))
+                    );
+                    !is_overloaded || pieces.len() == 1
+                });
+                let read = if let Some(read) = concurrent {
+                    read
+                } else {
+                    // The replies of later pieces may have taken the memory, so the rest is read one by one.
+                    reads = FuturesOrdered::new();
+                    Box::pin(self.read_part(request, keyspace, replicas, piece.clone())).await
+                };
                 let (reply, receipt) = match read {
                     Ok(read) => read,
                     Err(ReadAttemptError::Failed(error)) => return Err(error.into()),

@@ -3,6 +3,7 @@
 use crate::context::NodeContext;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::hint_dispatcher::HintDispatcher;
+use crate::coordinator::read_path::Reader;
 use crate::coordinator::hints::HintStore;
 use crate::coordinator::write_path::Writer;
 use crate::membership::departure::DepartureTracker;
@@ -52,6 +53,10 @@ impl<W: World> Node<W> {
 
     pub(crate) fn batch_replayer(&self) -> &Arc<BatchReplayer<W>> {
         &self.0.data.batch_replayer
+    }
+
+    pub(crate) fn reader(&self) -> &Arc<Reader<W>> {
+        &self.0.data.reader
     }
 
     pub(crate) fn lwt(&self) -> &Arc<LwtService<W>> {

@@ -110,6 +110,17 @@ impl ReadMemory {
     /// charge may exceed the pool, so that a row of any size can be read when the node is idle.
     #[inline]
     pub fn charge(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
+        self.charge_beside(bytes, || 0)
+    }
+
+    /// Like [`Self::charge`], for a caller that needs several replies at once. The bytes that it has already charged,
+    /// which `own` returns, do not count against it.
+    #[inline]
+    pub fn charge_beside(
+        self: &Arc<Self>,
+        bytes: usize,
+        own: impl FnOnce() -> usize,
+    ) -> Option<Charge> {
         if bytes <= FREE_BYTES {
             return Some(Charge::default());
         }
@@ -118,7 +129,7 @@ impl ReadMemory {
             memory: Arc::clone(self),
             bytes,
         };
-        (before < self.bytes_max).then(|| Charge(Some(Arc::new(held))))
+        (before.saturating_sub(own()) < self.bytes_max).then(|| Charge(Some(Arc::new(held))))
     }
 }
 
@@ -165,6 +176,14 @@ mod tests {
         assert!(memory.charge(FREE_BYTES + 1).is_none());
         drop(copy);
         assert_eq!(memory.charge(1 << 20).unwrap().bytes(), 1 << 20);
+    }
+
+    #[test]
+    fn only_the_charges_of_others_exhaust_a_pool() {
+        let memory = ReadMemory::new(1 << 20);
+        let first = memory.charge(5 << 20).unwrap();
+        let _second = memory.charge_beside(5 << 20, || first.bytes()).unwrap();
+        assert!(memory.charge_beside(5 << 20, || first.bytes()).is_none());
     }
 
     #[test]

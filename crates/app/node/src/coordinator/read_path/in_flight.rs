@@ -11,6 +11,7 @@ use futures_util::future::{OptionFuture, try_join_all};
 use quorate_cluster::ReplicaSet;
 use quorate_coordinator::read::{Effect, Input, Read};
 use quorate_coordinator::{Answer, DigestVerdict, Guarantees};
+use quorate_data::read::Charge;
 use quorate_data::{DataReply, Mutation, ReadCommand, ReplyTrailer};
 use quorate_engine::ReadOrigin;
 use quorate_internode::{PeerReply, PeerRequest, RequestOwner, thread_number};
@@ -51,6 +52,8 @@ struct Progress {
     answer: Option<Result<DataReply, AttemptError>>,
     /// The waker of the caller.
     waker: Option<Waker>,
+    /// The memory of the large replies of other nodes.
+    charges: Vec<Charge>,
 }
 
 impl Progress {
@@ -101,6 +104,7 @@ impl<W: World> InFlightRead<W> {
                 speculated: None,
                 answer: None,
                 waker: None,
+                charges: Vec::new(),
             }),
         });
         let weak: Weak<Self> = Arc::downgrade(&running);
@@ -464,13 +468,10 @@ impl<W: World> InFlightRead<W> {
             };
             let input = match answered {
                 Ok(PeerReply::Data(bytes)) => match DataReply::decode(bytes) {
-                    Ok(reply) => Input::Data(
-                        host,
-                        DataReply {
-                            scanned: trailer.scanned,
-                            ..reply
-                        },
-                    ),
+                    Ok(mut reply) => {
+                        reply.scanned = trailer.scanned;
+                        running.admit(host, reply)
+                    }
                     Err(corruption) => {
                         tracing::error!(%host, %corruption, "a replica sent corrupt rows; its reply counts as a failure");
                         Input::Failed(host, FailureReason::Unknown)
@@ -485,6 +486,21 @@ impl<W: World> InFlightRead<W> {
         self.reader
             .context
             .ask_peer_then(host, request, self.deadline, Some(owner), on_reply);
+    }
+
+    /// Charges the rows of another node as they arrive, or drops them if other reads have exhausted the memory.
+    #[inline]
+    fn admit(&self, host: HostId, mut reply: DataReply) -> Input {
+        let own = || self.lock().charges.iter().map(Charge::bytes).sum::<usize>();
+        let memory = &self.reader.received_memory;
+        let Some(charge) = memory.charge_beside(reply.memory_bytes(), own) else {
+            return Input::Failed(host, FailureReason::ReadSize);
+        };
+        if charge.bytes() > 0 {
+            self.lock().charges.push(charge.clone());
+            reply.charge = charge;
+        }
+        Input::Data(host, reply)
     }
 
     /// Sends a replica the data that it lacks, even if the caller no longer waits. Read repairs are not

@@ -3,6 +3,8 @@
 use crate::testing::{TestCluster, with_nodes};
 use bytes::Bytes;
 use quorate_cluster::Level;
+use quorate_data::ReadCommand;
+use quorate_internode::PeerRequest;
 use quorate_query::ResultSet;
 use quorate_request::{Execute, Frontend, Memory, Options, Outcome, Statement};
 use quorate_types::{ConsistencyLevel, RequestError};
@@ -255,4 +257,58 @@ fn scan_pieces_are_the_merged_ranges_of_the_ring() {
             }
         });
     }
+}
+
+#[test]
+fn coordinator_without_memory_for_replies_is_overloaded_only_for_large_reads() {
+    with_nodes(2, async |cluster| {
+        cluster.create_table(2, DAY);
+        cluster.publish(&cluster.changed("CREATE TABLE ks.x (k int PRIMARY KEY, t text)"));
+        let all = ConsistencyLevel::All;
+        let text = "x".repeat(20_000);
+        // Only the second node has the row, so it must send more than a digest.
+        cluster.set_up(1, false);
+        let insert = format!("INSERT INTO ks.x (k, t) VALUES (1, '{text}')");
+        let inserted = cluster.execute(2, &insert, ConsistencyLevel::One).await;
+        inserted.unwrap();
+        cluster.set_up(1, true);
+        let node = cluster.node(1);
+        let others = node.reader().received_memory.charge(1 << 30).unwrap();
+        let large = "SELECT t FROM ks.x WHERE k = 1";
+        let error = cluster.execute(1, large, all).await.err().unwrap();
+        assert!(matches!(error, RequestError::Overloaded(_)), "{error}");
+        let small = "SELECT t FROM ks.x WHERE k = 2";
+        cluster.execute(1, small, all).await.unwrap();
+        drop(others);
+        cluster.execute(1, large, all).await.unwrap();
+    });
+}
+
+#[test]
+fn list_update_reads_only_its_lists_and_has_no_tombstone_limit() {
+    with_nodes(2, async |cluster| {
+        cluster.finalize();
+        cluster.create_table(2, DAY);
+        let create = "CREATE TABLE ks.x (k int PRIMARY KEY, a list<int>, b list<int>, t text)";
+        cluster.publish(&cluster.changed(create));
+        let all = ConsistencyLevel::All;
+        let text = "x".repeat(70_000);
+        let insert = format!("INSERT INTO ks.x (k, a, b, t) VALUES (1, [1, 2], [3, 4], '{text}')");
+        cluster.execute(1, &insert, all).await.unwrap();
+        cluster.take_calls();
+        // Each index exists only if its whole list was read.
+        let batch = "BEGIN BATCH UPDATE ks.x SET a[1] = 5 WHERE k = 1; \
+            UPDATE ks.x SET b[1] = 6 WHERE k = 1; APPLY BATCH";
+        cluster.execute(1, batch, all).await.unwrap();
+        let mut reads = 0;
+        for (.., request) in cluster.take_calls() {
+            if let PeerRequest::Read(bytes) | PeerRequest::ReadDigest(bytes) = request {
+                let command = ReadCommand::decode(bytes).unwrap();
+                assert!(command.cells.is_some());
+                assert!(command.limits.tombstones > 1_000_000);
+                reads += 1;
+            }
+        }
+        assert_eq!(reads, 2);
+    });
 }

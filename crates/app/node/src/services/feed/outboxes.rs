@@ -202,6 +202,8 @@ async fn is_drained<W: World>(
         .peek()
         .feed_of(table)
         .map(|feed| feed.id.epoch);
+    // Even the smallest page has a whole change.
+    let _permit = service.limits.outbox_reads.acquire().await;
     for summary in engine.outboxes(table) {
         if Some(summary.outbox.feed) == feed
             && !engine
