@@ -209,6 +209,10 @@ impl<'a, W: World> WindowReader<'a, W> {
             bytes_min,
         };
         let mut times = window.times.clone();
+        if first.start.offset > 0 {
+            // Earlier changes may have expired, and another query must not pass them without a warning.
+            times.start = times.start.max(first.start.time + 1);
+        }
         if window.is_reversed() {
             self.apply_backward(window, &history, &records, &mut progress, held)?;
         } else {
@@ -218,8 +222,7 @@ impl<'a, W: World> WindowReader<'a, W> {
         match (progress.changes.last(), window.is_reversed()) {
             (Some(rows), true) if is_cut => times.start = rows.time,
             (Some(rows), false) if is_cut => times.end = rows.time + 1,
-            (_, true) if first.start.offset == 0 => {}
-            (_, true) => times.start = times.start.max(first.start.time + 1),
+            (_, true) => {}
             (_, false) => times.end = times.end.min(last.end.time + 1),
         }
         if window.is_reversed() {

@@ -196,3 +196,41 @@ fn log_table_resumes_within_changes_in_both_directions() {
         }
     });
 }
+
+#[test]
+fn log_table_warns_of_expiry_although_another_query_has_passed_the_gap() {
+    with_nodes(1, async |cluster| {
+        create(cluster, "k int, c int, v int, PRIMARY KEY (k, c)");
+        let alter = "ALTER TABLE ks.t WITH cdc = {'enabled': true, 'ttl': 60}";
+        cluster.publish(&cluster.changed(alter));
+        let read = async |paging_state| {
+            let request = Execute {
+                statement: Statement::Text(LOG.to_owned()),
+                values: Vec::new(),
+                names: None,
+                options: Options {
+                    consistency: Some(ConsistencyLevel::One),
+                    page_size: Some(1),
+                    paging_state,
+                    ..Options::default()
+                },
+            };
+            let response = cluster.node(1).execute(request).await.unwrap();
+            let Outcome::Rows(page) = response.outcome else {
+                panic!("the query has no rows");
+            };
+            let warnings = response.warnings.concat();
+            (page.paging_state, warnings.contains("have expired"))
+        };
+        let update = "UPDATE ks.t SET v = 1 WHERE k = 1 AND c IN (1, 2, 3, 4)";
+        write(cluster, update, &[]).await;
+        publish(cluster).await;
+        let (slow_query, has_warned) = read(None).await;
+        assert!(slow_query.is_some() && !has_warned);
+        cluster.sleep(Duration::from_secs(80)).await;
+        write(cluster, update, &[]).await;
+        cluster.sleep(Duration::from_secs(1)).await;
+        assert!(read(None).await.1);
+        assert!(read(slow_query).await.1);
+    });
+}
