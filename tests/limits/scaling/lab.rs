@@ -149,6 +149,7 @@ impl<'a> Lab<'a> {
         let request = ChangesRequest {
             start,
             rows,
+            rows_once: true,
             stop_at_end: true,
             wire_values: true,
             ..ChangesRequest::default()

@@ -117,6 +117,14 @@ impl Changes {
         self
     }
 
+    /// Like [`Self::with_rows`], but a page has a row of more than 4 KiB only with its last change, which is much cheaper
+    /// for a busy row. The earlier changes have [`RowChange::current_follows`].
+    pub const fn with_rows_once(mut self) -> Self {
+        self.request.rows = true;
+        self.request.rows_once = true;
+        self
+    }
+
     /// Ends the stream once it has all writes that were acknowledged at `LOCAL_QUORUM` or above before it was opened.
     pub const fn stop_at_end(mut self) -> Self {
         self.request.stop_at_end = true;

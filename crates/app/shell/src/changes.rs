@@ -124,7 +124,7 @@ async fn read(
         .retry_timeout(args.retry_timeout)
         .on_retry(|error| note(&format!("warning: retrying after an error: {error}")));
     if args.rows {
-        changes = changes.with_rows();
+        changes = changes.with_rows_once();
     }
     if args.stop_at_end {
         changes = changes.stop_at_end();

@@ -23,6 +23,8 @@ pub struct Subscription {
     pub streams: Vec<u32>,
     /// Whether each change comes with the current state of the rows that it affects.
     pub wants_rows: bool,
+    /// Whether a page has a large current row only with its last change.
+    pub wants_rows_once: bool,
     /// Whether the subscription ends after the writes that were acknowledged before it began.
     pub stops_at_end: bool,
     /// The position, from the first page on.
@@ -69,6 +71,7 @@ impl Subscription {
             start,
             streams: Vec::new(),
             wants_rows: false,
+            wants_rows_once: false,
             stops_at_end: false,
             follower: None,
             opened_micros: 0,

@@ -119,6 +119,7 @@ fn subscription_of(request: proto::ChangesRequest) -> Result<Subscription, FeedE
     Ok(Subscription {
         streams: request.streams,
         wants_rows: request.rows,
+        wants_rows_once: request.rows_once,
         stops_at_end: request.stop_at_end,
         ..Subscription::new(request.keyspace, request.table, start)
     })

@@ -163,8 +163,8 @@ pub struct RowChange {
     /// With [`Changes::with_rows`](crate::Changes::with_rows), the whole row at the time of delivery, if it exists. Only
     /// the static row has values for static columns. A row that survives the deletion of its partition or range is listed too.
     pub current: Option<Row>,
-    /// Whether [`Self::current`] is `None` only because a later change in this page has it. A page has each row of more
-    /// than 4 KiB only once. A mirror may ignore this, or skip the row.
+    /// With [`Changes::with_rows_once`](crate::Changes::with_rows_once), whether [`Self::current`] is `None` only because a
+    /// later change in this page has it. A mirror may ignore this, or skip the row.
     pub current_follows: bool,
 }
 

@@ -15,8 +15,8 @@ const PAGE_WEIGHT: usize = 320 << 10;
 const EVENT_WEIGHT: usize = 8;
 /// The weight of a masked value, apart from the arguments of its mask.
 const MASK_WEIGHT: usize = 16;
-/// A page has a current row of this stored size only once. Smaller ones are repeated, so that a consumer that acts on each
-/// event seldom sees a row as missing.
+/// On request, a page has a current row above this stored size only once. Smaller ones are repeated, so that a consumer
+/// that acts on each event seldom sees a row as missing.
 const REPEATED_ROW_BYTES_MAX: usize = 4 << 10;
 
 /// The result of adding a change to a page.
@@ -46,6 +46,7 @@ pub struct PagePlan {
     weight_max: usize,
     masks_weight: usize,
     nulls_weight: usize,
+    has_rows_once: bool,
     /// The large current rows by partition key and suffix.
     holders: BTreeMap<(Bytes, Bytes), Holder>,
 }
@@ -55,8 +56,8 @@ fn is_row(suffix: &[u8]) -> bool {
 }
 
 impl PagePlan {
-    /// Starts an empty page.
-    pub fn new(decoder: &ChangeDecoder<'_>) -> Self {
+    /// Starts an empty page. With `has_rows_once`, it has a large current row only with its last change.
+    pub fn new(decoder: &ChangeDecoder<'_>, has_rows_once: bool) -> Self {
         let columns = decoder.table.columns();
         let mut masks_weight = 0;
         if decoder.hides_values {
@@ -71,6 +72,7 @@ impl PagePlan {
             weight_max: PAGE_WEIGHT,
             masks_weight,
             nulls_weight: columns.len() / 2,
+            has_rows_once,
             holders: BTreeMap::new(),
         }
     }
@@ -111,7 +113,7 @@ impl PagePlan {
                 weight: self.current_weight(&change.key, row),
             };
             weight += holder.weight;
-            if change.key.len() + stored_bytes(row) > REPEATED_ROW_BYTES_MAX {
+            if self.has_rows_once && change.key.len() + stored_bytes(row) > REPEATED_ROW_BYTES_MAX {
                 let name = (change.key.clone(), row.suffix.clone());
                 let earlier = self.holders.get(&name);
                 weight -= earlier.map_or(0, |earlier| earlier.weight.min(holder.weight));

@@ -353,7 +353,7 @@ fn page_of_a_scan_ends_by_the_null_columns_of_its_current_rows() {
     let mut db = TestDb::with(&[&create]);
     let write = update_of(&mut db, 1_000);
     db.apply(std::slice::from_ref(&write));
-    let plan = PagePlan::new(&decode(&db, &write).1);
+    let plan = PagePlan::new(&decode(&db, &write).1, false);
     for (has_current, expected_pages) in [(false, 1), (true, 2)] {
         let mut command = lookup(&db, &write);
         let mut pages = Vec::new();

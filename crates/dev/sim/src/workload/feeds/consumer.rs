@@ -135,6 +135,7 @@ impl Consumer {
         let mut subscription =
             Subscription::new(self.keyspace.clone(), self.table.name().to_owned(), start);
         subscription.wants_rows = lock(&self.state).1.has_rows;
+        subscription.wants_rows_once = true;
         subscription.stops_at_end = stops_at_end;
         // A paused node can produce another page after the consumer has left it.
         let connection = Arc::new(());

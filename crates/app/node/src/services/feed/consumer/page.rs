@@ -63,7 +63,7 @@ impl<'a, W: World> PageBuilder<'a, W> {
         Self {
             log,
             reads: BaseReads::new(log),
-            plan: PagePlan::new(&decoder),
+            plan: PagePlan::new(&decoder, subscription.wants_rows_once),
             decoder,
             wants_rows: subscription.wants_rows,
             events: Vec::new(),

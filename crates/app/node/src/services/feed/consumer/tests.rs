@@ -56,10 +56,11 @@ async fn publish(cluster: &TestCluster) {
 }
 
 /// Reads the feed with current rows to its end, and returns the rows of each page that has any.
-async fn pages(cluster: &TestCluster, start: Start) -> Vec<Vec<RowChange>> {
+async fn pages(cluster: &TestCluster, start: Start, wants_rows_once: bool) -> Vec<Vec<RowChange>> {
     let memory = Memory::new(CLIENT_BYTES);
     let mut subscription = Subscription::new("ks".to_owned(), "t".to_owned(), start);
     subscription.wants_rows = true;
+    subscription.wants_rows_once = wants_rows_once;
     subscription.stops_at_end = true;
     subscription.options.share = Some(memory.share());
     let node = cluster.node(1);
@@ -99,7 +100,7 @@ fn pages_end_by_the_repeated_keys_of_current_rows() {
         publish(cluster).await;
         for start in [Start::Oldest, Start::InitialScan] {
             let mut delivered = Vec::new();
-            for mut rows in pages(cluster, start).await {
+            for mut rows in pages(cluster, start, true).await {
                 rows.retain(|row| row.current.is_some());
                 assert!(rows.len() <= 16, "{}", rows.len());
                 delivered.extend(rows.into_iter().map(|row| row.clustering));
@@ -119,7 +120,7 @@ fn change_and_row_larger_than_the_clients_memory_are_delivered() {
         write(cluster, "INSERT INTO ks.t (k, v) VALUES (1, 7)", &[]).await;
         publish(cluster).await;
         for (start, events) in [(Start::Oldest, 2), (Start::InitialScan, 1)] {
-            let rows = pages(cluster, start).await.concat();
+            let rows = pages(cluster, start, true).await.concat();
             assert_eq!(rows.len(), events);
             let current = rows[events - 1].current.as_ref().unwrap();
             assert_eq!(current[1].as_ref().unwrap().len(), bytes);
@@ -128,7 +129,7 @@ fn change_and_row_larger_than_the_clients_memory_are_delivered() {
 }
 
 #[test]
-fn page_has_a_large_busy_row_once_and_a_small_one_each_time() {
+fn page_has_a_large_busy_row_once_on_request_and_a_small_one_each_time() {
     with_nodes(1, async |cluster| {
         create(cluster, "k int PRIMARY KEY, l list<blob>");
         for _ in 0..20 {
@@ -136,7 +137,10 @@ fn page_has_a_large_busy_row_once_and_a_small_one_each_time() {
             write(cluster, "UPDATE ks.t SET l = l + [?] WHERE k = 2", &[5]).await;
         }
         publish(cluster).await;
-        let pages = pages(cluster, Start::Oldest).await;
+        let repeated = pages(cluster, Start::Oldest, false).await.concat();
+        assert_eq!(repeated.len(), 40);
+        assert!(repeated.iter().all(|row| row.current.is_some()));
+        let pages = pages(cluster, Start::Oldest, true).await;
         assert_eq!(pages.len(), 1);
         let (large, small): (Vec<_>, Vec<_>) = pages[0]
             .iter()
