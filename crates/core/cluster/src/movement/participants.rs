@@ -281,6 +281,9 @@ impl Metadata {
     /// It does if one of its ranges has no majority that is up to date and not declared dead, because it may then be
     /// unable to catch up before the movement ends. The repair reads a majority or every survivor, and so also any replica
     /// that is up to date. The record stays, so an abort leaves no replica that serves the table without its rows.
+    ///
+    /// The repair cannot read a [`LatePart`](crate::LatePart), and a node that leaves would take that with it. It
+    /// therefore waits for a replica that can load its part.
     pub fn repairs_while_behind(&self, table: TableId, host: HostId) -> bool {
         // A new policy or mode relies on the work of catching up.
         let is_repairing = self.movement.as_ref().is_some_and(|movement| {
@@ -288,12 +291,26 @@ impl Metadata {
         });
         let is_source =
             |other| !self.is_declared_dead(other) && !self.catch_up.is_behind(table, other);
+        let loads_part = |set: &ReplicaSet| {
+            self.catch_up.late_parts.contains_key(&table) && self.will_catch_up(table, host, set)
+        };
         is_repairing
             && self.catch_up.is_behind(table, host)
-            && self
-                .ranges_by_id(table)
-                .iter()
-                .any(|(_, set)| set.contains(host) && !set.has_current_majority(is_source))
+            && self.ranges_by_id(table).iter().any(|(_, set)| {
+                set.contains(host) && !set.has_current_majority(is_source) && !loads_part(set)
+            })
+    }
+
+    /// Returns whether a replica can catch up on a range without the help of a movement, because no replica is dead, and
+    /// enough are up to date or need no source.
+    fn will_catch_up(&self, table: TableId, host: HostId, set: &ReplicaSet) -> bool {
+        let is_ready = |replica: HostId, sources: &[HostId]| {
+            let behind = self.catch_up.record(table, replica);
+            behind.is_none_or(|behind| behind.can_catch_up(set, replica, sources))
+        };
+        let replicas = || set.natural.iter().map(|replica| replica.host_id);
+        let sources: Vec<HostId> = replicas().filter(|other| is_ready(*other, &[])).collect();
+        !replicas().any(|replica| self.is_declared_dead(replica)) && is_ready(host, &sources)
     }
 }
 

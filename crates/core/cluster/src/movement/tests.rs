@@ -267,6 +267,33 @@ fn replica_that_is_behind_repairs_only_if_dead_ones_leave_no_majority() {
 }
 
 #[test]
+fn leaving_replica_loads_its_late_part_before_it_repairs() {
+    let mut metadata = started(&at_newest_level(cluster(4, "3")), &take_out(1, false));
+    while metadata.movement.as_ref().unwrap().step == MovementStep::Copying {
+        let next = *metadata.movement.as_ref().unwrap().waits_for.first().unwrap();
+        metadata = report(&metadata, next);
+    }
+    let (table, epoch) = (metadata.table("k", "t").unwrap().id, metadata.epoch);
+    let part = crate::LatePart {
+        snapshot: epoch,
+        source: table,
+        copy: table,
+        published: epoch,
+    };
+    metadata.catch_up.late_parts.insert(table, part);
+    let mut add = |number, reason| {
+        metadata.catch_up.add(table, host(number), epoch, reason);
+        metadata.repairs_while_behind(table, host(1))
+    };
+    let restore = crate::BehindReason::Restore;
+    assert!(!add(1, restore) && !add(2, restore));
+    add(3, restore);
+    assert!(add(4, restore), "no replica is a source");
+    add(3, crate::BehindReason::LatePart);
+    assert!(!add(4, crate::BehindReason::LatePart));
+}
+
+#[test]
 fn post_streaming_repair_waits_for_a_losing_replica_until_the_timeout() {
     let metadata = started(&cluster(3, "3"), &replicate(2));
     let (set, all) = last_range(&metadata);
