@@ -13,27 +13,27 @@
 
 mod ack;
 mod arrival;
-mod completions;
 mod control;
 mod index_entries;
 mod observer;
 mod prepared;
 
+pub use ack::run_completions;
 pub(crate) use ack::{Ack, Completion, ManyAck};
-pub use completions::run_completions;
 pub(crate) use control::{Control, WriterContext, run_on_writer, submit_control};
 pub(crate) use prepared::PreparedEntries;
 
 use crate::dirty::{DirtyTables, note_dirty};
 use crate::index_set::Family;
-use crate::memtable_filters::BUSY_WRITES;
+use crate::keys::POSITION_KEY;
 use crate::partition_sampler::PartitionSampler;
-use crate::rocks::{POSITION_KEY, position_value, write_options};
+use crate::rocks::{position_value, write_options};
 use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::sweep_watch::SweepWatch;
 use crate::table::Table;
+use crate::work_queue::BUSY_WRITES;
 use crate::{error, operands};
-use completions::Unanswered;
+use ack::Unanswered;
 use observer::Observer;
 use quorate_commitlog::{Applied, CommitLog, LogError, LogObserver, LogPosition, Sink};
 use quorate_engine::EngineError;

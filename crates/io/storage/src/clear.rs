@@ -4,7 +4,8 @@
 //! restore the rows. Their disk space is reclaimed even if the table is never written again.
 
 use crate::apply::WriterContext;
-use crate::rocks::{POSITION_KEY, position_value};
+use crate::keys::POSITION_KEY;
+use crate::rocks::position_value;
 use crate::state::State;
 use crate::table::Table;
 use quorate_data::key::token_bounds;

@@ -15,7 +15,7 @@ use quorate_engine::{DiskAdmission, EngineError, SnapshotRequest};
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, TableId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// A snapshot with no more non-empty tables than this is exported before the schema change returns.
@@ -120,16 +120,21 @@ impl DeferredExports {
 pub(crate) fn finish(
     state: &State,
     writer: &LogWriter<ApplySink>,
+    exports: &Mutex<DeferredExports>,
     epoch: Epoch,
 ) -> Result<(), EngineError> {
-    run_while(state, writer, || state.snapshots.is_pending(epoch))
+    run_while(state, writer, exports, || state.snapshots.is_pending(epoch))
 }
 
 /// Runs deferred exports for a short time, and asks to be called again if some are left.
-pub(crate) fn export_some(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
+pub(crate) fn export_some(
+    state: &State,
+    writer: &LogWriter<ApplySink>,
+    exports: &Mutex<DeferredExports>,
+) -> Result<(), EngineError> {
     let begun = Instant::now();
-    let result = run_while(state, writer, || begun.elapsed() < ROUND);
-    if !lock(&state.deferred_exports).is_empty() {
+    let result = run_while(state, writer, exports, || begun.elapsed() < ROUND);
+    if !lock(exports).is_empty() {
         state.backlog.signal.request();
     }
     result
@@ -138,13 +143,14 @@ pub(crate) fn export_some(state: &State, writer: &LogWriter<ApplySink>) -> Resul
 fn run_while(
     state: &State,
     writer: &LogWriter<ApplySink>,
+    exports: &Mutex<DeferredExports>,
     condition: impl Fn() -> bool,
 ) -> Result<(), EngineError> {
-    while condition() && !lock(&state.deferred_exports).is_empty() {
+    while condition() && !lock(exports).is_empty() {
         if !state.backlog.signal.pause(PAUSE) {
             return Err(EngineError::Closed);
         }
-        lock(&state.deferred_exports).step(state, writer)?;
+        lock(exports).step(state, writer)?;
     }
     Ok(())
 }

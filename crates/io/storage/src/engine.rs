@@ -11,12 +11,13 @@ use crate::apply::{
 };
 use crate::clear::{clear, compact_soon, drop_files};
 use crate::counts::SAMPLE_PERIOD;
+use crate::deferred_exports::DeferredExports;
 use crate::hints::Hints;
 use crate::index::spawn_indexer;
 use crate::open::{OpenReport, Opened, open_files};
 use crate::read::{Readers, read};
 use crate::signal::Signal;
-use crate::space::spawn_watcher;
+use crate::space_watch::spawn_watcher;
 use crate::state::State;
 use crate::stats::{EngineStats, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
@@ -59,6 +60,7 @@ struct Inner {
     writer: LogWriter<ApplySink>,
     readers: Arc<Readers>,
     hints: Hints,
+    deferred_exports: Arc<Mutex<DeferredExports>>,
     trim_signal: Arc<Signal>,
     /// Stops the disk space monitor when it is signalled or dropped.
     stop_watching: mpsc::Sender<()>,
@@ -109,6 +111,7 @@ impl DiskEngine {
         };
         let writer = spawn_writer(log, sink, queue);
         let readers = Arc::new(Readers::new(&state.config));
+        let exports = Arc::new(Mutex::new(DeferredExports::default()));
         let (stop_watching, watching) = mpsc::channel();
         let engine = Self {
             inner: Arc::new(Inner {
@@ -116,6 +119,7 @@ impl DiskEngine {
                 writer: writer.clone(),
                 readers: Arc::clone(&readers),
                 hints,
+                deferred_exports: Arc::clone(&exports),
                 trim_signal: Arc::clone(&trim_signal),
                 stop_watching,
                 threads: Mutex::new(Vec::new()),
@@ -129,7 +133,8 @@ impl DiskEngine {
         readers.start().map_err(failed)?;
         let mut threads = vec![spawn_watcher(Arc::clone(&state), watching).map_err(failed)?];
         threads.push(spawn_indexer(Arc::clone(&state), writer.clone()).map_err(failed)?);
-        threads.push(maintenance::spawn(Arc::clone(&state), writer.clone()).map_err(failed)?);
+        threads
+            .push(maintenance::spawn(Arc::clone(&state), writer.clone(), exports).map_err(failed)?);
         threads.push(stepwise::spawn(Arc::clone(&state)).map_err(failed)?);
         threads.push(measurement::spawn(Arc::clone(&state)).map_err(failed)?);
         threads.push(spawn_trimmer(state, writer, Arc::clone(&trim_signal)).map_err(failed)?);
@@ -335,7 +340,7 @@ impl Engine for DiskEngine {
             let _guard = lock(&inner.applied_schema);
             // A stopped engine cannot drop or truncate either, so the next opening can still export.
             if inner.state.health.check_running().is_ok() {
-                let mut deferred = lock(&inner.state.deferred_exports);
+                let mut deferred = lock(&inner.deferred_exports);
                 inner.state.snapshots.retain(&snapshots);
                 snapshot::export_new(&inner.state, &snapshots, |request| {
                     deferred.defer(&inner.state, request)
@@ -373,7 +378,12 @@ impl Engine for DiskEngine {
     ) -> impl Future<Output = Result<bool, EngineError>> + Send {
         // The result is nested so that a corrupt export file is not mistaken for the live file with the same number.
         let imported = self.on_thread("import", move |inner| {
-            deferred_exports::finish(&inner.state, &inner.writer, snapshot)?;
+            deferred_exports::finish(
+                &inner.state,
+                &inner.writer,
+                &inner.deferred_exports,
+                snapshot,
+            )?;
             Ok(bulk::import(
                 &inner.state,
                 &inner.writer,

@@ -21,6 +21,7 @@ pub(crate) use build::spawn_indexer;
 use crate::apply::WriterContext;
 use crate::error;
 use crate::index_set::{END, Family, GenerationRecord, Indexes, LocalGeneration, LocalIndex};
+use crate::keys::SPANS_START;
 use crate::pairs::{ReadStop, StoredPairs, Tier};
 use crate::rocks::write_options;
 use crate::state::State;
@@ -69,7 +70,7 @@ pub(crate) fn pairs_of<'db>(
 pub(crate) fn load_generations(state: &State, table: &Table) -> Result<(), EngineError> {
     let mut indexes = Indexes::default().with_schema(table.schema().as_deref());
     let pairs = pairs_of(state, table)?;
-    let mut cursor = pairs.scan(&INDEXES_START, Some(&crate::outbox::SPANS_START));
+    let mut cursor = pairs.scan(&INDEXES_START, Some(&SPANS_START));
     cursor.seek(&INDEXES_START);
     let mut batch = WriteBatch::default();
     while let Some((key, value)) = cursor.item().map_err(failed)? {

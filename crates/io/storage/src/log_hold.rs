@@ -2,17 +2,15 @@
 //! the log. The two kinds of record begin with a byte that no mutation begins with (`docs/formats/commitlog.md`).
 
 use crate::apply::{ApplySink, run_on_writer};
+use crate::log_hold_state::{CLOCK, append_clock, now_secs};
 use crate::state::State;
 use crate::{Space, error};
 use bytes::Bytes;
 use quorate_commitlog::{CommitLog, LogError, LogPosition, LogWriter, SegmentInfo};
 use quorate_engine::{DiskAdmission, EngineError, LogPage, LogRecord};
 use std::io::ErrorKind;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::UNIX_EPOCH;
 
-const CLOCK: u8 = 0xC0;
 const CATALOG: u8 = 0xC1;
 
 /// The approximate size of a [`LogPage`].
@@ -20,38 +18,6 @@ const PAGE_BYTES: usize = 1 << 20;
 
 /// The maximum size of the segments that only the archive needs.
 const HELD_BYTES_MAX: u64 = 4 << 30;
-
-/// The position from which the archive needs the log, or `u64::MAX` if there is no archive.
-pub(crate) struct LogHold(AtomicU64);
-
-impl LogHold {
-    pub(crate) fn new(from: Option<u64>) -> Self {
-        Self(AtomicU64::new(from.unwrap_or(u64::MAX)))
-    }
-
-    pub(crate) fn set(&self, from: Option<u64>) {
-        self.0.store(from.unwrap_or(u64::MAX), Relaxed);
-    }
-
-    /// Logs the current second, if the log is held and `logged` is another one.
-    pub(crate) fn log_clock(&self, log: &mut CommitLog, logged: &mut u32) {
-        if self.0.load(Relaxed) != u64::MAX {
-            let now = now_secs();
-            // If this fails, so do the appends of the batch.
-            if now != *logged && append_clock(log, now).is_ok() {
-                *logged = now;
-            }
-        }
-    }
-}
-
-fn now_secs() -> u32 {
-    UNIX_EPOCH.elapsed().map_or(0, |time| time.as_secs() as u32)
-}
-
-fn append_clock(log: &mut CommitLog, secs: u32) -> Result<LogPosition, LogError> {
-    log.append_parts(&[&[CLOCK], &secs.to_be_bytes()])
-}
 
 /// Classifies the payload of a commit log record.
 pub(crate) fn decode(payload: Bytes) -> LogRecord {

@@ -2,6 +2,7 @@
 //! exports and deletes dropped tables, and assigns memtable filters.
 
 use crate::apply::{ApplySink, run_on_writer};
+use crate::deferred_exports::DeferredExports;
 use crate::memtable_filters::MemtableFilters;
 use crate::state::State;
 use crate::work_queue::WorkQueue;
@@ -9,7 +10,7 @@ use crate::{deferred_exports, dropping, operands, sweep};
 use quorate_commitlog::LogWriter;
 use quorate_engine::{EngineError, PurgePolicy};
 use quorate_types::{NowInSeconds, Token, TokenRange};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use std::{io, iter, thread};
@@ -22,7 +23,11 @@ const PAUSE_MAX: Duration = Duration::from_mins(1);
 const PAUSE_FACTOR: u32 = 20;
 
 /// Starts the thread.
-pub(crate) fn spawn(state: Arc<State>, writer: LogWriter<ApplySink>) -> io::Result<JoinHandle<()>> {
+pub(crate) fn spawn(
+    state: Arc<State>,
+    writer: LogWriter<ApplySink>,
+    exports: Arc<Mutex<DeferredExports>>,
+) -> io::Result<JoinHandle<()>> {
     thread::Builder::new()
         .name("maintenance".to_owned())
         .spawn(move || {
@@ -37,7 +42,7 @@ pub(crate) fn spawn(state: Arc<State>, writer: LogWriter<ApplySink>) -> io::Resu
                     tracing::debug!(%error, "failed to change a memtable filter");
                 }
                 dropping::delete_some(&state);
-                match deferred_exports::export_some(&state, &writer) {
+                match deferred_exports::export_some(&state, &writer, &exports) {
                     Ok(()) | Err(EngineError::Closed) => is_dropping_stuck = false,
                     Err(_) if is_dropping_stuck => {}
                     Err(error) => {

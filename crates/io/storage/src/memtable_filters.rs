@@ -6,9 +6,10 @@
 use crate::apply::{ApplySink, run_on_writer};
 use crate::error;
 use crate::index_set::Family;
-use crate::rocks::POSITION_KEY;
+use crate::keys::POSITION_KEY;
 use crate::state::State;
 use crate::table::Table;
+use crate::work_queue::BUSY_WRITES;
 use quorate_commitlog::LogWriter;
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TableId;
@@ -17,8 +18,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// The number of recent writes from which a table is worth a filter.
-pub(crate) const BUSY_WRITES: u64 = 4_096;
 /// The ratio of the size of a memtable to that of its filter. A row of 100 bytes gets 12 bits.
 const MEMTABLE_PER_FILTER: usize = 64;
 /// The ratio of the memtable budget to the size of the filters of all active memtables.

@@ -4,13 +4,9 @@
 //! The ring is divided into 2²⁰ parts, with one bit for each. Every SST file lists its marked parts in a property, from
 //! which a start rebuilds the set (see `docs/formats/storage-key.md`).
 
-use crate::state::State;
-use crate::sweep::files;
-use crate::table::Table;
 use quorate_data::key::{EntryKind, KeySplitter};
 use quorate_types::Token;
-use rust_librocksdb_sys::sst::{self, Collector};
-use std::collections::BTreeSet;
+use rust_librocksdb_sys::sst::Collector;
 use std::ffi::CStr;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Release};
@@ -26,8 +22,6 @@ const GROUPED: u8 = 2;
 const GROUP_PARTS: usize = 8;
 /// RocksDB keeps the properties of open files in memory.
 const FILE_PARTS_MAX: usize = 8_192;
-/// The number of files whose property one start reads. It bounds the delay on a node with terabytes.
-const LOADED_FILES_MAX: usize = 1_024;
 
 type Page = Box<[AtomicU64; PAGE_WORDS]>;
 
@@ -61,6 +55,26 @@ impl NonRowTokens {
         for (index, word) in other.words() {
             self.set_bits(index, word.load(Acquire));
         }
+    }
+
+    /// Adds the parts that [`PartCollector`] has listed for a file. Returns `false` if the format is unknown.
+    pub(crate) fn include_property(&self, property: &[u8]) -> bool {
+        match property {
+            [COMPLETE, parts @ ..] => {
+                for part in parts.as_chunks::<3>().0 {
+                    self.insert_part(decode_part(*part));
+                }
+            }
+            [GROUPED, groups @ ..] => {
+                // The eight groups of a byte cover one word.
+                for (index, &byte) in groups.iter().enumerate() {
+                    let word: [u8; 8] = std::array::from_fn(|bit| (byte >> bit & 1) * u8::MAX);
+                    self.set_bits(index, u64::from_le_bytes(word));
+                }
+            }
+            _ => return false,
+        }
+        true
     }
 
     pub(crate) fn clear(&self) {
@@ -148,51 +162,4 @@ impl Collector for PartCollector {
 
 const fn decode_part([high, middle, low]: [u8; 3]) -> usize {
     u32::from_be_bytes([0, high, middle, low]) as usize
-}
-
-/// Narrows the sets of all tables to what their files list. Must run while the memtables are empty.
-pub(crate) fn load_all(state: &State) {
-    let mut files_left = LOADED_FILES_MAX;
-    for table in state.all_tables() {
-        if !table.holds_only_rows()
-            && let Some(listed) = load(state, &table, &mut files_left)
-        {
-            table.non_row_tokens.clear();
-            table.non_row_tokens.include(&listed);
-        }
-    }
-}
-
-fn load(state: &State, table: &Table, files_left: &mut usize) -> Option<NonRowTokens> {
-    let (listed, mut seen) = (NonRowTokens::default(), BTreeSet::new());
-    'listing: loop {
-        let mut unseen = files::list(state, table).ok()?;
-        unseen.retain(|file| !seen.contains(&file.number));
-        if unseen.len() > *files_left {
-            return None;
-        }
-        for file in unseen {
-            *files_left -= 1;
-            let path = file.path(state);
-            match sst::read_property(&path, PartCollector::NAME).as_deref() {
-                Ok([COMPLETE, parts @ ..]) => {
-                    for part in parts.as_chunks::<3>().0 {
-                        listed.insert_part(decode_part(*part));
-                    }
-                }
-                Ok([GROUPED, groups @ ..]) => {
-                    // The eight groups of a byte cover one word.
-                    for (index, &byte) in groups.iter().enumerate() {
-                        let word: [u8; 8] = std::array::from_fn(|bit| (byte >> bit & 1) * u8::MAX);
-                        listed.set_bits(index, u64::from_le_bytes(word));
-                    }
-                }
-                // A compaction has replaced the file.
-                Err(_) if !path.exists() => continue 'listing,
-                _ => return None,
-            }
-            seen.insert(file.number);
-        }
-        return Some(listed);
-    }
 }

@@ -11,23 +11,26 @@ use crate::dirty::{DirtyTables, note_dirty};
 use crate::dropping::resume_drops;
 use crate::file_removal::FileRemover;
 use crate::health::{Health, corrupt_file_name};
-use crate::journal::{self, Journals};
-use crate::log_hold::{self, LogHold};
-use crate::outbox::Allowance;
-use crate::replay_floors::{self, ReplayFloors};
+use crate::journal_state::Journals;
+use crate::keys::POSITION_KEY;
+use crate::log_hold_state::LogHold;
+use crate::outbox_state::Allowance;
+use crate::replay_floor_file::ReplayFloors;
 use crate::rocks::{
-    BackgroundListener, POSITION_KEY, Shared, load_contents_summary, position_value, write_options,
+    BackgroundListener, Shared, load_contents_summary, position_value, write_options,
 };
 use crate::signal::Signal;
 use crate::snapshot_catalog::Catalog;
 use crate::space::free_space_for_start;
-use crate::state::{LogState, State};
-use crate::stepwise::Stepwise;
+use crate::state::{LogState, State, Stepwise};
 use crate::table::{Table, table_of_family};
 use crate::truncation::truncate;
 use crate::truncation_file::{Truncation, Truncations};
 use crate::work_queue::Backlog;
-use crate::{EngineConfig, error, index, non_row_tokens, rocks_log, snapshot};
+use crate::{
+    EngineConfig, error, index, journal, log_hold, non_row_recovery, replay_floors, rocks_log,
+    snapshot,
+};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{
     CommitLog, LogCorruption, LogError, LogPosition, Replay, ReplayRecord, TornTail,
@@ -238,7 +241,6 @@ fn open_rocksdb(
         shared,
         tables: RwLock::new(tables),
         dropped: Mutex::default(),
-        deferred_exports: Mutex::default(),
         truncations,
         snapshots,
         health,
@@ -279,7 +281,7 @@ fn open_rocksdb(
             table.assume_any_contents();
         }
     }
-    non_row_tokens::load_all(&state);
+    non_row_recovery::load_all(&state);
     for (id, schema) in schemas {
         if state.stored_table(id).is_none() {
             let table = Table::new(id, Some(Arc::clone(schema)));

@@ -4,61 +4,14 @@
 //! had to merge many operands queues the key, and the next commit batch stores the merged row. `maintenance` reads a
 //! sample of the written rows, so that a row which no client reads is collapsed too.
 
+use crate::merge_watch::FOUND;
 use crate::state::State;
 use crate::work_queue::WorkQueue;
 use quorate_types::TableId;
-use rocksdb::{MergeOperands, ReadOptions, ReadTier, WriteOptions};
-use std::cell::RefCell;
+use rocksdb::{ReadOptions, ReadTier, WriteOptions};
 
-/// The number of operands from which a row is collapsed. It exceeds the number of levels that usually hold a cold row.
-const OPERANDS_MIN: usize = 5;
-/// The cost of reading an operand apart from its contents, expressed in bytes.
-const OPERAND_BYTES: usize = 256;
-/// Larger rows would hold up the commit log for too long. Flushes merge their operands instead.
-const ROW_BYTES_MAX: usize = 4 << 20;
 /// The bytes after which a commit batch stops collapsing.
 const BATCH_BYTES: usize = 64 << 10;
-
-thread_local! {
-    /// The keys to collapse, while this thread runs [`watching`]. The merge operator also runs in compactions.
-    static FOUND: RefCell<Option<Vec<Vec<u8>>>> = const { RefCell::new(None) };
-}
-
-#[cfg(test)]
-thread_local! {
-    /// The number of operands in the last complete merge on this thread.
-    pub(crate) static LAST_OPERANDS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
-}
-
-/// Called by the merge operator for each row that it has merged completely.
-pub(crate) fn note_merge(
-    key: &[u8],
-    existing: Option<&[u8]>,
-    operands: &MergeOperands,
-    merged: &[u8],
-) {
-    #[cfg(test)]
-    LAST_OPERANDS.set(operands.len());
-    let cost = || {
-        existing
-            .into_iter()
-            .chain(operands)
-            .map(|input| OPERAND_BYTES + input.len())
-            .sum::<usize>()
-    };
-    // Requiring twice the cost of the collapsed row bounds the bytes that are rewritten per write.
-    if operands.len() >= OPERANDS_MIN && merged.len() <= ROW_BYTES_MAX && cost() >= 2 * merged.len()
-    {
-        FOUND.with_borrow_mut(|found| {
-            if let Some(found) = found
-                .as_mut()
-                .filter(|found| found.len() < WorkQueue::KEYS_MAX)
-            {
-                found.push(key.to_vec());
-            }
-        });
-    }
-}
 
 /// Runs a read of a table, and queues the rows that it finds worth collapsing.
 pub(crate) fn watching<R>(state: &State, table: TableId, read: impl FnOnce() -> R) -> R {

@@ -9,155 +9,26 @@
 //! * **OB2** With its log position, a table stores that of its oldest recent change. The commit log is kept, and replayed
 //!   into the outboxes, from there.
 
-mod recent;
-mod spans;
-
-pub(crate) use recent::Allowance;
-pub(crate) use spans::SPANS_START;
-
 use crate::apply::{ApplySink, WriterContext, run_on_writer};
 use crate::dirty::note_dirty;
 use crate::index::{failed, pairs_of};
-use crate::index_set::Family;
+use crate::keys::{POSITION_KEY, SPANS_START};
+use crate::outbox_state::{Contents, Recent};
 use crate::read::Readers;
-use crate::rocks::{POSITION_KEY, stored_position_value};
+use crate::rocks::stored_position_value;
 use crate::state::State;
 use crate::table::Table;
 use bytes::Bytes;
-use quorate_commitlog::{LogPosition, LogWriter};
-use quorate_data::Mutation;
+use quorate_commitlog::LogWriter;
 use quorate_data::change::ChangeId;
-use quorate_data::outbox::{
-    KEY_PREFIX, OutboxId, OutboxPage, OutboxQuery, OutboxSummary, PageBuilder, for_each_write,
-};
+use quorate_data::outbox::{KEY_PREFIX, OutboxId, OutboxPage, OutboxQuery, PageBuilder};
 use quorate_data::partition::PairCursor;
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_types::TableId;
 use quorate_types::sync::lock;
-use recent::Recent;
 use rocksdb::WriteBatch;
-use spans::Spans;
-use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::{Acquire, Release};
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex};
-
-/// A change is stored at once if its outbox has one this much older. A stalled feed would take the memory of the others.
-const BACKLOG_MICROS: u64 = 2_000_000;
-
-#[derive(Debug, Default)]
-struct Contents {
-    recent: Recent,
-    spans: Spans,
-}
-
-/// The outboxes of one table.
-#[derive(Debug, Default)]
-pub(crate) struct Outboxes {
-    contents: Mutex<Contents>,
-    /// The number of write batches of the table that have become visible.
-    batches: AtomicU64,
-    /// Whether the table has ever had a change. Otherwise, its commit batches need not take the lock.
-    is_used: AtomicBool,
-    /// The number of the last batch that has deleted a stored change, or 0 if that has been reported.
-    deleted_in: AtomicU64,
-}
-
-impl Outboxes {
-    /// Adds and removes the changes of a mutation that is logged at `position`, as part of a batch.
-    pub(crate) fn stage(
-        &self,
-        (mutation, position): (&Mutation, LogPosition),
-        allowance: &Allowance,
-        family: &Family<'_>,
-        batch: &mut WriteBatch,
-        buffer: &mut Vec<u8>,
-    ) {
-        self.is_used.store(true, Release);
-        let Contents { recent, spans } = &mut *lock(&self.contents);
-        let number = self.batches.load(Acquire) + 1;
-        spans.delete_closed(family, batch);
-        for_each_write(mutation, buffer, |outbox, id, change| {
-            if let Some(change) = change {
-                let stored = spans.first_after(outbox, 0).map(|(_, span)| span.oldest);
-                let mut oldest = stored.into_iter().chain(recent.oldest_micros(outbox));
-                let has_backlog =
-                    oldest.any(|micros| micros < id.micros.saturating_sub(BACKLOG_MICROS));
-                if has_backlog
-                    || !recent.insert((outbox, id), change, (number, position), allowance)
-                {
-                    spans.put((outbox, id), change, number, family, batch);
-                }
-            } else {
-                recent.remove((outbox, id));
-                if spans.may_have(outbox, id) {
-                    batch.delete_cf(family, outbox.key(id));
-                    self.deleted_in.store(number, Release);
-                }
-            }
-        });
-    }
-
-    /// Records that all staged changes have become visible. Called only in commit batches.
-    pub(crate) fn publish(&self) {
-        self.batches.store(self.batches.load(Acquire) + 1, Release);
-    }
-
-    /// Returns whether stored changes have been deleted since the last call that returned `true`.
-    pub(crate) fn take_deletions(&self) -> bool {
-        let visible = 1..=self.batches.load(Acquire);
-        let take = |number: u64| visible.contains(&number).then_some(0);
-        self.deleted_in.fetch_update(Release, Acquire, take).is_ok()
-    }
-
-    /// Forgets all changes, because the table has been emptied.
-    pub(crate) fn reset(&self) {
-        *lock(&self.contents) = Contents::default();
-    }
-
-    /// Forgets the stored changes, which have been deleted.
-    pub(crate) fn reset_stored(&self) {
-        lock(&self.contents).spans = Spans::default();
-    }
-
-    /// **OB2**
-    pub(crate) fn logged_from(&self) -> Option<LogPosition> {
-        if !self.is_used.load(Acquire) {
-            return None;
-        }
-        lock(&self.contents).recent.logged_from()
-    }
-
-    /// Returns a recent change, even if its batch is still being written.
-    pub(crate) fn recent(&self, key: (OutboxId, ChangeId)) -> Option<Bytes> {
-        lock(&self.contents).recent.get(key)
-    }
-
-    pub(crate) fn summaries(&self) -> Vec<OutboxSummary> {
-        let contents = lock(&self.contents);
-        let recent = contents
-            .recent
-            .iter()
-            .map(|(outbox, id, change)| OutboxSummary {
-                outbox,
-                oldest_micros: id.micros,
-                changes: 1,
-                bytes: change.len() as u64,
-            });
-        let mut summaries = BTreeMap::new();
-        for part in contents.spans.summaries().chain(recent) {
-            let summary = summaries.entry(part.outbox).or_insert(OutboxSummary {
-                changes: 0,
-                bytes: 0,
-                ..part
-            });
-            summary.oldest_micros = summary.oldest_micros.min(part.oldest_micros);
-            summary.changes += part.changes;
-            summary.bytes += part.bytes;
-        }
-        summaries.into_values().collect()
-    }
-}
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Acquire;
 
 /// Flushes a table, so that neither its rows nor its outboxes need the log segment `last` or an earlier one.
 pub(crate) fn spill_and_flush(

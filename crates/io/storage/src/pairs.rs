@@ -5,7 +5,7 @@
 
 use crate::error;
 use crate::health::corrupt_file_name;
-use crate::rocks::{ENTRIES_START, PREFIX_BYTES};
+use crate::keys::{ENTRIES_START, PREFIX_BYTES};
 use crate::table::Table;
 use crate::work_budget::WorkBudget;
 use crate::work_queue::Backlog;

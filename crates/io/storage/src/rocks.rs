@@ -15,8 +15,9 @@
 use crate::error::is_disk_full;
 use crate::garbage_property::SummaryCollector;
 use crate::health::Health;
+use crate::keys::{POSITION_KEY, PREFIX_BYTES};
+use crate::merge_watch::note_merge;
 use crate::non_row_tokens::PartCollector;
-use crate::operands::note_merge;
 use crate::table::{AllVersions, Table, table_of_family};
 use crate::{EngineConfig, Space, token_list};
 use quorate_cluster::TableSchema;
@@ -42,17 +43,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, LazyLock};
 use uuid::Uuid;
 
-/// The key that stores the log position up to which a column family has been applied. It is shorter than a token, so it
-/// differs from every entry's key, and it sorts before all of them.
-pub(crate) const POSITION_KEY: [u8; 1] = [0];
 /// The size of its value without recent changes.
 const POSITION_VALUE_BYTES: usize = 45;
-/// A lower bound for the keys of all entries. It sorts after [`POSITION_KEY`].
-pub(crate) const ENTRIES_START: [u8; 2] = [0, 0];
 /// The size of a data block before compression.
 pub(crate) const BLOCK_BYTES: usize = 8 << 10;
-/// The length of a token, which is the prefix for prefix filters.
-pub(crate) const PREFIX_BYTES: usize = 8;
 
 /// The name is stored in the database: a change of it is a change of format.
 const MERGE_OPERATOR: &str = "quorate.rows.1";

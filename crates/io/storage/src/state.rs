@@ -2,16 +2,14 @@
 //!
 //! `State` looks up, creates and flushes tables.
 
-use crate::deferred_exports::DeferredExports;
 use crate::health::Health;
-use crate::journal::Journals;
-use crate::log_hold::LogHold;
-use crate::outbox::Allowance;
-use crate::replay_floors::ReplayFloors;
+use crate::journal_state::Journals;
+use crate::log_hold_state::LogHold;
+use crate::outbox_state::Allowance;
+use crate::replay_floor_file::ReplayFloors;
 use crate::rocks::Shared;
 use crate::signal::Signal;
 use crate::snapshot_catalog::Catalog;
-use crate::stepwise::Stepwise;
 use crate::table::Table;
 use crate::truncation_file::Truncations;
 use crate::work_queue::Backlog;
@@ -39,7 +37,6 @@ pub(crate) struct State {
     pub(crate) truncations: Truncations,
     pub(crate) replay_floors: ReplayFloors,
     pub(crate) snapshots: Catalog,
-    pub(crate) deferred_exports: Mutex<DeferredExports>,
     pub(crate) health: Arc<Health>,
     pub(crate) log: LogState,
     pub(crate) log_hold: LogHold,
@@ -229,4 +226,13 @@ pub(crate) fn resume_after_full_disk(state: &State) {
         state.health.disk_full.store(false, Relaxed);
         tracing::info!("memtables can be flushed again");
     }
+}
+
+/// The state of stepwise compaction.
+#[derive(Debug, Default)]
+pub(crate) struct Stepwise {
+    /// Wakes the thread while disk space is short.
+    pub(crate) signal: Signal,
+    /// Held during a step, because each counts on the free space.
+    pub(crate) running: Mutex<()>,
 }

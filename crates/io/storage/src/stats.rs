@@ -1,5 +1,6 @@
 //! Statistics of the engine and its tables.
 
+use crate::Space;
 use crate::pairs::{ReadStop, StoredPairs, Tier};
 use crate::read::refused;
 use crate::state::State;
@@ -118,4 +119,10 @@ pub(crate) fn estimate_partitions(
         ReadStop::Failed(error) => error,
         ReadStop::WouldBlock => EngineError::Io("the partition sample is incomplete".to_owned()),
     })
+}
+
+/// Returns the disk space that compactions may use.
+pub(crate) fn available_bytes(state: &State) -> u64 {
+    Space::of(&state.config.directory)
+        .map_or(u64::MAX, |space| space.for_compactions(&state.config))
 }

@@ -5,9 +5,8 @@
 
 mod plan;
 
-use crate::signal::Signal;
 use crate::state::State;
-use crate::stats::{compaction_backlog, table_stats};
+use crate::stats::{available_bytes, compaction_backlog, table_stats};
 use crate::table::Table;
 use crate::{Space, error, sweep};
 use plan::{File, Step, has_much_to_merge, next_step};
@@ -16,7 +15,7 @@ use quorate_types::TableId;
 use quorate_types::sync::lock;
 use rocksdb::{CompactionOptions, ErrorKind};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{io, thread};
@@ -27,15 +26,6 @@ const BUSY_PAUSE: Duration = Duration::from_millis(200);
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 /// The number of pauses for which a manual compaction waits for space that other compactions hold.
 const SPACE_WAITS_MAX: u32 = 300;
-
-/// The state of stepwise compaction.
-#[derive(Debug, Default)]
-pub(crate) struct Stepwise {
-    /// Wakes the thread while disk space is short.
-    pub(crate) signal: Signal,
-    /// Held during a step, because each counts on the free space.
-    running: Mutex<()>,
-}
 
 enum Outcome {
     Advanced,
@@ -255,11 +245,6 @@ fn run_step(
         }
         Err(error) => Err(error::rocksdb("compact", &error)),
     }
-}
-
-pub(crate) fn available_bytes(state: &State) -> u64 {
-    Space::of(&state.config.directory)
-        .map_or(u64::MAX, |space| space.for_compactions(&state.config))
 }
 
 /// Returns a table's files in RocksDB's order: level 0 from the newest, and each other level by key.

@@ -34,8 +34,7 @@ pub(crate) use survey::survey;
 
 use crate::apply::ApplySink;
 use crate::state::State;
-use crate::stats::table_stats;
-use crate::stepwise::available_bytes;
+use crate::stats::{available_bytes, table_stats};
 use crate::table::Table;
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogWriter;

@@ -1,7 +1,7 @@
 //! Tracks the partitions that are written during a sweep (tombstone GC), whose snapshot does not show those writes.
 //! `apply` records the writes, and `sweep` checks them before it purges.
 
-use crate::rocks::PREFIX_BYTES;
+use crate::keys::PREFIX_BYTES;
 use crate::table::Table;
 use quorate_data::Mutation;
 use quorate_data::reconcile::oldest_timestamp;

@@ -5,11 +5,11 @@
 use crate::damage::Damage;
 use crate::garbage_cache::GarbageCache;
 use crate::index_set::{CleanupQueue, Indexes};
-use crate::journal::TableJournal;
+use crate::journal_state::TableJournal;
 use crate::large_partitions::LargePartitions;
 use crate::non_row_tokens::NonRowTokens;
-use crate::outbox::Outboxes;
-use crate::write_stall::QueueShare;
+use crate::outbox_state::Outboxes;
+use crate::queue_share::QueueShare;
 use crate::write_tracker::WriteTracker;
 use quorate_cluster::TableSchema;
 use quorate_data::reconcile::Versions;

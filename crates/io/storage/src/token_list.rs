@@ -5,8 +5,8 @@
 
 use crate::blob::read_checked;
 use crate::damage::prefix_of;
+use crate::keys::ENTRIES_START;
 use crate::ownership::has_name;
-use crate::rocks::ENTRIES_START;
 use rust_librocksdb_sys::file_keys::FileKeys;
 use std::ffi::OsStr;
 use std::fs;

@@ -9,6 +9,9 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
+/// The number of recent writes from which a table is worth a memtable filter.
+pub(crate) const BUSY_WRITES: u64 = 4_096;
+
 /// A short queue of distinct storage keys. Keys that do not fit are dropped.
 #[derive(Debug, Default)]
 pub(crate) struct WorkQueue {

@@ -13,7 +13,6 @@ use crate::table::Table;
 use quorate_engine::EngineError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 /// The queued bytes of a throttled table. RocksDB starts to throttle at 16 MiB per second.
 const THROTTLED_BYTES_MAX: usize = 1 << 20;
@@ -25,46 +24,6 @@ const STALL_LIMITS: [(&str, &str, &str); 4] = [
     ("soft_pending_compaction_bytes_limit", "64G", "1000000G"),
     ("hard_pending_compaction_bytes_limit", "256G", "1000000G"),
 ];
-
-/// A table's share of the commit log's queue.
-#[derive(Debug)]
-pub(crate) struct QueueShare {
-    bytes_max: AtomicUsize,
-    /// Counts only the writes that were queued under a limit.
-    bytes: AtomicUsize,
-    /// Whether compactions are behind for lack of disk space.
-    pub(crate) is_starved: AtomicBool,
-}
-
-impl Default for QueueShare {
-    fn default() -> Self {
-        Self {
-            bytes_max: AtomicUsize::new(usize::MAX),
-            bytes: AtomicUsize::new(0),
-            is_starved: AtomicBool::new(false),
-        }
-    }
-}
-
-impl QueueShare {
-    pub(crate) fn is_limited(&self) -> bool {
-        self.bytes_max.load(Relaxed) < usize::MAX
-    }
-
-    pub(crate) fn check(&self) -> Result<(), EngineError> {
-        if self.bytes.load(Relaxed) < self.bytes_max.load(Relaxed) {
-            return Ok(());
-        }
-        if self.is_starved.load(Relaxed) {
-            return Err(EngineError::DiskFull(
-                "the table's compactions are short of space".to_owned(),
-            ));
-        }
-        Err(EngineError::Overloaded(
-            "the table's compactions are too far behind",
-        ))
-    }
-}
 
 /// Counts a write against its table's share until it is answered.
 #[cold]

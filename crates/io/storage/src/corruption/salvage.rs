@@ -7,7 +7,7 @@ use super::{SPACE_WAIT_MAX, family_of, files_of};
 use crate::apply::{ApplySink, WriterContext, run_on_writer};
 use crate::damage::{Salvaged, Span, prefix_of};
 use crate::index_set::Family;
-use crate::rocks::ENTRIES_START;
+use crate::keys::ENTRIES_START;
 use crate::state::State;
 use crate::table::Table;
 use crate::{Space, error, token_list};

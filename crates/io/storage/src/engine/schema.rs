@@ -24,7 +24,7 @@ impl Inner {
         state.health.check_running()?;
         check_space_for_schema_change(&state.config)?;
         let mut applied = lock(&self.applied_schema);
-        let mut deferred = lock(&state.deferred_exports);
+        let mut deferred = lock(&self.deferred_exports);
         let (mut dropped, changed) = self.changes(applied.take().as_deref(), &tables);
         dropped.sort_by_key(|table| table.id);
         deferred.drop_or_keep(state, &self.writer, dropped)?;

@@ -4,9 +4,10 @@
 //! their lookups read the filters too. A sample of dense changes is therefore read on trial. Its blocks stay in the
 //! cache, so the job does not read them from the disk again.
 
+use crate::keys::ENTRIES_START;
 use crate::pairs::Tier;
 use crate::read::execute;
-use crate::rocks::{BLOCK_BYTES, ENTRIES_START};
+use crate::rocks::BLOCK_BYTES;
 use crate::state::State;
 use crate::table::Table;
 use quorate_data::ReadCommand;

@@ -1,8 +1,7 @@
 //! Restores the journals at startup, and ends those that do not match the commit log and the tables.
 
-use super::MANIFEST;
-use super::manifest::Manifest;
 use crate::blob::read_checked;
+use crate::journal_state::{MANIFEST, Manifest};
 use crate::state::State;
 use quorate_commitlog::LogPosition;
 use quorate_types::sync::lock;

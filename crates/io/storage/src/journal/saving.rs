@@ -1,9 +1,7 @@
 //! Saves buffers as files, merges small files, and limits the size of each journal.
 
-use super::Journals;
-use super::file::JournalFile;
-use super::manifest::Saved;
 use crate::apply::{ApplySink, run_on_writer};
+use crate::journal_state::{JournalFile, Journals, Saved};
 use crate::ownership::has_name;
 use crate::state::State;
 use crate::stats::table_stats;

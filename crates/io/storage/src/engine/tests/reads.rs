@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::Machine;
-use crate::memtable_filters::BUSY_WRITES;
 use crate::pairs::{BEFORE_LOOKUP, STEPS};
 use crate::read::pool::Pool;
 use crate::read::route::Flow;
+use crate::work_queue::BUSY_WRITES;
 use quorate_data::{Mutation, Slice};
 use std::pin::Pin;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! Counts the work of reads and writes, which must not grow with the history of a row or partition.
 
 use super::*;
-use crate::operands::LAST_OPERANDS;
+use crate::merge_watch::LAST_OPERANDS;
 use crate::pairs::{STEPS, Tier};
 use quorate_data::read::{ReadOutput, ReplicaFilter, live_rows};
 use quorate_data::{Bound, Mutation, PartitionData, Slice};

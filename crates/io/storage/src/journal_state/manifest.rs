@@ -1,7 +1,6 @@
 //! The list of all journals and their files.
 
 use super::file::JournalFile;
-use crate::table::Table;
 use bytes::Buf;
 use quorate_engine::journal::{Clearings, Runs};
 use quorate_types::{TableId, Token, TokenRange};
@@ -11,28 +10,28 @@ use uuid::Uuid;
 const VERSION: u64 = 1;
 
 #[derive(Debug, Default)]
-pub(super) struct Manifest {
+pub(crate) struct Manifest {
     /// The files have all records of the segments before this one.
-    pub(super) needed_segment: u64,
-    pub(super) runs: Runs,
-    pub(super) tables: BTreeMap<TableId, Saved>,
+    pub(crate) needed_segment: u64,
+    pub(crate) runs: Runs,
+    pub(crate) tables: BTreeMap<TableId, Saved>,
 }
 
 /// The saved part of one journal.
 #[derive(Debug, Clone)]
-pub(super) struct Saved {
-    pub(super) id: u64,
-    pub(super) clearings: Clearings,
+pub(crate) struct Saved {
+    pub(crate) id: u64,
+    pub(crate) clearings: Clearings,
     /// The position after which the journal is complete.
-    pub(super) floor: u64,
+    pub(crate) floor: u64,
     /// A position that the table's own files had reached. It exposes an older copy of them.
-    pub(super) flushed: u64,
+    pub(crate) flushed: u64,
     /// The files, oldest first.
-    pub(super) files: Vec<JournalFile>,
+    pub(crate) files: Vec<JournalFile>,
 }
 
 impl Saved {
-    pub(super) fn new(id: u64, floor: u64) -> Self {
+    pub(crate) fn new(id: u64, floor: u64) -> Self {
         Self {
             id,
             floor,
@@ -43,18 +42,13 @@ impl Saved {
     }
 
     /// Returns the position after which the buffer begins.
-    pub(super) fn last(&self) -> u64 {
+    pub(crate) fn last(&self) -> u64 {
         self.files.last().map_or(self.floor, |file| file.last)
     }
 }
 
 impl Manifest {
-    /// Returns the journal of a table and the position of its last record, unless it has ended.
-    pub(super) fn current(&self, table: &Table) -> Option<(&Saved, u64)> {
-        self.tables.get(&table.id).zip(table.journal.last())
-    }
-
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let Runs { current, ended } = &self.runs;
         let mut words = vec![VERSION, self.needed_segment, *current, ended.len() as u64];
         words.extend(ended.iter().flat_map(|(run, end)| [*run, *end]));
@@ -87,7 +81,7 @@ impl Manifest {
         words.into_iter().flat_map(u64::to_be_bytes).collect()
     }
 
-    pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
         let mut word = || bytes.try_get_u64().ok();
         if word()? != VERSION {
             return None;

@@ -4,6 +4,7 @@
 //! only *spans*: the periods in which an outbox may have stored changes.
 
 use crate::index_set::Family;
+use crate::keys::SPANS_START;
 use bytes::Bytes;
 use quorate_data::change::ChangeId;
 use quorate_data::field::{ByteReader, DecodeError, Field, fields};
@@ -11,8 +12,6 @@ use quorate_data::outbox::{OutboxId, OutboxSummary};
 use rocksdb::WriteBatch;
 use std::collections::BTreeMap;
 
-/// The start of the key of every stored span. It sorts between the index entries and the changes.
-pub(crate) const SPANS_START: [u8; 9] = [0, 0, 0, 0, 0, 0, 0, 0, 0xFE];
 /// The length of a span in microseconds, while there are few.
 const SPAN_MICROS: u64 = 1 << 17;
 /// New spans grow by that length for each this many spans of the table, which limits the memory of a backlog.
@@ -32,17 +31,17 @@ struct Extent {
 fields! { Extent { start, changes, bytes } }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Span {
+pub(crate) struct Span {
     extent: Extent,
     /// No change in the span is earlier.
-    pub(super) oldest: u64,
+    pub(crate) oldest: u64,
     /// The value of `Outboxes::batches` from which all its changes are visible.
     visible_from: u64,
 }
 
 /// The spans of a table's outboxes.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Spans {
+pub(crate) struct Spans {
     open: BTreeMap<SpanKey, Span>,
     /// The empty spans that are still stored. The next batch deletes them.
     closed: Vec<SpanKey>,
@@ -54,7 +53,7 @@ fn storage_key((outbox, end): SpanKey) -> Vec<u8> {
 
 impl Spans {
     /// Returns the first span of an outbox that ends after a time.
-    pub(super) fn first_after(&self, outbox: OutboxId, micros: u64) -> Option<(u64, Span)> {
+    pub(crate) fn first_after(&self, outbox: OutboxId, micros: u64) -> Option<(u64, Span)> {
         let ((_, end), span) = self
             .open
             .range((outbox, micros.checked_add(1)?)..=(outbox, u64::MAX))
@@ -99,7 +98,7 @@ impl Spans {
     }
 
     /// Adds a change to a batch, which is the table's batch number `visible_from`.
-    pub(super) fn put(
+    pub(crate) fn put(
         &mut self,
         (outbox, id): (OutboxId, ChangeId),
         change: &[u8],
@@ -123,7 +122,7 @@ impl Spans {
     }
 
     /// Deletes the empty spans. Must precede [`Self::put`], which may open them again.
-    pub(super) fn delete_closed(&mut self, family: &Family<'_>, batch: &mut WriteBatch) {
+    pub(crate) fn delete_closed(&mut self, family: &Family<'_>, batch: &mut WriteBatch) {
         for key in self.closed.drain(..) {
             batch.delete_cf(family, storage_key(key));
         }
@@ -140,7 +139,7 @@ impl Spans {
     }
 
     /// Records the time of the first change that a read has found in a span, if it saw `batches` batches.
-    pub(super) fn narrow(&mut self, key: SpanKey, batches: u64, oldest: Option<u64>) {
+    pub(crate) fn narrow(&mut self, key: SpanKey, batches: u64, oldest: Option<u64>) {
         match (self.open.get_mut(&key), oldest) {
             // OB1: the read may have missed a change.
             (Some(span), _) if span.visible_from > batches => {}
@@ -154,7 +153,7 @@ impl Spans {
     }
 
     /// Adds a stored span. Returns `None` if it is corrupt.
-    pub(super) fn load(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
+    pub(crate) fn load(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
         let outbox = OutboxId::from_array(*key.strip_prefix(&SPANS_START)?.first_chunk()?);
         let extent = Extent::parse(&Bytes::copy_from_slice(value))?;
         let span = Span {

@@ -42,7 +42,7 @@ impl Drop for Held {
 
 /// The recent changes of one table.
 #[derive(Debug, Default)]
-pub(super) struct Recent {
+pub(crate) struct Recent {
     changes: BTreeMap<(OutboxId, ChangeId), Held>,
     /// For each write batch, the position of its first change, and the number that remain.
     batches: BTreeMap<u64, (LogPosition, usize)>,
@@ -92,7 +92,7 @@ impl Recent {
         (*first == outbox).then_some(id.micros)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (OutboxId, ChangeId, &[u8])> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (OutboxId, ChangeId, &[u8])> {
         self.changes
             .iter()
             .map(|((outbox, id), held)| (*outbox, *id, &held.change[..]))
@@ -104,7 +104,7 @@ impl Recent {
     }
 
     /// Returns the changes of the first `batches` batches that a query selects. If it omits some, they overfill a page.
-    pub(super) fn select(
+    pub(crate) fn select(
         &self,
         outbox: OutboxId,
         query: OutboxQuery,

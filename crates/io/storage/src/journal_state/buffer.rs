@@ -16,8 +16,8 @@ const BYTES_MAX: usize = 64 << 20;
 
 /// Consecutive records, with the positions of the first and the last.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Chunk {
-    pub(super) records: Vec<u8>,
+pub(crate) struct Chunk {
+    pub(crate) records: Vec<u8>,
     first: u64,
     last: u64,
 }
@@ -89,7 +89,7 @@ impl TableJournal {
         Some(lock(&self.buffer).as_ref()?.last)
     }
 
-    pub(super) fn start(&self, journals: &Arc<Journals>, saved: &Saved) {
+    pub(crate) fn start(&self, journals: &Arc<Journals>, saved: &Saved) {
         self.journals.get_or_init(|| Arc::clone(journals));
         *lock(&self.buffer) = Some(Buffer {
             last: saved.last(),
@@ -97,12 +97,12 @@ impl TableJournal {
         });
     }
 
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         *lock(&self.buffer) = None;
     }
 
     /// Returns the position of the first record and the size of all, unless there are none.
-    pub(super) fn unsaved(&self) -> Option<(u64, usize)> {
+    pub(crate) fn unsaved(&self) -> Option<(u64, usize)> {
         let guard = lock(&self.buffer);
         let buffer = guard.as_ref()?;
         let first = buffer
@@ -114,7 +114,7 @@ impl TableJournal {
     }
 
     /// Returns the chunks that have records after a position.
-    pub(super) fn chunks_after(&self, position: u64) -> Option<Vec<Arc<Chunk>>> {
+    pub(crate) fn chunks_after(&self, position: u64) -> Option<Vec<Arc<Chunk>>> {
         let guard = lock(&self.buffer);
         let buffer = guard.as_ref()?;
         let open = (buffer.open.last > position).then(|| Arc::new(buffer.open.clone()));
@@ -130,7 +130,7 @@ impl TableJournal {
     }
 
     /// Returns all records. Later ones begin a new chunk.
-    pub(super) fn seal(&self) -> Option<Vec<Arc<Chunk>>> {
+    pub(crate) fn seal(&self) -> Option<Vec<Arc<Chunk>>> {
         let mut guard = lock(&self.buffer);
         let buffer = guard.as_mut()?;
         buffer.seal();
@@ -138,7 +138,7 @@ impl TableJournal {
     }
 
     /// Frees the chunks that have been saved.
-    pub(super) fn remove_through(&self, position: u64) {
+    pub(crate) fn remove_through(&self, position: u64) {
         if let Some(buffer) = lock(&self.buffer).as_mut() {
             buffer.sealed.retain(|chunk| chunk.last > position);
             buffer.sealed_bytes = buffer.sealed.iter().map(|chunk| chunk.records.len()).sum();

@@ -12,13 +12,13 @@ const INDEX_ENTRY_BYTES: u64 = 24;
 
 /// A file as the manifest lists it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct JournalFile {
-    pub(super) id: u64,
+pub(crate) struct JournalFile {
+    pub(crate) id: u64,
     /// The position of its newest record.
-    pub(super) last: u64,
+    pub(crate) last: u64,
     /// The size of its records.
-    pub(super) bytes: u64,
-    pub(super) blocks: u64,
+    pub(crate) bytes: u64,
+    pub(crate) blocks: u64,
 }
 
 /// An entry of the index.
@@ -31,7 +31,7 @@ struct Block {
 
 impl JournalFile {
     /// Writes a file, with only the newest of the records that have the same keys.
-    pub(super) fn write(journals: &Journals, mut records: Vec<Record<'_>>) -> io::Result<Self> {
+    pub(crate) fn write(journals: &Journals, mut records: Vec<Record<'_>>) -> io::Result<Self> {
         records.sort_unstable();
         let (id, mut last) = (random_id(), 0);
         let (mut index, mut block) = (Vec::<u8>::new(), Vec::new());
@@ -70,7 +70,7 @@ impl JournalFile {
     }
 
     /// Adds the records after the position `since` to a page.
-    pub(super) fn add_to(
+    pub(crate) fn add_to(
         &self,
         journals: &Journals,
         changes: &mut ChangeSet,
@@ -97,7 +97,7 @@ impl JournalFile {
     }
 
     /// Appends all records to `out`.
-    pub(super) fn read_into(&self, journals: &Journals, out: &mut Vec<u8>) -> io::Result<()> {
+    pub(crate) fn read_into(&self, journals: &Journals, out: &mut Vec<u8>) -> io::Result<()> {
         let file = File::open(journals.path_of(self.id))?;
         for number in 0..self.blocks {
             out.extend(self.block(&file, number)?.read(&file)?);
