@@ -1,12 +1,10 @@
 //! Decides from the names of the archived objects which times can be restored, and which objects a restore replays.
 
+use crate::log_object::REPLAY_MARGIN_SECS;
 use crate::{LogName, LogPoint, Manifest, TableVersion, TransactionCut, cut_secs};
 use quorate_cluster::{LogReplay, Metadata, Refused, Selection, TableSchema};
 use quorate_types::{Epoch, HostId, TableId};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Replay starts this long before the backup, to allow for writes in flight and for clock skew.
-pub const REPLAY_MARGIN_SECS: u32 = 60;
 
 /// The objects that a restore of one backup may replay, in order of their start.
 #[derive(Debug)]

@@ -6,6 +6,9 @@ use quorate_cluster::{Metadata, TimelineId};
 use quorate_types::{Epoch, HostId};
 use std::fmt;
 
+/// Replay starts this long before the backup, to allow for writes in flight and for clock skew.
+pub const REPLAY_MARGIN_SECS: u32 = 60;
+
 /// In place of a time: the record is a catalog.
 const CATALOG: u32 = u32::MAX;
 

@@ -1,7 +1,6 @@
 //! Packs: objects that hold many small chunks. Without them, every token range of every table would cost requests.
 
 use crate::{Chunk, Manifest};
-use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const PACKED_CHUNK_BYTES_MAX: usize = 256 << 10;
 /// The size at which a pack ends.
 pub const PACK_BYTES: usize = 1 << 20;
-
-/// The place of a chunk in the uncompressed contents of a pack.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PackSlice {
-    /// The offset of the chunk.
-    pub offset: u32,
-    /// The size of the chunk.
-    pub bytes: u32,
-    /// The size of the pack.
-    pub pack_bytes: u32,
-}
 
 impl Manifest {
     /// Removes the packed chunks that the next backup should upload again even if they are unchanged: those in packs

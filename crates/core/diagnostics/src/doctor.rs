@@ -16,8 +16,8 @@ mod workload;
 #[cfg(test)]
 mod tests;
 
+pub use crate::finding::{CONSUMER_LAG_SHARE, Finding, Severity};
 use crate::{NodeReport, NodeStats, Report};
-use serde::{Deserialize, Serialize};
 
 /// The clock offset above which a node is reported, as in the alert `ClockSkew`.
 pub const CLOCK_SKEW_SECS: f64 = 0.5;
@@ -37,8 +37,6 @@ pub const ERROR_SHARE: f64 = 0.01;
 pub const LOCK_AGE_SECS: u64 = 10;
 /// The age above which the outbox of a change feed is reported, as in `FeedBacklog`.
 pub const OUTBOX_AGE_SECS: u64 = 60;
-/// The share of a feed's retention period above which a consumer's lag is reported, as in `FeedConsumerLagging`.
-pub const CONSUMER_LAG_SHARE: f64 = 0.75;
 /// The size from which a partition is reported.
 pub const LARGE_PARTITION_BYTES: u64 = 100 << 20;
 /// The number of tombstones from which a partition is reported.
@@ -46,46 +44,6 @@ pub const LARGE_PARTITION_TOMBSTONES: u64 = 100_000;
 
 /// The number of findings of one check and severity. One more finding counts the rest.
 const FINDINGS_PER_CHECK: usize = 10;
-
-/// The urgency of a fault.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Severity {
-    /// Requests fail, or data is at risk.
-    Critical,
-    /// The cluster works, but needs attention.
-    #[default]
-    #[serde(other)]
-    Warning,
-}
-
-impl Severity {
-    /// Returns the name used in JSON.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Critical => "critical",
-            Self::Warning => "warning",
-        }
-    }
-}
-
-/// A fault and its remedy.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Finding {
-    /// The name of the check, as listed in `docs/operate/troubleshooting.md`.
-    pub check: String,
-    /// The urgency.
-    pub severity: Severity,
-    /// The address of a node, the name of a keyspace, table, setting or repository, or `cluster`.
-    pub subject: String,
-    /// A description of the fault.
-    pub message: String,
-    /// The action to take.
-    pub advice: String,
-    /// A shell command that fixes the fault or, if none can, shows its cause.
-    pub command: String,
-}
 
 /// Runs all checks, and returns the findings with the critical ones first.
 pub fn examine(report: &Report) -> Vec<Finding> {

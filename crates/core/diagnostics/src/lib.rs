@@ -6,6 +6,7 @@
 pub mod audit;
 pub mod doctor;
 pub mod events;
+mod finding;
 pub mod history;
 pub mod logs;
 pub mod members;

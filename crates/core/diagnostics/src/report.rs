@@ -37,8 +37,8 @@ pub use settings::SettingValues;
 pub use table::TableReport;
 pub use task::Task;
 
-use crate::doctor::Finding;
 use crate::events::Event;
+use crate::finding::Finding;
 use crate::requests::{HotPartition, RunningQuery, SlowQuery, StatementStats};
 use crate::settings::SettingReport;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,6 @@
 //! Converts source rows to loaded rows, estimating the times and row markers that CQL does not return.
 
 use crate::decode::{UNKNOWN, expiry};
-use crate::recopy::require_absent_counters;
 use crate::{BadRow, Decoder, Layout};
 use bytes::Bytes;
 use quorate_query::{LoadCell, LoadElement, LoadMarker, LoadRow};
@@ -179,4 +178,11 @@ pub(crate) fn deletion_before(cells: &[LoadCell]) -> Option<LoadCell> {
             .filter(|at| *at != UNKNOWN)?,
         expires_at: None,
     })
+}
+
+/// Makes the load of a counter row conditional on the target not having other values.
+fn require_absent_counters(row: &mut LoadRow) {
+    for cell in &mut row.cells {
+        cell.element = LoadElement::CounterIf(None);
+    }
 }

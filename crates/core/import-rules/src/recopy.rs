@@ -4,7 +4,7 @@
 //! counters have no such property.
 
 use crate::{Layout, Rules};
-use quorate_query::{LoadCell, LoadElement, LoadRow};
+use quorate_query::{LoadCell, LoadRow};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
@@ -77,12 +77,5 @@ fn was_copied(loaded: &[&LoadCell], stored: &[&LoadCell]) -> bool {
         }
         // The load deletes older elements, and newer ones come from dual writes.
         _ => stored_times.any(|time| (oldest..=newest).contains(&time)),
-    }
-}
-
-/// Makes the load of a counter row conditional on the target not having other values.
-pub(crate) fn require_absent_counters(row: &mut LoadRow) {
-    for cell in &mut row.cells {
-        cell.element = LoadElement::CounterIf(None);
     }
 }

@@ -17,17 +17,18 @@ mod findings;
 mod model;
 mod planner;
 mod replication;
+mod role_options;
 mod roles;
 mod scylla;
 mod selection;
 #[cfg(test)]
 mod tests;
 
-pub use access::{Grants, RestrictedRoles, RoleOptions};
 pub use catalog::{Catalog, Row, TableShape};
 pub use findings::{Finding, Findings};
 pub use planner::{Target, plan};
 pub use replication::Replication;
+pub use role_options::{Grants, RestrictedRoles, RoleOptions};
 pub use roles::AuthCatalog;
 pub use selection::Selection;
 

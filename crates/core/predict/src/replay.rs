@@ -12,6 +12,7 @@
 //! result is therefore an upper bound, too large by the travel time of the acknowledgement.
 
 use crate::layout::Layout;
+use crate::levels::Levels;
 use crate::reply_times::{Datacenters, Location, ReplyTimes, location};
 use crate::sample::scramble;
 use crate::{Durations, NEVER, Sample, TableSamples};
@@ -20,35 +21,6 @@ use quorate_coordinator::{BlockFor, Tally};
 use quorate_types::{ConsistencyLevel, HostId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The consistency levels of an application's reads and writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Levels {
-    /// The level of writes.
-    pub write: ConsistencyLevel,
-    /// The level of reads.
-    pub read: ConsistencyLevel,
-}
-
-impl Levels {
-    /// Returns the most frequent levels, with QUORUM where there are no samples.
-    pub(crate) fn most_used(samples: &TableSamples) -> Self {
-        let most_used = |samples: &[Sample]| {
-            let mut weights = BTreeMap::<ConsistencyLevel, f64>::new();
-            for sample in samples {
-                *weights.entry(sample.level).or_default() += sample.weight;
-            }
-            let heaviest = weights
-                .into_iter()
-                .max_by(|left, right| left.1.total_cmp(&right.1));
-            heaviest.map_or(ConsistencyLevel::Quorum, |(level, _)| level)
-        };
-        Self {
-            write: most_used(&samples.writes),
-            read: most_used(&samples.reads),
-        }
-    }
-}
 
 /// The time after a write's answer during which a read misses the write.
 #[derive(Debug, Clone, PartialEq)]

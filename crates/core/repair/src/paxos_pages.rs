@@ -3,7 +3,7 @@
 //! These pages are the outer loop of a session: it reads a page of Paxos state, repairs the rows of the partitions
 //! that the page covers, and only then repairs their Paxos state (**CM1**).
 
-use crate::{OpenProposal, PAGE_TIMEOUT, PageLimits};
+use crate::{PAGE_TIMEOUT, PageLimits};
 use bytes::Bytes;
 use quorate_data::{DataReply, Entry, Mutation, Position};
 use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
@@ -110,13 +110,6 @@ impl PaxosPage {
             });
             each.fold(empty.clone(), Mutation::merge)
         })
-    }
-
-    /// Returns the proposals that are undecided in the merged state.
-    pub fn open_proposals(&self, table: TableId, epoch: Epoch) -> Vec<OpenProposal> {
-        self.merged(table, epoch)
-            .flat_map(|state| OpenProposal::all_in(&state))
-            .collect()
     }
 
     /// Returns whether the page is known to have reached a partition of its range.

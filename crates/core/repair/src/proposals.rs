@@ -14,7 +14,7 @@ use quorate_data::paxos_state::{
     Accepted, LwtOutcome, PaxosInstance, PaxosState, Proposal, proposals_in,
 };
 use quorate_data::{Mutation, Row};
-use quorate_types::{Epoch, Token};
+use quorate_types::{Epoch, TableId, Token};
 use std::collections::BTreeSet;
 
 /// An undecided proposal that no replica has superseded. Its leader may still be running the round.
@@ -27,7 +27,7 @@ pub struct OpenProposal {
 
 impl OpenProposal {
     /// Returns the open proposals in the merged Paxos state of a partition. Each datacenter can have one.
-    pub(crate) fn all_in(state: &Mutation) -> Vec<Self> {
+    fn all_in(state: &Mutation) -> Vec<Self> {
         let fragment = match state.entries.last() {
             Some(entry) if proposals_in(state).any(|proposal| !proposal.is_decided) => {
                 &entry.fragment
@@ -122,6 +122,15 @@ impl OpenProposal {
             transactions: None,
         };
         Some(empty.decided())
+    }
+}
+
+impl PaxosPage {
+    /// Returns the proposals that are undecided in the merged state.
+    pub fn open_proposals(&self, table: TableId, epoch: Epoch) -> Vec<OpenProposal> {
+        self.merged(table, epoch)
+            .flat_map(|state| OpenProposal::all_in(&state))
+            .collect()
     }
 }
 

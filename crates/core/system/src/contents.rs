@@ -22,9 +22,9 @@ use quorate_data::memory::MemoryTable;
 use quorate_types::TableId;
 
 pub use feeds::shows_generation;
-pub use reported::report_sections;
+pub use reported::{report_sections, shows_table_statistics};
 pub use sizes::{estimated_tables, primary_fraction, shows_size_estimates};
-pub use statistics::{measured_tables, shows_table_statistics};
+pub use statistics::measured_tables;
 
 /// Rows of a system table.
 #[derive(Debug, Default)]

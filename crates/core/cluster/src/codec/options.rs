@@ -2,10 +2,9 @@
 //!
 //! Before [`Level::TAGGED_LISTS`] there is no list, and each of the first three tagged options extends a boolean.
 
-use super::consistency::{read_extended, write_extended};
 use super::feeds::check_streams;
 use super::tagged::{Tagged, tagged_fields};
-use super::wire::{Coded, Reader, Writer};
+use super::wire::{Coded, Reader, Writer, read_extended, write_extended};
 use super::{CorruptMetadata, corrupt};
 use crate::{FeedOptions, Level, RateLimit, ReadRepair, SpeculativeRetry, TableOptions};
 

@@ -1,7 +1,9 @@
 //! The encoding of keyspaces and tables.
 
-use super::consistency::{read_extended, write_extended};
-use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct, read_keyed, write_all};
+use super::wire::{
+    Coded, Reader, Writer, coded_enum, coded_struct, read_extended, read_keyed, write_all,
+    write_extended,
+};
 use super::{CorruptMetadata, corrupt};
 use crate::schema::TableHead;
 use crate::{

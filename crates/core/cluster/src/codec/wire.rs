@@ -108,19 +108,19 @@ macro_rules! coded_number {
 coded_number!(u8, u16, u32, u64, i32, i64);
 
 /// Encodes a struct as its fields, in the order given. `flag + extension` is a boolean field
-/// and a field that is stored with it, as [`write_extended`](super::consistency::write_extended) describes.
+/// and a field that is stored with it, as [`write_extended`] describes.
 macro_rules! coded_struct {
     (@write $this:ident, $out:ident, $field:ident) => {
         $crate::codec::wire::Coded::write(&$this.$field, $out);
     };
     (@write $this:ident, $out:ident, $field:ident + $extension:ident) => {
-        $crate::codec::consistency::write_extended($this.$field, &$this.$extension, $out);
+        $crate::codec::wire::write_extended($this.$field, &$this.$extension, $out);
     };
     (@read $reader:ident, $field:ident) => {
         let $field = $crate::codec::wire::Coded::read($reader)?;
     };
     (@read $reader:ident, $field:ident + $extension:ident) => {
-        let ($field, $extension) = $crate::codec::consistency::read_extended($reader)?;
+        let ($field, $extension) = $crate::codec::wire::read_extended($reader)?;
     };
     ($name:ident { $($field:ident $(+ $extension:ident)?),* $(,)? }) => {
         impl $crate::codec::wire::Coded for $name {
@@ -394,4 +394,35 @@ pub(super) fn read_keyed_with<K: Ord, V>(
         map.insert(key, value);
     }
     Ok(map)
+}
+
+/// The bit of an extended boolean that announces the extension.
+const EXTENDED: u8 = 2;
+
+/// Writes `flag`, followed by `extension` unless that is the default.
+pub(super) fn write_extended<T: Coded + Default + PartialEq>(
+    flag: bool,
+    extension: &T,
+    out: &mut Writer,
+) {
+    if *extension == T::default() {
+        flag.write(out);
+    } else {
+        (u8::from(flag) | EXTENDED).write(out);
+        extension.write(out);
+    }
+}
+
+/// Reads [`write_extended`].
+pub(super) fn read_extended<T: Coded + Default + PartialEq>(
+    reader: &mut Reader<'_>,
+) -> Result<(bool, T), CorruptMetadata> {
+    if reader.peek().is_none_or(|byte| (byte & !1) != EXTENDED) {
+        return Ok((bool::read(reader)?, T::default()));
+    }
+    let (byte, extension) = (u8::read(reader)?, T::read(reader)?);
+    if extension == T::default() {
+        return corrupt("an option is announced but empty");
+    }
+    Ok((byte != EXTENDED, extension))
 }

@@ -1,7 +1,7 @@
 //! The backlog and the consumers of a change feed.
 
 use super::ratio;
-use crate::doctor::CONSUMER_LAG_SHARE;
+use crate::finding::CONSUMER_LAG_SHARE;
 use serde::{Deserialize, Serialize};
 
 /// The state of a table's change feed, combined over the nodes that replied.

@@ -3,10 +3,10 @@
 //! Neither a locked-out application nor a lifted restriction is a safe default, so each is a blocker until the operator
 //! has chosen.
 
+use super::role_options::{Grants, RestrictedRoles};
 use super::{AuthCatalog, ImportPlan, Row};
 use quorate_cluster::{Metadata, Role};
 use quorate_cql::{quote_identifier, quote_string};
-use std::str::FromStr;
 
 /// The permissions of [`Grants::Full`]. AUTHORIZE is missing, because such a source has no GRANT.
 const ON_DATA: [&str; 7] = [
@@ -19,57 +19,6 @@ const ON_DATA: [&str; 7] = [
     "SELECT_MASKED",
 ];
 const ON_FUNCTIONS: [&str; 4] = ["CREATE", "ALTER", "DROP", "EXECUTE"];
-
-/// The operator's choices for access rules that cannot be copied.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct RoleOptions {
-    /// The choice for a source that checks no permissions.
-    pub grants: Option<Grants>,
-    /// The choice for roles with network restrictions.
-    pub restricted: Option<RestrictedRoles>,
-}
-
-/// The permissions of the login roles of a source that checks none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Grants {
-    /// Full access to the imported keyspaces.
-    Full,
-    /// Only the grants that the source has stored, which are usually none.
-    Stored,
-}
-
-impl FromStr for Grants {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "full" => Ok(Self::Full),
-            "stored" => Ok(Self::Stored),
-            _ => Err("expected full or stored"),
-        }
-    }
-}
-
-/// The treatment of roles that are restricted to datacenters or CIDR groups.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RestrictedRoles {
-    /// They are created with `LOGIN = false`.
-    NoLogin,
-    /// They can log in from anywhere.
-    Unrestricted,
-}
-
-impl FromStr for RestrictedRoles {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "no-login" => Ok(Self::NoLogin),
-            "unrestricted" => Ok(Self::Unrestricted),
-            _ => Err("expected no-login or unrestricted"),
-        }
-    }
-}
 
 impl AuthCatalog {
     /// Describes the network restrictions of a role, if it has any.

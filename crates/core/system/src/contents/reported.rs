@@ -52,3 +52,8 @@ pub(super) fn fill(rows: &mut TableBuilder<'_>, name: &str, snapshot: &Snapshot<
         fill(rows, report);
     }
 }
+
+/// Returns whether this system table has one row for each of the report's tables, and needs nothing else of it.
+pub fn shows_table_statistics(table: &TableSchema) -> bool {
+    report_sections(table) == [Section::Tables]
+}

@@ -1,19 +1,13 @@
 //! Rows of `system_views` with Cassandra's statistics of tables and of the node. A column that Quorate does not
 //! measure is null.
 
-use super::report_sections;
 use crate::rows::{
     TableBuilder, WireValue, bigint, count, double, millis, or_null, table_key, text,
 };
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::ReadCommand;
-use quorate_diagnostics::{Latency, NodeStats, Report, Section, TableReport};
+use quorate_diagnostics::{Latency, NodeStats, Report, TableReport};
 use std::sync::Arc;
-
-/// Returns whether this system table has one row for each of the report's tables, and needs nothing else of it.
-pub fn shows_table_statistics(table: &TableSchema) -> bool {
-    report_sections(table) == [Section::Tables]
-}
 
 /// Returns the tables whose statistics `commands` need from the system table `shown`, or all if there are no commands.
 pub fn measured_tables(
