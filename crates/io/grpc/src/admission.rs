@@ -417,7 +417,8 @@ async fn admit<F: Frontend>(
             ));
         }
         let connection = client.get_or_init(|| {
-            let connection = Arc::new(ClientConnection::of(&call, login.clone()));
+            let peer = call.extensions().get::<Peer<ConnectionState>>();
+            let connection = Arc::new(ClientConnection::of(&call, peer, login.clone()));
             let tracked: Weak<ClientConnection> = Arc::downgrade(&connection);
             frontend.track_connection(tracked);
             connection
@@ -643,6 +644,9 @@ impl AsRef<[u8]> for Part {
         &self.data
     }
 }
+
+/// A response with its memory reservation, which is kept until it is sent.
+pub(crate) type Outgoing<T> = (Result<T, Status>, Unsent);
 
 #[cfg(test)]
 mod tests {

@@ -3,10 +3,9 @@
 mod encoder;
 mod writer;
 
-use crate::admission::{Caller, Unsent};
+use crate::admission::{Caller, Outgoing, Unsent};
 use crate::framing::Chunk;
 use crate::proto::changes_request::Start as ProtoStart;
-use crate::service::Outgoing;
 use crate::values::ValueFormat;
 use crate::{convert, errors, proto};
 use encoder::PageEncoder;

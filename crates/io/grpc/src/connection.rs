@@ -1,6 +1,5 @@
 //! The connections of gRPC clients, as operators see them in `system_views.clients`.
 
-use crate::admission::ConnectionState;
 use http::Request;
 use quorate_net::Peer;
 use quorate_request::{ClientView, Connected, Login, SslView};
@@ -27,8 +26,11 @@ pub(crate) struct ClientConnection {
 
 impl ClientConnection {
     /// Collects the client's details from the connection's first authenticated call.
-    pub(crate) fn of<T>(call: &Request<T>, login: Option<Login>) -> Self {
-        let peer = call.extensions().get::<Peer<ConnectionState>>();
+    pub(crate) fn of<T, S>(
+        call: &Request<T>,
+        peer: Option<&Peer<S>>,
+        login: Option<Login>,
+    ) -> Self {
         let address = peer.and_then(|peer| peer.address);
         let encryption = peer.and_then(|peer| peer.encryption.clone());
         let user_agent = call.headers().get("user-agent");

@@ -1,6 +1,7 @@
 //! Converts proto messages to the node's request types, and results back to proto messages.
 
 use crate::page_limit::PAGE_LIMIT;
+use crate::user_types::user_types;
 use crate::values::ValueFormat;
 use crate::{packed_rows, proto, values};
 use bytes::Bytes;
@@ -13,7 +14,6 @@ use quorate_request::{
     Statement, StatementId, TraceParent,
 };
 use quorate_types::{RequestError, WriteTimestamp};
-use quorate_value::{CqlType, UserType};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -198,28 +198,6 @@ pub(crate) fn column(spec: &ColumnSpec) -> proto::Column {
         name: spec.name.clone(),
         r#type: spec.cql_type.to_string(),
         user_types: user_types(&spec.cql_type),
-    }
-}
-
-/// Returns the definitions of the user types within `cql_type`, each after those that it depends
-/// on.
-pub(crate) fn user_types(cql_type: &CqlType) -> Vec<proto::UserType> {
-    let mut found = Vec::new();
-    cql_type.collect_user_types(&mut found);
-    found.iter().map(|of| user_type(of)).collect()
-}
-
-pub(crate) fn user_type(user_type: &UserType) -> proto::UserType {
-    let fields = user_type.fields.iter();
-    proto::UserType {
-        keyspace: user_type.keyspace.clone(),
-        name: user_type.quoted_name(),
-        fields: fields
-            .map(|(name, cql_type)| proto::user_type::Field {
-                name: name.clone(),
-                r#type: cql_type.to_string(),
-            })
-            .collect(),
     }
 }
 

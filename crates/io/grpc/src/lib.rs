@@ -20,6 +20,7 @@ mod receipt;
 mod server;
 mod service;
 mod snapshot;
+mod user_types;
 mod values;
 
 pub use admin_access::{AdminGuard, caller_login};

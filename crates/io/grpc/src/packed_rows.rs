@@ -1,6 +1,6 @@
 //! Converts a result to `PackedRows`, which needs no message for each value.
 
-use crate::{convert, proto};
+use crate::{proto, user_types};
 use bytes::BufMut;
 use prost::encoding::{WireType, encode_key, encode_varint, message, string};
 use quorate_query::{ColumnSpec, ResultSet};
@@ -46,7 +46,7 @@ fn encode_columns(columns: &[ColumnSpec]) -> Vec<u8> {
             (3, &column.name),
             (4, &type_name),
         ];
-        let user_types = convert::user_types(&column.cql_type);
+        let user_types = user_types::user_types(&column.cql_type);
         let text_bytes: usize = texts
             .iter()
             .map(|(field, text)| string::encoded_len(*field, text))

@@ -1,6 +1,6 @@
 //! The `Quorate` gRPC service: passes statements, sessions and cluster watches to the frontend.
 
-use crate::admission::{Caller, Unsent, UnsentResponses};
+use crate::admission::{Caller, Outgoing, Unsent, UnsentResponses};
 use crate::framing::{MessageBody, MessageReader, Outbound, RawBody};
 use crate::proto::quorate_server::Quorate;
 use crate::values::{ValueFormat, decoded_bytes, parts_bytes};
@@ -39,9 +39,6 @@ pub(crate) struct Service<F> {
     /// Becomes true when the listener stops.
     pub(crate) stops: watch::Receiver<bool>,
 }
-
-/// A response with its memory reservation, which is kept until it is sent.
-pub(crate) type Outgoing<T> = (Result<T, Status>, Unsent);
 
 /// Tonic's view of a stream of responses. The messages are in a [`RawBody`].
 type ResponseStream<T> = stream::Empty<Result<T, Status>>;

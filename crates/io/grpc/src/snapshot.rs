@@ -1,7 +1,7 @@
 //! The cluster as drivers see it: nodes, tokens, keyspaces, tables.
 
-use crate::convert::user_type;
 use crate::proto;
+use crate::user_types::user_type;
 use bytes::Bytes;
 use quorate_cluster::{Keyspace, Metadata, TableSchema, TransactionalMode};
 use quorate_request::Frontend;

@@ -1,6 +1,7 @@
 //! Assembles nested values from the entries of their leaf columns.
 
-use crate::leaf_reader::{LeafReader, ROW_VALUES_MAX};
+use crate::datum::ROW_VALUES_MAX;
+use crate::leaf_reader::LeafReader;
 use crate::{Datum, Error};
 use parquet::basic::{ConvertedType, LogicalType, Repetition};
 use parquet::schema::types::Type;

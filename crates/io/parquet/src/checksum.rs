@@ -4,7 +4,6 @@
 //! read as another valid value. Other programs ignore this metadata.
 
 use crate::Error;
-use crate::footer::Footer;
 use parquet::file::metadata::KeyValue;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -28,10 +27,13 @@ pub(crate) fn to_metadata(checksums: &[Checksum]) -> KeyValue {
 
 /// Returns the checksums of a file. Programs that rewrite a file copy its key-value metadata, so the
 /// checksums apply only if Quorate is the creator.
-pub(crate) fn from_metadata(footer: &Footer<'_>) -> Result<Vec<Checksum>, Error> {
+pub(crate) fn from_metadata(
+    json: Option<&[u8]>,
+    created_by: &[u8],
+) -> Result<Vec<Checksum>, Error> {
     let invalid = || Error::corrupt("its list of checksums is invalid");
-    match footer.metadata.get(KEY) {
-        Some(json) if footer.created_by.starts_with(CREATOR.as_bytes()) => {
+    match json {
+        Some(json) if created_by.starts_with(CREATOR.as_bytes()) => {
             if json.len() > JSON_BYTES_MAX {
                 return Err(invalid());
             }

@@ -4,6 +4,9 @@ use quorate_value::text::format_literal;
 use quorate_value::{CqlType, InvalidValue, Value, parts};
 use std::sync::Arc;
 
+/// The maximum number of values in a row, including lists and structs. That many integers fill a request.
+pub(crate) const ROW_VALUES_MAX: usize = 1 << 21;
+
 /// A value in Parquet's data model.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Datum {

@@ -1,6 +1,6 @@
 //! The error of reading or writing a file.
 
-use crate::leaf_reader::ROW_VALUES_MAX;
+use crate::datum::ROW_VALUES_MAX;
 use parquet::errors::ParquetError;
 use quorate_value::InvalidValue;
 use std::io;

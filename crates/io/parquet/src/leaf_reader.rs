@@ -1,6 +1,7 @@
 //! Reads a leaf column one row at a time, and converts its values to CQL scalars.
 
 use crate::calendar::{LegacyCalendar, to_gregorian};
+use crate::datum::ROW_VALUES_MAX;
 use crate::error::decoding;
 use crate::sentinel::Creator;
 use crate::{Datum, Error, Unit};
@@ -17,9 +18,6 @@ const NANOS_PER_DAY: i64 = 86_400_000 * NANOS_PER_MILLI;
 
 /// The maximum size of a row's values. Dictionaries let a small file describe a huge row.
 pub(crate) const ROW_BYTES_MAX: usize = 64 << 20;
-
-/// The maximum number of values in a row, including lists and structs. That many integers fill a request.
-pub(crate) const ROW_VALUES_MAX: usize = 1 << 21;
 
 /// The capacity that the buffers of a leaf keep between rows.
 const RETAINED_ENTRIES: usize = 64;

@@ -2,7 +2,7 @@
 //! can describe billions of values.
 
 use crate::Error;
-use crate::leaf_reader::ROW_VALUES_MAX;
+use crate::datum::ROW_VALUES_MAX;
 use crate::thrift::Input;
 use parquet::basic::Encoding;
 use parquet::column::page::Page;

@@ -3,10 +3,11 @@
 use crate::assembly::Node;
 use crate::budget::Budget;
 use crate::calendar::LegacyCalendar;
-use crate::checksum::{Checksum, from_metadata, verify};
+use crate::checksum::{Checksum, KEY, from_metadata, verify};
 use crate::compression::Codec;
+use crate::datum::ROW_VALUES_MAX;
 use crate::footer::{Footer, RowGroup};
-use crate::leaf_reader::{LeafReader, ROW_VALUES_MAX, RowStats};
+use crate::leaf_reader::{LeafReader, RowStats};
 use crate::pages::Pages;
 use crate::pandas::Pandas;
 use crate::sentinel::Creator;
@@ -130,7 +131,7 @@ impl Reader {
         .map(|(key, _)| key);
         Ok(Self {
             file: Arc::new(file),
-            checksums: from_metadata(&footer)?,
+            checksums: from_metadata(footer.metadata.get(KEY).copied(), footer.created_by)?,
             creator: Creator::of(footer.created_by),
             calendar: LegacyCalendar::of(&footer.metadata),
             schema: footer.schema,

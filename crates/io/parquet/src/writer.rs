@@ -2,9 +2,10 @@
 
 use crate::Error;
 use crate::checksum::{CREATOR, Checksum, JSON_BYTES_MAX, to_metadata};
+use crate::datum::ROW_VALUES_MAX;
 use crate::footer::{CHUNKS_MAX, FOOTER_BYTES_MAX};
 use crate::leaf_buffer::{LeafBuffer, Levels, append};
-use crate::leaf_reader::{ROW_BYTES_MAX, ROW_VALUES_MAX};
+use crate::leaf_reader::ROW_BYTES_MAX;
 use crate::schema::{file_schema, leaf_count};
 use bytes::Bytes;
 use parquet::basic::Compression;
