@@ -20,7 +20,7 @@ pub(crate) use values::parse_seconds;
 
 use crate::channel::Channel;
 use crate::text::now_millis;
-use crate::{Output, REFUSED, rpc};
+use crate::{Output, REFUSED, connection, rpc};
 use anyhow::Context;
 use outcome::Outcome;
 use quorate_cli::terminal;
@@ -43,11 +43,11 @@ pub(crate) async fn run(
     access: &Access,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
-    let channel = rpc::open_channel(host, access)
+    let channel = connection::open_channel(host, access)
         .await
         .with_context(|| format!("cannot reach {host}"))?;
     let mut service = BackupAdminClient::with_interceptor(channel, access.clone())
-        .max_decoding_message_size(rpc::RESPONSE_BYTES_MAX);
+        .max_decoding_message_size(connection::RESPONSE_BYTES_MAX);
     let mut outcome = match requests::send(&mut service, verb).await {
         Ok(outcome) => outcome,
         Err(status) if status.code() == Code::Unimplemented => {

@@ -1,8 +1,9 @@
 //! `accept-data-loss`: tells every recovering node to stop waiting for lost data.
 
+use crate::connection::Service;
 use crate::member::Member;
 use crate::report::Report;
-use crate::rpc::{self, Service};
+use crate::rpc;
 use quorate_cli::terminal;
 use quorate_client::{Access, proto};
 use tonic::Status;

@@ -56,6 +56,7 @@
 
 mod backup;
 mod channel;
+mod connection;
 mod data_loss;
 mod diagnostics;
 mod help;
@@ -493,14 +494,17 @@ async fn run_command(args: AdminArgs) -> anyhow::Result<ExitCode> {
 
 /// Runs a command of the `Admin` service.
 async fn run_general(args: AdminArgs, access: Access) -> anyhow::Result<ExitCode> {
-    let mut service = rpc::connect(&args.host, access.clone())
+    let mut service = connection::connect(&args.host, access.clone())
         .await
         .with_context(|| format!("cannot reach {}", args.host))?;
     if args.verb.is_local()
         && args.output == Output::Text
         && let Some(node) = member::answering(&mut service).await
-        && ![args.host.clone(), format!("{}:{}", args.host, rpc::PORT)]
-            .contains(&node.client_address)
+        && ![
+            args.host.clone(),
+            format!("{}:{}", args.host, connection::PORT),
+        ]
+        .contains(&node.client_address)
     {
         terminal::note(&format!("{} leads to the node {}", args.host, node.address));
     }

@@ -1,7 +1,8 @@
 //! Connects to one particular node. Its advertised address may be unreachable from here, or belong to another
 //! cluster, so the node must identify itself before it gets a command.
 
-use crate::rpc::{self, Service};
+use crate::connection;
+use crate::connection::Service;
 use anyhow::{anyhow, bail};
 use bytes::Bytes;
 use quorate_client::{Access, proto, search_node};
@@ -93,7 +94,7 @@ pub(crate) async fn answering(service: &mut Service) -> Option<proto::status_res
 }
 
 async fn identify(address: &str, access: &Access) -> anyhow::Result<(Service, StatusResponse)> {
-    let mut service = rpc::connect(address, access.clone()).await?;
+    let mut service = connection::connect(address, access.clone()).await?;
     let status = service
         .status(proto::StatusRequest::default())
         .await

@@ -1,9 +1,9 @@
 //! Drains and restarts nodes, unless that would take away a quorum. For a restart, each node exits on request, and its
 //! supervisor starts it again.
 
+use crate::connection::Service;
 use crate::member::Member;
 use crate::report::Report;
-use crate::rpc::Service;
 use quorate_cli::terminal;
 use quorate_client::{Access, proto};
 use quorate_pace::StallDeadline;

@@ -10,7 +10,7 @@ mod text;
 mod tests;
 
 use crate::backup::parse_seconds;
-use crate::{Output, REFUSED, Tables, rpc};
+use crate::{Output, REFUSED, Tables, connection, rpc};
 use anyhow::Context;
 use clap::Args;
 use plot::Plot;
@@ -108,7 +108,7 @@ pub(crate) async fn measure(
         table,
         window_secs,
     };
-    let mut service = rpc::connect_consistency(host, access).await?;
+    let mut service = connection::connect_consistency(host, access).await?;
     let response = match service.staleness(request).await {
         Ok(response) => response.into_inner(),
         Err(status) if is_keyspace && status.code() == tonic::Code::NotFound => {
@@ -152,7 +152,7 @@ pub(crate) async fn predict(
         read_quorum: args.read_quorum,
         down: args.down,
     };
-    let mut service = rpc::connect_consistency(host, access).await?;
+    let mut service = connection::connect_consistency(host, access).await?;
     let response = match service.what_if(request).await {
         Ok(response) => response.into_inner(),
         Err(status) => return rpc::report_failure(&status, host, access),

@@ -1,7 +1,7 @@
 //! Tests of argument parsing, and of the admin commands against a fake server.
 
 use crate::report::Report;
-use crate::{AdminArgs, Output, Tables, Verb, rpc, text};
+use crate::{AdminArgs, Output, Tables, Verb, connection, rpc, text};
 use bytes::Bytes;
 use clap::Parser;
 use quorate_client::proto;
@@ -436,7 +436,7 @@ async fn serve() -> String {
 
 /// Runs a command line and returns its JSON output.
 async fn json(address: &str, line: &str) -> String {
-    let mut service = rpc::connect(address, quorate_client::Access::default())
+    let mut service = connection::connect(address, quorate_client::Access::default())
         .await
         .unwrap();
     let report = rpc::execute(&mut service, address, &parse(line).unwrap().verb).await;
@@ -539,7 +539,7 @@ async fn the_json_of_each_verb_is_as_documented() {
 #[tokio::test]
 async fn finalize_reports_whether_an_upgrade_was_in_progress() {
     let address = serve().await;
-    let mut service = rpc::connect(&address, quorate_client::Access::default())
+    let mut service = connection::connect(&address, quorate_client::Access::default())
         .await
         .unwrap();
     let report = rpc::execute(&mut service, &address, &Verb::Finalize).await;

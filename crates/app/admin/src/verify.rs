@@ -11,7 +11,7 @@ mod receipts;
 #[cfg(test)]
 mod tests;
 
-use crate::{Output, Tables, rpc};
+use crate::{Output, Tables, connection, rpc};
 use clap::Args;
 use quorate_cli::terminal;
 use quorate_client::{Access, proto};
@@ -67,7 +67,7 @@ pub(crate) async fn run(
             accept_loss: args.accept_loss,
             wait_secs: args.wait,
         };
-        match rpc::connect_consistency(host, access)
+        match connection::connect_consistency(host, access)
             .await?
             .verify(request)
             .await

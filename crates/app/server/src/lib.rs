@@ -27,6 +27,7 @@ mod permissions;
 mod request_timer;
 pub mod serve;
 mod settings;
+mod signals;
 mod stalled_exit;
 pub mod status;
 mod systemd;

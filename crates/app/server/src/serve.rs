@@ -9,7 +9,8 @@ use crate::metadata_renewal::renew_metadata;
 use crate::monitor::{Monitor, NodeGuard};
 use crate::permissions::keep_new_files_private;
 use crate::settings::{Identities, Settings};
-use crate::status::answer_status_requests;
+use crate::signals::stop_signal;
+use crate::status::{answer_status_requests, print_stage};
 use crate::telemetry::ProcessLog;
 use crate::threads::Threads;
 use crate::world::{RealWorld, load_blob};
@@ -26,9 +27,7 @@ use quorate_request::Memory;
 use quorate_storage::{BlobStore, DiskEngine, OpenReport};
 use quorate_types::{Endpoint, HostId};
 use quorate_wasm::Interpreter;
-use std::fmt::Display;
 use std::fs::{File, TryLockError};
-use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::{Pin, pin};
@@ -36,7 +35,6 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
@@ -552,13 +550,6 @@ fn log_serving(node: &Node<RealWorld>, started: Instant) {
     );
 }
 
-/// Reports a startup stage to the parent process on standard output. Logs are unsuitable, because
-/// they can be filtered and have more than one format.
-pub(crate) fn print_stage(stage: &str, detail: impl Display) {
-    // Standard output may be closed.
-    let _ = writeln!(std::io::stdout(), "{stage}{detail}");
-}
-
 /// The node's server tasks and their shutdown signals.
 struct Servers {
     /// Stops `internode` and `client`.
@@ -773,21 +764,4 @@ async fn within(limit: Duration, done: impl Future, should_skip_waits: &watch::R
 async fn until(mut stopped: watch::Receiver<bool>) {
     // The sender lives as long as the node serves.
     let _ = stopped.wait_for(|stopped| *stopped).await;
-}
-
-/// Completes at SIGTERM or SIGINT.
-pub(crate) async fn stop_signal() {
-    let (Ok(mut terminate), Ok(mut interrupt)) = (
-        signal(SignalKind::terminate()),
-        signal(SignalKind::interrupt()),
-    ) else {
-        tracing::error!(
-            "cannot install the SIGTERM and SIGINT handlers; only SIGKILL can stop this process"
-        );
-        return std::future::pending().await;
-    };
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
 }

@@ -2,7 +2,7 @@
 //!
 //! This needs a thread of its own, because a sync can block the thread that runs the shutdown.
 
-use crate::serve::stop_signal;
+use crate::signals::stop_signal;
 use crate::threads;
 use crate::world::RealWorld;
 use anyhow::Context;

@@ -4,11 +4,12 @@
 //! network, this needs no login or certificate, and cannot reach another process that has the same address.
 
 use crate::monitor::Monitor;
-use crate::serve::print_stage;
 use crate::world::RealWorld;
 use quorate_node::{Node, NotReady};
 use quorate_request::Frontend;
 use serde::{Deserialize, Serialize};
+use std::fmt::Display;
+use std::io::Write;
 use std::sync::Arc;
 use std::{io, thread};
 use uuid::Uuid;
@@ -135,6 +136,13 @@ impl ReadinessCheck {
             "node {number} to learn the current schema and topology"
         ))
     }
+}
+
+/// Reports a startup stage to the parent process on standard output. Logs are unsuitable, because
+/// they can be filtered and have more than one format.
+pub(crate) fn print_stage(stage: &str, detail: impl Display) {
+    // Standard output may be closed.
+    let _ = writeln!(std::io::stdout(), "{stage}{detail}");
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ mod parquet;
 mod progress;
 mod reader;
 mod record;
+mod record_source;
 mod rejects;
 mod resume;
 mod retry;

@@ -1,7 +1,7 @@
 //! Calls the `DiagnosticsAdmin` service and parses its replies.
 
 use crate::channel::Channel;
-use crate::{Tables, rpc};
+use crate::{Tables, connection};
 use anyhow::Context;
 use quorate_client::proto::diagnostics_admin_client::DiagnosticsAdminClient;
 use quorate_client::{Access, proto};
@@ -63,12 +63,12 @@ pub(super) struct Client(DiagnosticsAdminClient<InterceptedService<Channel, Acce
 
 impl Client {
     pub(super) async fn connect(host: &str, access: &Access) -> anyhow::Result<Self> {
-        let channel = rpc::open_channel(host, access)
+        let channel = connection::open_channel(host, access)
             .await
             .with_context(|| format!("cannot reach {host}"))?;
         let service = DiagnosticsAdminClient::with_interceptor(channel, access.clone());
         Ok(Self(
-            service.max_decoding_message_size(rpc::RESPONSE_BYTES_MAX),
+            service.max_decoding_message_size(connection::RESPONSE_BYTES_MAX),
         ))
     }
 

@@ -1,6 +1,6 @@
 //! A receipt with the fields that [`Receipt`] cannot gain without breaking programs.
 
-use super::{Flag, Guarantee, GuaranteeKind, Outcome, Receipt, TransactionReceipt, json};
+use super::{Flag, Guarantee, GuaranteeKind, Outcome, Receipt, TransactionReceipt};
 use crate::session::SessionPosition;
 use crate::{ChangeId, convert, proto};
 use quorate_types::{ConsistencyLevel, HostId};
@@ -136,12 +136,6 @@ impl DetailedReceipt {
             text.extend([" [", list(&self.flags).as_str(), "]"]);
         }
         text
-    }
-
-    /// Returns the receipt as one line of JSON, without a newline. `quorate admin verify --receipts`
-    /// checks a file of such lines. The native protocol returns the same JSON, except for `session`.
-    pub fn to_json(&self) -> String {
-        json::receipt(self)
     }
 }
 

@@ -11,7 +11,15 @@ use crate::session::SessionPosition;
 use quorate_types::HostId;
 use std::fmt::{Display, Write};
 
-pub(super) fn receipt(receipt: &DetailedReceipt) -> String {
+impl DetailedReceipt {
+    /// Returns the receipt as one line of JSON, without a newline. `quorate admin verify --receipts`
+    /// checks a file of such lines. The native protocol returns the same JSON, except for `session`.
+    pub fn to_json(&self) -> String {
+        receipt(self)
+    }
+}
+
+fn receipt(receipt: &DetailedReceipt) -> String {
     object(&[
         ("outcome", string(receipt.outcome())),
         ("guarantees", array(receipt.guarantees(), guarantee)),

@@ -3,7 +3,7 @@
 //! Only a process itself can request Linux's parent-death signal. So each child starts as this program, requests the
 //! signal, and then executes the real command.
 
-use super::report::say;
+use super::messages::say;
 use crate::FAILURE;
 use anyhow::{Context, ensure};
 use nix::sys::prctl::set_pdeathsig;

@@ -5,9 +5,10 @@
 
 use super::control::{Action, Listener, Request};
 use super::directory::check_first_node;
+use super::messages::say;
 use super::node::Node;
 use super::plan::{NodePlan, Plan};
-use super::report::{Description, NodeDescription, Progress, say};
+use super::report::{Description, NodeDescription, Progress};
 use super::signals::Signals;
 use anyhow::{Context, bail};
 use futures_util::future::{join_all, try_join_all};

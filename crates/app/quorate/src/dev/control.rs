@@ -4,7 +4,7 @@
 //! behind and does not limit the length of the directory's path. A request is two bytes: the action and the node.
 //! The reply is any number of progress lines, and then the result.
 
-use super::report::{WAITING, say};
+use super::messages::{WAITING, say};
 use crate::FAILURE;
 use anyhow::{Context, anyhow, bail};
 use clap::Subcommand;

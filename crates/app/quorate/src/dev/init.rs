@@ -4,9 +4,10 @@
 //! finished. A half-initialized cluster is therefore never mistaken for a complete one.
 
 use super::directory::node_directory;
+use super::messages::say;
 use super::node_files::{INIT_DONE, INIT_STARTED};
 use super::plan::Plan;
-use super::report::{Description, Progress, say};
+use super::report::{Description, Progress};
 use super::{child, command};
 use anyhow::{Context, ensure};
 use nix::sys::signal::Signal;

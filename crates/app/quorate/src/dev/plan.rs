@@ -5,8 +5,8 @@
 
 use super::DevArgs;
 use super::directory::{node_directory, stored_nodes};
+use super::messages::say;
 use super::ports::Reservations;
-use super::report::say;
 use anyhow::{Context, ensure};
 use quorate_server::Settings;
 use quorate_types::Endpoint;

@@ -1,6 +1,7 @@
 //! The output of `quorate dev`: progress while it waits, and the addresses of a ready cluster.
 
 use super::control::Request;
+use super::messages::{WAITING, say};
 use super::{DevArgs, Output};
 use anyhow::Context;
 use serde::Serialize;
@@ -10,17 +11,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Prefix of a progress line.
-pub(super) const WAITING: &str = "waiting for ";
 /// The time before the first progress line, and between two different ones.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// The time after which a progress line is repeated.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Prints a line on standard error, which its reader may have closed.
-pub(super) fn say(line: impl Display) {
-    let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
-}
 
 /// Reports the reason for a long wait.
 pub(super) struct Progress<'a> {

@@ -3,8 +3,8 @@
 //! A helper process deletes it when a pipe from `quorate dev` closes. The helper has a process group of its own and
 //! inherits the blocked stop signals, so it survives the signals that end `quorate dev` and its group.
 
+use super::messages::say;
 use super::node_files::ForeignFile;
-use super::report::say;
 use super::{child, directory};
 use anyhow::Context;
 use std::fs::{self, DirBuilder};

@@ -6,31 +6,11 @@ use super::decode::{SAMPLE_BYTES, decode};
 use super::input::{Buffer, Parser, Records};
 use super::layout::Layout;
 use super::record::Record;
+use super::record_source::RecordSource;
 use super::row::Converter;
-use super::values::Notation;
 use crate::format::Dialect;
 use quorate_client::ColumnKind;
 use std::io::Read;
-
-/// The records of an input.
-pub(super) trait RecordSource: Send {
-    /// Returns the next record. After an error, no more records can be read.
-    fn next(&mut self) -> Result<Option<Record>, String>;
-
-    /// Skips the first `count` records if that is possible without reading them. Returns the index of
-    /// the next record.
-    fn skip(&mut self, _count: u64) -> u64 {
-        0
-    }
-
-    /// Returns a warning that has not been returned before.
-    fn take_warning(&mut self) -> Option<String>;
-
-    /// Returns the notation of the last record's file, once for each of several files.
-    fn take_notation(&mut self) -> Option<Notation> {
-        None
-    }
-}
 
 /// An input whose next record is the first data record.
 pub(super) struct Opened {

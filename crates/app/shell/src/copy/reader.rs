@@ -12,9 +12,9 @@
 //! * **CS3** Memory use does not depend on the size of the file. It is bounded by the maximum size
 //!   of a record while parsing, and by [`BYTES_IN_FLIGHT_MAX`] for rows that are being written.
 
-use super::open::RecordSource;
 use super::options::CopyOptions;
 use super::record::{Position, Record};
+use super::record_source::RecordSource;
 use super::row::Converter;
 use super::table::Writes;
 use quorate_client::{PreparedStatement, REQUEST_BYTES_MAX, Token, Values};
