@@ -25,10 +25,10 @@ use crate::workload::backups::Operator;
 use crate::workload::schema::{CLIENT_TIMEOUT, change_schema, statement};
 use crate::workload::topology::{change_topology, disrupt_movements};
 use crate::workload::transactions::{self, TransactionClient};
-use crate::workload::tuned::{self, TunedClient};
+use crate::workload::tuned::{self, TunedClient, delivery};
 use crate::workload::{
-    Client, counters, delivery, execute, feeds, full_selections, indexes, lwt, read_finally,
-    steady, summary, truncation, views,
+    Client, counters, execute, feeds, full_selections, indexes, lwt, read_finally, steady, summary,
+    truncation, views,
 };
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;

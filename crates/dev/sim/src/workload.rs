@@ -4,10 +4,10 @@
 pub(crate) mod backups;
 pub(crate) mod call;
 pub(crate) mod counters;
-pub(crate) mod delivery;
 pub(crate) mod feeds;
 pub(crate) mod indexes;
 pub(crate) mod lwt;
+pub(crate) mod restore_source;
 pub(crate) mod schema;
 pub(crate) mod steady;
 pub(crate) mod topology;

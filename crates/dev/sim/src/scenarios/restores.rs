@@ -5,7 +5,8 @@ use super::{
     CLIENT_TIMEOUT, DELETE, INSERT, MOMENT, NODES, ROWS, ScenarioRunner, is_metadata_round,
 };
 use crate::cluster::convergence::until;
-use crate::workload::backups::commands::{Admin, Source, wait_for_jobs};
+use crate::workload::backups::commands::{Admin, wait_for_jobs};
+use crate::workload::restore_source::Source;
 use crate::world::WALL_BEGIN_MICROS;
 use futures_util::future::join;
 use quorate_types::ConsistencyLevel::{All, One};

@@ -4,12 +4,13 @@
 pub(crate) mod commands;
 mod contents;
 
+use super::restore_source::Source;
 use crate::cluster::Cluster;
 use crate::plan::{Disaster, FaultKind};
 use crate::rng::Rng;
 use crate::workload::transactions::contents::record_restored;
 use crate::world::{CLOCK_ERROR_MAX, WALL_BEGIN_MICROS};
-use commands::{Admin, Source, wait_for_jobs};
+use commands::{Admin, wait_for_jobs};
 use contents::RestoredKeyspace;
 use quorate_cluster::{JobOutcome, Metadata};
 use quorate_types::Epoch;

@@ -21,6 +21,9 @@ use quorate_types::sync::lock;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+/// The number of lists in a partition.
+const ROWS: i64 = 2;
+
 /// The tables with the lists, accounts and shifts. Their modes are [`MODES`].
 pub(crate) const TABLES: [&str; 2] = ["tx_full", "tx_mixed"];
 pub(crate) const MODES: [&str; 2] = ["full", "mixed_reads"];

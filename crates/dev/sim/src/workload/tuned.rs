@@ -1,6 +1,7 @@
 //! The tuned workload: bounded and adaptive reads and sessions, mostly at ONE, on tables with minimum levels and
 //! quorum sizes. Only the receipt checker sees these requests.
 
+pub(crate) mod delivery;
 pub(crate) mod operator;
 
 use super::call::Call;

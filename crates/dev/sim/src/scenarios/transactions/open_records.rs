@@ -6,8 +6,9 @@ use crate::history::WriteOutcome;
 use crate::history::transactions::RowKey;
 use crate::plan::{NodeIndex, TransactionPlan};
 use crate::scenarios::{CLIENT_TIMEOUT, GRACE, LAGGING_NODE, MOMENT, NODES, ScenarioRunner};
-use crate::workload::backups::commands::{Admin, Source, wait_for_jobs};
+use crate::workload::backups::commands::{Admin, wait_for_jobs};
 use crate::workload::backups::{point_in_time_period, wall_secs};
+use crate::workload::restore_source::Source;
 use crate::workload::topology::remove_node;
 use crate::workload::transactions::{
     ListRequest, PAIR_PARTITIONS, PAIRS, TABLES, contents, truncate,

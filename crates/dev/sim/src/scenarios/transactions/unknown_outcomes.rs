@@ -2,7 +2,8 @@
 
 use super::{UNUSED_PARTITIONS, lwt_message};
 use crate::scenarios::{MOMENT, ScenarioRunner};
-use crate::workload::backups::commands::{Admin, Source, wait_for_jobs};
+use crate::workload::backups::commands::{Admin, wait_for_jobs};
+use crate::workload::restore_source::Source;
 use crate::workload::topology::remove_node;
 use crate::workload::transactions::{self, MODES, TABLES};
 use futures_util::future::join;

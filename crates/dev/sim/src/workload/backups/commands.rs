@@ -5,6 +5,7 @@ use crate::cluster::convergence::until;
 use crate::history::feeds::FeedTable;
 use crate::plan::NodeIndex;
 use crate::store::REPOSITORY;
+use crate::workload::restore_source::Source;
 use crate::workload::transactions::PAIRS;
 use crate::world::SimWorld;
 use quorate_cluster::{RestoreOptions, Selection};
@@ -18,19 +19,6 @@ use std::time::Duration;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time within which jobs must end if there are no faults.
 const JOB_TIMEOUT: Duration = Duration::from_mins(3);
-
-/// A snapshot or backup that can be restored.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Source {
-    /// A manual snapshot of the keyspace, by name.
-    Snapshot(String),
-    /// An automatic snapshot of the truncated table, by name.
-    Truncation(String),
-    /// A backup of the keyspace, by ID.
-    Backup(String),
-    /// A backup and the archived writes before this second since 1970.
-    PointInTime(String, u32),
-}
 
 /// An operator's connection to a node.
 #[derive(Clone, Copy)]

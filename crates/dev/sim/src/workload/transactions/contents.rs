@@ -1,16 +1,16 @@
 //! Reads the transactional tables without transactions: their rows by scans, and their locks and records from the disks.
 
 use super::bank::ACCOUNTS;
-use super::request::Rows;
+use super::request::{Rows, integer_in};
 use super::teams::TEAMS;
-use super::{PAIR_PARTITIONS, PAIRS, TABLES, lists};
+use super::{PAIR_PARTITIONS, PAIRS, ROWS, TABLES};
 use crate::checkers::full_scan;
 use crate::cluster::Cluster;
 use crate::cluster::convergence::until;
 use crate::history::integer;
 use crate::history::transactions::{Lists, Reading, RowKey, Value};
 use crate::plan::NodeIndex;
-use crate::workload::backups::commands::Source;
+use crate::workload::restore_source::Source;
 use crate::workload::{CLIENT_TIMEOUT, execute, rows_of};
 use bytes::Bytes;
 use quorate_data::paxos_state::{PaxosState, TransactionState};
@@ -66,10 +66,6 @@ pub(super) async fn query(
     }
 }
 
-pub(super) fn integer_in(cells: &[Option<Bytes>], column: usize) -> Option<i64> {
-    integer(cells.get(column)?.as_deref()?)
-}
-
 pub(super) fn value_in(cells: &[Option<Bytes>], column: usize) -> Option<Value> {
     integer_in(cells, column).map(|value| value as Value)
 }
@@ -99,7 +95,7 @@ pub(super) fn lists_in(table: usize, rows: &Rows) -> Lists {
     let lists = rows
         .iter()
         .filter_map(|cells| Some((key_of(table, cells)?, list_in(cells, 2))));
-    lists.filter(|(key, _)| key.row < lists::ROWS).collect()
+    lists.filter(|(key, _)| key.row < ROWS).collect()
 }
 
 /// Returns the values in each partition of the truncated table.

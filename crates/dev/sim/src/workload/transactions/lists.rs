@@ -4,7 +4,7 @@
 
 use super::contents::{self, list_in, value_in};
 use super::request::{Kind, Reply, Request};
-use super::{PAIR_PARTITIONS, PAIRS, TABLES, TransactionClient, transaction_text};
+use super::{PAIR_PARTITIONS, PAIRS, ROWS, TABLES, TransactionClient, transaction_text};
 use crate::history::transactions::{Observation, PlainRows, Reading, RowKey, Value};
 use bytes::Bytes;
 use quorate_types::ConsistencyLevel;
@@ -23,8 +23,6 @@ pub(super) const FIRST_ROWS: [RowKey; 2] = [
         row: 0,
     },
 ];
-/// The number of lists in a partition.
-pub(super) const ROWS: i64 = 2;
 /// The number of requests after which new partitions are used, so that the lists stay short.
 const REQUESTS_PER_GENERATION: usize = 150;
 /// The number of lists that one final transaction reads.

@@ -1,9 +1,9 @@
 //! Sends a request of the transaction workloads, and resolves an unknown outcome by retrying or with `SETTLE`.
 
 use super::TransactionClient;
-use super::contents::integer_in;
 use crate::checkers::receipts::Action;
 use crate::cluster::NoAnswer;
+use crate::history::integer;
 use crate::history::transactions::{
     Observation, Reading, RowKey, Transaction, TransactionOutcome, Value,
 };
@@ -353,4 +353,8 @@ impl Reply {
     pub(super) fn integer(&self, column: usize) -> Option<i64> {
         integer_in(self.rows.first()?, column)
     }
+}
+
+pub(super) fn integer_in(cells: &[Option<Bytes>], column: usize) -> Option<i64> {
+    integer(cells.get(column)?.as_deref()?)
 }

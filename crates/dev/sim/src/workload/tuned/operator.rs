@@ -1,12 +1,12 @@
 //! The operator of the tuned keyspace creates its tables, changes their options and runs `admin verify`.
 
-use super::{KEYSPACE, ROWS_TABLE, SUMS_TABLE, VIEW, cell, select};
+use super::{KEYSPACE, ROWS_TABLE, SUMS_TABLE, VIEW, cell, delivery, select};
 use crate::cluster::Cluster;
 use crate::plan::{NodeIndex, TunedPlan, replication};
 use crate::rng::Rng;
 use crate::workload::call::Call;
 use crate::workload::schema::{CLIENT_TIMEOUT, statement};
-use crate::workload::{delivery, execute, summary};
+use crate::workload::{execute, summary};
 use quorate_request::Options;
 use quorate_types::ConsistencyLevel;
 use quorate_types::sync::lock;

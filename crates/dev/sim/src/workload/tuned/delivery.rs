@@ -1,7 +1,7 @@
 //! Asks the nodes which writes they have received, through their replica lag and through `admin verify`, and has
 //! the receipt checker compare the answers with their disks.
 
-use super::tuned::KEYSPACE;
+use super::KEYSPACE;
 use crate::cluster::{Cluster, index_of};
 use crate::history::Register;
 use crate::plan::{Disaster, NodeIndex};
