@@ -5,6 +5,7 @@
 
 pub(crate) mod clocks;
 pub(crate) mod cluster;
+pub(crate) mod condition;
 pub(crate) mod conditions;
 pub(crate) mod config;
 pub(crate) mod detach_on_drop;

@@ -25,7 +25,7 @@ pub use admin::consistency::{Collected, ConsistencyAdmin};
 pub use admin::operations::{Admin, HintTarget, NodeStatus};
 pub use admin::reports::ReportService;
 pub use context::Identity;
-pub use context::conditions::Condition;
+pub use context::condition::Condition;
 pub use context::config::{InitialSuperuser, NodeConfig};
 pub use context::liveness::Liveness;
 pub use context::world::{BlobError, DiskId, World};

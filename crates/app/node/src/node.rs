@@ -13,7 +13,7 @@ use crate::admin::consistency::ConsistencyAdmin;
 use crate::admin::operations::Admin;
 use crate::admin::reports::ReportService;
 use crate::context::Identity;
-use crate::context::conditions::Condition;
+use crate::context::condition::Condition;
 use crate::context::fence::Fence;
 use crate::membership::gossip::peer_progress::PeerProgress;
 use crate::membership::metadata_log::{CommitError, MetadataLog, MetadataService};

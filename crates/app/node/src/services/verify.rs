@@ -20,8 +20,8 @@ use crate::context::history::History;
 use crate::replica::LocalReplica;
 use crate::services::repair::RepairService;
 use crate::services::repair::session::RepairTrigger;
-use quorate_cluster::{Level, TableSchema};
-use quorate_types::{Deadline, RequestError, TableId, TokenRange};
+use quorate_cluster::{Level, Metadata, TableSchema};
+use quorate_types::{Deadline, HostId, RequestError, TableId, TokenRange};
 use quorate_verify::{RangeStatus, Report, Sample};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -164,3 +164,8 @@ impl<W: World> Verifier<W> {
 
 #[cfg(test)]
 mod tests;
+
+/// Returns the nodes that can coordinate or hold writes.
+fn members(metadata: &Metadata) -> Vec<HostId> {
+    metadata.present_nodes().map(|node| node.host_id).collect()
+}

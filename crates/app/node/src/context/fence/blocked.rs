@@ -3,12 +3,12 @@
 //! With periodic sync, one power failure can fence every node, and one dead machine then blocks them all. That mode
 //! allows the loss of recent writes, so such nodes still serve level ONE. Quorums need the operator's consent.
 
-use super::tables::words_of;
 use super::{Fence, PARTIAL_FENCES};
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::world::BlobError;
 use quorate_engine::Engine;
+use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, RequestError, TableId};
 use std::collections::BTreeSet;
@@ -185,4 +185,12 @@ impl<W: World> NodeContext<W> {
         );
         Ok(())
     }
+}
+
+/// Returns the words of a node's gossiped conditions.
+pub(super) fn words_of(state: &EndpointState) -> impl Iterator<Item = &str> {
+    state
+        .value(ApplicationState::Conditions)
+        .unwrap_or_default()
+        .split(' ')
 }

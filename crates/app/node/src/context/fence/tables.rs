@@ -2,14 +2,13 @@
 //!
 //! A node names its corrupt and fenced tables among its gossiped conditions, as `corrupt:ID` and `rebuilding:ID`.
 
-use super::blocked::{ROWS_DELETED, SERVES_ONE};
+use super::blocked::{ROWS_DELETED, SERVES_ONE, words_of};
 use super::{Cause, Fence, PARTIAL_FENCES, State};
 use crate::context::NodeContext;
 use crate::context::cluster::ClusterView;
 use crate::{Condition, World};
 use quorate_data::{Mutation, ReadCommand};
 use quorate_engine::{Engine, damaged_ranges};
-use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_internode::PeerRequest;
 use quorate_types::sync::lock;
 use quorate_types::{HostId, TableId, Token, TokenRange};
@@ -66,14 +65,6 @@ fn parse_range(word: &str) -> Option<TokenRange> {
 
 fn parse_table(word: &str, prefix: &str) -> Option<TableId> {
     word.strip_prefix(prefix)?.parse().ok().map(TableId)
-}
-
-/// Returns the words of a node's gossiped conditions.
-pub(super) fn words_of(state: &EndpointState) -> impl Iterator<Item = &str> {
-    state
-        .value(ApplicationState::Conditions)
-        .unwrap_or_default()
-        .split(' ')
 }
 
 /// Returns the table that a request reads or writes. The Paxos acceptor checks the fence itself.

@@ -1,8 +1,7 @@
 //! Measures the latest time that can be restored, and starts a backup when the commit log archive no longer continues
 //! the last one. Only the first live node acts.
 
-use super::archive_reader::{ArchiveReader, Limit};
-use super::point_in_time::catalog_of;
+use super::archive_reader::{ArchiveReader, Limit, catalog_of};
 use super::{BackupError, BackupService};
 use crate::World;
 use quorate_backup::{Manifest, Summary, is_covered};

@@ -2,7 +2,6 @@
 //! this code, so they agree.
 
 use super::BackupError;
-use super::point_in_time::{catalog_of, time};
 use futures_util::StreamExt;
 use quorate_backup::{
     LogContents, LogIndex, LogName, Manifest, REPLAY_MARGIN_SECS, restored_without_backup,
@@ -249,4 +248,13 @@ impl<'a> ArchiveReader<'a> {
         }
         Ok(found)
     }
+}
+
+pub(super) fn catalog_of(manifest: &Manifest) -> Result<Metadata, Refused> {
+    Ok(Metadata::decode(&manifest.header.catalog)?)
+}
+
+/// Converts seconds since 1970 to a value that is displayed in RFC 3339 format.
+pub(super) fn time(secs: u32) -> jiff::Timestamp {
+    jiff::Timestamp::from_second(secs.into()).unwrap_or_default()
 }

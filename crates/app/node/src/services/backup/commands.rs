@@ -1,7 +1,7 @@
 //! The operator's commands. Each validates its request and commits one metadata entry. Those that start a job return
 //! its ID without waiting for it.
 
-use super::point_in_time::time;
+use super::archive_reader::time;
 use super::sources::{Planner, Provenance, ResolvedSource, partial_warning, unreplaced_warning};
 use super::{BackupError, BackupService};
 use crate::World;

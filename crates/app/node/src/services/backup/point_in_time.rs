@@ -1,10 +1,11 @@
 //! The operator's side of the commit log archive: turns it on and off, finds the restorable times, and plans a
 //! point-in-time restore.
 
+use super::archive_reader::{catalog_of, time};
 use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
 use quorate_backup::{Manifest, TransactionCut};
-use quorate_cluster::{BackupChange, LogReplay, Metadata, Refused, Selection};
+use quorate_cluster::{BackupChange, LogReplay, Metadata, Selection};
 use quorate_types::ProtocolBug;
 
 /// The default of `Archive::keep_secs`, which also applies after the archive has been turned off.
@@ -28,15 +29,6 @@ pub(super) struct PlannedReplay {
     pub(super) replay: LogReplay,
     /// The tables that are restored to the earlier time of the transaction cut.
     pub(super) rounded_tables: Vec<String>,
-}
-
-pub(super) fn catalog_of(manifest: &Manifest) -> Result<Metadata, Refused> {
-    Ok(Metadata::decode(&manifest.header.catalog)?)
-}
-
-/// Converts seconds since 1970 to a value that is displayed in RFC 3339 format.
-pub(super) fn time(secs: u32) -> jiff::Timestamp {
-    jiff::Timestamp::from_second(secs.into()).unwrap_or_default()
 }
 
 impl<W: World> BackupService<W> {

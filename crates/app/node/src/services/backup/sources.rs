@@ -1,7 +1,8 @@
 //! Plans a restore from a repository: chooses the backups, checks them for damage and combines their schemas.
 
+use super::archive_reader::{catalog_of, time};
 use super::later_catalogs::LaterCatalogs;
-use super::point_in_time::{PlannedReplay, catalog_of, time};
+use super::point_in_time::PlannedReplay;
 use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
 use quorate_backup::{Choice, Layer, Manifest, Summary, cut_secs, is_covered, replay_bases};

@@ -2,7 +2,7 @@
 
 use super::{LocalReporter, availability};
 use crate::World;
-use crate::context::conditions::Condition;
+use crate::context::condition::Condition;
 use crate::services::movement::queue_obstacle;
 use quorate_cluster::{Level, Metadata};
 use quorate_diagnostics::{

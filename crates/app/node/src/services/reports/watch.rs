@@ -2,7 +2,7 @@
 
 use super::LocalReporter;
 use crate::World;
-use crate::context::conditions::Condition;
+use crate::context::condition::Condition;
 use crate::context::events::EventStore;
 use quorate_diagnostics::events::Event;
 use quorate_diagnostics::members::{MemberWatch, Observation};

@@ -3,8 +3,7 @@
 //! A watermark passes a lost write only together with a gap, so the gaps are read after the watermarks. A replica
 //! with a recent watermark also has the epoch of this node, so it knows every table in question.
 
-use super::peers::members;
-use super::{TableVerification, Verifier};
+use super::{TableVerification, Verifier, members};
 use crate::World;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_types::{Deadline, HostId, Monotonic};

@@ -1,7 +1,6 @@
 //! Collects the sampled history of the cluster, and checks it.
 
-use super::Verifier;
-use super::peers::members;
+use super::{Verifier, members};
 use crate::World;
 use futures_util::future::join_all;
 use quorate_cluster::{Level, TableSchema};

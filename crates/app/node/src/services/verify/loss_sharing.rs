@@ -1,6 +1,6 @@
 //! Copies the records of data loss to every member, so that they outlast the nodes that made them.
 
-use super::peers::members;
+use super::members;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;

@@ -1,7 +1,6 @@
 //! Withdraws the verdict on the ranges that a recorded loss or a fork of the metadata affects.
 
-use super::peers::members;
-use super::{TableVerification, Verifier};
+use super::{TableVerification, Verifier, members};
 use crate::World;
 use quorate_cluster::Level;
 use quorate_verify::message::{Reply, Request};

@@ -127,8 +127,3 @@ impl<W: World> Verifier<W> {
         Deadline(self.context.now().after(self.context.config.read_timeout))
     }
 }
-
-/// Returns the nodes that can coordinate or hold writes.
-pub(super) fn members(metadata: &Metadata) -> Vec<HostId> {
-    metadata.present_nodes().map(|node| node.host_id).collect()
-}

@@ -1,27 +1,23 @@
 //! Executes conditional statements and `SETTLE`, from the plan and values to the decision of the partition's leader.
 
 use super::request_ids::id_of_key;
-use super::row_limit::{check_rows, sample_statements};
+use super::row_limit::{StatementInput, check_rows, sample_statements};
 use super::{Executor, Request};
 use crate::World;
 use crate::replica::acceptor::unix_micros;
 use crate::services::lwt::{
     ClientRequestId, Outcome as Decided, SerialRequest, serial_level_for, to_wire_statements,
 };
-use crate::services::prepared::CachedStatement;
 use quorate_cluster::{Level, ReplicationStrategy, Setting, TableSchema};
 use quorate_coordinator::Receipt;
 use quorate_data::field::Trailing;
 use quorate_data::paxos_state::{PaxosInstance, RequestId, RequestKind};
 use quorate_lwt::accept::transactional_level;
-use quorate_query::{BoundValue, Conditional, Plan, verdict};
+use quorate_query::{Conditional, Plan, verdict};
 use quorate_request::{Outcome, Response};
 use quorate_types::{ConsistencyLevel, RequestError, Token};
 use std::iter;
 use std::sync::Arc;
-
-/// A statement with its values, and their names if they have some.
-pub(super) type StatementInput<'a> = (Arc<CachedStatement>, &'a [BoundValue], Option<&'a [String]>);
 
 impl<W: World> Executor<W> {
     /// Applies the statements if all of their conditions hold.

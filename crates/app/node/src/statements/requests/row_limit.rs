@@ -1,13 +1,17 @@
 //! Applies the limit on the size of a row to the writes of clients.
 
-use super::conditional::StatementInput;
 use super::{Executor, Request};
 use crate::World;
+use crate::services::prepared::CachedStatement;
 use quorate_cluster::Setting;
 use quorate_coordinator::row_limit::Sampling;
 use quorate_data::Mutation;
 use quorate_query::BoundValue;
 use quorate_types::{RequestError, TableId};
+use std::sync::Arc;
+
+/// A statement with its values, and their names if they have some.
+pub(super) type StatementInput<'a> = (Arc<CachedStatement>, &'a [BoundValue], Option<&'a [String]>);
 
 /// Counts an LWT or a transaction that writes to `tables`. Returns the argument for [`check_rows`] if it must be checked.
 #[inline]

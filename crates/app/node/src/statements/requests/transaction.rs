@@ -1,9 +1,8 @@
 //! Executes `BEGIN TRANSACTION`, and the plain statements that run as transactions on a transactional table.
 
-use super::conditional::StatementInput;
 use super::guardrails::guard_transaction;
 use super::request_ids::{id_of_key, id_of_timestamp};
-use super::row_limit::{check_rows, sample_statements};
+use super::row_limit::{StatementInput, check_rows, sample_statements};
 use super::{Executor, Request};
 use crate::World;
 use crate::coordinator::read_path::ReadRequest;
