@@ -42,6 +42,69 @@ pub const MODULE_LAYERS: &[(&str, &[&[&str]])] = &[
         ],
     ),
     (
+        "crates/io/storage",
+        &[
+            // Small files, settings and the parts of a table that need nothing else.
+            &[
+                "blob",
+                "config",
+                "counts",
+                "damage",
+                "error",
+                "garbage_cache",
+                "garbage_property",
+                "index_set",
+                "keys",
+                "large_partitions",
+                "log_hold_state",
+                "non_row_tokens",
+                "queue_share",
+                "rocks_log",
+                "signal",
+                "work_budget",
+                "write_tracker",
+            ],
+            &[
+                "file_removal",
+                "outbox_state",
+                "ownership",
+                "partition_sampler",
+                "replay_floor_file",
+                "truncation_file",
+            ],
+            &[
+                "health",
+                "hints",
+                "snapshot_catalog",
+                "token_list",
+                "work_queue",
+            ],
+            &["journal_state", "merge_watch", "pacer", "space"],
+            // The state of a table, RocksDB, and the state of the engine.
+            &["sizing", "table"],
+            &["dirty", "pairs", "rocks", "sweep_watch"],
+            &["export", "state"],
+            // The write and read paths.
+            &["measurement", "operands", "truncation"],
+            &["apply", "read"],
+            // The work of each feature.
+            &[
+                "clear",
+                "dropping",
+                "index",
+                "log_hold",
+                "memtable_filters",
+                "replay_floors",
+                "stats",
+            ],
+            &["corruption", "journal", "outbox", "sweep", "write_stall"],
+            &["bulk", "non_row_recovery", "snapshot", "stepwise", "trim"],
+            &["deferred_exports", "open", "space_watch"],
+            &["maintenance"],
+            &["engine"],
+        ],
+    ),
+    (
         NODE,
         &[
             &["metrics"],
@@ -58,6 +121,9 @@ pub const MODULE_LAYERS: &[(&str, &[&[&str]])] = &[
 ];
 
 const NODE: &str = "crates/app/node";
+
+/// The tests of every layer of the storage crate use this module, which is compiled only for tests.
+const STORAGE_TEST_SUPPORT: &str = "use crate::engine::test_support::";
 
 /// The re-exports of the node crate's root that are defined in `context`. Importing any other one,
 /// `Node` above all, would bypass the layers.
@@ -108,7 +174,8 @@ fn crate_imports(text: &str) -> Vec<Import<'_>> {
     let mut imports = Vec::new();
     let mut rest = text;
     for (index, line) in text.split_inclusive('\n').enumerate() {
-        if line.trim_start().starts_with("use crate::") {
+        let code = line.trim_start();
+        if code.starts_with("use crate::") && !code.starts_with(STORAGE_TEST_SUPPORT) {
             let tree = rest.split_once("use crate::").map_or("", |(_, tree)| tree);
             let tree = tree.split(';').next().unwrap_or(tree);
             // `make fmt` never nests braces.
@@ -165,6 +232,15 @@ mod tests {
         assert!(refused(&query("expr.rs"), "typing::Compiler"));
         assert!(refused(&query("read/execution.rs"), "write::ModifyPlan"));
         assert!(!refused("crates/core/cql/src/expr.rs", "typing::X"));
+    }
+
+    #[test]
+    fn storage_state_does_not_import_the_work_on_it() {
+        let file = "crates/io/storage/src/state.rs";
+        assert!(!refused(file, "journal_state::Journals"));
+        assert!(!refused(file, "engine::test_support::block_on"));
+        assert!(refused(file, "journal::cursors"));
+        assert!(refused(file, "engine::DiskEngine"));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //! | [`bugs`] | a `ProtocolBug` that no test turns on |
 //! | [`features`] | a Cargo feature that could change the server |
 //! | [`layers`] | a module of a large crate that imports from a higher layer |
+//! | [`cycles`] | a new import cycle among the modules of a crate |
 //! | [`methods`] | too many methods on a type of the node, or a `Deref` to its context |
 //! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
 //! | [`invariants`] | a duplicate or undefined invariant id |
@@ -19,6 +20,7 @@
 //! checks, so `cargo test` and `cargo run -p quorate-tidy` always agree.
 
 pub mod bugs;
+pub mod cycles;
 pub mod dependencies;
 pub mod documents;
 pub mod features;
@@ -27,9 +29,11 @@ pub mod layers;
 pub mod lengths;
 pub mod limits;
 pub mod methods;
+mod modules;
 pub mod repository;
 pub mod sources;
 pub mod steps;
+mod tokens;
 
 use std::fmt;
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::bugs::Bugs;
+use crate::cycles::{ACCEPTED_CYCLES, Cycles};
 use crate::invariants::Invariants;
 use crate::limits::Limits;
 use crate::{Finding, dependencies, documents, features, layers, lengths, methods, sources, steps};
@@ -41,6 +42,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     let mut in_code: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut in_document = BTreeSet::new();
     let mut bugs = Bugs::default();
+    let mut cycles = Cycles::default();
     let mut invariants = Invariants::default();
     let mut lengths = Lengths::default();
     let mut limits = Limits::default();
@@ -64,6 +66,9 @@ pub fn check(top: &Path) -> Result<Report, String> {
         if place == "ARCHITECTURE.md" {
             in_document = steps::named_in_document(&text);
         }
+        if is_rust(&place) {
+            cycles.add(&place, &text);
+        }
         if is_rust(&place) && !place.starts_with("crates/dev/tidy/") {
             for step in steps::marked_in_code(&text) {
                 in_code.entry(step).or_default().push(place.clone());
@@ -75,6 +80,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
         }
     }
     report.findings.extend(bugs.check());
+    report.findings.extend(cycles.check(ACCEPTED_CYCLES));
     report.findings.extend(invariants.check());
     report.findings.extend(limits.check());
     report.findings.extend(methods.check());
