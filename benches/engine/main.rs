@@ -13,7 +13,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_benches::{Run, Table, cpu, micros, samples};
 use quorate_data::{EncodedMutation, Mutation};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_random::Random;
 use quorate_storage::{DiskEngine, EngineConfig, SyncMode};
 use raw::RawTable;

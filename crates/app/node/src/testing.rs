@@ -18,9 +18,12 @@ use quorate_data::memory::MemoryTable;
 use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::{PartitionEstimate, estimate_partitions};
 use quorate_data::{DataReply, EncodedMutation, Mutation, PartitionData, ReadCommand};
+use quorate_engine::journal::{ChangePage, Cursor, Visit};
+use quorate_engine::prelude::*;
 use quorate_engine::{
-    Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, Ingestion, LogPage,
-    PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
+    DiskAdmission, EngineError, FileGarbage, Hint, HintPosition, HintSummary, IndexState,
+    Ingestion, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot,
+    SweepReport, TableStats, WriteMark,
 };
 use quorate_internode::{
     Answered, CallError, Destination, Handler, MessageHeader, PeerReply, PeerRequest,
@@ -29,8 +32,8 @@ use quorate_query::Plan;
 use quorate_request::{Execute, Frontend, Operation, Options, Response, Statement};
 use quorate_types::sync::lock;
 use quorate_types::{
-    ClusterId, ConsistencyLevel, Endpoint, Epoch, HostId, Monotonic, RequestError, TableId, Token,
-    TokenRange,
+    ClusterId, ConsistencyLevel, Endpoint, Epoch, HostId, Monotonic, NowInSeconds, RequestError,
+    TableId, Token, TokenRange,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{Future, ready};
@@ -732,43 +735,9 @@ impl Ingestion for TestIngestion<'_> {
     }
 }
 
-impl Engine for TestEngine {
-    fn outboxes(&self, table: TableId) -> Vec<OutboxSummary> {
-        let stored = lock(&self.0);
-        stored
-            .tables
-            .get(&table)
-            .map_or_else(Vec::new, |table| table.outboxes.summaries())
-    }
+impl Engine for TestEngine {}
 
-    async fn read_outbox(
-        &self,
-        table: TableId,
-        outbox: OutboxId,
-        query: OutboxQuery,
-    ) -> Result<OutboxPage, EngineError> {
-        let stored = lock(&self.0);
-        let table = stored
-            .tables
-            .get(&table)
-            .ok_or(EngineError::UnknownTable(table))?;
-        Ok(table.outboxes.read(outbox, query))
-    }
-
-    fn lost_writes(&self) -> Option<String> {
-        let has_lost_writes = lock(&self.0).has_lost_writes;
-        has_lost_writes.then(|| "the commit log was missing".to_owned())
-    }
-
-    async fn clear_lost_writes(&self) -> Result<(), EngineError> {
-        lock(&self.0).has_lost_writes = false;
-        Ok(())
-    }
-
-    fn corrupt_tables(&self) -> Vec<TableId> {
-        lock(&self.0).faults.corrupt_tables.clone()
-    }
-
+impl quorate_engine::Rows for TestEngine {
     fn apply(
         &self,
         mutation: EncodedMutation,
@@ -815,38 +784,34 @@ impl Engine for TestEngine {
             .boxed()
     }
 
-    // This engine has no snapshots and no commit log. The simulator's has both.
-    async fn set_snapshots(&self, _: Vec<SnapshotRequest>) {}
-
-    async fn resume_snapshots_after(&self, _: Epoch) -> Result<(), EngineError> {
-        Ok(())
-    }
-
-    fn stored_snapshots(&self) -> Vec<StoredSnapshot> {
-        Vec::new()
-    }
-
-    async fn import_snapshot(
+    fn read_for(
         &self,
-        _: Epoch,
-        _: TableId,
-        _: (TableId, Epoch),
-    ) -> Result<bool, EngineError> {
-        Ok(false)
+        _origin: ReadOrigin,
+        command: ReadCommand,
+    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send {
+        self.read(command)
     }
 
-    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion {
-        TestIngestion(self, target)
+    fn outboxes(&self, table: TableId) -> Vec<OutboxSummary> {
+        let stored = lock(&self.0);
+        stored
+            .tables
+            .get(&table)
+            .map_or_else(Vec::new, |table| table.outboxes.summaries())
     }
 
-    fn hold_log(&self, _: Option<u64>) {}
-
-    async fn log_catalog(&self, _: Bytes) -> Result<u64, EngineError> {
-        Ok(0)
-    }
-
-    async fn read_log(&self, _: u64) -> Result<Option<LogPage>, EngineError> {
-        Ok(None)
+    async fn read_outbox(
+        &self,
+        table: TableId,
+        outbox: OutboxId,
+        query: OutboxQuery,
+    ) -> Result<OutboxPage, EngineError> {
+        let stored = lock(&self.0);
+        let table = stored
+            .tables
+            .get(&table)
+            .ok_or(EngineError::UnknownTable(table))?;
+        Ok(table.outboxes.read(outbox, query))
     }
 
     async fn set_tables(&self, tables: Vec<Arc<TableSchema>>) -> Result<(), EngineError> {
@@ -871,6 +836,10 @@ impl Engine for TestEngine {
         Ok(())
     }
 
+    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion {
+        TestIngestion(self, target)
+    }
+
     async fn clear(&self, table: TableId, ranges: Vec<TokenRange>) -> Result<(), EngineError> {
         let mut stored = lock(&self.0);
         if let Some(table) = stored.tables.get_mut(&table) {
@@ -881,8 +850,72 @@ impl Engine for TestEngine {
         Ok(())
     }
 
-    async fn flush(&self, _: Option<TableId>) -> Result<(), EngineError> {
+    fn timestamp_bound(&self, _table: TableId) -> i64 {
+        i64::MAX
+    }
+
+    fn row_timestamp_bound(&self, table: TableId, _storage_key: &[u8]) -> i64 {
+        self.timestamp_bound(table)
+    }
+
+    fn legacy_truncation_millis(&self, _table: TableId) -> Option<u64> {
+        None
+    }
+}
+
+impl quorate_engine::Snapshots for TestEngine {
+    // This engine has no snapshots and no commit log. The simulator's has both.
+    async fn set_snapshots(&self, _: Vec<SnapshotRequest>) {}
+
+    async fn resume_snapshots_after(&self, _: Epoch) -> Result<(), EngineError> {
         Ok(())
+    }
+
+    fn stored_snapshots(&self) -> Vec<StoredSnapshot> {
+        Vec::new()
+    }
+
+    async fn import_snapshot(
+        &self,
+        _: Epoch,
+        _: TableId,
+        _: (TableId, Epoch),
+    ) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+}
+
+impl quorate_engine::LogTail for TestEngine {
+    fn hold_log(&self, _: Option<u64>) {}
+
+    async fn log_catalog(&self, _: Bytes) -> Result<u64, EngineError> {
+        Ok(0)
+    }
+
+    async fn read_log(&self, _: u64) -> Result<Option<LogPage>, EngineError> {
+        Ok(None)
+    }
+}
+
+impl quorate_engine::Journals for TestEngine {
+    fn journal_cursors(
+        &self,
+        _tables: Vec<TableId>,
+    ) -> impl Future<Output = Result<Vec<(TableId, Cursor)>, EngineError>> + Send {
+        ready(Ok(Vec::new()))
+    }
+
+    fn changes(
+        &self,
+        _table: TableId,
+        _range: TokenRange,
+        _since: Visit,
+    ) -> impl Future<Output = Result<Option<ChangePage>, EngineError>> + Send {
+        ready(Ok(None))
+    }
+
+    fn end_journals(&self) -> impl Future<Output = Result<(), EngineError>> + Send {
+        ready(Ok(()))
     }
 
     async fn write_mark(&self, _: TableId, _: TokenRange) -> Result<WriteMark, EngineError> {
@@ -892,54 +925,9 @@ impl Engine for TestEngine {
             write: stored.applied as u64,
         })
     }
+}
 
-    async fn sweep(
-        &self,
-        table: TableId,
-        range: TokenRange,
-        policy: PurgePolicy,
-    ) -> Result<SweepReport, EngineError> {
-        assert!((policy.is_still_valid)());
-        let mut stored = lock(&self.0);
-        stored.sweeps += 1;
-        if let Some(table) = stored.tables.get_mut(&table) {
-            table.purge_paxos_states(range, policy.paxos_before_secs);
-            let swept = table.sweep(range, policy.now, policy.purge_before_secs);
-            swept.unwrap();
-        }
-        Ok(SweepReport::default())
-    }
-
-    async fn garbage(&self, table: TableId) -> Result<Vec<FileGarbage>, EngineError> {
-        let stored = lock(&self.0);
-        let file = stored
-            .tables
-            .get(&table)
-            .and_then(|rows| FileGarbage::of_memory(rows, TokenRange::FULL));
-        Ok(file.into_iter().collect())
-    }
-
-    async fn compact(&self, _: TableId) -> Result<(), EngineError> {
-        Ok(())
-    }
-
-    async fn estimate_partitions(
-        &self,
-        table: TableId,
-        ranges: Vec<TokenRange>,
-    ) -> Result<PartitionEstimate, EngineError> {
-        let stored = lock(&self.0);
-        let rows = stored.tables.get(&table).unwrap();
-        Ok(estimate_partitions(rows, &ranges, rows.len() as u64).unwrap())
-    }
-
-    fn table_stats(&self, _: TableId) -> TableStats {
-        TableStats {
-            sweeps: lock(&self.0).sweeps,
-            ..TableStats::default()
-        }
-    }
-
+impl quorate_engine::Hints for TestEngine {
     fn store_hint(
         &self,
         target: HostId,
@@ -1003,6 +991,142 @@ impl Engine for TestEngine {
             oldest_millis: hints.values().map(|hint| hint.created_millis).min(),
         })
         .collect()
+    }
+}
+
+impl quorate_engine::Maintenance for TestEngine {
+    fn limit_expiry(&self, _now: NowInSeconds) {}
+
+    async fn flush(&self, _: Option<TableId>) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    async fn sweep(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        policy: PurgePolicy,
+    ) -> Result<SweepReport, EngineError> {
+        assert!((policy.is_still_valid)());
+        let mut stored = lock(&self.0);
+        stored.sweeps += 1;
+        if let Some(table) = stored.tables.get_mut(&table) {
+            table.purge_paxos_states(range, policy.paxos_before_secs);
+            let swept = table.sweep(range, policy.now, policy.purge_before_secs);
+            swept.unwrap();
+        }
+        Ok(SweepReport::default())
+    }
+
+    async fn garbage(&self, table: TableId) -> Result<Vec<FileGarbage>, EngineError> {
+        let stored = lock(&self.0);
+        let file = stored
+            .tables
+            .get(&table)
+            .and_then(|rows| FileGarbage::of_memory(rows, TokenRange::FULL));
+        Ok(file.into_iter().collect())
+    }
+
+    fn reclaim(
+        &self,
+        _table: TableId,
+        _range: TokenRange,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        ready(Ok(()))
+    }
+
+    fn verify(
+        &self,
+        _table: TableId,
+        _range: TokenRange,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        ready(Ok(()))
+    }
+
+    async fn compact(&self, _: TableId) -> Result<(), EngineError> {
+        Ok(())
+    }
+}
+
+impl quorate_engine::Statistics for TestEngine {
+    fn table_stats(&self, _: TableId) -> TableStats {
+        TableStats {
+            sweeps: lock(&self.0).sweeps,
+            ..TableStats::default()
+        }
+    }
+
+    fn large_partitions(&self, _table: TableId) -> Vec<LargePartition> {
+        Vec::new()
+    }
+
+    fn max_partition_bytes(&self, _table: TableId) -> Option<u64> {
+        None
+    }
+
+    async fn estimate_partitions(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> Result<PartitionEstimate, EngineError> {
+        let stored = lock(&self.0);
+        let rows = stored.tables.get(&table).unwrap();
+        Ok(estimate_partitions(rows, &ranges, rows.len() as u64).unwrap())
+    }
+
+    fn index_state(&self, _table: TableId, _index: Epoch) -> IndexState {
+        IndexState::default()
+    }
+}
+
+impl quorate_engine::Health for TestEngine {
+    fn disk_admission(&self) -> DiskAdmission {
+        DiskAdmission::Everything
+    }
+
+    fn log_position(&self) -> u64 {
+        0
+    }
+
+    fn lost_writes(&self) -> Option<String> {
+        let has_lost_writes = lock(&self.0).has_lost_writes;
+        has_lost_writes.then(|| "the commit log was missing".to_owned())
+    }
+
+    async fn clear_lost_writes(&self) -> Result<(), EngineError> {
+        lock(&self.0).has_lost_writes = false;
+        Ok(())
+    }
+
+    fn batches_if_waiting(&self) -> Option<u64> {
+        None
+    }
+
+    fn current_sync_duration(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn corrupt_tables(&self) -> Vec<TableId> {
+        lock(&self.0).faults.corrupt_tables.clone()
+    }
+
+    fn confine_damage(
+        &self,
+        _table: TableId,
+    ) -> impl Future<Output = Result<Vec<TokenRange>, EngineError>> + Send {
+        ready(Ok(vec![TokenRange::FULL]))
+    }
+
+    fn discard_damage(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.clear(table, ranges)
+    }
+
+    fn discard(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.clear(table, vec![TokenRange::FULL])
     }
 
     fn poisoned(&self) -> impl Future<Output = String> + Send {

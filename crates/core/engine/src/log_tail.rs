@@ -7,7 +7,7 @@ use bytes::Bytes;
 pub enum LogRecord {
     /// The following records were received in this second since 1970.
     Clock(u32),
-    /// The bytes that were passed to [`Engine::log_catalog`](crate::Engine::log_catalog).
+    /// The bytes that were passed to [`LogTail::log_catalog`](crate::LogTail::log_catalog).
     Catalog(Bytes),
     /// An encoded mutation.
     Mutation(Bytes),

@@ -30,12 +30,14 @@ use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::{PartitionEstimate, ReadError};
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget, partition};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
+use quorate_engine::prelude::*;
 use quorate_engine::{
-    DiskAdmission, Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, Ingestion,
-    LogPage, PurgePolicy, SnapshotRequest, StoredSnapshot, SweepReport, TableStats, WriteMark,
+    DiskAdmission, EngineError, FileGarbage, Hint, HintPosition, HintSummary, IndexState,
+    Ingestion, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot,
+    SweepReport, TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
-use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
+use quorate_types::{Epoch, HostId, NowInSeconds, TableId, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::{Arc, Mutex};
@@ -346,7 +348,9 @@ fn with_injected_bug(
     reply
 }
 
-impl Engine for SimEngine {
+impl Engine for SimEngine {}
+
+impl quorate_engine::Rows for SimEngine {
     fn apply(
         &self,
         mutation: EncodedMutation,
@@ -366,79 +370,6 @@ impl Engine for SimEngine {
         }
     }
 
-    fn log_position(&self) -> u64 {
-        lock(&self.0.disk).log_position
-    }
-
-    fn batches_if_waiting(&self) -> Option<u64> {
-        let syncs = lock(&self.0.state).queues.log_syncs_if_busy();
-        syncs.filter(|_| self.0.injected != Some(InjectedBug::HideStalledDisk))
-    }
-
-    fn disk_admission(&self) -> DiskAdmission {
-        if lock(&self.0.profile).is_at_reserve && self.0.injected != Some(InjectedBug::HideFullDisk)
-        {
-            DiskAdmission::Nothing
-        } else {
-            DiskAdmission::Everything
-        }
-    }
-
-    fn corrupt_tables(&self) -> Vec<TableId> {
-        let disk = lock(&self.0.disk);
-        let is_reported =
-            self.0.injected != Some(InjectedBug::HideCorruptFile) && !disk.is_corruption_latent;
-        disk.corrupt
-            .keys()
-            .copied()
-            .filter(|_| is_reported)
-            .collect()
-    }
-
-    async fn confine_damage(&self, table: TableId) -> Result<Vec<TokenRange>, EngineError> {
-        let disk = lock(&self.0.disk);
-        let unreadable = disk.corrupt.get(&table).copied();
-        Ok(Vec::from_iter(unreadable.map(|range| {
-            if disk.loses_whole_tables {
-                TokenRange::FULL
-            } else {
-                range
-            }
-        })))
-    }
-
-    async fn discard(&self, table: TableId) -> Result<(), EngineError> {
-        self.discard_damage(table, vec![TokenRange::FULL]).await
-    }
-
-    async fn discard_damage(
-        &self,
-        table: TableId,
-        ranges: Vec<TokenRange>,
-    ) -> Result<(), EngineError> {
-        lock(&self.0.history).note_loss(self.0.executor.now_micros());
-        lock(&self.0.stored_hints).retain(|(target, _)| *target != self.0.host);
-        let note_loss =
-            || lock(&self.0.receipts).note_loss(self.0.host, self.0.executor.now_micros());
-        note_loss();
-        let discarded = self
-            .submit(QueueKind::Log, Effect::Discard(table, ranges))
-            .await;
-        note_loss();
-        discarded
-    }
-
-    fn lost_writes(&self) -> Option<String> {
-        let is_reported =
-            lock(&self.0.disk).has_lost_log && !InjectedBug::hides_losses(self.0.injected);
-        is_reported.then(|| "the commit log was missing".to_owned())
-    }
-
-    async fn clear_lost_writes(&self) -> Result<(), EngineError> {
-        lock(&self.0.disk).has_lost_log = false;
-        Ok(())
-    }
-
     fn read(
         &self,
         command: ReadCommand,
@@ -454,6 +385,15 @@ impl Engine for SimEngine {
             }
             reply
         }
+    }
+
+    /// Reads do not wait for threads, so their origin does not matter.
+    fn read_for(
+        &self,
+        _origin: ReadOrigin,
+        command: ReadCommand,
+    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send {
+        self.read(command)
     }
 
     fn outboxes(&self, table: TableId) -> Vec<OutboxSummary> {
@@ -516,6 +456,36 @@ impl Engine for SimEngine {
         Ok(())
     }
 
+    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion {
+        snapshots::SimIngestion(self, target, Vec::new())
+    }
+
+    async fn clear(&self, table: TableId, ranges: Vec<TokenRange>) -> Result<(), EngineError> {
+        if matches!(
+            self.0.injected,
+            Some(InjectedBug::KeepRanges | InjectedBug::KeepOutdatedRows)
+        ) {
+            return Ok(());
+        }
+        self.submit(QueueKind::Log, Effect::Clear(table, ranges))
+            .await
+    }
+
+    /// Knows no bound, so the node never skips work because of one.
+    fn timestamp_bound(&self, _table: TableId) -> i64 {
+        i64::MAX
+    }
+
+    fn row_timestamp_bound(&self, table: TableId, _storage_key: &[u8]) -> i64 {
+        self.timestamp_bound(table)
+    }
+
+    fn legacy_truncation_millis(&self, _table: TableId) -> Option<u64> {
+        None
+    }
+}
+
+impl quorate_engine::Snapshots for SimEngine {
     async fn set_snapshots(&self, snapshots: Vec<SnapshotRequest>) {
         snapshots::export(&mut lock(&self.0.disk), snapshots, self.0.injected);
     }
@@ -537,11 +507,9 @@ impl Engine for SimEngine {
     ) -> Result<bool, EngineError> {
         self.import(snapshot, source, target).await
     }
+}
 
-    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion {
-        snapshots::SimIngestion(self, target, Vec::new())
-    }
-
+impl quorate_engine::LogTail for SimEngine {
     fn hold_log(&self, from: Option<u64>) {
         lock(&self.0.disk).held_log.hold(from);
     }
@@ -553,27 +521,9 @@ impl Engine for SimEngine {
     async fn read_log(&self, from: u64) -> Result<Option<LogPage>, EngineError> {
         self.read_held_log(from).await
     }
+}
 
-    async fn clear(&self, table: TableId, ranges: Vec<TokenRange>) -> Result<(), EngineError> {
-        if matches!(
-            self.0.injected,
-            Some(InjectedBug::KeepRanges | InjectedBug::KeepOutdatedRows)
-        ) {
-            return Ok(());
-        }
-        self.submit(QueueKind::Log, Effect::Clear(table, ranges))
-            .await
-    }
-
-    async fn flush(&self, table: Option<TableId>) -> Result<(), EngineError> {
-        if let Some(id) = table
-            && !lock(&self.0.disk).tables.contains_key(&id)
-        {
-            return Err(EngineError::UnknownTable(id));
-        }
-        self.submit(QueueKind::Log, Effect::Flush(table)).await
-    }
-
+impl quorate_engine::Journals for SimEngine {
     async fn journal_cursors(
         &self,
         mut tables: Vec<TableId>,
@@ -624,93 +574,9 @@ impl Engine for SimEngine {
             write: inside.map(|(_, number)| *number).max().unwrap_or(0),
         })
     }
+}
 
-    async fn sweep(
-        &self,
-        table: TableId,
-        range: TokenRange,
-        policy: PurgePolicy,
-    ) -> Result<SweepReport, EngineError> {
-        let purge_before_secs = if self.0.injected == Some(InjectedBug::PurgeEarly) {
-            u32::MAX
-        } else {
-            policy.purge_before_secs
-        };
-        let report = Arc::new(Mutex::new(SweepReport::default()));
-        let effect = Effect::Sweep {
-            table,
-            range,
-            policy: PurgePolicy {
-                purge_before_secs,
-                ..policy
-            },
-            report: report.clone(),
-        };
-        self.submit(QueueKind::Log, effect).await?;
-        let sweep = *lock(&report);
-        let mut state = lock(&self.0.state);
-        let counters = state.counters.entry(table).or_default();
-        counters.sweeps += 1;
-        counters.swept_entries += sweep.entries_purged();
-        Ok(sweep)
-    }
-
-    /// Presents each quarter of the ring as a huge file, so that tombstone GC schedules the quarters separately.
-    async fn garbage(&self, table: TableId) -> Result<Vec<FileGarbage>, EngineError> {
-        let disk = lock(&self.0.disk);
-        let rows = disk
-            .tables
-            .get(&table)
-            .ok_or(EngineError::UnknownTable(table))?;
-        let files = (-2..2_i64).filter_map(|quarter| {
-            let start = quarter << 62;
-            let range = TokenRange::new(start, Token::new(start.saturating_add(1 << 62)))?;
-            Some(FileGarbage {
-                bytes_on_disk: 1 << 40,
-                ..FileGarbage::of_memory(rows, range)?
-            })
-        });
-        Ok(files.collect())
-    }
-
-    async fn verify(&self, table: TableId, range: TokenRange) -> Result<(), EngineError> {
-        lock(&self.0.disk).check_readable(table, range)
-    }
-
-    async fn compact(&self, _: TableId) -> Result<(), EngineError> {
-        Ok(())
-    }
-
-    async fn estimate_partitions(
-        &self,
-        table: TableId,
-        ranges: Vec<TokenRange>,
-    ) -> Result<PartitionEstimate, EngineError> {
-        let disk = lock(&self.0.disk);
-        let rows = disk.tables.get(&table);
-        let rows = rows.ok_or(EngineError::UnknownTable(table))?;
-        partition::estimate_partitions(rows, &ranges, rows.len() as u64)
-            .map_err(|error| EngineError::Io(error.to_string()))
-    }
-
-    fn table_stats(&self, table: TableId) -> TableStats {
-        let state = lock(&self.0.state);
-        let counters = state.counters.get(&table).copied().unwrap_or_default();
-        let disk = lock(&self.0.disk);
-        let known = disk.tables.get(&table);
-        TableStats {
-            tombstones_read: 0,
-            entries_estimated: known.map_or(0, |table| table.len() as u64),
-            bytes_on_disk: known.map_or(0, MemoryTable::bytes),
-            memtable_bytes: 0,
-            files: u64::from(known.is_some()),
-            reads: counters.reads,
-            writes: counters.writes,
-            sweeps: counters.sweeps,
-            swept_entries: counters.swept_entries,
-        }
-    }
-
+impl quorate_engine::Hints for SimEngine {
     fn store_hint(
         &self,
         target: HostId,
@@ -794,6 +660,211 @@ impl Engine for SimEngine {
                 oldest_millis: queue.hints.values().map(|hint| hint.created_millis).min(),
             })
             .collect()
+    }
+}
+
+impl quorate_engine::Maintenance for SimEngine {
+    /// Has no background work of its own. Sweeps take the time from their policy.
+    fn limit_expiry(&self, _now: NowInSeconds) {}
+
+    async fn flush(&self, table: Option<TableId>) -> Result<(), EngineError> {
+        if let Some(id) = table
+            && !lock(&self.0.disk).tables.contains_key(&id)
+        {
+            return Err(EngineError::UnknownTable(id));
+        }
+        self.submit(QueueKind::Log, Effect::Flush(table)).await
+    }
+
+    async fn sweep(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        policy: PurgePolicy,
+    ) -> Result<SweepReport, EngineError> {
+        let purge_before_secs = if self.0.injected == Some(InjectedBug::PurgeEarly) {
+            u32::MAX
+        } else {
+            policy.purge_before_secs
+        };
+        let report = Arc::new(Mutex::new(SweepReport::default()));
+        let effect = Effect::Sweep {
+            table,
+            range,
+            policy: PurgePolicy {
+                purge_before_secs,
+                ..policy
+            },
+            report: report.clone(),
+        };
+        self.submit(QueueKind::Log, effect).await?;
+        let sweep = *lock(&report);
+        let mut state = lock(&self.0.state);
+        let counters = state.counters.entry(table).or_default();
+        counters.sweeps += 1;
+        counters.swept_entries += sweep.entries_purged();
+        Ok(sweep)
+    }
+
+    /// Presents each quarter of the ring as a huge file, so that tombstone GC schedules the quarters separately.
+    async fn garbage(&self, table: TableId) -> Result<Vec<FileGarbage>, EngineError> {
+        let disk = lock(&self.0.disk);
+        let rows = disk
+            .tables
+            .get(&table)
+            .ok_or(EngineError::UnknownTable(table))?;
+        let files = (-2..2_i64).filter_map(|quarter| {
+            let start = quarter << 62;
+            let range = TokenRange::new(start, Token::new(start.saturating_add(1 << 62)))?;
+            Some(FileGarbage {
+                bytes_on_disk: 1 << 40,
+                ..FileGarbage::of_memory(rows, range)?
+            })
+        });
+        Ok(files.collect())
+    }
+
+    /// A sweep frees its space at once.
+    fn reclaim(
+        &self,
+        _table: TableId,
+        _range: TokenRange,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    async fn verify(&self, table: TableId, range: TokenRange) -> Result<(), EngineError> {
+        lock(&self.0.disk).check_readable(table, range)
+    }
+
+    async fn compact(&self, _: TableId) -> Result<(), EngineError> {
+        Ok(())
+    }
+}
+
+impl quorate_engine::Statistics for SimEngine {
+    fn table_stats(&self, table: TableId) -> TableStats {
+        let state = lock(&self.0.state);
+        let counters = state.counters.get(&table).copied().unwrap_or_default();
+        let disk = lock(&self.0.disk);
+        let known = disk.tables.get(&table);
+        TableStats {
+            tombstones_read: 0,
+            entries_estimated: known.map_or(0, |table| table.len() as u64),
+            bytes_on_disk: known.map_or(0, MemoryTable::bytes),
+            memtable_bytes: 0,
+            files: u64::from(known.is_some()),
+            reads: counters.reads,
+            writes: counters.writes,
+            sweeps: counters.sweeps,
+            swept_entries: counters.swept_entries,
+        }
+    }
+
+    /// Measures no partitions.
+    fn large_partitions(&self, _table: TableId) -> Vec<LargePartition> {
+        Vec::new()
+    }
+
+    fn max_partition_bytes(&self, _table: TableId) -> Option<u64> {
+        None
+    }
+
+    async fn estimate_partitions(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> Result<PartitionEstimate, EngineError> {
+        let disk = lock(&self.0.disk);
+        let rows = disk.tables.get(&table);
+        let rows = rows.ok_or(EngineError::UnknownTable(table))?;
+        partition::estimate_partitions(rows, &ranges, rows.len() as u64)
+            .map_err(|error| EngineError::Io(error.to_string()))
+    }
+
+    /// Has no indexes. Reads scan, with the same results.
+    fn index_state(&self, _table: TableId, _index: Epoch) -> IndexState {
+        IndexState::default()
+    }
+}
+
+impl quorate_engine::Health for SimEngine {
+    fn disk_admission(&self) -> DiskAdmission {
+        if lock(&self.0.profile).is_at_reserve && self.0.injected != Some(InjectedBug::HideFullDisk)
+        {
+            DiskAdmission::Nothing
+        } else {
+            DiskAdmission::Everything
+        }
+    }
+
+    fn log_position(&self) -> u64 {
+        lock(&self.0.disk).log_position
+    }
+
+    fn lost_writes(&self) -> Option<String> {
+        let is_reported =
+            lock(&self.0.disk).has_lost_log && !InjectedBug::hides_losses(self.0.injected);
+        is_reported.then(|| "the commit log was missing".to_owned())
+    }
+
+    async fn clear_lost_writes(&self) -> Result<(), EngineError> {
+        lock(&self.0.disk).has_lost_log = false;
+        Ok(())
+    }
+
+    fn batches_if_waiting(&self) -> Option<u64> {
+        let syncs = lock(&self.0.state).queues.log_syncs_if_busy();
+        syncs.filter(|_| self.0.injected != Some(InjectedBug::HideStalledDisk))
+    }
+
+    /// Only `batches_if_waiting` reveals a stalled disk.
+    fn current_sync_duration(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn corrupt_tables(&self) -> Vec<TableId> {
+        let disk = lock(&self.0.disk);
+        let is_reported =
+            self.0.injected != Some(InjectedBug::HideCorruptFile) && !disk.is_corruption_latent;
+        disk.corrupt
+            .keys()
+            .copied()
+            .filter(|_| is_reported)
+            .collect()
+    }
+
+    async fn confine_damage(&self, table: TableId) -> Result<Vec<TokenRange>, EngineError> {
+        let disk = lock(&self.0.disk);
+        let unreadable = disk.corrupt.get(&table).copied();
+        Ok(Vec::from_iter(unreadable.map(|range| {
+            if disk.loses_whole_tables {
+                TokenRange::FULL
+            } else {
+                range
+            }
+        })))
+    }
+
+    async fn discard_damage(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> Result<(), EngineError> {
+        lock(&self.0.history).note_loss(self.0.executor.now_micros());
+        lock(&self.0.stored_hints).retain(|(target, _)| *target != self.0.host);
+        let note_loss =
+            || lock(&self.0.receipts).note_loss(self.0.host, self.0.executor.now_micros());
+        note_loss();
+        let discarded = self
+            .submit(QueueKind::Log, Effect::Discard(table, ranges))
+            .await;
+        note_loss();
+        discarded
+    }
+
+    async fn discard(&self, table: TableId) -> Result<(), EngineError> {
+        self.discard_damage(table, vec![TokenRange::FULL]).await
     }
 
     /// Never completes: simulated disks fill up and lose power, but have no fatal errors.

@@ -33,7 +33,7 @@ use crate::workload::{
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
 use quorate_data::{EncodedMutation, partition};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_query::BoundValue;
 use quorate_request::{Frontend, Options};
 use quorate_types::sync::lock;

@@ -59,7 +59,7 @@ pub struct LogSettings {
     /// The log size above which memtables are flushed so that old segments can be deleted. It also roughly bounds the
     /// replay after a crash.
     pub bytes_max: u64,
-    /// Whether the whole log is held for the archive until [`quorate_engine::Engine::hold_log`] is called.
+    /// Whether the whole log is held for the archive until [`quorate_engine::LogTail::hold_log`] is called.
     pub is_held: bool,
 }
 

@@ -67,7 +67,7 @@ fn update_pause(state: &State, table: &Table) {
     }
 }
 
-/// See [`quorate_engine::Engine::confine_damage`].
+/// See [`quorate_engine::Health::confine_damage`].
 pub(crate) fn confine(
     state: &State,
     writer: &LogWriter<ApplySink>,

@@ -33,8 +33,9 @@ use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::PartitionEstimate;
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
+use quorate_engine::prelude::*;
 use quorate_engine::{
-    DiskAdmission, Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, IndexState,
+    DiskAdmission, EngineError, FileGarbage, Hint, HintPosition, HintSummary, IndexState,
     Ingestion, LOG_QUEUE_FULL, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest,
     StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
@@ -183,7 +184,7 @@ impl DiskEngine {
         answered(answer)
     }
 
-    /// Like [`Engine::apply`], but calls `on_complete` once with the result, on any thread. The callback must not
+    /// Like [`Rows::apply`](quorate_engine::Rows::apply), but calls `on_complete` once with the result, on any thread. The callback must not
     /// block. Its second argument is the mutation, if the table may hold newer data for one of its rows.
     pub fn apply_with_callback(
         &self,
@@ -326,7 +327,52 @@ impl DiskEngine {
     }
 }
 
-impl Engine for DiskEngine {
+impl Engine for DiskEngine {}
+
+impl quorate_engine::Rows for DiskEngine {
+    // W6 log: the next commit batch appends and syncs the mutation, and W7 follows in the same batch.
+    fn apply(
+        &self,
+        mutation: EncodedMutation,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
+        let (done, answer) = oneshot::channel();
+        self.apply_with_callback(mutation, |result, _| drop(done.send(result)));
+        answered(answer)
+    }
+
+    fn read(
+        &self,
+        command: ReadCommand,
+    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
+        let (state, readers) = (
+            Arc::clone(&self.inner.state),
+            Arc::clone(&self.inner.readers),
+        );
+        async move { read(&state, &readers, ReadOrigin::Node, command).await }
+    }
+
+    fn read_for(
+        &self,
+        origin: ReadOrigin,
+        command: ReadCommand,
+    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send {
+        read(&self.inner.state, &self.inner.readers, origin, command)
+    }
+
+    fn outboxes(&self, table: TableId) -> Vec<OutboxSummary> {
+        let table = self.inner.state.stored_table(table);
+        table.map_or_else(Vec::new, |table| table.outboxes.summaries())
+    }
+
+    fn read_outbox(
+        &self,
+        table: TableId,
+        outbox: OutboxId,
+        query: OutboxQuery,
+    ) -> impl Future<Output = Result<OutboxPage, EngineError>> + Send {
+        outbox::read(&self.inner.state, &self.inner.readers, table, outbox, query)
+    }
+
     fn set_tables(
         &self,
         tables: Vec<Arc<TableSchema>>,
@@ -334,6 +380,46 @@ impl Engine for DiskEngine {
         self.on_thread("tables", move |inner| inner.set_tables(tables))
     }
 
+    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion {
+        ingestion::DiskIngestion::new(self, target)
+    }
+
+    fn clear(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("clear", move |inner| {
+            let table = inner.state.table(table)?;
+            drop_files(&inner.state, &table, &ranges);
+            let (cleared, of) = (Arc::clone(&table), ranges.clone());
+            run_on_writer(&inner.state, &inner.writer, move |context| {
+                clear(context, &cleared, &of)
+            })?;
+            replay_floors::flush_and_raise(&inner.state, &inner.writer, &table)?;
+            compact_soon(&inner.state, &table, &ranges);
+            Ok(())
+        })
+    }
+
+    fn timestamp_bound(&self, table: TableId) -> i64 {
+        let table = self.inner.state.table(table);
+        table.map_or(i64::MAX, |table| table.versions().rows.newest())
+    }
+
+    fn row_timestamp_bound(&self, table: TableId, storage_key: &[u8]) -> i64 {
+        let table = self.inner.state.table(table);
+        table.map_or(i64::MAX, |table| table.versions().row_bound(storage_key))
+    }
+
+    fn legacy_truncation_millis(&self, table: TableId) -> Option<u64> {
+        let state = &self.inner.state;
+        let truncated = state.stored_table(table)?.truncated();
+        state.truncations.of(table)?.legacy_millis(truncated)
+    }
+}
+
+impl quorate_engine::Snapshots for DiskEngine {
     fn set_snapshots(&self, snapshots: Vec<SnapshotRequest>) -> impl Future<Output = ()> + Send {
         let newest = snapshots.last().map_or(Epoch::NONE, |last| last.epoch);
         let applied = self.on_thread("snapshots", move |inner| {
@@ -394,11 +480,9 @@ impl Engine for DiskEngine {
         });
         async move { imported.await? }
     }
+}
 
-    fn ingest(&self, target: (TableId, Epoch)) -> impl Ingestion {
-        ingestion::DiskIngestion::new(self, target)
-    }
-
+impl quorate_engine::LogTail for DiskEngine {
     fn hold_log(&self, from: Option<u64>) {
         self.inner.state.log_hold.set(from);
     }
@@ -417,17 +501,202 @@ impl Engine for DiskEngine {
             log_hold::read(&inner.state, &inner.writer, from)
         })
     }
+}
 
-    // W6 log: the next commit batch appends and syncs the mutation, and W7 follows in the same batch.
-    fn apply(
+impl quorate_engine::Journals for DiskEngine {
+    fn journal_cursors(
         &self,
-        mutation: EncodedMutation,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
-        let (done, answer) = oneshot::channel();
-        self.apply_with_callback(mutation, |result, _| drop(done.send(result)));
-        answered(answer)
+        tables: Vec<TableId>,
+    ) -> impl Future<Output = Result<Vec<(TableId, Cursor)>, EngineError>> + Send {
+        self.on_thread("journal", move |inner| {
+            journal::cursors(&inner.state, &inner.writer, tables)
+        })
     }
 
+    fn changes(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        since: Visit,
+    ) -> impl Future<Output = Result<Option<ChangePage>, EngineError>> + Send {
+        self.on_thread("journal", move |inner| {
+            let table = inner.state.table(table)?;
+            let page = journal::changes(&inner.state.journals, &table, range, since);
+            Ok(page.filter(|page| !journal::is_scan_cheaper(&inner.state, &table, page)))
+        })
+    }
+
+    fn end_journals(&self) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("journal", |inner| {
+            inner.state.journals.end(|_| true);
+            inner.state.health.check_not_poisoned()
+        })
+    }
+
+    fn write_mark(
+        &self,
+        table: TableId,
+        range: TokenRange,
+    ) -> impl Future<Output = Result<WriteMark, EngineError>> + Send {
+        self.on_thread("mark", move |inner| {
+            let table = inner.state.table(table)?;
+            // Read the mark between commit batches, so that every write that it counts is visible.
+            let write = run_on_writer(&inner.state, &inner.writer, move |_| {
+                Ok(table.written.last_in(range))
+            })?;
+            let incarnation = inner.state.incarnation;
+            Ok(WriteMark { incarnation, write })
+        })
+    }
+}
+
+impl quorate_engine::Hints for DiskEngine {
+    fn store_hint(
+        &self,
+        target: HostId,
+        hint: Hint,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
+        // Allowed on a nearly full disk, because old hints are rewritten so that their files can be deleted. The node
+        // stores no new hints in that state.
+        let admitted = self.disk_admission().check(DiskAdmission::Deletions);
+        let stored = admitted.map(|()| self.inner.hints.store(target, &hint));
+        async move { stored?.await }
+    }
+
+    fn hints(
+        &self,
+        target: HostId,
+        bytes_max: usize,
+    ) -> impl Future<Output = Result<Vec<(HintPosition, Hint)>, EngineError>> + Send {
+        self.inner.hints.read(target, bytes_max)
+    }
+
+    fn hints_delivered(
+        &self,
+        target: HostId,
+        up_to: HintPosition,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.inner.hints.delivered(target, up_to)
+    }
+
+    fn hint_summary(&self) -> Vec<HintSummary> {
+        self.inner.hints.summary()
+    }
+}
+
+impl quorate_engine::Maintenance for DiskEngine {
+    fn limit_expiry(&self, now: NowInSeconds) {
+        self.inner.state.expiry_limit_secs.store(now.0, Relaxed);
+    }
+
+    fn flush(
+        &self,
+        table: Option<TableId>,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("flush", move |inner| match table {
+            Some(id) => inner.flush(&inner.state.table(id)?),
+            None => inner.flush_all(),
+        })
+    }
+
+    fn sweep(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        policy: PurgePolicy,
+    ) -> impl Future<Output = Result<SweepReport, EngineError>> + Send {
+        self.on_thread("sweep", move |inner| {
+            let table = inner.state.table(table)?;
+            sweep::sweep(&inner.state, &inner.writer, &table, &policy, range)
+        })
+    }
+
+    fn garbage(
+        &self,
+        table: TableId,
+    ) -> impl Future<Output = Result<Vec<FileGarbage>, EngineError>> + Send {
+        self.on_thread("sweep", move |inner| {
+            sweep::survey(&inner.state, &*inner.state.table(table)?)
+        })
+    }
+
+    fn reclaim(
+        &self,
+        table: TableId,
+        range: TokenRange,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("sweep", move |inner| {
+            sweep::reclaim(&inner.state, &*inner.state.table(table)?, range)
+        })
+    }
+
+    fn verify(
+        &self,
+        table: TableId,
+        range: TokenRange,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("verify", move |inner| {
+            sweep::verify(&inner.state, &*inner.state.table(table)?, range)
+        })
+    }
+
+    fn compact(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("compact", move |inner| {
+            stepwise::compact(&inner.state, &*inner.state.table(table)?)
+        })
+    }
+}
+
+impl quorate_engine::Statistics for DiskEngine {
+    fn table_stats(&self, table: TableId) -> TableStats {
+        let table = self.inner.state.table(table);
+        table.map_or_else(
+            |_| TableStats::default(),
+            |table| table_stats(&self.inner.state, &table),
+        )
+    }
+
+    fn large_partitions(&self, table: TableId) -> Vec<LargePartition> {
+        let state = &self.inner.state;
+        let listed = state
+            .table(table)
+            .map(|table| measurement::list(state, &table));
+        listed.unwrap_or_default()
+    }
+
+    fn max_partition_bytes(&self, table: TableId) -> Option<u64> {
+        self.inner
+            .state
+            .table(table)
+            .ok()?
+            .large_partitions()
+            .bytes_max()
+    }
+
+    async fn estimate_partitions(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> Result<PartitionEstimate, EngineError> {
+        let _sampling = self.inner.sampling.lock().await;
+        let estimate = self.on_thread("sample", move |inner| {
+            let table = inner.state.table(table)?;
+            estimate_partitions(&inner.state, &table, &ranges)
+        });
+        estimate.await
+    }
+
+    fn index_state(&self, table: TableId, index: Epoch) -> IndexState {
+        let indexes = self
+            .inner
+            .state
+            .stored_table(table)
+            .and_then(|it| it.indexes());
+        indexes.map_or_else(IndexState::default, |indexes| indexes.state(index))
+    }
+}
+
+impl quorate_engine::Health for DiskEngine {
     #[inline]
     fn disk_admission(&self) -> DiskAdmission {
         let health = &self.inner.state.health;
@@ -502,258 +771,6 @@ impl Engine for DiskEngine {
                 corruption::discard(context, &table)
             })
         })
-    }
-
-    fn limit_expiry(&self, now: NowInSeconds) {
-        self.inner.state.expiry_limit_secs.store(now.0, Relaxed);
-    }
-
-    fn read(
-        &self,
-        command: ReadCommand,
-    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static {
-        let (state, readers) = (
-            Arc::clone(&self.inner.state),
-            Arc::clone(&self.inner.readers),
-        );
-        async move { read(&state, &readers, ReadOrigin::Node, command).await }
-    }
-
-    fn read_for(
-        &self,
-        origin: ReadOrigin,
-        command: ReadCommand,
-    ) -> impl Future<Output = Result<DataReply, EngineError>> + Send {
-        read(&self.inner.state, &self.inner.readers, origin, command)
-    }
-
-    fn outboxes(&self, table: TableId) -> Vec<OutboxSummary> {
-        let table = self.inner.state.stored_table(table);
-        table.map_or_else(Vec::new, |table| table.outboxes.summaries())
-    }
-
-    fn read_outbox(
-        &self,
-        table: TableId,
-        outbox: OutboxId,
-        query: OutboxQuery,
-    ) -> impl Future<Output = Result<OutboxPage, EngineError>> + Send {
-        outbox::read(&self.inner.state, &self.inner.readers, table, outbox, query)
-    }
-
-    fn clear(
-        &self,
-        table: TableId,
-        ranges: Vec<TokenRange>,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send {
-        self.on_thread("clear", move |inner| {
-            let table = inner.state.table(table)?;
-            drop_files(&inner.state, &table, &ranges);
-            let (cleared, of) = (Arc::clone(&table), ranges.clone());
-            run_on_writer(&inner.state, &inner.writer, move |context| {
-                clear(context, &cleared, &of)
-            })?;
-            replay_floors::flush_and_raise(&inner.state, &inner.writer, &table)?;
-            compact_soon(&inner.state, &table, &ranges);
-            Ok(())
-        })
-    }
-
-    fn flush(
-        &self,
-        table: Option<TableId>,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send {
-        self.on_thread("flush", move |inner| match table {
-            Some(id) => inner.flush(&inner.state.table(id)?),
-            None => inner.flush_all(),
-        })
-    }
-
-    fn journal_cursors(
-        &self,
-        tables: Vec<TableId>,
-    ) -> impl Future<Output = Result<Vec<(TableId, Cursor)>, EngineError>> + Send {
-        self.on_thread("journal", move |inner| {
-            journal::cursors(&inner.state, &inner.writer, tables)
-        })
-    }
-
-    fn changes(
-        &self,
-        table: TableId,
-        range: TokenRange,
-        since: Visit,
-    ) -> impl Future<Output = Result<Option<ChangePage>, EngineError>> + Send {
-        self.on_thread("journal", move |inner| {
-            let table = inner.state.table(table)?;
-            let page = journal::changes(&inner.state.journals, &table, range, since);
-            Ok(page.filter(|page| !journal::is_scan_cheaper(&inner.state, &table, page)))
-        })
-    }
-
-    fn end_journals(&self) -> impl Future<Output = Result<(), EngineError>> + Send {
-        self.on_thread("journal", |inner| {
-            inner.state.journals.end(|_| true);
-            inner.state.health.check_not_poisoned()
-        })
-    }
-
-    fn write_mark(
-        &self,
-        table: TableId,
-        range: TokenRange,
-    ) -> impl Future<Output = Result<WriteMark, EngineError>> + Send {
-        self.on_thread("mark", move |inner| {
-            let table = inner.state.table(table)?;
-            // Read the mark between commit batches, so that every write that it counts is visible.
-            let write = run_on_writer(&inner.state, &inner.writer, move |_| {
-                Ok(table.written.last_in(range))
-            })?;
-            let incarnation = inner.state.incarnation;
-            Ok(WriteMark { incarnation, write })
-        })
-    }
-
-    fn sweep(
-        &self,
-        table: TableId,
-        range: TokenRange,
-        policy: PurgePolicy,
-    ) -> impl Future<Output = Result<SweepReport, EngineError>> + Send {
-        self.on_thread("sweep", move |inner| {
-            let table = inner.state.table(table)?;
-            sweep::sweep(&inner.state, &inner.writer, &table, &policy, range)
-        })
-    }
-
-    fn garbage(
-        &self,
-        table: TableId,
-    ) -> impl Future<Output = Result<Vec<FileGarbage>, EngineError>> + Send {
-        self.on_thread("sweep", move |inner| {
-            sweep::survey(&inner.state, &*inner.state.table(table)?)
-        })
-    }
-
-    fn reclaim(
-        &self,
-        table: TableId,
-        range: TokenRange,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send {
-        self.on_thread("sweep", move |inner| {
-            sweep::reclaim(&inner.state, &*inner.state.table(table)?, range)
-        })
-    }
-
-    fn verify(
-        &self,
-        table: TableId,
-        range: TokenRange,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send {
-        self.on_thread("verify", move |inner| {
-            sweep::verify(&inner.state, &*inner.state.table(table)?, range)
-        })
-    }
-
-    fn compact(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
-        self.on_thread("compact", move |inner| {
-            stepwise::compact(&inner.state, &*inner.state.table(table)?)
-        })
-    }
-
-    fn table_stats(&self, table: TableId) -> TableStats {
-        let table = self.inner.state.table(table);
-        table.map_or_else(
-            |_| TableStats::default(),
-            |table| table_stats(&self.inner.state, &table),
-        )
-    }
-
-    fn large_partitions(&self, table: TableId) -> Vec<LargePartition> {
-        let state = &self.inner.state;
-        let listed = state
-            .table(table)
-            .map(|table| measurement::list(state, &table));
-        listed.unwrap_or_default()
-    }
-
-    fn timestamp_bound(&self, table: TableId) -> i64 {
-        let table = self.inner.state.table(table);
-        table.map_or(i64::MAX, |table| table.versions().rows.newest())
-    }
-
-    fn row_timestamp_bound(&self, table: TableId, storage_key: &[u8]) -> i64 {
-        let table = self.inner.state.table(table);
-        table.map_or(i64::MAX, |table| table.versions().row_bound(storage_key))
-    }
-
-    fn max_partition_bytes(&self, table: TableId) -> Option<u64> {
-        self.inner
-            .state
-            .table(table)
-            .ok()?
-            .large_partitions()
-            .bytes_max()
-    }
-
-    async fn estimate_partitions(
-        &self,
-        table: TableId,
-        ranges: Vec<TokenRange>,
-    ) -> Result<PartitionEstimate, EngineError> {
-        let _sampling = self.inner.sampling.lock().await;
-        let estimate = self.on_thread("sample", move |inner| {
-            let table = inner.state.table(table)?;
-            estimate_partitions(&inner.state, &table, &ranges)
-        });
-        estimate.await
-    }
-
-    fn index_state(&self, table: TableId, index: Epoch) -> IndexState {
-        let indexes = self
-            .inner
-            .state
-            .stored_table(table)
-            .and_then(|it| it.indexes());
-        indexes.map_or_else(IndexState::default, |indexes| indexes.state(index))
-    }
-
-    fn legacy_truncation_millis(&self, table: TableId) -> Option<u64> {
-        let state = &self.inner.state;
-        let truncated = state.stored_table(table)?.truncated();
-        state.truncations.of(table)?.legacy_millis(truncated)
-    }
-
-    fn store_hint(
-        &self,
-        target: HostId,
-        hint: Hint,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
-        // Allowed on a nearly full disk, because old hints are rewritten so that their files can be deleted. The node
-        // stores no new hints in that state.
-        let admitted = self.disk_admission().check(DiskAdmission::Deletions);
-        let stored = admitted.map(|()| self.inner.hints.store(target, &hint));
-        async move { stored?.await }
-    }
-
-    fn hints(
-        &self,
-        target: HostId,
-        bytes_max: usize,
-    ) -> impl Future<Output = Result<Vec<(HintPosition, Hint)>, EngineError>> + Send {
-        self.inner.hints.read(target, bytes_max)
-    }
-
-    fn hints_delivered(
-        &self,
-        target: HostId,
-        up_to: HintPosition,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send {
-        self.inner.hints.delivered(target, up_to)
-    }
-
-    fn hint_summary(&self) -> Vec<HintSummary> {
-        self.inner.hints.summary()
     }
 
     fn poisoned(&self) -> impl Future<Output = String> + Send {

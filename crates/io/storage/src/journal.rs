@@ -31,7 +31,7 @@ fn current<'m>(manifest: &'m Manifest, table: &Table) -> Option<(&'m Saved, u64)
     manifest.tables.get(&table.id).zip(table.journal.last())
 }
 
-/// See [`quorate_engine::Engine::journal_cursors`].
+/// See [`quorate_engine::Journals::journal_cursors`].
 pub(crate) fn cursors(
     state: &State,
     writer: &LogWriter<ApplySink>,
@@ -71,7 +71,7 @@ pub(crate) fn cursors(
     Ok(cursors)
 }
 
-/// See [`quorate_engine::Engine::changes`].
+/// See [`quorate_engine::Journals::changes`].
 pub(crate) fn changes(
     journals: &Journals,
     table: &Table,

@@ -76,7 +76,7 @@ fn with_log<T: Send + 'static>(
     })
 }
 
-/// See [`quorate_engine::Engine::log_catalog`].
+/// See [`quorate_engine::LogTail::log_catalog`].
 pub(crate) fn log_catalog(
     state: &State,
     writer: &LogWriter<ApplySink>,
@@ -91,7 +91,7 @@ pub(crate) fn log_catalog(
     })
 }
 
-/// See [`quorate_engine::Engine::read_log`].
+/// See [`quorate_engine::LogTail::read_log`].
 pub(crate) fn read(
     state: &State,
     writer: &LogWriter<ApplySink>,

@@ -2,7 +2,7 @@
 //!
 //! A record is replayed if its table's files do not hold it (**E2**) and no truncation followed it. Records of tables
 //! that are neither in the schema nor on disk are skipped and counted. A table on disk is kept, even if it is not in
-//! the schema, until [`DiskEngine::set_tables`](quorate_engine::Engine::set_tables) drops it.
+//! the schema, until [`DiskEngine::set_tables`](quorate_engine::Rows::set_tables) drops it.
 
 use crate::apply::PreparedEntries;
 use crate::blob::{read_checked, write_checked};

@@ -100,7 +100,7 @@ pub(crate) fn load(state: &State, table: &Table) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// See [`quorate_engine::Engine::read_outbox`].
+/// See [`quorate_engine::Rows::read_outbox`].
 pub(crate) async fn read(
     state: &Arc<State>,
     readers: &Readers,

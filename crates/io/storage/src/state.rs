@@ -51,7 +51,7 @@ pub(crate) struct State {
     pub(crate) backlog: Backlog,
     /// The engine's incarnation, a random number: see [`quorate_engine::WriteMark`].
     pub(crate) incarnation: u64,
-    /// See [`quorate_engine::Engine::limit_expiry`].
+    /// See [`quorate_engine::Maintenance::limit_expiry`].
     pub(crate) expiry_limit_secs: AtomicU32,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct LogState {
     pub(crate) bytes: AtomicU64,
     /// The oldest segment.
     pub(crate) oldest_segment: AtomicU64,
-    /// See [`quorate_engine::Engine::log_position`].
+    /// See [`quorate_engine::Health::log_position`].
     pub(crate) acknowledged: AtomicU64,
     /// Commit batches completed since the start.
     pub(crate) batches: AtomicU64,

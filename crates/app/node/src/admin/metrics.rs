@@ -14,7 +14,7 @@ use crate::{Condition, World};
 use quorate_cluster::{Keyspace, Level, ReplicaSet, RepositoryState};
 use quorate_coordinator::BlockFor;
 use quorate_diagnostics::FeedReport;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_gossip::ApplicationState;
 use quorate_types::ConsistencyLevel;
 use std::sync::Arc;

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use quorate_coordinator::{ProbeRound, SilenceDetector};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_gossip::Message;
 use quorate_internode::PeerRequest;
 use quorate_types::sync::lock;

@@ -8,7 +8,8 @@ use quorate_data::EncodedMutation;
 use quorate_diagnostics::audit::AuditLog;
 use quorate_diagnostics::logs::LogControl;
 use quorate_diagnostics::spans::SpanSink;
-use quorate_engine::{Engine, EngineError, ReadOrigin};
+use quorate_engine::prelude::*;
+use quorate_engine::{EngineError, ReadOrigin};
 use quorate_internode::{
     Answered, CallError, ConnectionTraffic, Destination, MessageHeader, PeerRequest, RequestOwner,
 };

@@ -34,7 +34,8 @@ use quorate_data::{
     CorruptFragment, EncodedMutation, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Row,
     Slice,
 };
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::EngineError;
+use quorate_engine::prelude::*;
 use quorate_internode::PeerRequest;
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, NowInSeconds, RequestError, TableId, TokenRange,

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 use peer_progress::PeerProgress;
 use quorate_cluster::{Metadata, NodeChange, Transformation};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_gossip::{ApplicationState, Effect, Generation, Message, WallSeconds};
 use quorate_internode::PeerRequest;
 use quorate_types::sync::lock;

@@ -48,7 +48,8 @@ use quorate_cluster::{
     Access, Change, LegacyEntry, Metadata, RESTART_HOLD, Refused, SnapshotCause, TableSchema,
     Transformation, system_tables,
 };
-use quorate_engine::{Engine, SnapshotRequest};
+use quorate_engine::SnapshotRequest;
+use quorate_engine::prelude::*;
 use quorate_gossip::ApplicationState;
 use quorate_internode::PeerReply;
 use quorate_paxos::{Disagreement, Record, Reply, Request, SlotLog};

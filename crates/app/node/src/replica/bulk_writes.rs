@@ -6,7 +6,8 @@ use crate::World;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cluster::batches_table_id;
 use quorate_data::EncodedMutation;
-use quorate_engine::{Engine, EngineError, LOG_QUEUE_FULL};
+use quorate_engine::prelude::*;
+use quorate_engine::{EngineError, LOG_QUEUE_FULL};
 use quorate_types::TokenRange;
 use std::sync::Arc;
 

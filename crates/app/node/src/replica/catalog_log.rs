@@ -4,7 +4,7 @@
 use super::LocalReplica;
 use crate::World;
 use quorate_cluster::Metadata;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use std::sync::atomic::Ordering;
 
 impl<W: World> LocalReplica<W> {

@@ -24,7 +24,8 @@ use quorate_data::{
     Cell, CellState, EncodedMutation, Entry, Mutation, PartitionData, ReadCommand, ReadTarget, Row,
     Tombstone,
 };
-use quorate_engine::{DiskAdmission, Engine, EngineError};
+use quorate_engine::prelude::*;
+use quorate_engine::{DiskAdmission, EngineError};
 use quorate_transaction::{Marker, MarkerCopy};
 use quorate_types::sync::lock;
 use quorate_types::{Ballot, Epoch, Monotonic, NowInSeconds, TableId, Token, TokenRange};

@@ -10,7 +10,7 @@ use crate::context::peer_calls::PeerFailure;
 use crate::context::published::Published;
 use quorate_cluster::{Access, Level, Metadata, TableSchema};
 use quorate_data::EncodedMutation;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_internode::RangeCommand;
 use quorate_repair::{
     ComparisonHistory, PAGE_TIMEOUT, RepairWatermark, RepairWatermarks, ReplicaState,

@@ -43,7 +43,7 @@ use quorate_cluster::{
     Assignment, Metadata, MissingParticipants, Movement, MovementChange, MovementStep, ReplicaSet,
     TableSchema, Takeovers, Transformation,
 };
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, RequestError, TokenRange};
 use std::future::pending;

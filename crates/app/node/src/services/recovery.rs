@@ -36,7 +36,7 @@ use crate::services::feed::outboxes::discard_published;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use error::RecoveryError;
 use futures_util::{StreamExt, stream};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_gossip::Generation;
 use quorate_repair::{first_part, remainder};
 use quorate_types::{Epoch, HostId, Monotonic, TableId, TokenRange};

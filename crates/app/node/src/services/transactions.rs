@@ -95,7 +95,7 @@ impl<W: World> TransactionService<W> {
             writer: writer.clone(),
             lwt: lwt.clone(),
             resolving: Mutex::default(),
-            has_lost_writes: quorate_engine::Engine::lost_writes(context.engine()).is_some(),
+            has_lost_writes: quorate_engine::Health::lost_writes(context.engine()).is_some(),
         })
     }
 

@@ -9,7 +9,7 @@ use crate::context::NodeContext;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::ReadCommand;
 use quorate_data::partition::PartitionEstimate;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_system::{SizeEstimate, estimated_tables, primary_fraction};
 use quorate_types::{HostId, TokenRange};
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::memory::MemoryTable;
 use quorate_data::{DataReply, ReadCommand, partition};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_request::Login;
 use quorate_system::{

@@ -26,7 +26,7 @@ use quorate_engine::EngineError;
 use quorate_types::{Epoch, TableId};
 use rocksdb::{DB, ExportImportFilesMetaData, WriteBatch};
 
-/// See [`quorate_engine::Engine::import_snapshot`].
+/// See [`quorate_engine::Snapshots::import_snapshot`].
 pub(crate) fn import(
     state: &State,
     writer: &LogWriter<ApplySink>,

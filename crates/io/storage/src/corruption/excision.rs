@@ -27,7 +27,7 @@ const READ_TIME_MAX: Duration = Duration::from_mins(1);
 /// RocksDB slows the writes of all tables when one that it compacts has 20 files in level 0.
 const LEVEL0_FILES_MAX: usize = 16;
 
-/// See [`quorate_engine::Engine::discard_damage`].
+/// See [`quorate_engine::Health::discard_damage`].
 pub(crate) fn excise(
     state: &State,
     writer: &LogWriter<ApplySink>,

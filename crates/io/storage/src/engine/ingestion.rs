@@ -3,7 +3,8 @@
 use super::DiskEngine;
 use crate::bulk;
 use quorate_data::{Mutation, PartitionData};
-use quorate_engine::{DiskAdmission, Engine, EngineError, Ingestion};
+use quorate_engine::prelude::*;
+use quorate_engine::{DiskAdmission, EngineError, Ingestion};
 use quorate_types::{Epoch, TableId, TokenRange};
 use std::pin::Pin;
 use tokio::sync::mpsc;

@@ -8,7 +8,8 @@ use quorate_data::{
     Cell, CellState, ColumnId, EncodedMutation, Limits, Mutation, PartitionData, ReadBudget,
     ReadCommand, ReadTarget, Row, Slice,
 };
-use quorate_engine::{Engine, EngineError, Ingestion, SnapshotRequest};
+use quorate_engine::prelude::*;
+use quorate_engine::{EngineError, Ingestion, SnapshotRequest};
 use quorate_types::{Epoch, NowInSeconds, TableId, TokenRange};
 use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::test_support::*;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use std::fs;
 use uuid::Uuid;
 

@@ -5,7 +5,8 @@
 
 use super::Health;
 use crate::World;
-use quorate_engine::{DiskAdmission, Engine};
+use quorate_engine::DiskAdmission;
+use quorate_engine::prelude::*;
 use quorate_gossip::ApplicationState;
 use quorate_types::HostId;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use super::{Fence, PARTIAL_FENCES};
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::world::BlobError;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_gossip::{ApplicationState, EndpointState};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, RequestError, TableId};

@@ -17,7 +17,7 @@ use crate::World;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use quorate_data::Mutation;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_types::sync::lock;
 use quorate_types::{HostId, TableId, Token};
 use std::sync::{Arc, Mutex, Weak};

@@ -7,7 +7,7 @@ use crate::context::runs::Runs;
 use crate::context::world::BlobError;
 use bytes::Bytes;
 use quorate_cluster::Level;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_lag::{GapCause, HintLedger, SavedState, Wire};
 use quorate_types::{ProtocolBug, Token, TokenRange};
 use std::sync::atomic::Ordering;

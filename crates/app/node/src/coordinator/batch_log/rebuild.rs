@@ -8,7 +8,8 @@ use crate::World;
 use crate::replica::batch_record::record_of;
 use quorate_cluster::{NodeState, batches_table_id};
 use quorate_data::{EncodedMutation, ReadCommand, ReadTarget};
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::EngineError;
+use quorate_engine::prelude::*;
 use quorate_repair::Bisection;
 use quorate_types::{Deadline, TokenRange};
 

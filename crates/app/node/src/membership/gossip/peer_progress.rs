@@ -5,7 +5,7 @@ use super::Gossiper;
 use crate::World;
 use crate::context::fence::Cause;
 use futures_util::future::select;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_gossip::{Generation, Progress, ProgressExchange};
 use quorate_types::HostId;
 use quorate_types::sync::lock;

@@ -8,7 +8,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use quorate_cluster::{Change, DrainChange, DrainStep, Metadata, Refused, Transformation};
 use quorate_data::paxos_state::Message;
-use quorate_engine::{DiskAdmission, Engine};
+use quorate_engine::DiskAdmission;
+use quorate_engine::prelude::*;
 use quorate_types::sync::lock;
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, ProtocolBug, RequestError, TableId,

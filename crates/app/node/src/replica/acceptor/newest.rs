@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_data::paxos_state::PaxosInstance;
 use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{Limits, ReadBudget, ReadCommand};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_types::{Deadline, Epoch};
 
 /// How far the bound of a whole table may be ahead of the clock, in microseconds, and still stand for its ranges.

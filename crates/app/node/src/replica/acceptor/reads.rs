@@ -8,7 +8,8 @@ use quorate_data::paxos_state::PaxosInstance;
 use quorate_data::read::{ExtractSummary, Extractor, ReadTotal, RoundRead, Selection};
 use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{DataReply, FragmentView, ReadCommand, ReadTarget};
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::EngineError;
+use quorate_engine::prelude::*;
 use quorate_types::{Ballot, Deadline};
 
 impl Acceptor {

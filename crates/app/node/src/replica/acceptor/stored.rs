@@ -10,7 +10,7 @@ use quorate_data::{
     DataReply, Entry, EntryKind, Limits, Mutation, PartitionData, ReadBudget, ReadCommand,
     ReadTarget, Slice,
 };
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_types::{Epoch, NowInSeconds, Token};
 
 /// The Paxos state of a partition on this node.

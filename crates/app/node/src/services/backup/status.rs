@@ -5,7 +5,7 @@ use super::{BackupError, BackupService};
 use crate::World;
 use futures_util::future::join_all;
 use quorate_cluster::{Job, Level, Metadata, RestoreStep, Snapshot, SnapshotCause, Task};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_internode::{BackupStatus, PeerReply, PeerRequest};
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, HostId, TableId};

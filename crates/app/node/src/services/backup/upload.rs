@@ -12,7 +12,7 @@ use crate::World;
 use crate::context::links::is_cut_off;
 use quorate_backup::{Header, Manifest, Part, TableBackup, TableVersion};
 use quorate_cluster::{Level, Metadata, ReplicaSet, SavedTable, Selection};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_repository::{BackupWriter, PartGroup, Parts, Repository};
 use quorate_types::{HostId, TableId, TokenRange};
 use range::RangeUpload;

@@ -17,7 +17,8 @@ use quorate_data::read::live_rows;
 use quorate_data::{
     EncodedMutation, Entry, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Row, Slice,
 };
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::EngineError;
+use quorate_engine::prelude::*;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, Monotonic, Token};
 use std::collections::{BTreeMap, BTreeSet, btree_map};

@@ -7,7 +7,7 @@ use super::{FeedService, repairs};
 use crate::World;
 use futures_util::future::try_join_all;
 use quorate_cluster::{FeedChange, Level, Metadata, TableSchema};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_feed::{Request, Survey};
 use quorate_types::TableId;
 use std::collections::BTreeMap;

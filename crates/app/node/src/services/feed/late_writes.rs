@@ -6,7 +6,7 @@
 use super::FeedService;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, FailureReason, TableId};
 use std::cell::LazyCell;

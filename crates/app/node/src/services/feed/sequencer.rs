@@ -15,7 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_cluster::{Level, Metadata};
 use quorate_data::outbox::{OutboxId, OutboxQuery};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_feed::{
     Announcement, Appender, Batch, ChangeId, Collector, Head, Holders, PageBudget, Pull, Reply,
     Request, Takeover,

@@ -6,7 +6,7 @@ use quorate_cluster::{Feed, Metadata, TableSchema};
 use quorate_coordinator::write::WritePlan;
 use quorate_data::outbox::OutboxSummary;
 use quorate_diagnostics::{FeedBlocker, FeedReport, OutboxAge};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_feed::log::stream_key;
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, HostId, TableId, Token};

@@ -14,7 +14,8 @@ use quorate_data::read::PageParts;
 use quorate_data::{
     DataReply, Mutation, PartitionData, Position, ReadBudget, ReadCommand, ReadTarget,
 };
-use quorate_engine::{Engine, INGESTION_BYTES, Ingestion};
+use quorate_engine::prelude::*;
+use quorate_engine::{INGESTION_BYTES, Ingestion};
 use quorate_pace::PagePace;
 use quorate_repair::stream_window::{SourceRank, StreamWindow};
 use quorate_types::sync::lock;

@@ -4,7 +4,7 @@ use super::RepairService;
 use crate::World;
 use futures_util::future::join_all;
 use quorate_cluster::{Level, Metadata};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_internode::JournalQuery;
 use quorate_repair::{Checkpoint, Deliveries, Evidence};
 use quorate_types::{Epoch, HostId, TableId, TokenRange};

@@ -12,7 +12,7 @@ use super::session::{RepairSession, RepairTrigger};
 use crate::World;
 use futures_util::future::join_all;
 use quorate_cluster::{Level, Metadata};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_lag::{GapMark, LagRequest, Wire};
 use quorate_repair::{RangeRepair, RepairGoal, merged_ranges, repaired_part};
 use quorate_types::{HostId, TableId, TokenRange};

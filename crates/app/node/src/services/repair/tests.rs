@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_cluster::TableSchema;
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_internode::RangeCommand;
 use quorate_repair::{COMPARISON_AGE_MAX, RepairWatermark, WatermarkReport};
 use quorate_types::ConsistencyLevel::{All, Quorum};

@@ -8,7 +8,7 @@ use crate::metrics::RequestLatencies;
 use quorate_cluster::TableSchema;
 use quorate_diagnostics::requests::HotPartition;
 use quorate_diagnostics::{LargePartition, PartRequest, Report, ReportQuery, Section, TableReport};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_types::RequestError;
 use std::cmp::Reverse;
 use std::sync::Arc;

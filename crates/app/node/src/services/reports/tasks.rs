@@ -7,7 +7,7 @@ use crate::services::backup::JobStatus;
 use crate::services::movement_progress::CopyProgress;
 use quorate_cluster::{FinishedJob, JobOutcome, Metadata, Movement, MovementStep, NodeState};
 use quorate_diagnostics::Task;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_gossip::ApplicationState;
 use quorate_types::{Epoch, HostId};
 

@@ -3,7 +3,8 @@
 use super::TombstoneGc;
 use crate::World;
 use quorate_cluster::{Level, TableSchema, system_tables};
-use quorate_engine::{DiskAdmission, Engine, EngineError, PurgePolicy};
+use quorate_engine::prelude::*;
+use quorate_engine::{DiskAdmission, EngineError, PurgePolicy};
 use quorate_repair::{Collection, CollectionPlanner, GarbageMap, SweepRange, SweepSchedule};
 use quorate_types::{Monotonic, TableId, TokenRange};
 use std::collections::{BTreeSet, VecDeque};

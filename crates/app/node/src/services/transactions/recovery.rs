@@ -11,7 +11,8 @@ use quorate_cluster::markers_table_id;
 use quorate_data::paxos_state::{
     Lock, Message, PaxosInstance, Record, RequestId, Step, StepRequest, StepResult,
 };
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::EngineError;
+use quorate_engine::prelude::*;
 use quorate_transaction::{Call, Resolver};
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Deadline, RequestError, Token, TokenRange};

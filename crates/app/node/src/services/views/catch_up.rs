@@ -11,7 +11,7 @@ use crate::context::peer_calls::PeerFailure;
 use futures_util::future::join_all;
 use quorate_cluster::{BehindReason, Metadata, QuorumPolicy, TableSchema};
 use quorate_coordinator::BlockFor;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_query::view::ViewMapping;
 use quorate_repair::first_part;
 use quorate_types::{

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_cluster::{Level, Setting, Transformation, ViewChange};
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_query::view::ViewMapping;
 use quorate_query::{Plan, RowPlan};
 use quorate_request::{Execute, Frontend, Options, Outcome, Statement};

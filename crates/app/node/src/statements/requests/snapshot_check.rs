@@ -5,7 +5,7 @@ use crate::World;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Selection, SnapshotCause};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{Deadline, Epoch, HostId, TableId};
 use std::collections::BTreeMap;

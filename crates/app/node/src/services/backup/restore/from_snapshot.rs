@@ -9,7 +9,8 @@ use crate::services::repair::session::{RepairSession, RepairTrigger};
 use quorate_backup::without_locks;
 use quorate_cluster::{Metadata, ReplicaSet, StagingTable};
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::EngineError;
+use quorate_engine::prelude::*;
 use quorate_types::{Epoch, FailureReason, HostId, TokenRange};
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use futures_util::future::select;
 use quorate_cluster::markers_table_id;
 use quorate_data::Mutation;
 use quorate_data::paxos_state::{Lock, Message, Reads, Step, StepRequest, StepResult};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_types::Deadline;
 
 /// Sends node `leader` a step for a partition of `ks.a`, in an attempt of node 1 whose primary is key -1.

@@ -5,7 +5,7 @@ use super::super::{Executor, Request};
 use crate::World;
 use quorate_cluster::{ReplicaSet, TableSchema, TransactionalMode};
 use quorate_coordinator::{BlockFor, one_partition_only, ring_pieces};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_lwt::accept::transactional_level;
 use quorate_query::{BoundValue, Description, ExplainPlan, RowPlan, Target, explanation};
 use quorate_request::{Outcome, Response};

@@ -3,7 +3,7 @@
 use crate::testing::{Faults, with_nodes};
 use quorate_data::key::row_suffix;
 use quorate_data::{Liveness, Mutation, Row};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_request::{Execute, Frontend, Options, Outcome, Statement};
 use std::time::Duration;
 
