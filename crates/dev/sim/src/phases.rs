@@ -25,15 +25,15 @@ use crate::workload::backups::Operator;
 use crate::workload::schema::{CLIENT_TIMEOUT, change_schema, statement};
 use crate::workload::topology::{change_topology, disrupt_movements};
 use crate::workload::transactions::{self, TransactionClient};
-use crate::workload::tuned::{self, TunedClient};
+use crate::workload::tuned::{self, TunedClient, delivery};
 use crate::workload::{
-    Client, counters, delivery, execute, feeds, full_selections, indexes, lwt, read_finally,
-    steady, summary, truncation, views,
+    Client, counters, execute, feeds, full_selections, indexes, lwt, read_finally, steady, summary,
+    truncation, views,
 };
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
 use quorate_data::{EncodedMutation, partition};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_query::BoundValue;
 use quorate_request::{Frontend, Options};
 use quorate_types::sync::lock;

@@ -11,7 +11,7 @@ use quorate_data::{
     DataReply, Entry, EntryKind, Limits, Mutation, PartitionData, ReadBudget, ReadCommand,
     ReadTarget, Slice,
 };
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_lwt::LOW_MEMORY;
 use quorate_types::{Epoch, NowInSeconds, Token};
 
