@@ -34,6 +34,7 @@ impl Clock {
 mod tests {
     use super::*;
 
+    /// **DT1**.
     #[test]
     fn timestamps_rise_even_when_the_clock_stands_or_goes_back() {
         let clock = Clock::default();

@@ -179,6 +179,7 @@ mod tests {
         }
     }
 
+    /// **RY2**.
     #[test]
     fn unavailable_is_retried_once_on_next_node() {
         let error = RequestError::Unavailable {
@@ -212,6 +213,7 @@ mod tests {
         }
     }
 
+    /// **RY2**.
     #[test]
     fn overloaded_and_bootstrapping_always_try_next_node() {
         for error in [

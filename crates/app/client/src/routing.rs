@@ -218,6 +218,7 @@ mod tests {
         assert_eq!(order(&view(), |_| Health::Good, near(2)), [2, 0, 1, 3, 4]);
     }
 
+    /// **RU1**, **RU2**, **RU3**.
     #[test]
     fn plan_with_token_rotates_local_replicas_first() {
         assert_eq!(order(&view(), |_| Health::Good, at(5, 0)), [1, 2, 0, 3, 4]);
@@ -225,6 +226,7 @@ mod tests {
         assert_eq!(order(&view(), |_| Health::Good, at(25, 0)), [0, 1, 2, 3, 4]);
     }
 
+    /// **RU3**.
     #[test]
     fn lwt_plan_keeps_replicas_in_ring_order() {
         for rotation in 0..3 {
@@ -236,6 +238,7 @@ mod tests {
         }
     }
 
+    /// **RU2**.
     #[test]
     fn nodes_that_are_down_or_unreachable_come_last() {
         let mut view = view();

@@ -405,6 +405,7 @@ async fn kill_coordinator_mid_request(idempotent: bool) -> (Result<(), ClientErr
     (outcome.map(|_| ()), cluster.executed_on().len())
 }
 
+/// **SN2**, **RN1**.
 #[tokio::test]
 async fn sent_request_is_retried_only_if_idempotent() {
     assert_eq!(kill_coordinator_mid_request(true).await, (Ok(()), 2));
@@ -539,6 +540,7 @@ async fn no_idempotent_statement_fails_in_a_rolling_restart() {
     assert!(done.load(Ordering::Relaxed) > 100);
 }
 
+/// **RN2**.
 #[tokio::test]
 async fn retried_write_keeps_its_timestamp() {
     let cluster = MockCluster::start(2, |node, _| match node {
@@ -624,6 +626,7 @@ async fn use_keyspace_applies_to_all_clones() {
     assert_eq!(clone.keyspace().as_deref(), Some("Shop"));
 }
 
+/// **SN1**, **SN3**.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn multiplexed_requests_respect_in_flight_limit() {
     let cluster = MockCluster::start(1, |_, request| {

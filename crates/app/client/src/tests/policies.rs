@@ -163,6 +163,7 @@ async fn write_is_indeterminate_if_only_its_speculative_copy_is_rejected() {
     assert_eq!(failure.outcome(), Outcome::Indeterminate, "ATT1");
 }
 
+/// **RY1**.
 #[tokio::test]
 async fn retry_policy_decides_only_if_a_retry_is_safe() {
     struct ThreeTimes;
