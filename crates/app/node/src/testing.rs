@@ -594,6 +594,9 @@ impl World for TestWorld {
     }
 
     async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), BlobError> {
+        if lock(&self.engine.0).faults.blobs_fail {
+            return Err(BlobError::Engine(Box::new(disk_full())));
+        }
         lock(&self.blobs).insert(name.to_owned(), bytes);
         Ok(())
     }
@@ -634,6 +637,8 @@ pub(crate) struct Faults {
     pub(crate) writes_stall: bool,
     /// Schema changes never complete.
     pub(crate) schema_stalls: bool,
+    /// State files cannot be written.
+    pub(crate) blobs_fail: bool,
     /// Hints are refused.
     pub(crate) hints_fail: bool,
     /// Reading hints panics.

@@ -885,8 +885,10 @@ impl<W: World> MetadataService<W> {
 mod tests {
     use super::*;
     use crate::membership::metadata_log::records::Entry;
+    use crate::testing::{Faults, with_nodes};
     use quorate_cluster::{Node as ClusterNode, NodeChange, NodeState, SchemaChange};
-    use quorate_types::{ClusterId, Endpoint};
+    use quorate_paxos::PrepareReply;
+    use quorate_types::{Ballot, ClusterId, Endpoint};
     use std::collections::BTreeSet;
     use uuid::Uuid;
 
@@ -896,6 +898,31 @@ mod tests {
     fn change_during_the_hold_after_a_restart_is_overloaded() {
         let error = RequestError::from(CommitError::Unconfirmed("node 3".to_owned()));
         assert!(matches!(error, RequestError::Overloaded(message) if message.contains("node 3")));
+    }
+
+    #[test]
+    fn promise_that_is_not_durable_is_neither_sent_nor_kept() {
+        with_nodes(1, async |cluster| {
+            let node = cluster.node(1);
+            let service = node.metadata_service();
+            let slot = service.log.state.lock().await.log.next();
+            let prepare = |micros| {
+                let proposer = ME;
+                let ballot = Ballot { micros, proposer };
+                service.answer_log(Request::Prepare { slot, ballot })
+            };
+            node.engine().set_faults(Faults {
+                blobs_fail: true,
+                ..Faults::default()
+            });
+            let reply = prepare(u64::MAX).await;
+            assert!(matches!(reply, Err(CommitError::Disk(_))), "ML1");
+            node.engine().set_faults(Faults::default());
+            let Ok(Reply::Prepared { reply, .. }) = prepare(u64::MAX - 1).await else {
+                panic!("the second ballot is not answered");
+            };
+            assert!(matches!(reply, PrepareReply::Promise { .. }), "ML4");
+        });
     }
 
     fn cluster(number: u128) -> ClusterId {
@@ -996,6 +1023,7 @@ mod tests {
         assert_eq!(log.state.into_inner().log.next(), newest.epoch.next());
     }
 
+    /// **ML3**.
     #[test]
     fn inapplicable_entry_is_rejected_before_it_is_stored() {
         let (states, _) = states(1);
@@ -1018,6 +1046,7 @@ mod tests {
         assert!(apply(state, &entry(cluster(7), keyspace(0))).is_ok());
     }
 
+    /// **FK2**.
     #[test]
     fn entry_of_another_history_is_rejected() {
         let mut state = states(1).0.pop().unwrap();

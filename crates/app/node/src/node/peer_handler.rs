@@ -198,6 +198,11 @@ impl<W: World> PeerHandler<W> {
         self.metadata_service
             .wait_for_plan_epoch(from, command.epoch, table)
             .await?;
+        debug_assert!(
+            !may_be_backup || self.context.epoch() >= command.epoch,
+            "OV1: a backup reads before this node has epoch {}",
+            command.epoch
+        );
         behind::check_for_peer(&self.context, from, (command.table, command.epoch))?;
         let mut reply = if is_long(&command) {
             let read = || {

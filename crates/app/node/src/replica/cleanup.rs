@@ -72,6 +72,13 @@ impl<W: World> LocalReplica<W> {
             self.clear(metadata.absences.ranges_to_clear(me, movement.id, gained))
                 .await?;
             self.counter_listener.ranges_cleared(&self.context.world);
+            debug_assert!(
+                CleanupState::load(&self.context.world)
+                    .ok()
+                    .is_none_or(|stored| stored.gained_for != movement.id),
+                "DV2: this node has known of movement {} before",
+                movement.id
+            );
             self.begin_diversion(metadata);
         }
         let cleared = CleanupState {

@@ -184,8 +184,9 @@ fn derives_nothing(metadata: &Metadata, table: TableId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::with_nodes;
     use quorate_data::Mutation;
-    use quorate_types::Epoch;
+    use quorate_types::{ConsistencyLevel, Epoch};
 
     #[test]
     fn diversion_ends_at_its_limit_even_if_nothing_is_streamed() {
@@ -201,5 +202,26 @@ mod tests {
             [(); 4].map(|()| diversion.admit(&mutation).is_some()),
             [true, true, false, false]
         );
+    }
+
+    #[test]
+    fn drain_applies_the_diverted_writes_and_ends_the_diversion() {
+        with_nodes(2, async |cluster| {
+            let (table, node) = (cluster.create_table(2, 86_400).id, cluster.node(2));
+            let diversion = &node.replica().diversion;
+            lock(&diversion.tables).insert(table);
+            diversion.bytes_left.store(u64::MAX, Ordering::Relaxed);
+            diversion.is_active.store(true, Ordering::Release);
+            let insert = async |key: u32| {
+                let insert = format!("INSERT INTO ks.t (k, v) VALUES ({key}, 1)");
+                let all = ConsistencyLevel::All;
+                cluster.execute(1, &insert, all).await.unwrap();
+            };
+            insert(1).await;
+            assert_eq!(node.engine().count(table), 0);
+            node.replica().drain_diverted().await.unwrap();
+            insert(2).await;
+            assert_eq!(node.engine().count(table), 2, "DV1");
+        });
     }
 }

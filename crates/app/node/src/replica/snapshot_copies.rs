@@ -137,3 +137,26 @@ impl<W: World> SnapshotCopies<W> {
         Ok(reply)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::context::fence::Cause;
+    use crate::testing::with_nodes;
+
+    #[test]
+    fn copy_is_readable_only_from_its_import_until_a_fence() {
+        with_nodes(1, async |cluster| {
+            let (id, node) = (cluster.create_table(1, 0).id, cluster.node(1));
+            let copies = &node.replica().snapshot_copies;
+            assert_eq!(copies.valid_import(id), None, "SC1");
+            let (job, source, fences) = (Epoch(1), id, copies.past_fences().unwrap());
+            let import = Import::Complete { fences };
+            lock(&copies.imports).insert(id, (SnapshotCopy { id, job, source }, import));
+            assert_eq!(copies.valid_import(id), Some(import));
+            let cause = Cause::LostWrites("test".to_owned());
+            node.context().fence.raise(cause);
+            assert_eq!(copies.valid_import(id), None, "SC1");
+        });
+    }
+}

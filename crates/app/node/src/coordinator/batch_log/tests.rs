@@ -96,6 +96,7 @@ fn one_row(cluster: &TestCluster, key: u8) -> EncodedMutation {
     batch_record(&id, node.context().clock.unix_millis(), 10, encoded.iter()).into()
 }
 
+/// **BL1**.
 #[test]
 fn rejected_batch_is_never_applied() {
     for kind in ["", "UNLOGGED"] {
@@ -120,6 +121,7 @@ fn rejected_batch_is_never_applied() {
     }
 }
 
+/// **BL2**.
 #[test]
 fn batch_is_kept_until_each_replica_has_the_write_or_a_hint() {
     with_nodes(3, async |cluster| {

@@ -2,10 +2,14 @@
 
 use super::*;
 use crate::Node;
-use crate::testing::{TestWorld, host, with_nodes};
-use quorate_types::TableId;
+use crate::testing::{Faults, TestWorld, host, with_nodes};
+use futures_util::future::{Either, join, select};
+use quorate_data::read::Selection;
+use quorate_data::{ReadCommand, ReadTarget};
+use quorate_types::{ConsistencyLevel, TableId};
 
 const DAY: u32 = 86_400;
+const SECOND: Duration = Duration::from_secs(1);
 
 fn instance(table: TableId) -> PaxosInstance {
     PaxosInstance {
@@ -65,6 +69,62 @@ fn ballot_is_not_promised_twice() {
     });
 }
 
+#[test]
+fn promise_has_the_rows_that_were_written_while_its_state_was_read() {
+    with_nodes(1, async |cluster| {
+        let instance = instance(cluster.create_table(1, DAY).id);
+        let node = cluster.node(1);
+        let mut prepare = asked(&instance, ballot(&node, 10));
+        prepare.reads.push(RoundRead {
+            command: ReadCommand::all_of(
+                (instance.table, node.context().epoch()),
+                ReadTarget::Partition(instance.key.clone()),
+                node.context().clock.now_in_seconds(),
+                1 << 20,
+            ),
+            selection: Selection::Whole,
+        });
+        node.engine().set_faults(Faults {
+            read_delay: Some((cluster.clone(), SECOND)),
+            ..Faults::default()
+        });
+        let write = async {
+            cluster.sleep(SECOND / 2).await;
+            node.engine().set_faults(Faults::default());
+            let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1)";
+            let one = ConsistencyLevel::One;
+            cluster.execute(1, insert, one).await.unwrap();
+        };
+        let prepared = node.replica().acceptor.prepare(node.replica(), prepare);
+        let (promise, ()) = join(Box::pin(prepared), Box::pin(write)).await;
+        assert_eq!(promise.unwrap().rows[0].partitions.len(), 1, "RA2");
+    });
+}
+
+#[test]
+fn prepare_waits_for_the_write_of_a_proposal_whose_caller_was_dropped() {
+    with_nodes(1, async |cluster| {
+        let instance = instance(cluster.create_table(1, DAY).id);
+        let node = cluster.node(1);
+        let (acceptor, first) = (&node.replica().acceptor, ballot(&node, 10));
+        let epoch = node.context().epoch();
+        let mut mutation = Mutation::new(instance.table, epoch, instance.key.clone());
+        write_promise(&mut mutation, None, first);
+        node.engine().set_faults(Faults {
+            writes_stall: true,
+            ..Faults::default()
+        });
+        let proposed = acceptor.propose(node.replica(), instance.clone(), first, mutation.into());
+        let ended = select(Box::pin(proposed), cluster.sleep(SECOND)).await;
+        assert!(matches!(ended, Either::Right(_)), "RA3");
+        drop(ended);
+        let prepared = acceptor.prepare(node.replica(), asked(&instance, ballot(&node, 10)));
+        let ended = select(Box::pin(prepared), cluster.sleep(SECOND)).await;
+        assert!(matches!(ended, Either::Right(_)), "RA3");
+    });
+}
+
+/// **RA1**.
 #[test]
 fn restart_treats_all_ballots_up_to_the_bound_as_promised() {
     with_nodes(1, async |cluster| {

@@ -449,3 +449,39 @@ fn is_written_by_restore(metadata: &Metadata, table: TableId, mutation: &Bytes) 
         Mutation::decode(mutation.clone()).is_ok_and(|mutation| mutation.epoch <= last)
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::context::fence::Cause;
+    use crate::testing::with_nodes;
+
+    #[test]
+    fn object_is_not_continued_after_a_loss_of_writes() {
+        with_nodes(1, async |cluster| {
+            let node = cluster.node(1);
+            let archive = Archive {
+                repository: "main".to_owned(),
+                since: Epoch(1),
+                keep_secs: 1,
+                created: [].into(),
+                restored: [].into(),
+            };
+            let archiver = Archiver {
+                service: node.backups().as_ref(),
+                archive: &archive,
+                losses: node.context().fence.losses(),
+                last_logged: None,
+                cursor: Cursor::default(),
+                access: None,
+            };
+            let secs = node.backups().wall_secs();
+            let object = LogBuilder::new(node.me(), LogPoint { secs, position: 0 });
+            let gap = || archiver.check(&object).err().map(|Gap(reason)| reason);
+            assert_eq!(gap(), None);
+            let cause = Cause::LostWrites("test".to_owned());
+            node.context().fence.raise(cause);
+            assert_eq!(gap(), Some("this node has lost writes"), "AR1");
+        });
+    }
+}

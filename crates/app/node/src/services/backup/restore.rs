@@ -89,6 +89,11 @@ impl<W: World> Worker<W> {
             (step.checkpoint.steps_done, step.checkpoint.items_done) = (steps_before + 1, 0);
             step.checkpoint.persist(world).await?; // RS1
         }
+        debug_assert!(
+            step.checkpoint.steps_done > steps_before,
+            "RS1: {:?} is reported before it is finished",
+            state.step
+        );
         let report = RestoreReport {
             attempt,
             step: state.step,
@@ -152,6 +157,10 @@ impl<W: World> Step<'_, W> {
     }
 
     async fn perform(&mut self, source: &RestoreSource) -> Result<(), BackupError> {
+        debug_assert_eq!(
+            self.checkpoint.steps_done, self.state.step as u8,
+            "RS1, RS2: a step is repeated, or follows one of which there is no record"
+        );
         match (source, self.state.step) {
             (
                 RestoreSource::Backup {
@@ -188,5 +197,42 @@ impl<W: World> Step<'_, W> {
                 self.delete_former_ranges(*epoch).await
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::services::backup::progress::Progress;
+    use crate::testing::with_nodes;
+    use quorate_types::Epoch;
+    use std::sync::Arc;
+
+    #[test]
+    fn staging_table_is_not_changed_after_its_attempt_has_ended() {
+        with_nodes(1, async |cluster| {
+            let (node, id) = (cluster.node(1), Epoch(1));
+            let worker = Worker {
+                service: node.backups().clone(),
+                id,
+                progress: Arc::new(Progress::new(id, node.now())),
+                stalls: Arc::default(),
+            };
+            let (metadata, state) = (node.current_metadata(), RestoreState::default());
+            let step = Step {
+                worker: &worker,
+                metadata: &metadata,
+                state: &state,
+                checkpoint: Checkpoint::default(),
+            };
+            let mut is_changed = false;
+            let change = async {
+                is_changed = true;
+                Ok(())
+            };
+            let result = step.while_staging(change).await;
+            assert!(matches!(result, Err(BackupError::Interrupted)));
+            assert!(!is_changed, "RS3");
+        });
     }
 }

@@ -145,6 +145,7 @@ fn new_table_has_no_gap_but_lag_needs_the_format_level() {
     });
 }
 
+/// **DW5**.
 #[test]
 fn write_stays_pending_after_its_client_is_answered() {
     check_missed_write(ProtocolBug::PendingEndsAtAnswer, async |cluster| {

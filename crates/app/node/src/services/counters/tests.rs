@@ -42,6 +42,24 @@ fn increments_of_all_nodes_add_up() {
 }
 
 #[test]
+fn shard_is_not_replicated_before_it_is_durable_on_its_leader() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
+        for node in cluster.nodes() {
+            node.engine().set_faults(Faults {
+                writes_stall: true,
+                ..Faults::default()
+            });
+        }
+        let added = Box::pin(cluster.execute(1, ADD, ConsistencyLevel::Quorum));
+        drop(select(added, cluster.sleep(Duration::from_millis(50))).await);
+        let nodes = cluster.nodes();
+        let writes: usize = nodes.iter().map(|node| node.engine().stalled()).sum();
+        assert_eq!(writes, 1, "CO2");
+    });
+}
+
+#[test]
 fn a_leader_that_missed_a_deletion_loses_no_later_increment() {
     for leader in 1..=3 {
         for reaches_majority in [true, false] {

@@ -338,6 +338,10 @@ impl<W: World> Rounds<W> {
         let (undecided, lacking) = Promises(&promises).open_changes();
         let kinds = items.iter().map(|item| &item.queued.request.kind);
         let plan = if only_locks(kinds, undecided, lacking) {
+            debug_assert!(
+                change.rows.entries.is_empty() && change.evaluated.is_empty(),
+                "TX4: a proposal with rows or outcomes is decided before it is chosen"
+            );
             AcceptPlan::DECIDED_AT_ONCE
         } else {
             AcceptPlan::new(&round_context.voters, self.lwt.context.me())

@@ -772,6 +772,7 @@ fn retried_lwt_that_became_invalid_has_an_unknown_outcome() {
 }
 
 /// The client will read the view at `LOCAL_QUORUM` in its own datacenter.
+/// **VN2**.
 #[test]
 fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
     with_datacenters(3, 4, async |cluster| {

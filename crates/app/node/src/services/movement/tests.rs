@@ -89,6 +89,41 @@ fn post_streaming_repair_fails_if_a_replica_loses_power() {
 }
 
 #[test]
+fn rows_are_repaired_before_their_paxos_state() {
+    with_nodes(2, async |cluster| {
+        let (table, node) = (cluster.create_table(2, DAY).id, cluster.node(1));
+        cluster.set_up(2, false);
+        let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1)";
+        let one = ConsistencyLevel::One;
+        cluster.execute(1, insert, one).await.unwrap();
+        cluster.set_up(2, true);
+        let epoch = node.context().epoch();
+        let mut promised = Mutation::new(table, epoch, 1_i32.to_be_bytes().to_vec().into());
+        let ballot = Ballot {
+            micros: 9,
+            proposer: host(1),
+        };
+        write_promise(&mut promised, None, ballot);
+        node.replica().apply_here(promised.into()).await.unwrap();
+        cluster.node(2).engine().set_faults(Faults {
+            paxos_state_fails: true,
+            ..Faults::default()
+        });
+        let session = RepairSession {
+            read_only: Vec::new(),
+            comparer: node.comparer(),
+            table,
+            epoch,
+            hosts: vec![host(1), host(2)],
+            trigger: RepairTrigger::PostStreaming,
+        };
+        let mut left = Some(TokenRange::FULL);
+        session.repair(&mut left, None).await.unwrap_err();
+        assert_eq!(cluster.node(2).engine().count(table), 1, "CM1");
+    });
+}
+
+#[test]
 fn paxos_state_is_repaired_when_a_page_ends_between_two_keys_of_one_token() {
     with_nodes(2, async |cluster| {
         let (table, node) = (cluster.create_table(2, DAY).id, cluster.node(1));

@@ -187,6 +187,7 @@ fn salvage_sends_rows_only_to_their_replicas_when_ranges_move_meanwhile() {
     });
 }
 
+/// **RC2**.
 #[test]
 fn restored_rows_are_removed_where_only_part_of_a_range_has_a_newer_watermark() {
     with_nodes(3, async |cluster| {
@@ -287,6 +288,7 @@ fn fenced_node_refuses_a_newer_watermark_until_it_has_repaired_the_range() {
     });
 }
 
+/// **RC4**.
 #[test]
 fn nodes_that_each_have_a_newer_watermark_both_recover() {
     with_nodes(3, async |cluster| {
@@ -348,6 +350,7 @@ fn tombstone_gc_does_not_raise_the_watermark_of_an_unrepaired_range() {
     });
 }
 
+/// **FN1**.
 #[test]
 fn read_that_was_planned_before_a_rebuild_does_not_see_the_emptied_table() {
     with_nodes(3, async |cluster| {

@@ -397,6 +397,7 @@ fn repair_failure_names_the_live_replica_that_failed() {
     });
 }
 
+/// **OV2**.
 #[test]
 fn tombstones_are_kept_during_a_backup_that_the_archive_will_extend() {
     use quorate_cluster::{Archive, Job, Selection, Task};

@@ -231,6 +231,7 @@ fn view_matches_a_scan_of_its_base_after_any_writes_and_cleaning() {
     });
 }
 
+/// **VP1**.
 #[test]
 fn stale_view_entry_is_deleted_once_all_replicas_have_the_newer_row() {
     with_base(async |cluster| {

@@ -151,6 +151,7 @@ mod tests {
         );
     }
 
+    /// **SC2**.
     #[test]
     fn the_visit_of_a_snapshot_never_begins_after_its_export() {
         let mut sources = three_replicas();

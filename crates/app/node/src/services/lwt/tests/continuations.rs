@@ -126,6 +126,7 @@ fn only_lock_and_commit_are_prepared() {
     }
 }
 
+/// **TN2**.
 #[test]
 fn round_that_a_replica_has_missed_is_not_continued() {
     with_nodes(3, async |cluster| {

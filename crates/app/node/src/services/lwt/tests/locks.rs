@@ -144,6 +144,7 @@ fn marker_survives_restarts_and_the_deletion_of_its_group() {
     }
 }
 
+/// **MK2**.
 #[test]
 fn scan_for_lost_markers_is_repeated_after_a_restart() {
     with_nodes(1, async |cluster| {
@@ -165,6 +166,7 @@ fn scan_for_lost_markers_is_repeated_after_a_restart() {
     });
 }
 
+/// **MK2**.
 #[test]
 fn lost_markers_are_found_if_recovery_ends_before_they_are_loaded() {
     with_nodes(1, async |cluster| {

@@ -133,6 +133,7 @@ fn replica_that_has_not_purged_resurrects_no_row() {
     }
 }
 
+/// **RA4**.
 #[test]
 fn watermark_bounds_ballots_and_remembered_outcomes() {
     with_table(3, async |cluster| {

@@ -313,6 +313,7 @@ fn read_that_can_match_no_row_has_a_receipt_without_parts() {
     });
 }
 
+/// **OC1**.
 #[test]
 fn write_rejected_under_its_second_plan_is_indeterminate() {
     with_nodes(3, async |cluster| {

@@ -242,6 +242,7 @@ fn stalled_replica_delays_no_other_and_stays_pending_for_barriers() {
     }
 }
 
+/// **FN1**, **FW2**.
 #[test]
 fn fenced_replica_rejects_a_forwarded_write_and_gets_a_hint() {
     for fenced in REMOTE {
@@ -273,6 +274,7 @@ fn replicas_that_cannot_reach_each_other_are_written_directly_at_once() {
     });
 }
 
+/// **FW1**.
 #[test]
 fn late_copy_is_not_applied_and_its_claim_is_checked_against_a_truncation() {
     with_forwarding(async |cluster| {
