@@ -534,6 +534,7 @@ async fn copy_from_keeps_last_duplicate_and_reads_empty_fields_as_null() {
     }
 }
 
+/// **CL2**, **CS1**.
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_from_saves_failed_rows_to_error_file() {
     let folder = tempfile::tempdir().unwrap();

@@ -50,12 +50,15 @@ pub(super) struct QueuePosition {
 impl WriteOrder {
     /// Queues a group, unless its rows can be written in any order.
     pub(super) fn enqueue(&mut self, rows: &[ImportRow]) -> Option<QueuePosition> {
-        let queue = rows.first()?.conflict_key? % QUEUES;
+        Some(self.enqueue_key(rows.first()?.conflict_key?))
+    }
+
+    fn enqueue_key(&mut self, conflict_key: u64) -> QueuePosition {
         let (done, is_done) = oneshot::channel();
-        Some(QueuePosition {
-            previous: self.last.insert(queue, is_done),
+        QueuePosition {
+            previous: self.last.insert(conflict_key % QUEUES, is_done),
             _done: done,
-        })
+        }
     }
 }
 
@@ -73,7 +76,7 @@ impl Loader {
             // Nothing is sent: the channel closes.
             let _ = previous.await;
         }
-        let mut result = WriteResult::default();
+        let (mut result, count) = (WriteResult::default(), rows.len());
         match self.try_write(&rows).await {
             Ok(()) => result.written.extend(rows.iter().map(|row| row.index)),
             // Write the rows one by one to find the invalid ones (CL2).
@@ -92,6 +95,11 @@ impl Loader {
                     .extend(rows.into_iter().map(|row| (row, reason.clone())));
             }
         }
+        debug_assert_eq!(
+            result.written.len() + result.failed.len(),
+            count,
+            "CL1: each row has one result"
+        );
         result
     }
 
@@ -138,5 +146,22 @@ impl Loader {
             );
         }
         self.client.batch(batch).await.map(|_| ())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oneshot::error::TryRecvError;
+
+    #[test]
+    fn row_waits_for_the_previous_row_with_its_key() {
+        let mut order = WriteOrder::default();
+        let [first, other, second] = [1, 2, 1].map(|key| order.enqueue_key(key));
+        assert!(first.previous.is_none() && other.previous.is_none());
+        let mut previous = second.previous.unwrap();
+        assert_eq!(previous.try_recv(), Err(TryRecvError::Empty), "CL4");
+        drop(first);
+        assert_eq!(previous.try_recv(), Err(TryRecvError::Closed));
     }
 }

@@ -77,6 +77,6 @@ mod tests {
         ));
         assert!(!is_transient(&ClientError::Closed));
         assert!(was_not_applied(&unavailable.into()));
-        assert!(!was_not_applied(&ClientError::Timeout));
+        assert!(!was_not_applied(&ClientError::Timeout), "CL3");
     }
 }
