@@ -101,6 +101,7 @@ fn replay(cut: &mut TransactionCut, logged: &Mutation) -> Vec<Mutation> {
     .unwrap()
 }
 
+/// **TB1**.
 #[test]
 fn only_rounds_that_were_decided_before_the_cut_are_replayed() {
     let (early, late) = (round(RESTORED, CUT - 1), round(RESTORED, CUT));
@@ -134,6 +135,7 @@ fn round_with_a_ballot_far_in_the_future_is_cut_by_its_log_time() {
     assert_eq!(replay(&mut cut(), &future.decided()), [future.rows]);
 }
 
+/// **TB2**.
 #[test]
 fn commit_record_in_another_table_restores_its_writes() {
     let committed = commit(CUT - 1, PLANNED);
