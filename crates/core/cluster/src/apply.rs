@@ -99,6 +99,11 @@ impl Metadata {
         if requires_drain && !undrained.is_empty() {
             return Err(Refused::NeedsDrain(undrained));
         }
+        debug_assert_eq!(
+            next.epoch,
+            self.epoch.next(),
+            "A2: {change:?} has set the epoch"
+        );
         match change {
             Change::None => return Ok((self.clone(), Change::None)),
             // Node changes are exempt from the size limit. A report that completes no step needs no rebuild.

@@ -52,6 +52,7 @@ fn drained(metadata: &Metadata) -> Metadata {
     }
 }
 
+/// **MQ1**.
 #[test]
 fn changes_during_a_movement_take_effect_after_it() {
     let mut metadata = applied(&cluster(), &set("read_quorum", "1"));
@@ -80,6 +81,7 @@ fn changes_during_a_movement_take_effect_after_it() {
     assert_eq!(after.pending_mode(table(&after, "u").id), None);
 }
 
+/// **MQ1**.
 #[test]
 fn postponed_change_takes_effect_later() {
     for statement in [set_factor("2"), enable_mode("u"), set("read_quorum", "1")] {

@@ -141,6 +141,7 @@ fn rack_change_alone_changes_replicas() {
     }
 }
 
+/// **MO2**.
 #[test]
 fn joining_node_owns_ranges_after_streaming_and_repair() {
     let before = cluster(3, "3");

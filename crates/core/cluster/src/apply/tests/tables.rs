@@ -562,6 +562,7 @@ fn commented(number: usize, comment: usize) -> Transformation {
     create_table(definition)
 }
 
+/// **A3**.
 #[test]
 fn schema_size_is_limited() {
     let mut metadata = testing::with_tables();
