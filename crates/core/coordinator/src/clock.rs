@@ -106,6 +106,7 @@ mod tests {
         assert_eq!(clock.next(900).micros(), 901);
     }
 
+    /// **HC1**.
     #[test]
     fn timestamps_rise_even_when_the_wall_clock_goes_back() {
         let clock = HybridClock::new();
@@ -129,6 +130,7 @@ mod tests {
         );
     }
 
+    /// **HC2**.
     #[test]
     fn observe_ignores_timestamps_too_far_ahead() {
         let clock = HybridClock::new();

@@ -263,6 +263,7 @@ mod tests {
     const HOST: HostId = HostId(Uuid::nil());
     const NOW: Monotonic = Monotonic(0);
 
+    /// **FW3**.
     #[test]
     fn claim_is_repeated_a_few_times_on_a_congested_link_and_nothing_is_resent_twice() {
         let [a, b, c] = [1, 2, 3].map(|number| HostId(Uuid::from_u128(number)));

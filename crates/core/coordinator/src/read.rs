@@ -263,6 +263,14 @@ impl Read {
                 self.finish(Err(error), &mut effects);
             }
         }
+        debug_assert!(
+            effects.iter().all(|effect| match effect {
+                Effect::AskData(host) | Effect::AskDigest(host) | Effect::Repair(host, _) =>
+                    self.contacts.iter().any(|it| it.replica.host_id == *host),
+                Effect::Answer(_) | Effect::PlanAgain(_) => true,
+            }),
+            "CR3: a request goes to a node outside the plan"
+        );
         effects
     }
 

@@ -102,6 +102,7 @@ fn is_enough(level: ConsistencyLevel, is_read: bool, is_settling: bool, answers:
     tally.is_satisfied()
 }
 
+/// **MV1**.
 #[test]
 fn range_movement_requires_current_and_pending_replicas() {
     let quorum = |answers| is_enough(ConsistencyLevel::Quorum, false, false, answers);
@@ -140,6 +141,7 @@ fn injected_double_count_is_caught() {
     duplicate_response_counts_once();
 }
 
+/// **B2**.
 #[test]
 fn a_local_level_counts_no_other_datacenter() {
     let block_for = BlockFor::read(

@@ -218,6 +218,7 @@ fn read_at_one_contacts_one_replica_without_digests() {
     assert_eq!(play(ConsistencyLevel::One, "a=7"), "data? a; rows 7");
 }
 
+/// **CR4**.
 #[test]
 fn read_repair_completes_before_client_is_answered() {
     assert_eq!(

@@ -70,6 +70,7 @@ fn run_script(level: ConsistencyLevel, down: &str, script: &str) -> (String, Wri
     (output.join("; "), write)
 }
 
+/// **CW1**.
 #[test]
 fn a_quorum_of_acknowledgements_answers_once() {
     assert_eq!(play(ConsistencyLevel::Quorum, "", "a+ b+ c+"), "ok");
@@ -163,6 +164,7 @@ fn write_plan_is_unavailable_with_too_few_live_replicas() {
     );
 }
 
+/// **CW3**.
 #[test]
 fn every_replica_ends_acknowledged_or_hinted() {
     let (output, write) = run_script(ConsistencyLevel::One, "", "a+ @");
@@ -172,6 +174,7 @@ fn every_replica_ends_acknowledged_or_hinted() {
     assert!(write.is_over());
 }
 
+/// **CW4**.
 #[test]
 fn write_needs_no_retry_once_each_replica_has_it_or_a_hint() {
     let needs_no_retry = |down, script| {
@@ -202,6 +205,7 @@ fn down_replica_is_hinted_only_once_its_hint_is_stored() {
     }
 }
 
+/// **CW5**.
 #[test]
 fn a_write_that_awaits_live_replicas_succeeds_once_they_acknowledge_or_are_excused() {
     use ConsistencyLevel::{All, One};

@@ -153,6 +153,7 @@ fn adaptive_read_misses_its_bound_only_with_a_waiver() {
     }
 }
 
+/// **CR5**.
 #[test]
 fn session_dependency_is_never_waived() {
     let both = Requirement {
