@@ -57,6 +57,7 @@ fn every_statement_of_the_table_prints_in_its_canonical_form() {
     }
 }
 
+/// **PR1**, **PR2**.
 #[test]
 fn printed_statement_parses_to_the_same_tree() {
     for (text, _) in statements() {
@@ -67,6 +68,7 @@ fn printed_statement_parses_to_the_same_tree() {
     }
 }
 
+/// **PA3**.
 #[test]
 fn syntax_errors_report_position_and_reason() {
     let rows = table(REFUSALS);
@@ -150,6 +152,7 @@ fn missing_or_duplicated_token_never_panics() {
     }
 }
 
+/// **PA2**.
 #[test]
 fn markers_are_numbered_in_the_order_they_are_written() {
     for (text, _) in statements() {
@@ -196,6 +199,7 @@ fn batch_markers_are_numbered_across_statements() {
     assert_eq!(indexes(1), [3, 4]);
 }
 
+/// **PA1**.
 #[test]
 fn nesting_is_allowed_to_its_limit_and_not_beyond() {
     let forms: [(&str, &str, &str, &str); 8] = [
@@ -277,6 +281,7 @@ fn operator_limit_applies_per_expression() {
     ));
 }
 
+/// **LX3**.
 #[test]
 fn parsing_takes_linear_time() {
     // A parser that looks back at each parenthesis, or counts lines at each try, would need
@@ -298,6 +303,7 @@ fn parsing_takes_linear_time() {
     error_message(&"'x' ".repeat(500_000));
 }
 
+/// **PA1**.
 #[test]
 fn token_limit_is_checked_before_parsing() {
     let list = |values: usize| format!("INSERT INTO t (a) VALUES ({}1)", "1, ".repeat(values));
