@@ -354,6 +354,7 @@ mod tests {
 
     proptest! {
         /// A replica converges on the sum regardless of the order and duplication of shards.
+        /// **CN1**.
         #[test]
         fn shards_add_up_in_any_order(
             steps in proptest::collection::vec((0..3_usize, -9..9_i64), 1..12),

@@ -504,6 +504,7 @@ mod tests {
         merge_or_quarantine(Some(paxos_state(a)), std::iter::once(&paxos_state(b)[..])).into()
     }
 
+    /// **RE1**.
     #[test]
     fn decided_and_undecided_proposals_round_trip() {
         let proposal = proposal(50, None);

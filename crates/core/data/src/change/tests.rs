@@ -162,6 +162,7 @@ fn stamped_deletion_still_only_deletes() {
     assert!(deletion.only_deletes() && !stamped(ID).only_deletes());
 }
 
+/// **CF1**.
 #[test]
 fn adopted_id_depends_only_on_the_salt_the_key_and_the_rows() {
     let adopted = |mutation| {
@@ -201,6 +202,7 @@ fn adopted_id_depends_only_on_the_salt_the_key_and_the_rows() {
     assert_eq!(adopted(edited(write(1, 10), |it| FEED.exempt(it))), []);
 }
 
+/// **CF1**.
 #[test]
 fn replanned_write_gets_a_new_id_only_after_a_truncation() {
     let [same, first, second] = [4, 5, 6]

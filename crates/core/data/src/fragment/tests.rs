@@ -49,6 +49,7 @@ fn encoding_matches_documented_examples() {
     check_example("reinsert", &reinserted);
 }
 
+/// **FR1**, **FR2**.
 #[test]
 fn non_canonical_fragments_are_rejected() {
     let at = [0, 0, 0, 0, 0, 0, 0, 9];
@@ -141,6 +142,7 @@ proptest! {
         prop_assert_eq!(shuffled.encode(), row.encode());
     }
 
+    /// **FR1**.
     #[test]
     fn decodable_fragments_are_canonical(bytes in near_fragment()) {
         if let Ok(row) = Row::decode(&bytes) {

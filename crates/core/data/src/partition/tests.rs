@@ -395,6 +395,7 @@ proptest! {
         prop_assert_eq!(live_part(&reply, &command), Model::of(&mutations).read(&command));
     }
 
+    /// **PT1**.
     #[test]
     fn paged_read_matches_model(
         mutations in any_mutations(), command in any_command(), limits in any_limits(),

@@ -287,6 +287,7 @@ fn without_expired(mut row: Row, now: u32) -> Row {
 }
 
 proptest! {
+    /// **M1**.
     #[test]
     fn merging_rows_is_commutative_associative_and_idempotent(
         a in any_row(), b in any_row(), c in any_row(),
@@ -298,6 +299,7 @@ proptest! {
         prop_assert_eq!(&ab, &merge_rows(&ab, &ab));
     }
 
+    /// **M2**.
     #[test]
     fn merging_bytes_is_encoding_the_merge_of_rows(a in any_row(), b in any_row()) {
         let merged = merge_bytes(&a.encode(), &b.encode());
@@ -341,6 +343,7 @@ proptest! {
         }
     }
 
+    /// **M3**.
     #[test]
     fn a_storage_merge_loses_nothing_in_any_order_and_grouping(
         mut fragments in vec(near_fragment(), 0..6),

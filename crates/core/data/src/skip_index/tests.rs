@@ -187,6 +187,7 @@ fn any_queue_read() -> impl Strategy<Value = ReadCommand> {
 }
 
 proptest! {
+    /// **SI1**, **SI2**.
     #[test]
     fn replies_are_unchanged(history in vec((any_mutation(), vec((any_age(), any_command()), 0..4)), 0..40)) {
         check(history);

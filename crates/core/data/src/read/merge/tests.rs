@@ -310,6 +310,7 @@ fn unsorted_reply_is_rejected() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
+    /// **RM1**.
     #[test]
     fn merged_replies_match_a_read_of_the_union(
         mutations in any_mutations(), received in vec(any::<u16>(), 1..4),
@@ -352,6 +353,7 @@ proptest! {
         prop_assert!(again.repairs.iter().all(Vec::is_empty), "{:?}", again.repairs);
     }
 
+    /// **RM2**.
     #[test]
     fn repairs_reach_no_further_than_the_result(
         mutations in any_mutations(), received in vec(any::<u16>(), 2..4),
@@ -391,6 +393,7 @@ proptest! {
         }
     }
 
+    /// **PT3**.
     #[test]
     fn digests_are_equal_exactly_when_contents_are(
         mutations in any_mutations(), received in vec(any::<u16>(), 2), command in any_command(),
