@@ -172,6 +172,11 @@ impl Appender {
         }
         append.add_ids_and_head(context);
         let time = append.head.time;
+        debug_assert!(
+            time > before.time || ProtocolBug::FeedTimeFromClock.is_injected(),
+            "CF6: feed time {time} after {}",
+            before.time
+        );
         append.bodies.retain(|(key, part)| {
             let stored_at = self.stored.get(&(key.clone(), part.suffix.clone()));
             stored_at.is_none_or(|micros| time >= micros + REUSE_MICROS)

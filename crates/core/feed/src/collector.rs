@@ -162,11 +162,14 @@ impl Collector {
         let without_laggards = bounds()
             .filter(|bound| *bound > self.published_before)
             .min();
-        Some(
-            without_laggards
-                .filter(|bound| *bound == lowest || reaches(bound))
-                .unwrap_or(lowest),
-        )
+        let horizon = without_laggards
+            .filter(|bound| *bound == lowest || reaches(bound))
+            .unwrap_or(lowest);
+        debug_assert!(
+            reaches(&horizon),
+            "CF4: the pages of no quorum are complete before {horizon:?}"
+        );
+        Some(horizon)
     }
 
     /// Records whether all changes of a batch are now in the log (**CF2**).

@@ -171,6 +171,7 @@ fn horizon_of_a_wrong_clock_is_withdrawn() {
     }
 }
 
+/// **CF7**.
 #[test]
 fn ids_are_kept_until_the_watermark_passes_their_append() {
     let context = |now_micros, watermark| AppendContext {

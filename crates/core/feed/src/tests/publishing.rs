@@ -475,6 +475,7 @@ const TRUNCATION: Scenario = Scenario {
     ..RIVALS
 };
 
+/// **CF3**.
 #[test]
 fn rival_sequencers_publish_every_change_once() {
     assert_eq!(RIVALS.run(), Ok(()));

@@ -203,6 +203,7 @@ const ONE_STREAM: Scenario = Scenario {
     truncations: 0,
 };
 
+/// **CF5**.
 #[test]
 fn consumer_gets_each_change_once_despite_holes_and_wrong_clocks() {
     assert_eq!(ONE_STREAM.run(), Ok(()));
