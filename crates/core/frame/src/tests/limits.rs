@@ -289,6 +289,7 @@ fn lz4_bodies_begin_with_their_length() {
     assert_eq!(Compression::Snappy.decompress(&body, 5).unwrap(), "hello");
 }
 
+/// **F2**.
 #[test]
 fn declared_length_is_checked_before_decompressing() {
     let too_long = |claimed| CompressionError::TooLong {

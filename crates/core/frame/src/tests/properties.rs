@@ -35,6 +35,7 @@ proptest! {
         fuzz::frame(&[&header[..], &body].concat());
     }
 
+    /// **F1**.
     #[test]
     fn arbitrary_stream_terminates_without_panic(mut data in vec(prop_oneof![0_u8..8, any::<u8>()], 0..300)) {
         fuzz::frame_sequence(&data);
