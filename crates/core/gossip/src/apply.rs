@@ -257,7 +257,7 @@ mod tests {
     }
 
     proptest! {
-        /// GA2 as a property: for any deltas in any order, the known state is a complete snapshot from the history.
+        /// **GA2** as a property: for any deltas in any order, the known state is a complete snapshot from the history.
         #[test]
         fn known_state_is_always_a_snapshot_from_history(
             history in history(),

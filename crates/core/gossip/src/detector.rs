@@ -160,6 +160,7 @@ mod tests {
         assert!((1.84..1.85).contains(&seconds), "{seconds}");
     }
 
+    /// **D2**.
     #[test]
     fn long_silence_is_excluded_from_mean_interval() {
         let mut detector = FailureDetector::new(at(0.0), SECOND);
