@@ -21,7 +21,7 @@ use quorate_data::paxos_state::{
 use quorate_data::read::{ExpiryWindow, ExtractSummary, MergedRead};
 use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadCommand, Row};
 use quorate_paxos::electorate::Electorate;
-use quorate_types::{RequestError, WriteTimestamp};
+use quorate_types::{ProtocolBug, RequestError, WriteTimestamp};
 
 /// A request to evaluate, with its history on this leader.
 #[derive(Debug)]
@@ -391,6 +391,12 @@ impl<'r> Evaluation<'r> {
                     self.evaluated.iter().all(|(id, _)| *id != check.id),
                     "CD1: {:?} gets two outcomes in one round",
                     check.id
+                );
+                debug_assert!(
+                    self.lock().is_none() || ProtocolBug::LwtPassesLock.is_injected(),
+                    "TX2: {:?} writes under {:?}",
+                    check.id,
+                    self.lock()
                 );
                 if let Some(transactions) = &mut self.transactions {
                     transactions.version = u64::try_from(check.timestamp.micros()).unwrap_or(0);

@@ -52,6 +52,7 @@ fn finish_with_write(attempt: u64, timestamp: u64, after: u64) -> LeaderRequest 
     step_after(after, finish)
 }
 
+/// **TN3**.
 #[test]
 fn finish_unlocks_and_makes_later_rounds_exceed_the_commit() {
     let proposal = continue_with(&finish_with_write(40, 60, 62)).unwrap();
@@ -73,6 +74,7 @@ fn forget_drops_only_its_record() {
     assert!(state.lock.is_some() && proposal.rows.entries.is_empty());
 }
 
+/// **TN1**.
 #[test]
 fn other_requests_need_an_ordinary_round() {
     for (case, request) in [

@@ -427,6 +427,17 @@ impl Evaluation<'_> {
         }
         match self.on_conditions_hold(check, own) {
             Evaluated::Reply(RoundReply::Applied) => {
+                if let Some((attempt, state)) = attempt.zip(self.transactions.as_ref()) {
+                    debug_assert!(
+                        attempt > state.abort_bound,
+                        "TX1: {attempt:?} commits below the abort bound {:?}",
+                        state.abort_bound
+                    );
+                    debug_assert!(
+                        state.record_of(attempt).is_none(),
+                        "TX3: {attempt:?} commits twice"
+                    );
+                }
                 self.state().records.extend(record.clone());
                 if let Some((now, rows)) = result {
                     self.keep_result(KeptResult {
