@@ -447,6 +447,7 @@ fn search(rules: &Rules<'_>, copies: u8) -> Result<usize, &'static str> {
 /// Proposers that are the same replica, change once, or all differ.
 const LEADERS: [&[usize]; 5] = [&[0, 0, 0], &[0, 0, 1], &[0, 1, 0], &[0, 1, 1], &[0, 1, 2]];
 
+/// **RG3**.
 #[test]
 fn partition_never_loses_or_invents_changes() {
     let three = LEADERS.map(|leaders| (leaders, 2));
