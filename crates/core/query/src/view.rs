@@ -188,6 +188,10 @@ impl<'a> ViewMapping<'a> {
             .map(|liveness| liveness.timestamp)
             .max();
         let timestamp = timestamp.map_or(least, |newest| newest.max(least));
+        debug_assert!(
+            now_micros.saturating_sub(timestamp) <= LAG_MICROS,
+            "VP2: an entry gets the timestamp {timestamp} at {now_micros}"
+        );
         let mut ends = self.liveness_sources(row).map(|liveness| liveness.expiring);
         let last_end = ends.try_fold(0, |last, end| Some(end?.expiry.max(last)));
         let expiring = last_end.map(|expiry| lifetime(timestamp, expiry));

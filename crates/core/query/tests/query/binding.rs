@@ -463,3 +463,16 @@ fn only_modifications_go_into_a_batch() {
             .is_empty()
     );
 }
+
+#[test]
+fn plan_keeps_no_value_of_an_earlier_execution() {
+    let db = TestDb::with(&[U]);
+    let text = "INSERT INTO u (k, v) VALUES (?, ?) USING TIMESTAMP 1";
+    let Plan::Rows(RowPlan::Modify(plan)) = db.prepare(text).unwrap().plan else {
+        panic!("{text}");
+    };
+    for values in [[Integer(1), Integer(2)], [Integer(3), Integer(4)]] {
+        let bound = db.in_context(&values, |context| plan.bind(context, &Found::default()));
+        assert_eq!(bound.unwrap().mutations, bind(&db, text, &values), "QY1");
+    }
+}

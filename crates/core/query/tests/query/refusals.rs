@@ -16,6 +16,7 @@ const TABLES: [&str; 6] = [
     "CREATE TABLE g (k int, a int, b int, c int, PRIMARY KEY (k, a, b, c))",
 ];
 
+/// **QY2**.
 #[test]
 fn invalid_statements_return_the_expected_messages() {
     let mut db = TestDb::with(&TABLES);

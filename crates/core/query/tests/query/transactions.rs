@@ -71,6 +71,7 @@ fn with_bound<T>(db: &TestDb, short: &str, act: impl FnOnce(&Transaction<'_>) ->
     act(&bound.unwrap())
 }
 
+/// **QT2**.
 #[test]
 fn reads_see_the_state_before_the_writes() {
     check(
@@ -492,6 +493,7 @@ fn preview_has_the_values_that_need_no_row() {
 }
 
 /// `TestDb::transact` binds twice, at different times, and compares the partitions with those of the mutations.
+/// **QT1**.
 #[test]
 fn generated_ids_are_distinct_and_equal_on_all_nodes() {
     let mut db = db();
@@ -534,6 +536,7 @@ fn user_functions_work_without_references() {
     );
 }
 
+/// **QT3**.
 #[test]
 fn reads_need_select_and_computing_with_masked_values_needs_unmask() {
     let mut db = db();

@@ -264,6 +264,7 @@ fn invalid_function_output_fails_the_statement() {
     assert!(error.contains("at most 16777216 bytes"), "{error}");
 }
 
+/// **RT1**.
 #[test]
 fn invalid_function_and_aggregate_statements_are_rejected() {
     let mut db = db(&["plus(a text, b text) text = all", "id(x u) u = echo"]);

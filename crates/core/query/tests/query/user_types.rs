@@ -44,6 +44,7 @@ fn frozen_udts_nest_in_udts_and_collections() {
     );
 }
 
+/// **MD3**.
 #[test]
 fn added_udt_field_appears_wherever_the_type_is_used() {
     let mut db = TestDb::with(&SCHEMA);

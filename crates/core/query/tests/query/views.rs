@@ -197,6 +197,7 @@ fn view_rejects_direct_writes_and_incompatible_base_changes() {
     db.ok("DROP TABLE t");
 }
 
+/// **VW1**.
 #[test]
 fn view_follows_base_columns_and_is_recreated_by_describe_output() {
     let mut db = db();
