@@ -94,6 +94,7 @@ mod tests {
     use super::*;
     use crate::testing::host;
 
+    /// **CJ3**.
     #[test]
     fn cursors_count_only_after_every_watermark_has_passed_them() {
         let mut deliveries = Deliveries::default();

@@ -234,6 +234,13 @@ mod tests {
     }
 
     #[test]
+    fn range_that_a_node_owes_gets_no_watermark() {
+        let mut set = replicas();
+        set.policy.debtor = Some(host(4));
+        assert!(!plan(&set, 0, 0).0.advances_watermark, "AB1");
+    }
+
+    #[test]
     fn moving_range_is_repaired_without_a_watermark() {
         let mut set = replicas();
         set.next = Some(Arc::new(PendingReplicas {
