@@ -370,6 +370,7 @@ mod tests {
         assert!(memory.share().hold(FREE_BYTES).is_ok());
     }
 
+    /// **H2**.
     #[test]
     fn dropped_reservations_release_their_memory() {
         let memory = Memory::new(64 * MIB);
