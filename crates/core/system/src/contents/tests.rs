@@ -299,6 +299,7 @@ fn the_other_nodes_are_peers_known_by_gossip_or_by_metadata() {
     );
 }
 
+/// **Y5**.
 #[test]
 fn peers_omit_nodes_unusable_by_drivers() {
     let mut metadata = cluster();

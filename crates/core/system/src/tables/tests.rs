@@ -266,6 +266,7 @@ fn catalogue_matches_protected_system_keyspaces() {
     assert!(!is_system_keyspace("shop"));
 }
 
+/// **Y4**.
 #[test]
 fn tables_are_found_by_their_ids_and_names() {
     let mut ids = BTreeSet::new();
