@@ -222,6 +222,15 @@ impl<E: Clone> Coordinator<E> {
     /// Begins an attempt. Its ID must be new, and should be later than those of all earlier attempts. `horizon` is the
     /// time after which a ballot is far in the future, if the format level lets such partitions take part (**TC7**).
     pub fn begin(&mut self, id: RequestId, epoch: Epoch, horizon: Option<u64>) {
+        debug_assert!(
+            self.attempts == 0 || id != self.attempt.id,
+            "TC1: {id:?} would send a second Commit"
+        );
+        debug_assert!(
+            matches!(self.phase, Phase::Idle),
+            "TC2: {id:?} begins before {:?} has ended",
+            self.attempt.id
+        );
         self.attempts += 1;
         self.attempt = Attempt {
             id,
@@ -242,6 +251,11 @@ impl<E: Clone> Coordinator<E> {
 
     /// Ends the transaction between two attempts.
     pub fn give_up(&mut self, error: E) {
+        debug_assert!(
+            matches!(self.phase, Phase::Idle),
+            "TC2: {:?} is given up before it has ended",
+            self.attempt.id
+        );
         self.locked.clear();
         self.phase = self.fail(error);
     }
@@ -340,6 +354,11 @@ impl<E: Clone> Coordinator<E> {
     }
 
     fn lock(&self, member: &Member) -> Call {
+        debug_assert_eq!(
+            self.locked.len(),
+            self.locked_rows.len(),
+            "TC5: an attempt may hold the lock of a later partition"
+        );
         let step = Step::Lock {
             lock: Lock {
                 attempt: self.attempt.id,
@@ -361,6 +380,16 @@ impl<E: Clone> Coordinator<E> {
     }
 
     fn decide(&self) -> Call {
+        let Attempt { after, horizon, .. } = self.attempt;
+        debug_assert!(after <= horizon, "TC7: {after} is beyond {horizon}");
+        debug_assert!(
+            self.lock_ballots
+                .iter()
+                .flatten()
+                .all(|ballot| *ballot <= after || *ballot > horizon),
+            "TC4: the Commit follows {after}, but the locks have {:?}",
+            self.lock_ballots
+        );
         let attempt = (self.members.len() > 1).then_some(self.attempt.id);
         let reads = self
             .members

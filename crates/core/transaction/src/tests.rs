@@ -566,6 +566,7 @@ const BESIDE_LWT: Scenario = scenario(&["AB", "A"], 0, 1);
 const RECOVERY: Scenario = scenario(&["AB"], 2, 1);
 const LATE_LOCK: Scenario = scenario(&["AB", "A"], 1, 1);
 
+/// **TC2**, **TC3**, **TC5**, **TX3**.
 #[test]
 fn small_scenarios_are_strictly_serializable() {
     let parallel_locks = scenario(&["ABC", "ABC"], 0, 0);
