@@ -143,6 +143,7 @@ mod tests {
         assert_eq!(checked, 4803);
     }
 
+    /// **T1**.
     #[test]
     fn token_is_never_i64_min() {
         assert_eq!(Token::new(i64::MIN), Token::MAX);
@@ -167,6 +168,7 @@ mod tests {
         }
     }
 
+    /// **T2**.
     #[test]
     fn range_includes_end_and_excludes_start() {
         let range = TokenRange::new(10, Token::new(20)).unwrap();
