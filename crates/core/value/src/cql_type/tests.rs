@@ -24,6 +24,7 @@ fn address() -> CqlType {
 }
 
 /// As Apache Cassandra 5.0.9 writes them.
+/// **VT1**.
 #[test]
 fn type_names_show_frozen() {
     let list = CqlType::list(Scalar::Int);

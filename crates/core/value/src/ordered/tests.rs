@@ -514,6 +514,7 @@ proptest! {
         prop_assert_eq!(decode_component(cql_type, descending, &mut again.as_slice()), Ok(decoded));
     }
 
+    /// **O2**.
     #[test]
     fn decoded_component_reencodes_to_same_bytes(
         cql_type in strategies::any_type(),
@@ -607,6 +608,7 @@ fn composite_values_encode_as_sequences() {
 }
 
 proptest! {
+    /// **O1**.
     #[test]
     fn sequences_preserve_order_and_round_trip(
         (cql_type, a, b) in strategies::any_tree().prop_flat_map(|cql_type| {
