@@ -352,6 +352,7 @@ impl Executor {
 
     /// Advances the clock to the next timer and fires it.
     fn pass_time(&self, limit: Duration) -> Result<(), RunError> {
+        debug_assert!(lock(&self.0.ready).is_empty(), "V1: a task is ready");
         let mut core = lock(&self.0.core);
         let Some(((due, _), timer)) = core.timers.pop_first() else {
             return Err(RunError::Deadlock);

@@ -1,4 +1,4 @@
-//! Checks that all nodes have the same metadata log (invariants ML1 and ML2). The state at an epoch is
+//! Checks that all nodes have the same metadata log (invariants **ML1** and **ML2**). The state at an epoch is
 //! byte-identical on every node, and no node's epoch decreases, even across restarts.
 
 use super::Violation;

@@ -1,6 +1,6 @@
 //! Checks that quorum reads are monotonic. Once a quorum read has returned a version, later quorum reads
 //! return it or a newer one, even if its write was never acknowledged. Blocking read repair provides this
-//! (invariant CR4 of the coordinator's read).
+//! (invariant **CR4** of the coordinator's read).
 
 use super::Violation;
 use super::lww::{State, Timeline, Version};

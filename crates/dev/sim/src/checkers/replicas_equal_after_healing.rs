@@ -1,4 +1,4 @@
-//! Checks that replicas converge (invariant M1 of `quorate_data::reconcile`). After faults have stopped,
+//! Checks that replicas converge (invariant **M1** of `quorate_data::reconcile`). After faults have stopped,
 //! hints are delivered and every row has been read at ALL (which runs read repair), all replicas of a
 //! partition must be equal.
 //!

@@ -1,5 +1,5 @@
 //! Checks that a durably stored hint reaches its target once both nodes are up and connected, however often
-//! the node that stores it restarts (invariant E7 of the storage engine's hints).
+//! the node that stores it restarts (invariant **E7** of the storage engine's hints).
 //!
 //! This check runs before the final reads, whose read repair would hide a lost hint. Merging the hint's
 //! mutation into the target's data must not change any visible result.

@@ -43,6 +43,7 @@ fn the_order_of_ready_tasks_comes_from_the_seed() {
     assert_ne!(order_of(1).0, order_of(2).0);
 }
 
+/// **V2**.
 #[test]
 fn killed_group_drops_its_tasks_and_accepts_no_new_ones() {
     let executor = world(1);
