@@ -364,3 +364,18 @@ fn init_refuses_a_location_with_files_that_pruning_would_destroy() {
         assert_eq!(lock(&store.0).len(), 1);
     }
 }
+
+#[test]
+fn a_manifest_whose_parts_do_not_cover_the_ring_is_not_stored() {
+    let (_, repository) = create(b"");
+    let manifest = Manifest {
+        header: Header::default(),
+        tables: vec![TableBackup {
+            version: TableVersion::from((Uuid::nil(), 0)),
+            name: "k.t".to_owned(),
+            parts: Vec::new(),
+        }],
+    };
+    let error = now(repository.commit("a", &manifest)).unwrap_err();
+    assert!(error.to_string().contains("do not cover"), "BR1: {error}");
+}
