@@ -10,6 +10,7 @@ use quorate_types::sync::lock;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 /// The time between a failure of a host and its next probe.
 const PROBE_DELAY: Duration = Duration::from_secs(5);
@@ -151,16 +152,7 @@ impl Pool {
             .query("SELECT host_id FROM system.local WHERE key = 'local'")
             .await?;
         let id = local.named_rows().find_map(|row| row.uuid("host_id"));
-        let problem = match self.cluster.nodes.iter().find(|node| node.host_id == id) {
-            None => {
-                "the node at this address was not a member of the cluster when the session began"
-            }
-            Some(node) if host.is_eligible && node.datacenter != self.cluster.datacenter => {
-                "the node is in another datacenter"
-            }
-            Some(_) => return Ok(connection),
-        };
-        Err(Error::new(ErrorKind::Connection, problem))
+        check_member(&self.cluster, id, host.is_eligible).map(|()| connection)
     }
 
     /// Returns whether a host is up. If it is not, starts a probe when one is due.
@@ -179,6 +171,18 @@ impl Pool {
     }
 }
 
+/// Fails unless the node with this ID is a member of the cluster and, if it `must_be_local`, of the local datacenter.
+fn check_member(cluster: &Cluster, id: Option<Uuid>, must_be_local: bool) -> Result<(), Error> {
+    let problem = match cluster.nodes.iter().find(|node| node.host_id == id) {
+        None => "the node at this address was not a member of the cluster when the session began",
+        Some(node) if must_be_local && node.datacenter != cluster.datacenter => {
+            "the node is in another datacenter"
+        }
+        Some(_) => return Ok(()),
+    };
+    Err(Error::new(ErrorKind::Connection, problem))
+}
+
 impl Host {
     fn take(&self) -> Option<Connection> {
         match &mut *lock(&self.state) {
@@ -188,6 +192,7 @@ impl Host {
     }
 
     fn put(&self, connection: Connection) {
+        debug_assert!(connection.is_reusable(), "CC1: a response is outstanding");
         match &mut *lock(&self.state) {
             HostState::Up { idle } => idle.push(connection),
             state => {
@@ -216,5 +221,30 @@ impl Lease {
             host.mark_down();
         }
         result.map_err(|error| error.at(&host.endpoint))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::Node;
+
+    #[test]
+    fn node_of_another_cluster_is_refused() {
+        let member = Node {
+            address: ([127, 0, 0, 1], 9042).into(),
+            host_id: Some(Uuid::from_u128(1)),
+            datacenter: String::new(),
+            rack: String::new(),
+            tokens: Vec::new(),
+        };
+        let cluster = Cluster {
+            nodes: vec![member],
+            ..Cluster::default()
+        };
+        let check = |id| check_member(&cluster, Some(Uuid::from_u128(id)), true);
+        check(1).unwrap();
+        let error = check(2).unwrap_err();
+        assert!(error.message.contains("was not a member"), "CC2: {error}");
     }
 }
