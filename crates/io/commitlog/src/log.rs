@@ -367,6 +367,11 @@ impl CommitLog {
         // kept, the gap would count as corruption.
         let synced = self.active.file.sync();
         self.poison_on(synced, "sync", id)?;
+        debug_assert_eq!(
+            self.active.written, self.active.end,
+            "L2: segment {id} is closed before all of it is written"
+        );
+        debug_assert!(next.id > id, "L3: segment {} follows {id}", next.id);
         let mut mark = Vec::new();
         frame::encode_closed(&self.active.salt, self.active.end, next.id, &mut mark);
         let marked = self

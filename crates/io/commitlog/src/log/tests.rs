@@ -853,6 +853,7 @@ fn script(seed: u64) -> Vec<Step> {
         .collect()
 }
 
+/// **L1**, **L2**, **L4**.
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_that_was_synced() {
     for case in 0..6_000u64 {

@@ -569,6 +569,7 @@ fn inline_commit_reports_items_queued_meanwhile() {
     rig.end().unwrap();
 }
 
+/// **E3**.
 #[test]
 fn long_items_run_on_the_log_thread_in_order() {
     let rig = shared_rig(SyncMode::Group);
