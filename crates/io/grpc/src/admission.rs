@@ -690,6 +690,7 @@ mod tests {
         assert_eq!(share.used(), 0);
     }
 
+    /// **K2**.
     #[tokio::test(start_paused = true)]
     async fn message_waits_for_memory_until_timeout() {
         let memory = Memory::new(1 << 20);
