@@ -13,7 +13,7 @@ use quorate_net::Cores;
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, WriteTimestamp};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak, mpsc};
+use std::sync::{Arc, LazyLock, Weak, mpsc};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::oneshot;
@@ -95,6 +95,11 @@ impl Handler for Node {
             .first_chunk()
             .map_or(0, |four| u32::from_be_bytes(*four));
         PeerReply::Data(vec![7; bytes as usize].into())
+    }
+
+    fn address(&self) -> Option<&Endpoint> {
+        static ADDRESS: LazyLock<Endpoint> = LazyLock::new(|| "node-1:7000".parse().unwrap());
+        Some(&ADDRESS)
     }
 
     fn datacenter(&self) -> Option<&str> {
@@ -230,6 +235,7 @@ async fn request_with_dropped_owner_is_not_sent() {
     assert_eq!(node.handled.load(Ordering::Relaxed), 1);
 }
 
+/// **ND3**.
 #[tokio::test(start_paused = true)]
 async fn mismatched_secret_is_rejected() {
     let _clock = hold_clock();
@@ -304,6 +310,7 @@ async fn open_connections_do_not_delay_shutdown() {
     assert!(read(&peers, &to, 1).await.is_err());
 }
 
+/// **ND1**.
 #[tokio::test(start_paused = true)]
 async fn call_times_out_on_busy_connection() {
     let _clock = hold_clock();
@@ -324,4 +331,39 @@ async fn call_times_out_on_busy_connection() {
     };
     assert_eq!(outcome.err(), Some(CallError::TimedOut));
     assert!(begun.elapsed() >= soon);
+}
+
+#[tokio::test(start_paused = true)]
+async fn queue_of_a_stream_is_bounded_and_its_calls_time_out() {
+    let (_, mut to, _) = start().await;
+    // A call without a host ID uses the stream.
+    to.host = None;
+    for (queue_count_max, queue_bytes_max) in [(1, 1 << 20), (1_000, NEVER.len())] {
+        let peers = Peers::new(PeersConfig {
+            queue_count_max,
+            queue_bytes_max,
+            ..config(None)
+        });
+        let soon = Duration::from_millis(300);
+        let [first, second] =
+            [NEVER; 2].map(|bytes| peers.call(&to, HEADER, soon, PeerRequest::Mutate(bytes)));
+        assert_eq!(second.await.err(), Some(CallError::Overloaded), "N2");
+        assert_eq!(first.await.err(), Some(CallError::TimedOut), "N1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_to_a_node_with_another_name_is_closed() {
+    let clock = hold_clock();
+    let (node, mut to, peers) = start().await;
+    // This is not a socket address, so it counts as a name. It resolves to 127.0.0.1.
+    (to.host, to.address.host) = (None, "127.1".to_owned());
+    let soon = Duration::from_secs(4);
+    let mut call = pin!(peers.call(&to, HEADER, soon, PeerRequest::Mutate(NEVER)));
+    while node.handled.load(Ordering::Relaxed) == 0 {
+        assert!(call.as_mut().now_or_never().is_none());
+        tokio::task::yield_now().await;
+    }
+    drop(clock);
+    assert_eq!(call.await.err(), Some(CallError::Broken), "N3");
 }

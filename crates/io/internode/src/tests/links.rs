@@ -128,6 +128,7 @@ async fn incompressible_write_to_three_replicas_costs_under_a_fifth_more_than_it
     );
 }
 
+/// **ND2**.
 #[tokio::test(start_paused = true)]
 async fn many_connections_share_the_queue_of_a_peer_without_shrinking_it() {
     const WRITE_BYTES: usize = 1_000;
