@@ -181,6 +181,7 @@ async fn configured_idle_timeout_starts_at_startup() {
     assert!(is_closed_within(&mut client, Duration::from_hours(2)).await);
 }
 
+/// **NC4**.
 #[tokio::test]
 async fn connection_without_startup_is_closed_at_the_handshake_deadline() {
     let server = Server::new(None);
@@ -224,6 +225,7 @@ async fn throw_on_overload_rejects_requests_only_when_a_burst_has_lasted() {
     assert_eq!(request(&mut client, &probe).await, ERROR);
 }
 
+/// **NC3**.
 #[tokio::test]
 async fn a_throttled_connection_does_not_read_ahead_of_its_requests() {
     let mut server = Server::new(None);
@@ -246,4 +248,18 @@ async fn a_throttled_connection_does_not_read_ahead_of_its_requests() {
     assert_eq!(written.position(), 4_096);
     let read = requests.len() - unread.len();
     assert!(read < 300_000, "{read} bytes were read");
+}
+
+#[tokio::test]
+async fn response_overtakes_an_earlier_request_and_has_its_own_stream_id() {
+    let server = Server::new(None);
+    let mut client = server.connect().await;
+    assert_eq!(request(&mut client, STARTUP).await, READY);
+    let query = b"\x04\x00\x00\x01\x07\x00\x00\x00\x08\x00\x00\x00\x01x\x00\x01\x00";
+    client.write_all(query).await.unwrap();
+    let options = [4, 0, 1, 2, 5, 0, 0, 0, 0];
+    client.write_all(&options).await.unwrap();
+    let mut header = [0_u8; 5];
+    client.read_exact(&mut header).await.unwrap();
+    assert_eq!(header, [0x84, 0, 1, 2, SUPPORTED], "NC2");
 }
