@@ -377,6 +377,7 @@ mod tests {
         }
     }
 
+    /// **DO2**.
     #[tokio::test]
     async fn eviction_takes_oldest_pending_and_spares_established() {
         let limiter = ConnectionLimiter::new("test", 12, Cores::here());
@@ -420,6 +421,7 @@ mod tests {
         assert!(second.establish());
     }
 
+    /// **DO1**.
     #[tokio::test]
     async fn connection_limit_rejects_until_a_slot_is_freed() {
         let limiter = ConnectionLimiter::new("test", 1, Cores::here());

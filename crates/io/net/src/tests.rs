@@ -163,6 +163,7 @@ async fn plaintext_is_handed_back_unread() {
     ));
 }
 
+/// **ID1**, **ID2**.
 #[tokio::test(start_paused = true)]
 async fn changed_files_are_used_by_new_connections_only() {
     let clock = hold_clock();
