@@ -76,6 +76,7 @@ fn tables_are_replayed_each_from_its_own_position() {
 
 /// An acknowledged record must have been synced. The test corrupts it in a copy of the log: if opening reports a torn
 /// tail instead of corruption, the record had not been synced.
+/// **E1**.
 #[test]
 fn an_acknowledged_write_had_been_synced() {
     let dir = temp_dir();

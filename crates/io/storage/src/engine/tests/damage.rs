@@ -177,6 +177,7 @@ fn hide_rows(engine: &DiskEngine, with_range_deletion: bool) {
     }
 }
 
+/// **DM1**.
 #[test]
 fn no_hidden_row_reappears_after_a_crash_at_any_step() {
     for (steps, with_range_deletion) in (0..3).flat_map(|steps| [(steps, false), (steps, true)]) {
@@ -413,6 +414,7 @@ fn crash_and_lose_position(engine: DiskEngine) -> (Pairs, LiveFile) {
     (before, files.swap_remove(0))
 }
 
+/// **RF1**.
 #[test]
 fn an_unreadable_log_position_brings_back_no_removed_row_and_loses_no_write() {
     for removal in ["sweep", "background sweep", "clear"] {

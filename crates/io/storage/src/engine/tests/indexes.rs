@@ -93,6 +93,7 @@ fn entries(engine: &DiskEngine) -> usize {
     keys.filter(|key| key.starts_with(&INDEXES_START)).count()
 }
 
+/// **IX5**.
 #[test]
 fn index_build_includes_concurrent_writes() {
     let dir = temp_dir();

@@ -55,6 +55,7 @@ fn files(directory: &Path) -> impl Iterator<Item = std::path::PathBuf> {
         .filter(|path| path.extension().is_some_and(|it| it == "keys"))
 }
 
+/// **CJ2**.
 #[test]
 fn cursors_survive_crashes_log_trimming_and_merges() {
     let dir = temp_dir();

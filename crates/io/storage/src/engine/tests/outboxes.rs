@@ -79,6 +79,7 @@ fn publish(engine: &DiskEngine) -> Vec<u64> {
     times
 }
 
+/// **OB1**.
 #[test]
 fn outboxes_match_the_model_through_late_writes_flushes_and_crashes() {
     let (dir, seed) = (temp_dir(), Random::seed());
@@ -190,6 +191,7 @@ fn replay_does_not_restore_released_changes() {
     assert_eq!(times(&open_at(&dir), 1), [2, 4]);
 }
 
+/// **OB2**.
 #[test]
 fn recent_change_holds_the_log_until_that_is_too_large() {
     let dir = temp_dir();

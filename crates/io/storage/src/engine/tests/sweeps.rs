@@ -96,6 +96,7 @@ fn injected_early_purge_is_caught() {
     tombstone_is_kept_until_gc_grace_ends();
 }
 
+/// **E6**.
 #[test]
 fn purge_policy_cannot_shorten_gc_grace() {
     let dir = temp_dir();
@@ -276,6 +277,7 @@ fn sweep_with_concurrent_writes_keeps_live_data() {
     assert_eq!(stored_entries(&engine), 5);
 }
 
+/// **E5**.
 #[test]
 fn a_late_write_under_a_purgeable_deletion_keeps_the_deletion() {
     let dir = temp_dir();
@@ -307,6 +309,7 @@ fn a_late_write_under_a_purgeable_deletion_keeps_the_deletion() {
     assert!(counts.unwrap().is_cancelled);
 }
 
+/// **E4**.
 #[test]
 fn verdict_of_the_scan_applies_only_to_an_unchanged_row() {
     let after = |change: &dyn Fn(&DiskEngine)| {
