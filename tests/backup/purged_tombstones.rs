@@ -58,6 +58,7 @@ fn a_late_write_stays_deleted_if_its_tombstone_is_purged_before_the_backup() -> 
     })
 }
 
+/// **OV2**.
 #[test]
 fn a_late_write_after_the_backup_stays_deleted_by_a_purgeable_tombstone() -> anyhow::Result<()> {
     let repository = TestRepository::new()?;

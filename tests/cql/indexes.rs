@@ -272,6 +272,7 @@ fn indexed_results_match_unindexed_at_quorum_with_diverged_replicas() -> anyhow:
 }
 
 /// The vectors lie on a line, so the nearest ones are known.
+/// **NR1**.
 #[test]
 fn ann_search_at_quorum_finds_nearest_rows_with_diverged_replicas() -> anyhow::Result<()> {
     with_cluster(without_hints(3), async |cluster| {

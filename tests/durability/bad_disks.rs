@@ -209,6 +209,7 @@ fn two_nodes_rebuild_the_same_block() -> anyhow::Result<()> {
     two_corrupt_nodes_heal(["logs", "logs"])
 }
 
+/// **RC5**.
 #[test]
 #[ignore = "release tier: process"]
 fn an_interrupted_rebuild_fences_only_its_table() -> anyhow::Result<()> {
@@ -401,6 +402,7 @@ fn an_unreadable_file_stops_the_node_with_advice() -> anyhow::Result<()> {
     })
 }
 
+/// **RC3**.
 #[test]
 #[ignore = "release tier: process"]
 fn rows_that_no_replica_can_read_are_given_up_only_on_request() -> anyhow::Result<()> {

@@ -132,6 +132,7 @@ async fn expect_recovery(cluster: &mut Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// **FN2**.
 #[test]
 fn a_restored_copy_is_fenced_until_it_has_repaired_itself() -> anyhow::Result<()> {
     with_cluster(setup(), async |cluster| {
@@ -187,6 +188,7 @@ async fn lose_commit_log(cluster: &mut Cluster) -> anyhow::Result<()> {
     expect_no_quorum(cluster).await
 }
 
+/// **RC1**.
 #[test]
 fn a_lost_commit_log_fences_the_node_across_restarts() -> anyhow::Result<()> {
     with_cluster(setup(), async |cluster| {

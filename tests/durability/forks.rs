@@ -84,6 +84,7 @@ async fn restore_majority(cluster: &mut Cluster) -> anyhow::Result<String> {
     Ok(Uuid::from_slice(&first.host_id)?.to_string())
 }
 
+/// **FK3**.
 #[test]
 fn restored_majority_waits_for_the_newest_metadata() -> anyhow::Result<()> {
     with_cluster(setup(), async |cluster| {
@@ -107,6 +108,7 @@ fn restored_majority_waits_for_the_newest_metadata() -> anyhow::Result<()> {
     })
 }
 
+/// **FK1**.
 #[test]
 fn forked_nodes_exchange_no_rows_until_one_side_adopts_the_other() -> anyhow::Result<()> {
     with_cluster(setup(), async |cluster| {

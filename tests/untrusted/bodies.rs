@@ -81,6 +81,7 @@ async fn send_bodies(bodies: &mut [SendStream<Bytes>], each: usize, within: Dura
     }
 }
 
+/// **K1**.
 #[test]
 fn unauthenticated_calls_are_rejected_before_their_bodies_are_read() -> anyhow::Result<()> {
     with_abuse(Setup::nodes(1), async |cluster| {

@@ -187,6 +187,7 @@ fn unread_events_use_bounded_memory() -> anyhow::Result<()> {
     })
 }
 
+/// **NC1**.
 #[test]
 fn pipelined_large_responses_are_all_delivered() -> anyhow::Result<()> {
     with_abuse(Setup::nodes(1), async |cluster| {
