@@ -8,7 +8,7 @@
 //! | [`layers`] | a module of a large crate that imports from a higher layer |
 //! | [`methods`] | too many methods on a type of the node, or a `Deref` to its context |
 //! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
-//! | [`invariants`] | a duplicate or undefined invariant id |
+//! | [`invariants`] | a duplicate or undefined invariant id, an invariant that no assertion or test checks |
 //! | [`documents`] | dead relative links, oversized files |
 //! | [`limits`] | an error message that the reference of limits quotes, but the source lacks |
 //! | [`steps`] | (notes only) steps of the write and read paths that differ between code and document |
