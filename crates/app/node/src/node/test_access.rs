@@ -3,8 +3,8 @@
 use crate::context::NodeContext;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::hint_dispatcher::HintDispatcher;
-use crate::coordinator::read_path::Reader;
 use crate::coordinator::hints::HintStore;
+use crate::coordinator::read_path::Reader;
 use crate::coordinator::write_path::Writer;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::gossip::Gossiper;

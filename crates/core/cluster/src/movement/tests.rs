@@ -270,7 +270,13 @@ fn replica_that_is_behind_repairs_only_if_dead_ones_leave_no_majority() {
 fn leaving_replica_loads_its_late_part_before_it_repairs() {
     let mut metadata = started(&at_newest_level(cluster(4, "3")), &take_out(1, false));
     while metadata.movement.as_ref().unwrap().step == MovementStep::Copying {
-        let next = *metadata.movement.as_ref().unwrap().waits_for.first().unwrap();
+        let next = *metadata
+            .movement
+            .as_ref()
+            .unwrap()
+            .waits_for
+            .first()
+            .unwrap();
         metadata = report(&metadata, next);
     }
     let (table, epoch) = (metadata.table("k", "t").unwrap().id, metadata.epoch);

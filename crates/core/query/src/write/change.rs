@@ -205,7 +205,14 @@ impl Change {
                         }
                         _ => next_paths(count, false, scope),
                     };
-                    stamp.write_collection(column, (cql_type, &value), paths, budget, row, spill)?;
+                    stamp.write_collection(
+                        column,
+                        (cql_type, &value),
+                        paths,
+                        budget,
+                        row,
+                        spill,
+                    )?;
                 }
             }
             Self::Prepended(cql_type, value) => {

@@ -5,7 +5,7 @@ use crate::testing::{Faults, TestCluster, with_nodes};
 use quorate_cluster::Setting;
 use quorate_data::key::ONLY_ROW_SUFFIX;
 use quorate_data::{Cell, CellState, Row};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_request::{Outcome, Response};
 use quorate_types::Token;
 use uuid::{NoContext, Timestamp, Uuid};

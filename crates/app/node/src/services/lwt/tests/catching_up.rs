@@ -4,7 +4,7 @@ use super::continuations::message_in;
 use super::*;
 use quorate_data::paxos_state::Message;
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_internode::PeerRequest;
 use quorate_query::BoundValue;
 
@@ -39,7 +39,8 @@ async fn catch_up(
 ) -> Vec<PeerRequest> {
     cluster.finalize();
     cluster.create_table(3, DAY);
-    let create = "CREATE TABLE ks.x (k int, c int, s int STATIC, v int, b blob, PRIMARY KEY (k, c))";
+    let create =
+        "CREATE TABLE ks.x (k int, c int, s int STATIC, v int, b blob, PRIMARY KEY (k, c))";
     cluster.publish(&cluster.changed(create));
     let mut others = replicas(cluster, 1);
     let laggard = others.remove(laggard);
