@@ -20,10 +20,6 @@ pub const ACCEPTED_CYCLES: &[(&str, &str)] = &[
         "id_watermark outboxes upkeep",
     ),
     (
-        "crates/app/node/src/services/feed",
-        "large_changes log replicas",
-    ),
-    (
         "crates/app/node/src/statements/requests",
         "log_table select",
     ),

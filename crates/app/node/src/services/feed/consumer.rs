@@ -7,8 +7,7 @@ mod tests;
 
 use super::base_reads::BaseReads;
 use super::heads::HEAD_AGE_MAX;
-use super::log::{Log, StoredHead};
-use super::replicas::Source;
+use super::log::{Log, Source, StoredHead};
 use super::sequencer::SKEW_MICROS;
 use super::status::blocker;
 use super::{FeedService, repairs};

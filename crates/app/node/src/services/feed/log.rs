@@ -1,8 +1,15 @@
 //! Reads and appends to the log of one stream.
+//!
+//! `replicas.rs` chooses consistency levels from the replicas that answer, and `large_changes.rs` bounds the memory of
+//! an append.
 
+mod large_changes;
+mod replicas;
+
+pub(super) use replicas::Source;
+
+use super::FeedService;
 use super::heads::StreamId;
-use super::replicas::Source;
-use super::{FeedService, large_changes};
 use crate::World;
 use crate::coordinator::recorder::Recorder;
 use crate::services::lwt::{Outcome, ROUND_READ_BYTES, SerialRequest};

@@ -4,8 +4,7 @@
 //! conflict with one of the rows.
 
 use super::heads::StreamId;
-use super::log::Log;
-use super::replicas::Source;
+use super::log::{Log, Source};
 use crate::World;
 use quorate_feed::{FeedError, Place, Record, Segment};
 use quorate_query::changes::{WriteHistory, WriteSummary};

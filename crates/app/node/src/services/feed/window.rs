@@ -7,9 +7,8 @@
 //! segments that were read for the one before, so that the cost of paging is proportional to the rows.
 
 use super::consumer::lacks_epoch;
-use super::log::Log;
+use super::log::{Log, Source};
 use super::lookback::{Lookback, MEMORY_PER_BYTE, SEGMENT_COST_BYTES};
-use super::replicas::Source;
 use super::runs::{Run, RunKey};
 use crate::World;
 use futures_util::future::select;

@@ -1,6 +1,6 @@
 //! Finds the replicas of a feed that answer, and chooses consistency levels that they can satisfy.
 
-use super::log::Log;
+use super::Log;
 use crate::World;
 use bytes::Bytes;
 use quorate_coordinator::read::ReadPlan;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 /// The replicas that a read of the log asks. A replica stores only decided rows, but may lack some.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
+pub(in crate::services::feed) enum Source {
     /// The nearest one. If there is no majority to fill its holes, several of those that answer.
     Available,
     /// Enough to include one that has acknowledged a body.
@@ -25,12 +25,12 @@ pub(super) enum Source {
 
 impl<W: World> Log<'_, W> {
     /// Returns the datacenter in which the feed is published, if it has one.
-    pub(super) fn datacenter(&self) -> Option<&str> {
+    pub(in crate::services::feed) fn datacenter(&self) -> Option<&str> {
         self.base.options.cdc_datacenter.as_deref()
     }
 
     /// Returns the Paxos instance of a partition of the log. It is the same on the nodes of all datacenters.
-    pub(super) fn instance_of(&self, key: Bytes) -> PaxosInstance {
+    pub(in crate::services::feed) fn instance_of(&self, key: Bytes) -> PaxosInstance {
         PaxosInstance {
             table: self.feed.log,
             key,
@@ -41,7 +41,7 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns the current replicas that decide the appends to a stream, in ring order.
-    pub(super) fn voters_of(&self, stream: u8) -> Vec<HostId> {
+    pub(in crate::services::feed) fn voters_of(&self, stream: u8) -> Vec<HostId> {
         let token = Token::of_key(&stream_key(self.feed.log, stream));
         let Some(replicas) = self.metadata.replicas_in(self.feed.log, token) else {
             return Vec::new();
@@ -58,13 +58,13 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns whether a node is up for a table, and not silent.
-    pub(super) fn answers(&self, table: TableId, host: HostId) -> bool {
+    pub(in crate::services::feed) fn answers(&self, table: TableId, host: HostId) -> bool {
         let context = &self.service.context;
         context.liveness_for(table)(host) && !context.silence.contains(host)
     }
 
     /// Returns the current and pending replicas of the base table, which are those of its log too.
-    pub(super) fn replicas(&self) -> BTreeSet<HostId> {
+    pub(in crate::services::feed) fn replicas(&self) -> BTreeSet<HostId> {
         let ranges = self.metadata.ranges_of(self.base);
         ranges
             .iter()
@@ -74,7 +74,7 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns the replicas of the base table that do not answer.
-    pub(super) fn absent_replicas(&self) -> Vec<HostId> {
+    pub(in crate::services::feed) fn absent_replicas(&self) -> Vec<HostId> {
         let mut absent: Vec<HostId> = self
             .metadata
             .present_nodes()
@@ -89,7 +89,7 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns whether a range movement keeps some write of the base table out of reach of a read of all replicas.
-    pub(super) fn has_unread_holder(&self) -> bool {
+    pub(in crate::services::feed) fn has_unread_holder(&self) -> bool {
         // A read can be planned again with newer metadata than that of the page.
         let current = self.service.context.current_metadata();
         [self.metadata, &current].into_iter().any(|metadata| {
@@ -102,7 +102,7 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns whether the replicas that answer can decide a Paxos round on a partition of the log.
-    pub(super) fn has_majority(&self, key: &Bytes) -> bool {
+    pub(in crate::services::feed) fn has_majority(&self, key: &Bytes) -> bool {
         Voters::of(self.metadata, &self.instance_of(key.clone())).is_ok_and(|voters| {
             voters
                 .electorate
@@ -111,7 +111,7 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns the level at which any two requests for this feed have a replica in common, whichever nodes coordinate them.
-    pub(super) fn quorum_level(&self) -> ConsistencyLevel {
+    pub(in crate::services::feed) fn quorum_level(&self) -> ConsistencyLevel {
         match self.datacenter() {
             None => ConsistencyLevel::Quorum,
             Some(name) if name == &*self.service.context.identity().datacenter => {
@@ -122,7 +122,7 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns the level of a read of a partition of the log.
-    pub(super) fn level_of(&self, source: Source, key: &Bytes) -> ConsistencyLevel {
+    pub(in crate::services::feed) fn level_of(&self, source: Source, key: &Bytes) -> ConsistencyLevel {
         match source {
             Source::Available if self.has_majority(key) => ConsistencyLevel::LocalOne,
             Source::Available => {
@@ -145,7 +145,7 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns the strongest quorum level at which the replicas that answer can serve a range of the base table.
-    pub(super) fn scan_level(&self, range: TokenRange) -> ConsistencyLevel {
+    pub(in crate::services::feed) fn scan_level(&self, range: TokenRange) -> ConsistencyLevel {
         use ConsistencyLevel::{EachQuorum, LocalQuorum, Quorum};
         let Ok(keyspace) = self.metadata.keyspace(&self.base.keyspace) else {
             return Quorum;
@@ -175,7 +175,7 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns the reason for a lack of replicas, with the nodes that must return.
-    pub(super) fn missing_nodes(&self) -> String {
+    pub(in crate::services::feed) fn missing_nodes(&self) -> String {
         let absent = self.absent_replicas();
         let names = self.service.context.cluster.list_nodes(&absent);
         match absent.len() {
@@ -186,7 +186,7 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Names the missing nodes in an error about too few replicas. The client has not chosen the level in that error.
-    pub(super) fn explain(&self, error: RequestError) -> RequestError {
+    pub(in crate::services::feed) fn explain(&self, error: RequestError) -> RequestError {
         if !matches!(error, RequestError::Unavailable { .. }) {
             return error;
         }

@@ -1,6 +1,6 @@
 //! Admits large batches to a node's memory, and fetches the changes of their [stubs](stub).
 
-use super::log::Log;
+use super::Log;
 use crate::World;
 use bytes::Bytes;
 use quorate_feed::{Appender, Batch, ChangeId, Pull, Request, stub};
