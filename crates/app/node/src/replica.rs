@@ -17,7 +17,6 @@ mod lag;
 mod load;
 pub(crate) mod markers;
 pub(crate) mod open_batches;
-pub(crate) mod outboxes;
 mod participation;
 pub(crate) mod proposal_cutoff;
 pub(crate) mod queue_shares;
@@ -76,7 +75,6 @@ pub(crate) struct LocalReplica<W: World> {
     counter_listener: Arc<dyn CounterListener<W>>,
     is_batch_log_closed: AtomicBool,
     pub(crate) open_batches: open_batches::OpenBatches,
-    pub(crate) outboxes: outboxes::OutboxState,
     diversion: diversion::Diversion,
     pub(crate) queue_shares: queue_shares::QueueShares,
     pub(crate) urgent_sweeps: urgent_sweeps::UrgentSweeps,
@@ -105,7 +103,6 @@ impl<W: World> LocalReplica<W> {
             counter_listener,
             is_batch_log_closed: AtomicBool::new(false),
             open_batches: open_batches::OpenBatches::default(),
-            outboxes: outboxes::OutboxState::default(),
             diversion: diversion::Diversion::default(),
             queue_shares: queue_shares::QueueShares::default(),
             urgent_sweeps: urgent_sweeps::UrgentSweeps::default(),

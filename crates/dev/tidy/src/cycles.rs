@@ -16,10 +16,6 @@ pub const ACCEPTED_CYCLES: &[(&str, &str)] = &[
          query receipt response result routing session statement statement_cache watch",
     ),
     (
-        "crates/app/node/src/services/feed",
-        "id_watermark outboxes upkeep",
-    ),
-    (
         "crates/app/node/src/statements/requests",
         "log_table select",
     ),

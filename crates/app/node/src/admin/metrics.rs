@@ -2,18 +2,16 @@
 
 use crate::context::NodeContext;
 use crate::membership::readiness::ReadinessProbe;
-use crate::metrics::samples::Samples;
-use crate::metrics::{NAMED_MAX, OTHERS, catalogue};
+use crate::metrics::catalogue;
+use crate::metrics::samples::{LabeledValues, Samples};
 use crate::services::backup::BackupService;
 use crate::services::feed::FeedService;
-use crate::services::feed::status::feed_reports;
 use crate::services::movement_progress::CopyProgress;
 use crate::services::repair::RepairService;
 use crate::statements::system_tables::SystemTables;
 use crate::{Condition, World};
 use quorate_cluster::{Keyspace, Level, ReplicaSet, RepositoryState};
 use quorate_coordinator::BlockFor;
-use quorate_diagnostics::FeedReport;
 use quorate_engine::prelude::*;
 use quorate_gossip::ApplicationState;
 use quorate_types::ConsistencyLevel;
@@ -73,7 +71,7 @@ impl<W: World> MetricsReader<W> {
         self.read_keyspaces(samples);
         self.read_backups(samples);
         self.read_locks(samples);
-        self.read_feeds(samples);
+        self.feeds.write_metrics(samples);
         if let Some(lag) = context.lag.delivery_lag().lag {
             samples.put(&catalogue::REPLICA_LAG, &[], lag.as_secs_f64());
         }
@@ -112,48 +110,6 @@ impl<W: World> MetricsReader<W> {
         let oldest = locks.iter().map(|marker| now.since(marker.since)).max();
         let age = oldest.unwrap_or_default().as_secs_f64();
         samples.put(&catalogue::TRANSACTION_LOCK_AGE, &[], age);
-    }
-
-    fn read_feeds(&self, samples: &mut Samples) {
-        // No metric contains the node's address.
-        let feeds = feed_reports(&self.feeds, "");
-        let mut put = |metric, join: fn(f64, f64) -> f64, value: fn(&FeedReport) -> f64| {
-            let mut values = LabeledValues::default();
-            for feed in &feeds {
-                values.put([&feed.keyspace, &feed.table], value(feed), join);
-            }
-            values.read(samples, metric);
-        };
-        let sum = |total, value| total + value;
-        put(&catalogue::FEED_OUTBOX_AGE, f64::max, |feed| {
-            feed.outbox_age_secs as f64
-        });
-        put(&catalogue::FEED_OUTBOX_BYTES, sum, |feed| {
-            feed.outbox_bytes as f64
-        });
-        put(&catalogue::FEED_OUTBOX_FULL, f64::max, |feed| {
-            f64::from(!feed.full_nodes.is_empty())
-        });
-        put(&catalogue::FEED_BLOCKED, sum, |feed| {
-            feed.blocked_streams.into()
-        });
-        put(&catalogue::FEED_PUBLISHED, sum, |feed| {
-            feed.published as f64
-        });
-        put(&catalogue::FEED_DELIVERED, sum, |feed| {
-            feed.delivered as f64
-        });
-        put(&catalogue::FEED_CONSUMERS, sum, |feed| {
-            feed.consumers as f64
-        });
-        put(&catalogue::FEED_CONSUMER_LAG, f64::max, |feed| {
-            feed.consumer_lag_secs as f64
-        });
-        put(
-            &catalogue::FEED_CONSUMER_LAG_SHARE,
-            f64::max,
-            FeedReport::consumer_lag_share,
-        );
     }
 
     fn read_backups(&self, samples: &mut Samples) {
@@ -352,36 +308,4 @@ enum SpareReplicas {
     Short,
     None,
     Some,
-}
-
-/// Values by label. The first [`NAMED_MAX`] are kept separately, and the rest are combined.
-struct LabeledValues<'a, const N: usize> {
-    each: Vec<([&'a str; N], f64)>,
-    others: Option<f64>,
-}
-
-impl<const N: usize> Default for LabeledValues<'_, N> {
-    fn default() -> Self {
-        Self {
-            each: Vec::new(),
-            others: None,
-        }
-    }
-}
-
-impl<'a, const N: usize> LabeledValues<'a, N> {
-    fn put(&mut self, name: [&'a str; N], value: f64, join: fn(f64, f64) -> f64) {
-        if self.each.len() < NAMED_MAX {
-            self.each.push((name, value));
-        } else {
-            self.others = Some(self.others.map_or(value, |others| join(others, value)));
-        }
-    }
-
-    fn read(&self, samples: &mut Samples, metric: &catalogue::Metric) {
-        let others = self.others.map(|value| ([OTHERS; N], value));
-        for (labels, value) in self.each.iter().copied().chain(others) {
-            samples.put(metric, &labels, value);
-        }
-    }
 }

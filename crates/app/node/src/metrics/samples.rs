@@ -1,6 +1,7 @@
 //! Formats the samples of one scrape in the Prometheus text format (version 0.0.4).
 
 use crate::metrics::catalogue::{CATALOGUE, Metric};
+use crate::metrics::{NAMED_MAX, OTHERS};
 use quorate_engine::Distribution;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -93,6 +94,38 @@ impl Samples {
             let _ = write!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{lines}");
         }
         text
+    }
+}
+
+/// Values by label. The first [`NAMED_MAX`] are kept separately, and the rest are combined.
+pub(crate) struct LabeledValues<'a, const N: usize> {
+    each: Vec<([&'a str; N], f64)>,
+    others: Option<f64>,
+}
+
+impl<const N: usize> Default for LabeledValues<'_, N> {
+    fn default() -> Self {
+        Self {
+            each: Vec::new(),
+            others: None,
+        }
+    }
+}
+
+impl<'a, const N: usize> LabeledValues<'a, N> {
+    pub(crate) fn put(&mut self, name: [&'a str; N], value: f64, join: fn(f64, f64) -> f64) {
+        if self.each.len() < NAMED_MAX {
+            self.each.push((name, value));
+        } else {
+            self.others = Some(self.others.map_or(value, |others| join(others, value)));
+        }
+    }
+
+    pub(crate) fn read(&self, samples: &mut Samples, metric: &Metric) {
+        let others = self.others.map(|value| ([OTHERS; N], value));
+        for (labels, value) in self.each.iter().copied().chain(others) {
+            samples.put(metric, &labels, value);
+        }
     }
 }
 

@@ -359,6 +359,7 @@ impl<W: World> DataServices<W> {
             &base.gossiper,
             &base.replica,
             &counter_service,
+            &feeds,
             &comparer,
         );
         Self {

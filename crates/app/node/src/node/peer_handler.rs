@@ -16,7 +16,7 @@ use crate::replica::LocalReplica;
 use crate::services::backup::BackupService;
 use crate::services::barriers::BarrierService;
 use crate::services::counters::CounterService;
-use crate::services::feed::{FeedService, outboxes};
+use crate::services::feed::FeedService;
 use crate::services::lwt::LwtService;
 use crate::services::verify;
 use crate::statements::system_tables::SystemTables;
@@ -370,7 +370,10 @@ impl<W: World> PeerHandler<W> {
             PeerRequest::Repair { mutation, read_at } => {
                 done(self.repair_for(from, mutation, read_at).await)
             }
-            PeerRequest::Feed(request) => outboxes::handle(&self.feeds, from, request)
+            PeerRequest::Feed(request) => self
+                .feeds
+                .peers
+                .handle(from, request)
                 .await
                 .unwrap_or_else(failed),
             PeerRequest::Lag(request) => self.lag_for(from, request).await,

@@ -31,8 +31,7 @@ use crate::services::backup::BackupService;
 use crate::services::barriers::BarrierService;
 use crate::services::catch_up::CatchUpService;
 use crate::services::counters::{CounterService, Counters};
-use crate::services::feed::sequencer::Sequencer;
-use crate::services::feed::{FeedService, id_watermark, upkeep};
+use crate::services::feed::FeedService;
 use crate::services::movement::MovementService;
 use crate::services::recovery::{Recovery, RecoveryService};
 use crate::services::repair::RepairService;
@@ -231,7 +230,7 @@ impl<W: World> Node<W> {
             peer_progress: PeerProgress::load(&world),
         };
         let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
-        upkeep::note_unsynced_stop(&node.0.startup.feeds).await;
+        node.0.startup.feeds.before_start().await;
         node.0.context.lag.open(&node.0.context.runs).await?;
         node.0.startup.refuse_if_cloned().await?;
         node.0.base.gossiper.publish_conditions();
@@ -337,8 +336,7 @@ impl<W: World> Startup<W> {
             TransactionService::follow_markers,
         );
         jobs.spawn("catch-up", &self.catch_up, CatchUpService::run);
-        jobs.spawn("feed sequencer", &self.feeds, Sequencer::run);
-        jobs.spawn("feed outboxes", &self.feeds, upkeep::watch_outboxes);
+        self.feeds.start_publishing();
         let mut heartbeats = HeartbeatWatch::new(context.now());
         if !context.current_metadata().nodes.contains_key(&context.me()) {
             self.join(&mut heartbeats).await?;
@@ -441,13 +439,7 @@ impl<W: World> Startup<W> {
             cancel_abandoned_drains,
         );
         jobs.spawn("loss records", &self.context, share_losses);
-        jobs.spawn("feed records", &self.feeds, upkeep::keep_records);
-        jobs.spawn("feed cleanup", &self.feeds, upkeep::remove_old_data);
-        jobs.spawn(
-            "feed ID watermarks",
-            &self.feeds,
-            id_watermark::raise_id_watermarks,
-        );
+        self.feeds.start_maintenance();
         jobs.spawn("view builds", &self.views, ViewService::build_views);
         jobs.spawn("view cleanup", &self.views, ViewService::clean_views);
         jobs.spawn("backup jobs", &self.backups, BackupService::follow_jobs);

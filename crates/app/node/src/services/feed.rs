@@ -1,61 +1,69 @@
-//! Runs change feeds. The decisions are made in [`quorate_feed`].
+//! Runs change feeds. The decisions are made in [`quorate_feed`], and `crates/core/feed/README.md` has a map of the feature.
 //!
-//! `sequencer.rs` moves changes from the outboxes, which `outboxes.rs` serves, to the log, which `log.rs` reads and writes.
-//! `wakeups.rs` tells it which streams need that. `limits.rs` and `large_changes.rs` bound its memory.
-//! `consumer.rs` builds pages from the log, with the help of `base_reads.rs` and `late_writes.rs`.
-//! `upkeep.rs` and `id_watermark.rs` have the periodic work.
-//! `window.rs` reads the log for CQL clients, with the help of `lookback.rs` and `runs.rs`.
-//! `replicas.rs` chooses consistency levels from the replicas that answer.
-//! `status.rs` supplies metrics and reports.
+//! [`FeedService`] constructs the parts, and has the steps that other services need. The sequencer and the consumers reach
+//! it through a [`Log`](log::Log).
 
 mod base_reads;
 pub(crate) mod consumer;
-pub(crate) mod drain;
+mod drain;
 mod heads;
-pub(crate) mod id_watermark;
+mod id_watermark;
 mod late_writes;
 mod limits;
 pub(crate) mod log;
 mod lookback;
-pub(crate) mod outboxes;
+mod losses;
+mod metrics;
+mod outboxes;
+mod peers;
+mod records;
 mod repairs;
 mod runs;
-pub(crate) mod sequencer;
-pub(crate) mod status;
-pub(crate) mod upkeep;
+mod sequencer;
+mod status;
+mod surveys;
+mod upkeep;
 mod wakeups;
 pub(crate) mod window;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::write_liveness;
-use crate::context::peer_calls::PeerFailure;
+use crate::context::world::BlobError;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::read_path::{Freshness, ReadRequest, Reader};
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::write_path::Writer;
 use crate::membership::metadata_log::MetadataService;
+use crate::metrics::Samples;
 use crate::replica::LocalReplica;
 use crate::replica::acceptor::unix_micros;
+use crate::replica::storage_error::StorageError;
 use crate::services::lwt::LwtService;
+use consumer::waiter::PageWaiter;
+use drain::OutboxDrain;
 use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
-use quorate_cluster::{Access, Metadata, Setting, TableSchema};
-use quorate_data::field::Field;
-use quorate_data::outbox::OutboxId;
-use quorate_data::{DataReply, Mutation, ReadCommand, ReadTarget};
-use quorate_diagnostics::OutboxAge;
+use heads::Heads;
+use id_watermark::IdWatermarks;
+use late_writes::LateWrites;
+use losses::LossNotes;
+use outboxes::Outboxes;
+use peers::FeedPeers;
+use quorate_cluster::{Metadata, Setting, TableSchema};
+use quorate_data::{DataReply, ReadCommand, ReadTarget};
+use quorate_diagnostics::{FeedReport, ReportQuery};
 use quorate_engine::ReadOrigin;
-use quorate_feed::{Reply, Request};
-use quorate_internode::{PeerReply, PeerRequest};
-use quorate_types::sync::lock;
-use quorate_types::{
-    ConsistencyLevel, Deadline, HostId, Monotonic, ProtocolBug, RequestError, TableId,
-};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, Weak};
+use quorate_types::{ConsistencyLevel, Deadline, Monotonic, RequestError, TableId};
+use records::FeedRecords;
+use sequencer::Sequencer;
+use status::FeedStatus;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use surveys::SurveyResponder;
+use upkeep::FeedUpkeep;
+
+/// The pause after a failed handover.
+const HANDOVER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Publishes the changes of tables that have a feed, and serves their consumers.
 pub(crate) struct FeedService<W: World> {
@@ -65,28 +73,20 @@ pub(crate) struct FeedService<W: World> {
     writer: Arc<Writer<W>>,
     reader: Arc<Reader<W>>,
     lwt: Arc<LwtService<W>>,
-    batch_replayer: Arc<BatchReplayer<W>>,
-    pub(crate) heads: heads::Heads,
+    pub(crate) peers: Arc<FeedPeers<W>>,
+    pub(crate) drain: Arc<OutboxDrain<W>>,
+    pub(crate) waiter: Arc<PageWaiter<W>>,
+    heads: Arc<Heads>,
+    status: Arc<FeedStatus<W>>,
+    outboxes: Arc<Outboxes<W>>,
+    late_writes: Arc<LateWrites<W>>,
+    losses: Arc<LossNotes>,
+    records: Arc<FeedRecords<W>>,
+    upkeep: Arc<FeedUpkeep<W>>,
+    id_watermarks: Arc<IdWatermarks<W>>,
     limits: limits::PublishLimits,
     summaries: Mutex<lookback::SummaryCache>,
     runs: Mutex<runs::RunCache>,
-    activity: Mutex<BTreeMap<TableId, Activity>>,
-}
-
-/// This node's work for one feed since it started.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Activity {
-    /// The changes that it has appended to the log.
-    pub(crate) published: u64,
-    /// The changes that it has sent to consumers.
-    pub(crate) delivered: u64,
-    /// The `delivered_micros` of its subscriptions.
-    pub(crate) consumers: Vec<Weak<AtomicU64>>,
-    /// The ages of its outboxes that have changes.
-    outbox_ages: BTreeMap<OutboxId, OutboxAge>,
-    /// The time and the text of the latest error of a stream that keeps failing.
-    last_error: Option<(Monotonic, String)>,
-    last_loss: Option<Arc<late_writes::LastLoss>>,
 }
 
 impl<W: World> FeedService<W> {
@@ -99,6 +99,22 @@ impl<W: World> FeedService<W> {
         lwt: &Arc<LwtService<W>>,
         batch_replayer: &Arc<BatchReplayer<W>>,
     ) -> Arc<Self> {
+        let heads = Arc::new(Heads::default());
+        let losses = Arc::new(LossNotes::default());
+        let status = FeedStatus::new(context);
+        let late_writes = LateWrites::new(context, writer, batch_replayer);
+        let outboxes = Outboxes::new(context, replica, &late_writes);
+        let records = FeedRecords::new(context, metadata_service, &losses);
+        let surveys = SurveyResponder::new(context, replica, &late_writes, &losses);
+        let peers = FeedPeers::new(
+            context,
+            metadata_service,
+            replica,
+            &heads,
+            &outboxes,
+            &late_writes,
+            &surveys,
+        );
         Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
@@ -106,17 +122,93 @@ impl<W: World> FeedService<W> {
             writer: writer.clone(),
             reader: reader.clone(),
             lwt: lwt.clone(),
-            batch_replayer: batch_replayer.clone(),
-            heads: heads::Heads::default(),
+            drain: OutboxDrain::new(context, &peers, &status),
+            waiter: PageWaiter::new(context, metadata_service, &heads),
+            upkeep: FeedUpkeep::new(context, &heads, &status, &outboxes, &late_writes),
+            id_watermarks: IdWatermarks::new(context, &peers, &records),
+            peers,
+            heads,
+            status,
+            outboxes,
+            late_writes,
+            losses,
+            records,
             limits: limits::PublishLimits::default(),
             summaries: Mutex::default(),
             runs: Mutex::default(),
-            activity: Mutex::default(),
         })
     }
 
-    fn note(&self, table: TableId, update: impl FnOnce(&mut Activity)) {
-        update(lock(&self.activity).entry(table).or_default());
+    /// Notes whether the previous run may have lost changes. It must precede the opening of the lag state.
+    pub(crate) async fn before_start(&self) {
+        self.records.note_unsynced_stop().await;
+    }
+
+    /// Starts the jobs that must run while the node joins.
+    pub(crate) fn start_publishing(self: &Arc<Self>) {
+        let jobs = self.context.jobs();
+        jobs.spawn("feed sequencer", self, Sequencer::run);
+        jobs.spawn("feed outboxes", &self.upkeep, FeedUpkeep::watch_outboxes);
+    }
+
+    /// Starts the jobs of a node that has joined.
+    pub(crate) fn start_maintenance(&self) {
+        let jobs = self.context.jobs();
+        jobs.spawn("feed records", &self.records, FeedRecords::run);
+        jobs.spawn("feed cleanup", &self.upkeep, FeedUpkeep::remove_old_data);
+        jobs.spawn("feed ID watermarks", &self.id_watermarks, IdWatermarks::run);
+    }
+
+    /// Tries once to hand over the outboxes of this node, which has left the ring. Later writes would overtake their
+    /// changes while it waits for [`Self::before_leave`].
+    pub(crate) async fn begin_leave(&self) {
+        let _ = self.outboxes.hand_over().await;
+    }
+
+    /// Hands over the outboxes until that succeeds, and records it. `last_logged` is the time of the caller's last
+    /// message about a wait.
+    pub(crate) async fn before_leave(&self, last_logged: &mut Option<Monotonic>) {
+        while let Err(error) = self.outboxes.hand_over().await {
+            let message = format!(
+                "this node has left the ring and is still handing over unpublished changes; do not stop it yet: {error}"
+            );
+            self.context.log_wait(last_logged, message);
+            self.context.world.sleep(HANDOVER_PAUSE).await;
+            // The replicas may have changed.
+            self.metadata_service.catch_up().await;
+        }
+        self.records.confirm_handover().await;
+    }
+
+    /// Discards the published changes of the fenced tables, and durably notes that unpublished ones may be lost.
+    pub(crate) async fn before_lifting_fence(&self) -> Result<(), StorageError> {
+        let metadata = self.context.current_metadata();
+        let mut tables: BTreeSet<TableId> = metadata.feeds.by_table.keys().copied().collect();
+        tables.retain(|table| self.context.fence.covers(*table));
+        self.outboxes.discard_published(&tables).await?;
+        Ok(self.losses.note_loss(&self.context.world, tables).await?)
+    }
+
+    /// Durably notes that a table may have lost unpublished changes, if it has a feed.
+    pub(crate) async fn note_loss(&self, table: TableId) -> Result<(), BlobError> {
+        if self.context.peek().feed_of(table).is_none() {
+            return Ok(());
+        }
+        let tables = BTreeSet::from([table]);
+        self.losses.note_loss(&self.context.world, tables).await
+    }
+
+    /// Returns this node's part of the feeds' section of a report. `node` is the address under which it appears there.
+    pub(crate) fn report(&self, query: &ReportQuery, node: &str) -> Vec<FeedReport> {
+        let mut reports = self.status.reports(node);
+        reports.retain(|feed| query.selects(&feed.keyspace, &feed.table));
+        reports
+    }
+
+    /// Adds the counters and gauges of the feeds to `samples`.
+    pub(crate) fn write_metrics(&self, samples: &mut Samples) {
+        // No metric contains the node's address.
+        metrics::write(&self.status.reports(""), samples);
     }
 
     fn now_micros(&self) -> u64 {
@@ -129,38 +221,6 @@ impl<W: World> FeedService<W> {
                 .now()
                 .after(self.context.live.duration(timeout)),
         )
-    }
-
-    /// Sends a request to a node, which may be this one. Afterwards this node has the epoch of the reply.
-    fn ask(
-        self: &Arc<Self>,
-        host: HostId,
-        request: Request,
-    ) -> BoxFuture<'static, Result<Reply, PeerFailure>> {
-        let service = self.clone();
-        Box::pin(async move {
-            let context = &service.context;
-            if host == context.me() {
-                return outboxes::answer(&service, host, request).await;
-            }
-            let message = PeerRequest::Feed(request.to_bytes());
-            let reply = match context
-                .ask_peer(host, message, service.deadline(Setting::ReadTimeout))
-                .await?
-            {
-                PeerReply::Feed(reply) => Reply::parse(&reply),
-                _ => None,
-            };
-            let reply = reply.ok_or_else(|| PeerFailure::corrupt("malformed change feed reply"))?;
-            // A change must not be published before the TRUNCATE that precedes it.
-            if !ProtocolBug::IgnoreNewerEpoch.is_injected() {
-                service
-                    .metadata_service
-                    .wait_for_plan_epoch(host, reply.epoch, None)
-                    .await?;
-            }
-            Ok(reply)
-        })
     }
 
     /// Returns a command that reads about `reply_bytes` of a target. Its slices must still be set.
@@ -207,50 +267,12 @@ impl<W: World> FeedService<W> {
         };
         Box::pin(async move { Ok(self.reader.read(&request, command).await?.0) })
     }
+}
 
-    /// Sends a late write to the live replicas of its partition, and waits for a write quorum of a datacenter or of the
-    /// cluster.
-    async fn write_late(
-        &self,
-        mutation: &Mutation,
-        created_millis: u64,
-        datacenter: Option<&str>,
-    ) -> Result<(), RequestError> {
-        let metadata = self.context.current_metadata();
-        let Some(replicas) = metadata.replicas_in(mutation.table, mutation.token()) else {
-            return Ok(());
-        };
-        let bytes = mutation.encode();
-        let deadline = self.deadline(Setting::WriteTimeout);
-        let send = |host| {
-            self.writer
-                .send_late(
-                    host,
-                    bytes.clone(),
-                    (created_millis, metadata.epoch),
-                    deadline,
-                )
-                .map(move |result| (host, result))
-        };
-        let mut replies = FuturesUnordered::new();
-        for replica in replicas.all() {
-            if write_liveness(&self.context, mutation.table)(replica.host_id) {
-                replies.push(send(replica.host_id));
-            }
-        }
-        let mut holders = BTreeSet::new();
-        let mut cause = "too few replicas are up".to_owned();
-        while let Some((host, result)) = replies.next().await {
-            match result {
-                Ok(()) => _ = holders.insert(host),
-                Err(failure) => cause = failure.message,
-            }
-            if replicas.is_write_quorum(datacenter, Access::Write, |host| holders.contains(&host)) {
-                return Ok(());
-            }
-        }
-        Err(RequestError::Overloaded(format!(
-            "cannot write a change to a quorum of its replicas: {cause}"
-        )))
+/// Waits until any table has had a feed.
+async fn first_feed<W: World>(context: &NodeContext<W>) {
+    let mut last_change = context.last_change();
+    while !context.peek().feeds.is_used {
+        last_change = context.change_after(last_change).await;
     }
 }

@@ -31,7 +31,7 @@ use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use crate::replica::cleanup::CleanupState;
 use crate::replica::storage_error::StorageError;
-use crate::services::feed::{FeedService, outboxes, upkeep};
+use crate::services::feed::FeedService;
 use crate::services::movement_progress::ProgressTracker;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use crate::services::verify::Verifier;
@@ -241,8 +241,7 @@ impl<W: World> MovementService<W> {
 
     /// Stops serving clients after a delay, and waits until all hints, batches and changes are delivered.
     pub(crate) async fn retire(&self) {
-        // Later writes would overtake the changes during the pauses. The last step repeats this until it succeeds.
-        let _ = outboxes::hand_over(&self.feeds).await;
+        self.feeds.begin_leave().await;
         if self.context.is_serving() {
             self.context.world.sleep(RETIREMENT_PAUSE).await;
             self.context.stop_serving();
@@ -268,16 +267,7 @@ impl<W: World> MovementService<W> {
             self.hint_store.hints().dispatch_soon();
             self.context.world.sleep(RETRY_PAUSE).await;
         }
-        while let Err(error) = outboxes::hand_over(&self.feeds).await {
-            let message = format!(
-                "this node has left the ring and is still handing over unpublished changes; do not stop it yet: {error}"
-            );
-            self.context.log_wait(&mut last_logged, message);
-            self.context.world.sleep(RETRY_PAUSE).await;
-            // The replicas may have changed.
-            self.metadata_service.catch_up().await;
-        }
-        upkeep::confirm_handover(&self.feeds).await;
+        self.feeds.before_leave(&mut last_logged).await;
         while let Err(error) = handover::hand_over(self).await {
             let message = format!(
                 "this node has left the ring and has yet to hand over its rows; do not stop it yet: {error}"

@@ -32,7 +32,7 @@ use crate::replica::markers::MarkerStore;
 use crate::replica::storage_error::StorageError;
 use crate::services::backup::invalidate_restore_checkpoint;
 use crate::services::counters::CounterService;
-use crate::services::feed::outboxes::discard_published;
+use crate::services::feed::FeedService;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use error::RecoveryError;
 use futures_util::{StreamExt, stream};
@@ -41,7 +41,7 @@ use quorate_gossip::Generation;
 use quorate_repair::{first_part, remainder};
 use quorate_types::{Epoch, HostId, Monotonic, TableId, TokenRange};
 use sources::Sources;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,6 +64,7 @@ pub(crate) struct RecoveryService<W: World> {
     gossiper: Arc<Gossiper<W>>,
     replica: Arc<LocalReplica<W>>,
     counter_service: Arc<CounterService<W>>,
+    feeds: Arc<FeedService<W>>,
     comparer: Arc<RangeComparer<W>>,
     epoch_at_start: Epoch,
 }
@@ -75,6 +76,7 @@ impl<W: World> RecoveryService<W> {
         gossiper: &Arc<Gossiper<W>>,
         replica: &Arc<LocalReplica<W>>,
         counter_service: &Arc<CounterService<W>>,
+        feeds: &Arc<FeedService<W>>,
         comparer: &Arc<RangeComparer<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -83,6 +85,7 @@ impl<W: World> RecoveryService<W> {
             gossiper: gossiper.clone(),
             replica: replica.clone(),
             counter_service: counter_service.clone(),
+            feeds: feeds.clone(),
             comparer: comparer.clone(),
             epoch_at_start: context.epoch(),
         })
@@ -366,14 +369,7 @@ impl<W: World> Recovery<W> {
             .loss_store
             .persist(&service.context.world)
             .await?;
-        let metadata = service.context.current_metadata();
-        let mut feeds: BTreeSet<TableId> = metadata.feeds.by_table.keys().copied().collect();
-        feeds.retain(|table| service.context.fence.covers(*table));
-        discard_published(&service.context, &feeds).await?;
-        replica
-            .outboxes
-            .note_loss(&service.context.world, feeds)
-            .await?;
+        service.feeds.before_lifting_fence().await?;
         MarkerStore(&service.context).note_loss().await?;
         service.context.engine().flush(None).await?;
         replica.acceptor().assume_lost_promises(replica).await?;

@@ -26,7 +26,6 @@ use crate::context::NodeContext;
 use crate::membership::readiness::ReadinessProbe;
 use crate::services::backup::{BackupService, JobStatus};
 use crate::services::feed::FeedService;
-use crate::services::feed::status::feed_reports;
 use crate::services::repair::RepairService;
 use crate::services::request_monitor::RequestMonitor;
 use blocking::BlockingQueue;
@@ -180,12 +179,7 @@ impl<W: World> LocalReporter<W> {
                 Section::SlowQueries => report.slow_queries = monitor.slow_queries(),
                 Section::RunningQueries => report.running_queries = monitor.running_queries(),
                 Section::Locks => report.locks = locks::held_partitions(self, query),
-                Section::Feeds => {
-                    report.feeds = feed_reports(&self.feeds, &report.node);
-                    report
-                        .feeds
-                        .retain(|feed| query.selects(&feed.keyspace, &feed.table));
-                }
+                Section::Feeds => report.feeds = self.feeds.report(query, &report.node),
                 Section::Tasks => report.tasks = self.own_tasks(),
                 Section::Settings if query.node.is_some() => {
                     report.settings = self.context.live.setting_reports();

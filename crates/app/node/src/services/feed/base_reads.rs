@@ -5,7 +5,6 @@
 //! reads do not ask because of a range movement.
 
 use super::log::Log;
-use super::outboxes::barrier_request;
 use crate::World;
 use crate::services::views::every_replica;
 use futures_util::future::try_join_all;
@@ -110,10 +109,10 @@ impl<'a, W: World> BaseReads<'a, W> {
             hosts.extend(members.filter(|host| service.context.is_peer_up(*host)));
         }
         let replies = hosts.into_iter().map(|host| async move {
-            let mut request = barrier_request(service, self.table.id);
+            let mut request = service.peers.barrier_request(self.table.id);
             // Hints for a replica that is down cannot be delivered. The barrier of the rescan waits for them instead.
             request.precedes_scan = has_all;
-            match service.ask(host, request).await {
+            match service.peers.ask(host, request).await {
                 Ok(_) => Ok(true),
                 Err(_) if self.can_rescan() && !self.log.answers(self.table.id, host) => Ok(false),
                 Err(failure) => Err(RequestError::Overloaded(format!(
@@ -370,7 +369,8 @@ impl<'a, W: World> BaseReads<'a, W> {
             service.context.clock.unix_millis(),
         ) {
             service
-                .write_late(&write, created_millis, self.log.datacenter())
+                .late_writes
+                .send(&write, created_millis, self.log.datacenter())
                 .await?;
         } else if self.must_rescan_after_movement() || !repaired? && self.can_rescan() {
             return Ok(Presence::Unknown);

@@ -4,29 +4,25 @@ mod page;
 mod round;
 #[cfg(test)]
 mod tests;
+pub(super) mod waiter;
 
 use super::base_reads::BaseReads;
-use super::heads::HEAD_AGE_MAX;
 use super::log::{Log, Source, StoredHead};
+use super::repairs;
 use super::sequencer::SKEW_MICROS;
-use super::status::blocker;
-use super::{FeedService, repairs};
 use crate::World;
 use crate::context::clocks::CLOCK_SKEW_TRUSTED;
-use futures_util::future::{join_all, select, try_join_all};
+use futures_util::future::{join_all, try_join_all};
 use quorate_cluster::Metadata;
 use quorate_data::field::Trailing;
 use quorate_feed::{Cursor, FeedError, Follower, Place, Resume, Segment, Start};
 use quorate_request::{ChangePage, Subscription};
 use quorate_types::{Epoch, RequestError};
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// The interval at which a waiting consumer checks the metadata, and repeats its request for a head.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time without an append after which a subscription stops waiting for its end.
 const STALL_MICROS: u64 = 30_000_000;
 /// How far ahead a start time may be, to allow for the client's clock.
@@ -36,69 +32,6 @@ const SUBSCRIPTION_BYTES: usize = 11 << 10;
 /// The time for which a page waits while those of other feeds hold their memory, and the interval of its checks.
 const MEMORY_WAIT: Duration = Duration::from_secs(1);
 const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Waits until a subscription's next page should be built.
-pub(crate) async fn wait<W: World>(service: &FeedService<W>, subscription: &mut Subscription) {
-    wait_for_events(service, subscription).await;
-    let context = &service.context;
-    // The memory of an unfinished change passes to its next page.
-    if let Some(share) = &subscription.options.share
-        && subscription.lookups.unfinished.is_none()
-        && subscription
-            .follower
-            .as_ref()
-            .is_some_and(Follower::has_work)
-    {
-        let started_at = context.now();
-        while !share.may_start_feed_page() && context.now().since(started_at) < MEMORY_WAIT {
-            context.world.sleep(MEMORY_POLL_INTERVAL).await;
-        }
-    }
-}
-
-/// Waits until a subscription's next page may have an event, or is due as a heartbeat.
-async fn wait_for_events<W: World>(service: &FeedService<W>, subscription: &mut Subscription) {
-    let context = &service.context;
-    let Some(follower) = &mut subscription.follower else {
-        let is_known = {
-            let metadata = context.peek();
-            let table = metadata.table(&subscription.keyspace, &subscription.table);
-            table.is_ok_and(|table| table.options.cdc.is_some())
-                && !matches!(&subscription.start, Start::Cursor(cursor) if cursor.epoch > metadata.epoch)
-        };
-        if !is_known {
-            service.metadata_service.catch_up().await;
-        }
-        return;
-    };
-    let end = subscription
-        .stops_at_end
-        .then_some(subscription.opened_micros);
-    let started_at = context.now();
-    while context.now().since(started_at) < HEAD_AGE_MAX {
-        let advanced = pin!(service.heads.advanced.notified());
-        let metadata = context.current_metadata();
-        let log = match metadata.feed_of(follower.cursor.table) {
-            Some(feed) if metadata.epoch == follower.cursor.epoch => feed.log,
-            _ => return,
-        };
-        for (stream, _) in follower.heads() {
-            let head = service.heads.recent((log, stream), context.now());
-            if let Some(head) = head {
-                follower.on_head(stream, head);
-            }
-            if let Some(end) = end
-                && head.is_none_or(|head| head.horizon < end)
-            {
-                service.heads.request((log, stream), end, context.now());
-            }
-        }
-        if follower.has_work() || end.is_some_and(|end| follower.has_reached(end)) {
-            return;
-        }
-        select(advanced, pin!(context.world.sleep(POLL_INTERVAL))).await;
-    }
-}
 
 /// Returns the next page of an authorized subscription. The first page has only a cursor.
 pub(crate) async fn next_page<W: World>(
@@ -208,7 +141,7 @@ fn stall_of<W: World>(
     let end = subscription.opened_micros;
     let long_ago = log.service.now_micros().saturating_sub(STALL_MICROS);
     let (stream, _) = follower.heads().into_iter().find(|&(stream, head)| {
-        let is_blocked = blocker(log.service, log.metadata, log.base, log.feed, stream).is_some();
+        let is_blocked = log.service.status.blocker(log.metadata, log.base, log.feed, stream).is_some();
         match head {
             Some(head) if subscription.stops_at_end => {
                 head.horizon < end
@@ -296,7 +229,7 @@ async fn open<W: World>(
             .unwrap_or_else(|| service.now_micros()),
         Relaxed,
     );
-    service.note(log.base.id, |activity| {
+    service.status.note(log.base.id, |activity| {
         activity
             .consumers
             .push(Arc::downgrade(&subscription.delivered_micros));

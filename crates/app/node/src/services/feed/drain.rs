@@ -1,9 +1,9 @@
 //! Makes TRUNCATE, which deletes a table's outboxes, wait until their changes have been published.
 
-use super::FeedService;
-use super::outboxes::barrier_request;
-use super::status::blocker;
+use super::peers::FeedPeers;
+use super::status::FeedStatus;
 use crate::World;
+use crate::context::NodeContext;
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
@@ -17,78 +17,100 @@ use std::time::Duration;
 /// The pause before a node is asked again whether its outboxes are empty.
 const DRAIN_PAUSE: Duration = Duration::from_millis(100);
 
-/// Returns whether the nodes that have left hand over their outboxes by the deadline. They cannot while writes are paused.
-pub(crate) async fn wait_for_handovers<W: World>(
-    service: &FeedService<W>,
-    table: TableId,
-    deadline: Deadline,
-) -> bool {
-    let context = &service.context;
-    let is_pending = || {
-        let metadata = context.peek();
-        metadata.feed_of(table).is_some() && !metadata.feeds.departed.is_empty()
-    };
-    while is_pending() && !ProtocolBug::TruncateWithOutbox.is_injected() {
-        if deadline.has_passed(context.now()) {
-            return false;
-        }
-        context.world.sleep(DRAIN_PAUSE).await;
-    }
-    true
+/// The two waits of a TRUNCATE: one before its table's writes are paused, and one afterwards.
+pub(crate) struct OutboxDrain<W: World> {
+    context: Arc<NodeContext<W>>,
+    peers: Arc<FeedPeers<W>>,
+    status: Arc<FeedStatus<W>>,
 }
 
-/// Waits until the changes of a table whose writes are paused have been published. Returns whether enough nodes confirmed
-/// that by the deadline.
-pub(crate) async fn wait_for_outboxes<W: World>(
-    service: &Arc<FeedService<W>>,
-    table: TableId,
-    deadline: Deadline,
-    is_enough: impl Fn(&BTreeSet<HostId>) -> bool,
-) -> bool {
-    let context = &service.context;
-    let metadata = context.current_metadata();
-    let Some((base, feed)) = metadata
-        .table_by_id(table)
-        .zip(metadata.feed_of(table))
-        .filter(|_| !ProtocolBug::TruncateWithOutbox.is_injected())
-    else {
-        return true;
-    };
-    if !metadata.feeds.departed.is_empty() {
-        return false;
+impl<W: World> OutboxDrain<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        peers: &Arc<FeedPeers<W>>,
+        status: &Arc<FeedStatus<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            peers: peers.clone(),
+            status: status.clone(),
+        })
     }
-    let ask = |host, is_repeated| async move {
-        if is_repeated {
+
+    /// Returns whether the nodes that have left hand over their outboxes by the deadline. They cannot while writes are paused.
+    pub(crate) async fn wait_for_handovers(
+        &self,
+        table: TableId,
+        deadline: Deadline,
+    ) -> bool {
+        let context = &self.context;
+        let is_pending = || {
+            let metadata = context.peek();
+            metadata.feed_of(table).is_some() && !metadata.feeds.departed.is_empty()
+        };
+        while is_pending() && !ProtocolBug::TruncateWithOutbox.is_injected() {
+            if deadline.has_passed(context.now()) {
+                return false;
+            }
             context.world.sleep(DRAIN_PAUSE).await;
         }
-        let reply = service.ask(host, barrier_request(service, table)).await;
-        (host, reply.ok().map(|reply| reply.is_drained))
-    };
-    let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
-    let mut replies: FuturesUnordered<_> = hosts.iter().map(|host| ask(*host, false)).collect();
-    let mut drain = Drain::new(hosts, deadline, is_enough);
-    if (0..feed.id.streams).any(|stream| blocker(service, &metadata, base, feed, stream).is_some())
-    {
-        drain.on_stalled(context.now());
+        true
     }
-    loop {
-        let timeout = pin!(
-            context
-                .world
-                .sleep(drain.deadline().remaining(context.now()))
-        );
-        let Either::Left((Some((host, is_drained)), _)) = select(replies.next(), timeout).await
+
+    /// Waits until the changes of a table whose writes are paused have been published. Returns whether enough nodes confirmed
+    /// that by the deadline.
+    pub(crate) async fn wait_for_outboxes(
+        &self,
+        table: TableId,
+        deadline: Deadline,
+        is_enough: impl Fn(&BTreeSet<HostId>) -> bool,
+    ) -> bool {
+        let context = &self.context;
+        let metadata = context.current_metadata();
+        let Some((base, feed)) = metadata
+            .table_by_id(table)
+            .zip(metadata.feed_of(table))
+            .filter(|_| !ProtocolBug::TruncateWithOutbox.is_injected())
         else {
-            break;
+            return true;
         };
-        if is_drained == Some(false) {
-            drain.on_changes(host);
+        if !metadata.feeds.departed.is_empty() {
+            return false;
         }
-        if is_drained != Some(true) {
-            replies.push(ask(host, true));
-        } else if drain.on_drained(host, context.now(), |host| context.is_peer_up(host)) {
-            break;
+        let ask = |host, is_repeated| async move {
+            if is_repeated {
+                context.world.sleep(DRAIN_PAUSE).await;
+            }
+            let request = self.peers.barrier_request(table);
+            let reply = self.peers.ask(host, request).await;
+            (host, reply.ok().map(|reply| reply.is_drained))
+        };
+        let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
+        let mut replies: FuturesUnordered<_> = hosts.iter().map(|host| ask(*host, false)).collect();
+        let mut drain = Drain::new(hosts, deadline, is_enough);
+        if (0..feed.id.streams).any(|stream| self.status.blocker(&metadata, base, feed, stream).is_some())
+        {
+            drain.on_stalled(context.now());
         }
+        loop {
+            let timeout = pin!(
+                context
+                    .world
+                    .sleep(drain.deadline().remaining(context.now()))
+            );
+            let Either::Left((Some((host, is_drained)), _)) = select(replies.next(), timeout).await
+            else {
+                break;
+            };
+            if is_drained == Some(false) {
+                drain.on_changes(host);
+            }
+            if is_drained != Some(true) {
+                replies.push(ask(host, true));
+            } else if drain.on_drained(host, context.now(), |host| context.is_peer_up(host)) {
+                break;
+            }
+        }
+        drain.may_truncate()
     }
-    drain.may_truncate()
 }

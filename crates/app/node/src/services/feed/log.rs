@@ -379,7 +379,7 @@ impl<'a, W: World> Log<'a, W> {
             appender.on_stored(parts, circumstances);
         }
         Box::pin(self.swap(stream, &append)).await?;
-        self.service.note(self.base.id, |activity| {
+        self.service.status.note(self.base.id, |activity| {
             activity.published += append.ids.len() as u64;
         });
         appender.on_applied(append);

@@ -1,55 +1,10 @@
 //! Compares the rescans of a cursor with the repair watermarks of the base table. [`Repairs`] has the rules.
 
-use super::FeedService;
 use super::log::Log;
 use crate::World;
 use futures_util::future::try_join_all;
-use quorate_cluster::{Metadata, TableSchema};
 use quorate_feed::{Cursor, FeedError, Repairs, Request};
-use quorate_types::{RequestError, TableId};
-
-/// Returns for each range of this node the start of its last repair, or zero, and its watermark.
-pub(super) fn of_ranges<W: World>(
-    service: &FeedService<W>,
-    metadata: &Metadata,
-    table: &TableSchema,
-) -> Vec<Repairs> {
-    let grace_secs = service.replica.grace_secs(table);
-    let ranges = metadata.ranges_of(table).into_iter();
-    ranges
-        .filter(|(_, replicas)| replicas.contains(service.context.me()))
-        .map(|(range, _)| {
-            let watermark = service.replica.newest_watermark(table.id, range);
-            // The sum is the start of the repair, unless `gc_grace_seconds` has been raised since.
-            let started_secs = watermark.purge_before_secs.saturating_add(grace_secs);
-            Repairs {
-                repaired_secs: started_secs.min(watermark.received_at.0).into(),
-                purge_before_secs: watermark.purge_before_secs.into(),
-            }
-        })
-        .collect()
-}
-
-/// Returns this node's answer to a survey.
-pub(super) fn of_table<W: World>(service: &FeedService<W>, table: TableId) -> Repairs {
-    let metadata = service.context.current_metadata();
-    let (Some(schema), Some(feed)) = (metadata.table_by_id(table), metadata.feed_of(table)) else {
-        return Repairs::NONE;
-    };
-    // A single replica has all deletions.
-    if metadata.can_purge_by_age(schema) {
-        return Repairs::NONE;
-    }
-    let mut all = Repairs::NONE;
-    for mut range in of_ranges(service, &metadata, schema) {
-        // The first repair of a new table must not end its rescans, and the time of its creation is unknown.
-        if range.repaired_secs == 0 {
-            range.repaired_secs = feed.id.began_micros.unwrap_or(0) / 1_000_000;
-        }
-        all = all.merge(range);
-    }
-    all
-}
+use quorate_types::RequestError;
 
 /// Asks the replicas that answer.
 async fn survey<W: World>(log: &Log<'_, W>) -> Result<Repairs, RequestError> {
@@ -58,7 +13,7 @@ async fn survey<W: World>(log: &Log<'_, W>) -> Result<Repairs, RequestError> {
     hosts.retain(|host| log.answers(table, *host));
     let answers = hosts.into_iter().map(|host| async move {
         let request = Request::survey(log.metadata.epoch, vec![table]);
-        match service.ask(host, request).await {
+        match service.peers.ask(host, request).await {
             Ok(reply) => Ok(reply.repairs.0),
             Err(_) if !log.answers(table, host) => Ok(Vec::new()),
             Err(failure) => Err(RequestError::Overloaded(format!(

@@ -6,7 +6,6 @@
 
 use super::FeedService;
 use super::log::Log;
-use super::status::blocker;
 use super::wakeups::{WakeupSender, replicas_of};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
@@ -94,7 +93,7 @@ struct Appended {
 }
 
 /// The state of the background job.
-pub(crate) struct Sequencer<W: World> {
+pub(super) struct Sequencer<W: World> {
     service: Arc<FeedService<W>>,
     streams: BTreeMap<Key, Stream>,
     /// One for each local outbox that has changes.
@@ -113,7 +112,7 @@ pub(crate) struct Sequencer<W: World> {
 
 impl<W: World> Sequencer<W> {
     /// Runs until the node stops.
-    pub(crate) async fn run(service: Arc<FeedService<W>>) {
+    pub(super) async fn run(service: Arc<FeedService<W>>) {
         let context = service.context.clone();
         let mut sequencer = Self {
             service: service.clone(),
@@ -200,7 +199,7 @@ impl<W: World> Sequencer<W> {
         let id = log.stream_id(stream);
         heads.is_turn(id, line, context.now())
             && (rank.is_some() || is_up(context.me()) && heads.is_awaited(id, context.now()))
-            && blocker(log.service, log.metadata, log.base, log.feed, stream).is_none()
+            && log.service.status.blocker(log.metadata, log.base, log.feed, stream).is_none()
     }
 
     /// Returns the streams whose local outbox no sequencer empties.
@@ -366,6 +365,7 @@ impl<W: World> Sequencer<W> {
             self.asked.insert(host, now);
             self.running.push(
                 self.service
+                    .peers
                     .ask(host, request)
                     .map(move |reply| Event::Replied {
                         host,
@@ -434,7 +434,7 @@ impl<W: World> Sequencer<W> {
             self.service
                 .context
                 .world
-                .spawn(self.service.ask(host, request.clone()).map(drop));
+                .spawn(self.service.peers.ask(host, request.clone()).map(drop));
         }
     }
 
@@ -488,7 +488,7 @@ impl<W: World> Sequencer<W> {
                 stream.failures = stream.failures.saturating_add(1);
                 if stream.failures >= PROMPT_RETRIES {
                     stream.paused_until = context.now().after(RETRY_PAUSE);
-                    self.service.note(table, |activity| {
+                    self.service.status.note(table, |activity| {
                         activity.last_error = Some((context.now(), error.to_string()));
                     });
                     let message = format!(

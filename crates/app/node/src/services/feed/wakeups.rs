@@ -69,7 +69,7 @@ impl WakeupSender {
                     }),
                     ..Request::default()
                 };
-                context.world.spawn(service.ask(host, request).map(drop));
+                context.world.spawn(service.peers.ask(host, request).map(drop));
             }
         }
     }

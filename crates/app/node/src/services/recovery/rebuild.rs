@@ -88,18 +88,9 @@ impl<W: World> Recovery<W> {
         if damaged.is_empty() {
             // Every row was readable, so the table needs no fence. Its outboxes may be lost all the same. The first note
             // survives a crash, and the second follows the loss.
-            let feeds = || {
-                context
-                    .peek()
-                    .feed_of(table)
-                    .map(|_| table)
-                    .into_iter()
-                    .collect()
-            };
-            let outboxes = &service.replica.outboxes;
-            outboxes.note_loss(&context.world, feeds()).await?;
+            service.feeds.note_loss(table).await?;
             context.engine().discard_damage(table, damaged).await?;
-            return Ok(outboxes.note_loss(&context.world, feeds()).await?);
+            return Ok(service.feeds.note_loss(table).await?);
         }
         if self.can_rebuild(table) {
             for range in &damaged {

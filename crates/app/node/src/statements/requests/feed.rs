@@ -16,7 +16,7 @@ pub(crate) async fn next_changes<W: World>(
     subscription: &mut Subscription,
 ) -> Result<ChangePage, FeedError> {
     executor.check_serving()?;
-    consumer::wait(&executor.feeds, subscription).await;
+    executor.feeds.waiter.wait(subscription).await;
     let _guard = executor.admit(subscription.options.share.as_ref())?;
     let metadata = executor.context.current_metadata();
     consumer::check_epoch(&metadata, subscription)?;

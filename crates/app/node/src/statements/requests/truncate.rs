@@ -6,7 +6,6 @@ use crate::context::NodeContext;
 use crate::context::links::is_responsive;
 use crate::coordinator::recorder::Recorder;
 use crate::membership::metadata_log::CommitError;
-use crate::services::feed::drain;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Level, Metadata, SchemaChange, TableSchema, Transformation};
@@ -129,7 +128,7 @@ impl<W: World> Executor<W> {
         table: &TableSchema,
         deadline: Deadline,
     ) -> Result<Epoch, RequestError> {
-        if !drain::wait_for_handovers(&self.feeds, table.id, deadline).await {
+        if !self.feeds.drain.wait_for_handovers(table.id, deadline).await {
             return Err(RequestError::Truncate("a decommissioned node has not yet handed over its unpublished changes; the table was not truncated".to_owned()));
         }
         let prepare = Transformation::Schema(SchemaChange::PrepareTruncate { table: table.id });
@@ -151,7 +150,7 @@ impl<W: World> Executor<W> {
             self.check_majorities(&metadata, table, &|host| drained.contains(&host))
                 .is_ok()
         };
-        if !drain::wait_for_outboxes(&self.feeds, table.id, deadline, is_enough).await {
+        if !self.feeds.drain.wait_for_outboxes(table.id, deadline, is_enough).await {
             self.cancel_truncate(table.id, prepared).await;
             return Err(RequestError::Truncate(
                 "the table's change feed has changes that could not be published in time; the table was not truncated; run `quorate admin doctor`".to_owned(),

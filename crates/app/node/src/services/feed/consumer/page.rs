@@ -276,7 +276,7 @@ impl<'a, W: World> PageBuilder<'a, W> {
                 self.push_change(follower, *stream, record, None);
             }
         }
-        service.note(self.log.base.id, |activity| {
+        service.status.note(self.log.base.id, |activity| {
             activity.delivered += (self.events.len() - earlier_events) as u64;
         });
         Ok(())

@@ -72,7 +72,7 @@ async fn fetch_from<W: World>(
     };
     let mut cause = "its replicas no longer offer it".to_owned();
     for host in holders {
-        match log.service.ask(host, request.clone()).await {
+        match log.service.peers.ask(host, request.clone()).await {
             Ok(reply) => {
                 let offers = reply.offers.into_iter().flatten();
                 let mut changes = offers.flat_map(|offer| offer.page.changes);

@@ -1,7 +1,6 @@
 //! Tests of the messages that sequencers send for idle streams and for large changes.
 
 use super::*;
-use crate::services::feed::outboxes;
 use crate::testing::{TestCluster, host, with_datacenters, with_nodes};
 use bytes::Bytes;
 use quorate_data::field::Field;
@@ -9,7 +8,6 @@ use quorate_feed::stub;
 use quorate_internode::PeerRequest;
 use quorate_query::BoundValue;
 use quorate_request::{Execute, Frontend, Options, Statement};
-use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Token};
 
 /// Longer than a wakeup lasts.
@@ -50,8 +48,8 @@ async fn insert(cluster: &TestCluster, key: i32, value: Vec<u8>) {
 fn published(cluster: &TestCluster) -> u64 {
     let mut count = 0;
     for node in cluster.nodes() {
-        for activity in lock(&node.feeds().activity).values() {
-            count += activity.published;
+        for report in node.feeds().status.reports("") {
+            count += report.published;
         }
     }
     count
@@ -167,7 +165,7 @@ fn large_change_is_offered_as_a_stub_and_fetched_from_its_replica() {
                 }],
                 ..Request::default()
             };
-            let reply = outboxes::answer(node.feeds(), node.me(), request).await;
+            let reply = node.feeds().peers.answer(node.me(), request).await;
             let page = reply.unwrap().offers.remove(0).unwrap().page;
             let item: &Bytes = &page.changes[0].1;
             assert!(stub::is_stub(item));

@@ -1,4 +1,4 @@
-//! The conditions of this node's outboxes that other services than the change feed's need.
+//! Remembers that this node's outboxes may have lost changes, until the metadata log records that.
 
 use crate::World;
 use crate::context::world::BlobError;
@@ -12,22 +12,22 @@ use tokio::sync::Mutex;
 const LOSSES_BLOB: &str = "feed-losses";
 
 #[derive(Default)]
-pub(crate) struct OutboxState {
+pub(super) struct LossNotes {
     /// The losses that this run has noted, even if the disk is full. It is locked while the blob is used.
     losses: Mutex<Losses>,
 }
 
 /// Losses that the metadata log may not have recorded.
 #[derive(Default)]
-pub(crate) struct Losses {
-    pub(crate) tables: BTreeSet<TableId>,
-    /// Counts the calls of [`OutboxState::note_loss`].
+pub(super) struct Losses {
+    pub(super) tables: BTreeSet<TableId>,
+    /// Counts the calls of [`LossNotes::note_loss`].
     version: u64,
 }
 
-impl OutboxState {
+impl LossNotes {
     /// Durably notes that the outboxes of some tables may have lost changes.
-    pub(crate) async fn note_loss<W: World>(
+    pub(super) async fn note_loss<W: World>(
         &self,
         world: &W,
         mut tables: BTreeSet<TableId>,
@@ -49,7 +49,7 @@ impl OutboxState {
     }
 
     /// Returns the noted losses, or all tables with `feeds` if they are unreadable.
-    pub(crate) async fn losses<W: World>(&self, world: &W, feeds: BTreeSet<TableId>) -> Losses {
+    pub(super) async fn unrecorded<W: World>(&self, world: &W, feeds: BTreeSet<TableId>) -> Losses {
         let noted = self.losses.lock().await;
         Losses {
             tables: &stored_losses(world).map_or(feeds, BTreeSet::from_iter) | &noted.tables,
@@ -58,7 +58,7 @@ impl OutboxState {
     }
 
     /// Forgets losses that have been recorded, unless others were noted meanwhile.
-    pub(crate) async fn forget<W: World>(
+    pub(super) async fn forget<W: World>(
         &self,
         world: &W,
         recorded: &Losses,
