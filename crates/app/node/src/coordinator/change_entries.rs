@@ -1,9 +1,10 @@
-//! Adds the entry for the outbox to the plain writes of a table that has a change feed.
+//! Adds the entry for the outbox to the plain writes of a table that has a change feed, and keeps it up to date.
 
 use crate::World;
 use crate::context::NodeContext;
 use quorate_cluster::Metadata;
-use quorate_data::change::ChangeId;
+use quorate_data::change::{ChangeId, TransactionTag};
+use quorate_data::paxos_state::Commit;
 use quorate_data::{EncodedMutation, Mutation};
 
 /// Gives a new write its change ID. One that is planned again keeps its ID (**CF1**).
@@ -56,6 +57,29 @@ pub(super) fn update_late(
             mutation.into()
         }
         _ => late,
+    }
+}
+
+/// Tells the consumers of change feeds which writes belong to one transaction.
+pub(crate) fn tag_changes(metadata: &Metadata, commit: &Commit, mutations: &mut [Mutation]) {
+    let written = mutations
+        .iter()
+        .filter(|mutation| !mutation.entries.is_empty());
+    let tables: Vec<_> = written.map(|mutation| mutation.table).collect();
+    for mutation in mutations {
+        if let Some(feed) = metadata.feed_of(mutation.table) {
+            let changes = tables
+                .iter()
+                .filter(|table| **table == mutation.table)
+                .count() as u32;
+            feed.id.tag(
+                mutation,
+                TransactionTag {
+                    id: commit.seed,
+                    changes,
+                },
+            );
+        }
     }
 }
 

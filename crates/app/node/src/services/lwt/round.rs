@@ -3,8 +3,8 @@
 //! The decisions are made by the state machines of [`quorate_lwt`]. This module and its children send the messages,
 //! wait, and execute the decisions: `bind` binds the statements, `prepare` and `reconcile` are step C4, `evaluate` is
 //! C5, and `propose` is C6 to C8. If a round is preempted or gets too few replies, the next round retries its requests with
-//! the same ids. `continuation` runs the steps of transactions that need no prepare phase, and
-//! `catch_up` passes the last decided change to the replicas that lack it.
+//! the same ids. `transactions` binds and evaluates a Commit, `continuation` runs the steps of transactions that need no
+//! prepare phase, and `catch_up` passes the last decided change to the replicas that lack it.
 
 mod bind;
 mod catch_up;
@@ -15,6 +15,7 @@ mod memory;
 mod prepare;
 mod propose;
 mod reconcile;
+mod transactions;
 
 use super::request::QueuedRequest;
 use super::{LwtService, shortfall};
@@ -389,6 +390,11 @@ impl<W: World> Rounds<W> {
 }
 
 impl Item<'_> {
+    /// Returns whether the request runs statements, which is true of an LWT and of a Commit.
+    const fn has_statements(&self) -> bool {
+        self.conditional.is_some() || self.transaction.is_some()
+    }
+
     /// Sends the request its reply from a successful round that commits nothing for it.
     fn reply(&self, metadata: &Metadata, promises: &[ReplicaPromise], reply: RoundReply) {
         if reply == RoundReply::Applied && self.queued.request.kind.has_commit_level() {

@@ -5,12 +5,11 @@ use crate::World;
 use crate::services::lwt::request::QueuedRequest;
 use quorate_cluster::{Level, Metadata, Setting};
 use quorate_data::ReadCommand;
-use quorate_data::paxos_state::{Commit, RequestKind, Step};
+use quorate_data::paxos_state::{RequestKind, Step};
 use quorate_data::read::RoundRead;
 use quorate_lwt::batch::ReadSet;
 use quorate_query::{
-    BoundValue, Budget, Conditional, Context, StatementWithValues, TimestampLimits, Transaction,
-    TransactionPartition,
+    BoundValue, Budget, Conditional, Context, StatementWithValues, TimestampLimits,
 };
 use quorate_types::{
     ConsistencyLevel, Deadline, NowInSeconds, RequestError, WriteTimestamp, WriteType,
@@ -85,38 +84,6 @@ impl<W: World> Rounds<W> {
             reads,
             deletions,
         })
-    }
-
-    /// Binds the statements of a transaction. This node may have planned them under a newer schema.
-    fn bind_commit<'r>(
-        &self,
-        queued: &'r QueuedRequest,
-        commit: &Commit,
-        metadata: &Metadata,
-        deadline: &OnceLock<Deadline>,
-    ) -> Result<Box<Transaction<'r>>, RequestError> {
-        let statements = plans_of(queued)?;
-        let transaction = self.with_context(queued, deadline, WriteTimestamp::MIN, |context| {
-            Transaction::bind(&statements, commit.seed, metadata, context)
-        })?;
-        let partitions = transaction.partitions();
-        let read_counts = commit
-            .locked_rows
-            .iter()
-            .map(Vec::len)
-            .chain([commit.reads.commands.len()]);
-        let is_primary = |last: &TransactionPartition| {
-            (last.table.id, &last.key) == (self.instance.table, &self.instance.key)
-        };
-        if !partitions.last().is_some_and(is_primary)
-            || !partitions.iter().map(|one| one.reads.len()).eq(read_counts)
-        {
-            return Err(RequestError::Invalid(
-                "The schema of a table changed during the transaction; nothing was written"
-                    .to_owned(),
-            ));
-        }
-        Ok(Box::new(transaction))
     }
 
     /// Binds the statements of a write, and returns the reads that they need and the ranges that they delete.
@@ -216,7 +183,7 @@ impl<W: World> Rounds<W> {
 }
 
 /// Returns the plans and values of a request's statements.
-fn plans_of(queued: &QueuedRequest) -> Result<Vec<StatementWithValues<'_, '_>>, RequestError> {
+pub(super) fn plans_of(queued: &QueuedRequest) -> Result<Vec<StatementWithValues<'_, '_>>, RequestError> {
     let statements = queued.statements.iter().map(|(cached, values)| {
         let rows = cached.prepared.plan.rows().ok_or_else(|| {
             RequestError::Invalid("an LWT must be an INSERT, UPDATE or DELETE statement".to_owned())

@@ -210,7 +210,7 @@ impl<W: World> Rounds<W> {
             return Ok(());
         };
         if let ([only], Some(reason)) = (items, oversized.rejection) {
-            if only.conditional.is_some() || only.transaction.is_some() {
+            if only.has_statements() {
                 only.queued.with_state(|state| state.forbid(reason));
             } else {
                 // A Commit has checked the sizes, unless the nodes have different limits. Fail instead of looping.
