@@ -8,6 +8,7 @@ use crate::services::backup::BackupService;
 use crate::services::feed::FeedService;
 use crate::services::movement_progress::CopyProgress;
 use crate::services::repair::RepairService;
+use crate::services::transactions::TransactionService;
 use crate::statements::system_tables::SystemTables;
 use crate::{Condition, World};
 use quorate_cluster::{Keyspace, Level, ReplicaSet, RepositoryState};
@@ -24,6 +25,7 @@ pub(crate) struct MetricsReader<W: World> {
     readiness_probe: Arc<ReadinessProbe<W>>,
     repairer: Arc<RepairService<W>>,
     backups: Arc<BackupService<W>>,
+    transactions: Arc<TransactionService<W>>,
     feeds: Arc<FeedService<W>>,
     system_tables: Arc<SystemTables<W>>,
 }
@@ -34,6 +36,7 @@ impl<W: World> MetricsReader<W> {
         readiness_probe: &Arc<ReadinessProbe<W>>,
         repairer: &Arc<RepairService<W>>,
         backups: &Arc<BackupService<W>>,
+        transactions: &Arc<TransactionService<W>>,
         feeds: &Arc<FeedService<W>>,
         system_tables: &Arc<SystemTables<W>>,
     ) -> Arc<Self> {
@@ -42,6 +45,7 @@ impl<W: World> MetricsReader<W> {
             readiness_probe: readiness_probe.clone(),
             repairer: repairer.clone(),
             backups: backups.clone(),
+            transactions: transactions.clone(),
             feeds: feeds.clone(),
             system_tables: system_tables.clone(),
         })
@@ -70,7 +74,7 @@ impl<W: World> MetricsReader<W> {
         self.read_cluster(samples);
         self.read_keyspaces(samples);
         self.read_backups(samples);
-        self.read_locks(samples);
+        self.transactions.write_metrics(samples);
         self.feeds.write_metrics(samples);
         if let Some(lag) = context.lag.delivery_lag().lag {
             samples.put(&catalogue::REPLICA_LAG, &[], lag.as_secs_f64());
@@ -100,16 +104,6 @@ impl<W: World> MetricsReader<W> {
             context.clock.unix_millis().saturating_sub(oldest)
         });
         samples.put(&catalogue::HINTS_OLDEST, &[], oldest as f64 / 1e3);
-    }
-
-    fn read_locks(&self, samples: &mut Samples) {
-        let mut locks = self.context.markers.open();
-        locks.retain(|marker| marker.lock.is_some());
-        samples.put(&catalogue::TRANSACTION_LOCKS, &[], locks.len() as f64);
-        let now = self.context.now();
-        let oldest = locks.iter().map(|marker| now.since(marker.since)).max();
-        let age = oldest.unwrap_or_default().as_secs_f64();
-        samples.put(&catalogue::TRANSACTION_LOCK_AGE, &[], age);
     }
 
     fn read_backups(&self, samples: &mut Samples) {

@@ -170,6 +170,7 @@ impl<W: World> Services<W> {
             &base.readiness_probe,
             &data.repairer,
             &data.backups,
+            &data.transactions,
             &data.feeds,
             &system_tables,
         );

@@ -324,18 +324,10 @@ impl<W: World> Startup<W> {
         context
             .jobs()
             .spawn("log archive", &self.backups, BackupService::archive_log);
-        let (jobs, transactions) = (context.jobs(), &self.transactions);
-        jobs.spawn(
-            "overdue locks",
-            transactions,
-            TransactionService::resolve_overdue_locks,
-        );
-        jobs.spawn(
-            "transaction markers",
-            transactions,
-            TransactionService::follow_markers,
-        );
-        jobs.spawn("catch-up", &self.catch_up, CatchUpService::run);
+        self.transactions.start_jobs();
+        context
+            .jobs()
+            .spawn("catch-up", &self.catch_up, CatchUpService::run);
         self.feeds.start_publishing();
         let mut heartbeats = HeartbeatWatch::new(context.now());
         if !context.current_metadata().nodes.contains_key(&context.me()) {

@@ -1,6 +1,6 @@
 //! Coordinates transactions: sends the steps that [`quorate_transaction::Coordinator`] returns to the leaders of their
 //! partitions, and converts its outcome to a result. `recovery.rs` ends the transactions that others have abandoned,
-//! and `reads.rs` limits the rows that are in flight.
+//! and `reads.rs` limits the rows that are in flight. `crates/core/transaction/README.md` has a map of the feature.
 
 mod reads;
 mod recovery;
@@ -15,6 +15,7 @@ use crate::context::NodeContext;
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::session::Session;
 use crate::coordinator::write_path::{Writer, mode_has_changed};
+use crate::metrics::{Samples, catalogue};
 use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use futures_util::future::{join_all, select};
@@ -97,6 +98,24 @@ impl<W: World> TransactionService<W> {
             resolving: Mutex::default(),
             has_lost_writes: quorate_engine::Health::lost_writes(context.engine()).is_some(),
         })
+    }
+
+    /// Starts the jobs that end abandoned transactions. They must run while the node joins.
+    pub(crate) fn start_jobs(self: &Arc<Self>) {
+        let jobs = self.context.jobs();
+        jobs.spawn("overdue locks", self, Self::resolve_overdue_locks);
+        jobs.spawn("transaction markers", self, Self::follow_markers);
+    }
+
+    /// Adds the gauges of this replica's locks to `samples`.
+    pub(crate) fn write_metrics(&self, samples: &mut Samples) {
+        let mut locks = self.context.markers.open();
+        locks.retain(|marker| marker.lock.is_some());
+        samples.put(&catalogue::TRANSACTION_LOCKS, &[], locks.len() as f64);
+        let now = self.context.now();
+        let oldest = locks.iter().map(|marker| now.since(marker.since)).max();
+        let age = oldest.unwrap_or_default().as_secs_f64();
+        samples.put(&catalogue::TRANSACTION_LOCK_AGE, &[], age);
     }
 
     /// Runs a transaction. If the future is dropped, a resolver removes its locks.

@@ -38,7 +38,7 @@ struct Inspection {
 
 impl<W: World> TransactionService<W> {
     /// Resolves the locks that the leaders on this node report. Runs forever.
-    pub(crate) async fn resolve_overdue_locks(self: Arc<Self>) {
+    pub(super) async fn resolve_overdue_locks(self: Arc<Self>) {
         loop {
             for (partition, held) in self.lwt.attempts.take_overdue().await {
                 let service = self.clone();
@@ -50,7 +50,7 @@ impl<W: World> TransactionService<W> {
     }
 
     /// Resolves the partitions whose markers are old, and deletes closed markers. Runs forever.
-    pub(crate) async fn follow_markers(self: Arc<Self>) {
+    pub(super) async fn follow_markers(self: Arc<Self>) {
         let context = &self.context;
         let mut seen = 0;
         while !context.peek().transactions.is_used {
