@@ -80,6 +80,25 @@ pub enum FeedChange {
     },
 }
 
+impl FeedChange {
+    /// Describes the applied entry for the log and the event history.
+    pub fn describe(&self) -> String {
+        match self {
+            Self::BeginGeneration { .. } => "recorded the time of the first change feed".to_owned(),
+            Self::RaiseIdWatermarks { .. } => {
+                "allowed change feeds to delete old change IDs".to_owned()
+            }
+            Self::EndDeparture {
+                host,
+                has_handed_over: true,
+            } => format!("node {host} handed over its unpublished changes"),
+            Self::RecordLoss { host, .. } | Self::EndDeparture { host, .. } => {
+                format!("recorded that node {host} may have lost unpublished changes")
+            }
+        }
+    }
+}
+
 impl TableSchema {
     /// Returns the name of the base table, if this is the log of a change feed.
     #[inline]

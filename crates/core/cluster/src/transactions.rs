@@ -93,6 +93,17 @@ pub enum DrainChange {
     },
 }
 
+impl DrainChange {
+    /// Describes the applied entry for the log and the event history.
+    pub const fn describe(&self) -> &'static str {
+        match self {
+            Self::Start { .. } => "paused transactions before a change of their tables",
+            Self::Advance { .. } => "continued a pause of transactions",
+            Self::Cancel { .. } => "cancelled a pause of transactions",
+        }
+    }
+}
+
 impl TransactionMetadata {
     /// Returns the furthest step of the drains of a table, if it has any.
     #[inline]

@@ -17,7 +17,21 @@ mod workload;
 mod tests;
 
 pub use crate::finding::{CONSUMER_LAG_SHARE, Finding, Severity};
-use crate::{NodeReport, NodeStats, Report};
+use crate::{NodeReport, NodeStats, Report, Section};
+
+/// The sections that the checks examine. Any other section is empty in the report that they get.
+pub const SECTIONS: [Section; 10] = [
+    Section::Cluster,
+    Section::Nodes,
+    Section::Tables,
+    Section::HotPartitions,
+    Section::LargePartitions,
+    Section::Statements,
+    Section::Locks,
+    Section::Feeds,
+    Section::Tasks,
+    Section::Settings,
+];
 
 /// The clock offset above which a node is reported, as in the alert `ClockSkew`.
 pub const CLOCK_SKEW_SECS: f64 = 0.5;

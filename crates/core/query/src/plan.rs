@@ -377,6 +377,17 @@ fn settle(ticket: &str, names: &Names<'_>) -> Result<Plan, RequestError> {
 }
 
 impl RowPlan {
+    /// Returns the first table that the statement reads or writes. An empty batch has none.
+    #[inline]
+    pub fn first_table(&self) -> Option<&Arc<TableSchema>> {
+        match self {
+            Self::Select(select) => Some(select.table()),
+            Self::Modify(modify) => Some(modify.table()),
+            Self::Batch(batch) => batch.tables().next(),
+            Self::Transaction(transaction) => transaction.tables().next(),
+        }
+    }
+
     fn new(statement: &RowStatement, names: &Names<'_>) -> Result<Self, RequestError> {
         let mut markers = Markers::default();
         let partial = match statement {

@@ -28,20 +28,6 @@ use quorate_diagnostics::{Report, ReportQuery, Section, doctor};
 use quorate_types::{HostId, RequestError};
 use std::sync::Arc;
 
-/// The sections that the health checks examine.
-const EXAMINED: [Section; 10] = [
-    Section::Cluster,
-    Section::Nodes,
-    Section::Tables,
-    Section::HotPartitions,
-    Section::LargePartitions,
-    Section::Statements,
-    Section::Locks,
-    Section::Feeds,
-    Section::Tasks,
-    Section::Settings,
-];
-
 /// Builds the reports of the console and the admin tool, and carries out the commands that go with them.
 ///
 /// It checks permissions only for partition keys. A server must admit only superusers and the monitoring role to
@@ -127,7 +113,7 @@ impl<W: World> ReportService<W> {
         self.check_tables(query)?;
         let mut sections = query.sections.clone();
         if sections.remove(&Section::Findings) {
-            sections.extend(EXAMINED);
+            sections.extend(doctor::SECTIONS);
         }
         let mut collections = Vec::new();
         for section in &sections {
@@ -199,7 +185,7 @@ impl<W: World> ReportService<W> {
         let selected: Vec<_> = query.sections.iter().copied().collect();
         let mut report = visible_copy(&selected);
         if selected.contains(&Section::Findings) {
-            let examined = visible_copy(&EXAMINED);
+            let examined = visible_copy(&doctor::SECTIONS);
             report.append(Report {
                 findings: doctor::examine(&examined),
                 local_only: examined.local_only,

@@ -15,7 +15,7 @@ use quorate_diagnostics::requests::{
     HotKey, HotPartitions, PartitionSample, RequestSampler, RunningQuery, SlowQuery, SlowQueryLog,
     StatementSample, StatementStats, Statements,
 };
-use quorate_query::{Plan, RowPlan};
+use quorate_query::Plan;
 use quorate_types::sync::lock;
 use quorate_types::{Monotonic, TableId};
 use quorate_verify::RateLimit;
@@ -186,12 +186,7 @@ pub(crate) fn first_table(statement: &CachedStatement) -> Option<&Arc<TableSchem
     if let Plan::Load { table, .. } = &statement.prepared.plan {
         return Some(table);
     }
-    match statement.prepared.plan.rows()? {
-        RowPlan::Select(select) => Some(select.table()),
-        RowPlan::Modify(modify) => Some(modify.table()),
-        RowPlan::Batch(batch) => batch.tables().next(),
-        RowPlan::Transaction(transaction) => transaction.tables().next(),
-    }
+    statement.prepared.plan.rows()?.first_table()
 }
 
 /// Returns the keyspace and name of [`first_table`], or empty strings.

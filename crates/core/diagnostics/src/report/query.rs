@@ -56,6 +56,16 @@ sections! {
     Feeds "feeds"
 }
 
+impl Section {
+    /// Returns whether the cost of a node's own part grows with the number of tables.
+    pub const fn walks_tables(self) -> bool {
+        matches!(
+            self,
+            Self::Tables | Self::LargePartitions | Self::Feeds | Self::Metrics
+        )
+    }
+}
+
 /// A request for a report.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]

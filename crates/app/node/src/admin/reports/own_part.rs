@@ -21,10 +21,8 @@ impl<W: World> ReportService<W> {
         timeout: Duration,
     ) -> Result<Bytes, PeerFailure> {
         let call = PeerCall::from_json(&request).map_err(PeerFailure::corrupt)?;
-        let walks_tables = matches!(&call, PeerCall::Collect(part) if matches!(
-            part.query.sections.first(),
-            Some(Section::Tables | Section::LargePartitions | Section::Feeds | Section::Metrics)
-        ));
+        let walks_tables = matches!(&call, PeerCall::Collect(part)
+            if part.query.sections.first().is_some_and(|section| section.walks_tables()));
         let queue = if walks_tables {
             &self.table_queue
         } else {

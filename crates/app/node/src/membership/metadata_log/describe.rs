@@ -6,8 +6,8 @@ use super::MetadataService;
 use crate::World;
 use crate::membership::metadata_log::records::EntryHeader;
 use quorate_cluster::{
-    BackupChange, Change, DrainChange, FeedChange, JobOutcome, LegacyEntry, Metadata,
-    MovementChange, NodeChange, RoleChange, SchemaChange, Setting, Transformation,
+    BackupChange, Change, JobOutcome, LegacyEntry, Metadata, MovementChange, NodeChange,
+    RoleChange, SchemaChange, Setting, Transformation,
 };
 use quorate_diagnostics::events::Event;
 use std::collections::BTreeSet;
@@ -135,29 +135,8 @@ fn describe(request: Option<&Transformation>, change: &Change) -> String {
         Some(Transformation::CaughtUp { host, .. }) => {
             format!("node {host} caught up on tables on which it was behind")
         }
-        Some(Transformation::Drain(drain)) => match drain {
-            DrainChange::Start { .. } => "paused transactions before a change of their tables",
-            DrainChange::Advance { .. } => "continued a pause of transactions",
-            DrainChange::Cancel { .. } => "cancelled a pause of transactions",
-        }
-        .to_owned(),
-        Some(Transformation::Feed(FeedChange::BeginGeneration { .. })) => {
-            "recorded the time of the first change feed".to_owned()
-        }
-        Some(Transformation::Feed(FeedChange::RaiseIdWatermarks { .. })) => {
-            "allowed change feeds to delete old change IDs".to_owned()
-        }
-        Some(Transformation::Feed(FeedChange::EndDeparture {
-            host,
-            has_handed_over: true,
-        })) => {
-            format!("node {host} handed over its unpublished changes")
-        }
-        Some(Transformation::Feed(
-            FeedChange::RecordLoss { host, .. } | FeedChange::EndDeparture { host, .. },
-        )) => {
-            format!("recorded that node {host} may have lost unpublished changes")
-        }
+        Some(Transformation::Drain(drain)) => drain.describe().to_owned(),
+        Some(Transformation::Feed(feed)) => feed.describe(),
         Some(Transformation::View(_)) => describe_change(change, "materialized view"),
         Some(
             Transformation::Schema(_)
