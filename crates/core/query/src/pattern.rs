@@ -212,7 +212,7 @@ mod tests {
         for (pattern, cause) in [
             ("(", "unclosed group"),
             ("(?=a)", "look-around"),
-            (r"(?i)\p{Unknown}", "property not found"),
+            (r"(?i)\p{Unknown}", "property value not found"),
             ("(a{1000}){1000}", "compiles to more than 2097152 bytes"),
         ] {
             let message = check(&[], pattern, SCHEMA_BYTES_MAX).unwrap_err();
