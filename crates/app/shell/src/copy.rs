@@ -27,6 +27,7 @@ mod options;
 mod outcome;
 mod pace;
 mod parquet;
+mod parts;
 mod progress;
 mod reader;
 mod record;

@@ -8,10 +8,11 @@
 //! * **CL4** Rows with the same conflict key are written one after another, in the order of the file.
 
 use super::pace::{Failure, Pacer};
+use super::parts::{PART_BYTES, Part, divide};
 use super::reader::ImportRow;
 use super::retry::{is_transient, was_not_applied};
 use super::table::Writes;
-use quorate_client::{Batch, Client, ClientError, Operation, RequestOptions};
+use quorate_client::{Batch, Client, ClientError, Operation, RequestOptions, Value, Values};
 use std::collections::HashMap;
 use std::sync::OnceLock;
 use tokio::sync::oneshot;
@@ -74,6 +75,19 @@ impl Loader {
             let _ = previous.await;
         }
         let mut result = WriteResult::default();
+        if let [row] = rows.as_slice()
+            && row.needs_parts
+            && let Values::Positional(values) = &row.values
+        {
+            let written = self.write_parts(row, values).await;
+            for row in rows {
+                match &written {
+                    Ok(()) => result.written.push(row.index),
+                    Err(reason) => result.failed.push((row, reason.clone())),
+                }
+            }
+            return result;
+        }
         match self.try_write(&rows).await {
             Ok(()) => result.written.extend(rows.iter().map(|row| row.index)),
             // Write the rows one by one to find the invalid ones (CL2).
@@ -95,7 +109,56 @@ impl Loader {
         result
     }
 
+    /// Writes the parts of a large row, one after another. Returns the reason of the first failure.
+    async fn write_parts(&self, row: &ImportRow, values: &[Value]) -> Result<(), String> {
+        let parts = divide(&self.writes.get(row.is_static_only).columns, values, PART_BYTES);
+        let count = parts.len();
+        for (stored, part) in parts.into_iter().enumerate() {
+            if let Err(failure) = self.write_part(row, values, part).await {
+                let reason = failure.describe();
+                return Err(if stored == 0 {
+                    reason
+                } else {
+                    format!("the row is incomplete, because only {stored} of its {count} parts were stored: {reason}")
+                });
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_part(&self, row: &ImportRow, values: &[Value], part: Part) -> Result<(), Failure> {
+        let write = self.writes.get(row.is_static_only);
+        let (statement, values) = match part {
+            Part::Insert(values) => (write.statement.clone(), values),
+            Part::Append(index, elements) => {
+                let (cql, values) = write.append(values, index, elements);
+                let prepare = |_| self.client.prepare(&cql);
+                let statement = self.pacer.send(1, row.index, is_transient, prepare).await?;
+                (statement, values)
+            }
+        };
+        let request = |options: RequestOptions| {
+            let values = Values::Positional(values.clone());
+            self.client.execute_prepared(&statement, values, options)
+        };
+        let rows = std::slice::from_ref(row);
+        self.send(rows, statement.is_idempotent(), request).await?;
+        Ok(())
+    }
+
     async fn try_write(&self, rows: &[ImportRow]) -> Result<(), Failure> {
+        let is_idempotent = self.writes.get(false).statement.is_idempotent();
+        let request = |options| self.request(rows, options);
+        self.send(rows, is_idempotent, request).await
+    }
+
+    /// Sends a request for these rows, and retries it where that is safe.
+    async fn send<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        rows: &[ImportRow],
+        is_idempotent: bool,
+        request: impl Fn(RequestOptions) -> F,
+    ) -> Result<T, Failure> {
         // Without a key, an attempt with an unknown outcome could take effect after the next row of its queue.
         let has_key = rows.iter().any(|row| row.conflict_key.is_some());
         // A key expires, so the first attempt creates it, after its wait in the queue.
@@ -105,15 +168,14 @@ impl Loader {
             ..self.options.clone()
         };
         // CL3
-        let can_retry: fn(&ClientError) -> bool =
-            if has_key || self.writes.get(false).statement.is_idempotent() {
-                is_transient
-            } else {
-                was_not_applied
-            };
+        let can_retry: fn(&ClientError) -> bool = if has_key || is_idempotent {
+            is_transient
+        } else {
+            was_not_applied
+        };
         let seed = rows.first().map_or(0, |row| row.index);
-        let request = |_| self.request(rows, options());
-        self.pacer.send(1, seed, can_retry, request).await
+        let attempt = |_| request(options());
+        self.pacer.send(1, seed, can_retry, attempt).await
     }
 
     async fn request(

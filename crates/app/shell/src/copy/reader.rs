@@ -14,6 +14,7 @@
 
 use super::open::RecordSource;
 use super::options::CopyOptions;
+use super::parts::is_too_large;
 use super::record::{Position, Record};
 use super::row::Converter;
 use super::table::Writes;
@@ -45,6 +46,8 @@ pub(super) struct ImportRow {
     /// The size of the text or of the values, whichever is greater.
     bytes: usize,
     pub(super) is_static_only: bool,
+    /// Whether the row is too large for one write.
+    pub(super) needs_parts: bool,
     /// For a transactional table, a hash that is equal for rows that can overwrite each other.
     pub(super) conflict_key: Option<u64>,
 }
@@ -189,7 +192,9 @@ impl Reader {
             }
         };
         let write = self.writes.get(row.is_static_only);
+        let needs_parts = is_too_large(&self.converter.columns, &row.values);
         let row = ImportRow {
+            needs_parts,
             index,
             position: record.position(),
             bytes: row.bytes.max(record.raw.len()),
@@ -228,7 +233,8 @@ impl Groups {
         statement: &PreparedStatement,
         most: usize,
     ) -> Option<Vec<ImportRow>> {
-        let token = if most > 1 && statement.is_idempotent() && row.conflict_key.is_none() {
+        let is_alone = row.needs_parts || row.conflict_key.is_some();
+        let token = if most > 1 && statement.is_idempotent() && !is_alone {
             statement.token(&row.values)
         } else {
             None

@@ -2,6 +2,8 @@
 
 use super::column::Column;
 use super::header::{Target, delimiter_hint};
+use super::input::RECORD_BYTES_MAX;
+use super::parts::is_divisible;
 use super::record::{Form, Record};
 use super::values::{Notation, Warning, excerpt, excerpt_of_bytes};
 use quorate_client::{ColumnKind, REQUEST_BYTES_MAX, Value};
@@ -176,15 +178,22 @@ impl Converter {
                 .notation
                 .read(&column.cql_type, text, form, &mut warning);
             let value = value.map_err(|problem| located(&problem))?;
-            bytes += match &value {
+            let value_bytes = match &value {
                 Value::Text(text) => text.len(),
                 Value::Wire(wire) => wire.len(),
                 _ => 0,
             };
-            if bytes > REQUEST_BYTES_MAX {
+            if value_bytes > REQUEST_BYTES_MAX && !is_divisible(column) {
                 return Err(located(&format!(
-                    "the row is larger than {} MiB, the limit of a request",
+                    "the value is larger than {} MiB, the limit of a request",
                     REQUEST_BYTES_MAX >> 20
+                )));
+            }
+            bytes += value_bytes;
+            if bytes > RECORD_BYTES_MAX {
+                return Err(located(&format!(
+                    "the row is larger than {} MiB, the limit of a record",
+                    RECORD_BYTES_MAX >> 20
                 )));
             }
             values.push(value);

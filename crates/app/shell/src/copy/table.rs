@@ -57,6 +57,10 @@ pub(super) struct Write {
     pub(super) statement: PreparedStatement,
     /// The index of the value for each marker, or `None` for the write timestamp.
     sources: Vec<Option<usize>>,
+    /// The column of each marker. The write timestamp comes last, and has none.
+    pub(super) columns: Vec<Column>,
+    /// The start of an `UPDATE` with the same table and options.
+    update: String,
 }
 
 impl Write {
@@ -76,9 +80,11 @@ impl Write {
         } else {
             increment(destination.table, &counters, &keys)
         };
-        let bound = counters.iter().chain(&keys);
-        let mut sources: Vec<Option<usize>> = bound
-            .map(|bound| all.iter().position(|column| column == *bound))
+        let bound = counters.iter().chain(&keys).copied();
+        let columns: Vec<Column> = bound.cloned().collect();
+        let mut sources: Vec<Option<usize>> = columns
+            .iter()
+            .map(|bound| all.iter().position(|column| column == bound))
             .collect();
         if counters.is_empty() && !destination.is_transactional {
             sources.push(None);
@@ -86,7 +92,14 @@ impl Write {
         Ok(Self {
             statement: client.prepare(&cql).await?,
             sources,
+            columns,
+            update: format!("UPDATE {}{}", destination.table, using(destination)),
         })
+    }
+
+    /// Returns the statement that adds elements to a collection, and its values. `row` has the result of [`Self::bind`].
+    pub(super) fn append(&self, row: &[Value], index: usize, elements: Value) -> (String, Vec<Value>) {
+        append(&self.update, &self.columns, row, index, elements)
     }
 
     /// Arranges the values of a row in the order of the markers.
@@ -173,14 +186,43 @@ fn quoted_names(columns: &[&Column]) -> Vec<String> {
         .collect()
 }
 
-fn insert(destination: Destination<'_>, columns: &[&Column]) -> String {
-    let markers = vec!["?"; columns.len()];
-    let using = match (destination.is_transactional, destination.ttl_secs) {
+fn using(destination: Destination<'_>) -> String {
+    match (destination.is_transactional, destination.ttl_secs) {
         (false, None) => " USING TIMESTAMP ?".to_owned(),
         (false, Some(secs)) => format!(" USING TIMESTAMP ? AND TTL {secs}"),
         (true, None) => String::new(),
         (true, Some(secs)) => format!(" USING TTL {secs}"),
-    };
+    }
+}
+
+fn append(
+    update: &str,
+    columns: &[Column],
+    row: &[Value],
+    index: usize,
+    elements: Value,
+) -> (String, Vec<Value>) {
+    let target = columns.get(index);
+    let name = target.map_or_else(String::new, |column| quote_identifier(&column.name));
+    let is_static = target.is_some_and(Column::is_per_partition);
+    let timestamp = row.get(columns.len()).cloned();
+    let mut values: Vec<Value> = timestamp.into_iter().chain([elements]).collect();
+    let mut keys = Vec::new();
+    for (column, value) in columns.iter().zip(row) {
+        if column.kind == ColumnKind::PartitionKey
+            || column.kind == ColumnKind::Clustering && !is_static
+        {
+            keys.push(format!("{} = ?", quote_identifier(&column.name)));
+            values.push(value.clone());
+        }
+    }
+    let keys = keys.join(" AND ");
+    (format!("{update} SET {name} = {name} + ? WHERE {keys}"), values)
+}
+
+fn insert(destination: Destination<'_>, columns: &[&Column]) -> String {
+    let markers = vec!["?"; columns.len()];
+    let using = using(destination);
     format!(
         "INSERT INTO {} ({}) VALUES ({}){using}",
         destination.table,
@@ -237,6 +279,28 @@ mod tests {
                 format!("INSERT INTO ks.t (k, \"Item\") VALUES (?, ?){using}")
             );
         }
+    }
+
+    #[test]
+    fn append_to_a_static_collection_names_no_clustering_column() {
+        let columns = [
+            ("k", ColumnKind::PartitionKey),
+            ("c", ColumnKind::Clustering),
+            ("s", ColumnKind::Static),
+            ("m", ColumnKind::Regular),
+        ]
+        .map(|(name, kind)| Column {
+            kind,
+            ..column(name)
+        });
+        let row = [0, 1, 2, 3, 77].map(Value::Integer);
+        let append_to = |index| append("UPDATE t", &columns, &row, index, Value::Integer(9));
+        let (cql, values) = append_to(2);
+        assert_eq!(cql, "UPDATE t SET s = s + ? WHERE k = ?");
+        assert_eq!(values, [77, 9, 0].map(Value::Integer));
+        let (cql, values) = append_to(3);
+        assert_eq!(cql, "UPDATE t SET m = m + ? WHERE k = ? AND c = ?");
+        assert_eq!(values, [77, 9, 0, 1].map(Value::Integer));
     }
 
     #[test]
