@@ -17,6 +17,7 @@ use quorate_cluster::{
 use quorate_data::memory::MemoryTable;
 use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::{PartitionEstimate, estimate_partitions};
+use quorate_data::read::ReadMemory;
 use quorate_data::{DataReply, EncodedMutation, Mutation, PartitionData, ReadCommand};
 use quorate_engine::{
     Engine, EngineError, FileGarbage, Hint, HintPosition, HintSummary, Ingestion, LogPage,
@@ -236,6 +237,15 @@ impl TestCluster {
         faults: impl Fn(HostId, HostId, &PeerRequest) -> Option<CallFault> + Send + 'static,
     ) {
         *lock(&self.0.call_faults) = Some(Box::new(faults));
+    }
+
+    /// Gives each node a pool of this size for replies. Reads then take a millisecond, so that concurrent ones overlap.
+    pub(crate) fn limit_reply_memory(&self, bytes: usize) {
+        for node in self.nodes() {
+            let mut stored = lock(&node.engine().0);
+            stored.faults.reply_memory = Some(ReadMemory::new(bytes));
+            stored.faults.read_delay = Some((self.clone(), Duration::from_millis(1)));
+        }
     }
 
     /// Makes a node stop replying to messages, or reply again.
@@ -648,6 +658,8 @@ pub(crate) struct Faults {
     pub(crate) read_delay: Option<(TestCluster, Duration)>,
     /// A filtered read takes this much of the cluster's time for each row.
     pub(crate) time_per_row: Option<(TestCluster, Duration)>,
+    /// The pool to which replies are charged, as the real engine does.
+    pub(crate) reply_memory: Option<Arc<ReadMemory>>,
 }
 
 impl TestEngine {
@@ -796,8 +808,14 @@ impl Engine for TestEngine {
             .boxed();
         }
         let table = stored.tables.get(&command.table).unwrap();
-        let reply = quorate_data::partition::read(table, &command).unwrap();
+        let mut reply = quorate_data::partition::read(table, &command).unwrap();
         stored.read_bytes += reply.bytes();
+        if let Some(memory) = &stored.faults.reply_memory {
+            let Some(charge) = memory.charge(reply.memory_bytes()) else {
+                return ready(Err(EngineError::Overloaded("injected"))).boxed();
+            };
+            reply.charge = charge;
+        }
         if let Some((cluster, delay)) = &stored.faults.read_delay {
             return cluster.sleep(*delay).map(|()| Ok(reply)).boxed();
         }

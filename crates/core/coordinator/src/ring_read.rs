@@ -34,6 +34,8 @@ pub struct RingRead<'m> {
     current: Option<TokenRange>,
     /// The number of pieces read so far.
     taken: usize,
+    /// The limit on concurrent pieces.
+    concurrency_max: usize,
     /// Live rows of the first `counted` partitions.
     rows: u32,
     counted: usize,
@@ -56,6 +58,7 @@ impl<'m> RingRead<'m> {
             is_first_exact: false,
             current: None,
             taken: 0,
+            concurrency_max: CONCURRENCY_MAX,
             rows: 0,
             counted: 0,
             bytes: 0,
@@ -97,7 +100,7 @@ impl<'m> RingRead<'m> {
         let worth = pieces_for(entries, limits.rows)
             .min(pieces_for(self.bytes, limits.reply_bytes.get()))
             .min(looked_at);
-        worth.min(3 * self.taken).clamp(1, CONCURRENCY_MAX)
+        worth.min(3 * self.taken).clamp(1, self.concurrency_max)
     }
 
     /// Returns whether replies to the latest batch of pieces are still needed.
@@ -109,10 +112,7 @@ impl<'m> RingRead<'m> {
     pub fn take(&mut self, reply: DataReply) -> Result<(), RequestError> {
         if !std::mem::take(&mut self.is_first_exact) && self.exceeds_row_limit(&reply)? {
             // The reply exceeds the remaining row limit: read the piece again with a lower limit.
-            if let Some(first) = self.in_flight.front() {
-                self.pieces.unread = TokenRange::new(first.start(), self.range.end());
-            }
-            self.in_flight.clear();
+            self.withdraw_pieces();
             return Ok(());
         }
         self.current = self.in_flight.pop_front();
@@ -138,6 +138,21 @@ impl<'m> RingRead<'m> {
             self.in_flight.clear();
         }
         Ok(())
+    }
+
+    /// Replaces [`Self::take`] if concurrent replies do not fit into memory. The outstanding pieces, and all later ones,
+    /// are then read one at a time.
+    pub fn read_one_at_a_time(&mut self) {
+        self.concurrency_max = 1;
+        self.withdraw_pieces();
+    }
+
+    /// Makes the outstanding pieces unread again.
+    fn withdraw_pieces(&mut self) {
+        if let Some(first) = self.in_flight.front() {
+            self.pieces.unread = TokenRange::new(first.start(), self.range.end());
+        }
+        self.in_flight.clear();
     }
 
     /// Returns whether a reply has more live rows than the remaining limit.

@@ -238,6 +238,7 @@ impl<W: World> Reader<W> {
             if pieces.is_empty() {
                 break;
             }
+            let is_concurrent = pieces.len() > 1;
             let reads = pieces.into_iter().map(async |(replicas, piece)| {
                 self.read_part(request, keyspace, &replicas, piece).await
             });
@@ -247,6 +248,12 @@ impl<W: World> Reader<W> {
             {
                 let (reply, receipt) = match read {
                     Ok(read) => read,
+                    Err(ReadAttemptError::Failed(RequestError::Overloaded(_))) if is_concurrent => {
+                        // The other pieces may hold the memory, and an abandoned read would go on holding it.
+                        while reads.next().await.is_some() {}
+                        ring.read_one_at_a_time();
+                        break;
+                    }
                     Err(ReadAttemptError::Failed(error)) => return Err(error.into()),
                     // All subranges must be read with the same plan.
                     Err(ReadAttemptError::StalePlan(mut outdated)) => {

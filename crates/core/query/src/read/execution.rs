@@ -39,6 +39,9 @@ use resumption::ResumedQuery;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The size from which a row may lack memory only because of the rows before it in its page.
+const LARGE_ROW_BYTES: usize = 1 << 20;
+
 /// A running SELECT. The caller performs the reads from `next_reads` and passes the replies to `feed`, until
 /// there are no more reads.
 #[derive(Debug)]
@@ -382,7 +385,39 @@ impl SelectExecution {
     /// Replaces [`Self::feed`] if the replies to the last reads do not fit into memory together. [`Self::next_reads`]
     /// then returns half as many. Returns `false` if their number cannot be reduced.
     pub fn read_fewer_partitions(&mut self) -> bool {
-        self.reader.halve_reads()
+        self.reader.keep_reads(self.reader.started_count() / 2)
+    }
+
+    /// Withdraws the last reads except for the first `count`, and the replies that wait behind them. The caller then
+    /// feeds `count` replies, or asks for the next reads if that is zero. Returns `false` if nothing can be withdrawn.
+    pub fn keep_reads(&mut self, count: usize) -> bool {
+        self.reader.keep_reads(count)
+    }
+
+    /// Ends the page after its last complete row, because the next one does not fit beside it. Returns `false` if the
+    /// page has no rows, or the result cannot be continued there.
+    pub fn end_page(&mut self) -> bool {
+        if self.page_left == u64::MAX || self.state != State::Reading || !self.has_rows() {
+            return false;
+        }
+        if self.collector.has_open_group() {
+            self.resume = self.before_row.take();
+        }
+        self.state = State::PageFull;
+        true
+    }
+
+    /// Handles the failure to add a row or group. If its size may be the cause, it becomes the first of the next page.
+    #[cold]
+    fn defer_row(&mut self, error: RequestError) -> Result<(), RequestError> {
+        let is_large = self.collector.has_overflowed || self.collector.source_bytes >= LARGE_ROW_BYTES;
+        if !is_large || !self.end_page() {
+            return Err(error);
+        }
+        if let Some(before_row) = self.before_row.take() {
+            self.resume = Some(before_row);
+        }
+        Ok(())
     }
 
     /// Consumes the replies to the last reads, given in the same order.
@@ -784,8 +819,8 @@ impl SelectExecution {
                 if let Some(suffix) = sorted_suffix {
                     let is_beyond = self.collector.emit_sorted(current.index, suffix, values)?;
                     current.beyond += u64::from(is_beyond);
-                } else {
-                    self.collector.emit(values)?;
+                } else if let Err(error) = self.collector.emit(values) {
+                    return self.defer_row(error);
                 }
                 self.count_row();
             }
@@ -827,7 +862,10 @@ impl SelectExecution {
     }
 
     fn close_group(&mut self) -> Result<(), RequestError> {
-        let is_beyond = self.collector.close_group()?;
+        let is_beyond = match self.collector.close_group() {
+            Ok(is_beyond) => is_beyond,
+            Err(error) => return self.defer_row(error),
+        };
         if let Some(current) = &mut self.current {
             current.beyond += u64::from(is_beyond);
         }

@@ -44,6 +44,8 @@ pub(super) struct Collector {
     /// For a sorted result, the part that belongs to this page.
     page: SortedPage,
     bytes_max: usize,
+    /// Whether an evaluated row was refused because of `bytes_max`.
+    pub(super) has_overflowed: bool,
     /// The size of all values of the current source row, selected or not.
     pub(super) source_bytes: usize,
     /// The size of the replies whose buffers the rows may share, and so keep in memory.
@@ -130,6 +132,7 @@ impl Collector {
             rows: Vec::new(),
             bytes: 0,
             bytes_max,
+            has_overflowed: false,
             source_bytes: 0,
             shared_bytes: 0,
             copies_values: false,
@@ -523,21 +526,23 @@ impl Collector {
                 },
             };
             bytes += VALUE_BYTES + value.as_ref().map_or(0, Bytes::len);
-            check_size(bytes, bytes_max)?;
+            if bytes > bytes_max {
+                break;
+            }
             row.push(value);
         }
+        self.check_output_size(bytes)?;
         if let Some(names) = &shape.json_names {
             let text = json(&shape, names, &row, &self.budget)
                 .map_err(|error| self.budget.error(error))?;
             row = vec![Some(text)];
             bytes = before + VALUE_BYTES + row.iter().flatten().map(Bytes::len).sum::<usize>();
-            check_size(bytes, bytes_max)?;
+            self.check_output_size(bytes)?;
         }
         if let Some(sort_key) = &sort_key {
             bytes += sort_key.bytes();
-            check_size(bytes, bytes_max)?;
+            self.check_output_size(bytes)?;
         }
-        self.bytes = bytes;
         if self.copies_values || self.source_bytes > (4 * (bytes - before)).max(SOURCE_BYTES_MIN) {
             // A value shares the buffer of its source row and would keep all of it alive.
             let sort_values = sort_key.iter_mut().flat_map(|key| &mut key.values);
@@ -545,6 +550,7 @@ impl Collector {
                 *value = Bytes::copy_from_slice(value);
             }
         }
+        self.bytes = bytes;
         self.rows.push(Collected {
             sort_key,
             row,
@@ -554,7 +560,18 @@ impl Collector {
             return Ok(());
         }
         self.end_row();
-        self.budget.charge(0)
+        // The page may end before a row that has failed, and must not contain it then.
+        let charged = self.budget.charge(0);
+        if charged.is_err() {
+            self.remove_last_row();
+        }
+        charged
+    }
+
+    #[inline]
+    fn check_output_size(&mut self, bytes: usize) -> Result<(), RequestError> {
+        self.has_overflowed = bytes > self.bytes_max;
+        check_size(bytes, self.bytes_max)
     }
 }
 

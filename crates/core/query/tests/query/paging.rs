@@ -226,6 +226,24 @@ fn a_result_that_needs_too_much_memory_is_refused_unless_it_comes_in_pages() {
 }
 
 #[test]
+fn page_ends_before_the_row_that_exceeds_the_memory_of_a_result() {
+    let mut db = db();
+    for query in [
+        "SELECT * FROM t",
+        "SELECT JSON * FROM t",
+        "SELECT k, count(*), max(v) FROM t GROUP BY k",
+    ] {
+        (db.page_size, db.result_bytes_max) = (None, usize::MAX);
+        let whole = db.rows(query);
+        (db.page_size, db.result_bytes_max) = (Some(1_000), 300);
+        for reply_rows in [2, u32::MAX] {
+            db.reply_rows = reply_rows;
+            assert_eq!(db.rows(query), whole, "{query} in replies of {reply_rows}");
+        }
+    }
+}
+
+#[test]
 fn ascending_and_descending_hold_the_same_rows() {
     let mut db = db();
     for page_size in [None, Some(1), Some(4)] {

@@ -295,20 +295,36 @@ impl<W: World> Search<'_, W> {
         &self,
         reads: Vec<(&ReplicaSet, ReadCommand)>,
     ) -> Result<(), ReadAttemptError> {
-        let reads = reads.into_iter();
-        let reads: Vec<_> = reads.map(|(from, read)| self.read(from, read)).collect();
-        let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE);
-        while let Some(read) = reads.next().await {
-            read?;
+        let mut concurrent = Vec::with_capacity(reads.len());
+        for (replicas, mut command) in reads {
+            concurrent.push(async move {
+                let result = self.read(replicas, &mut command).await;
+                (result, replicas, command)
+            });
+        }
+        let mut concurrent = stream::iter(concurrent).buffer_unordered(AT_ONCE);
+        let mut refused = Vec::new();
+        while let Some((result, replicas, command)) = concurrent.next().await {
+            match result {
+                // The replies of the other reads may have taken the memory.
+                Err(ReadAttemptError::Failed(RequestError::Overloaded(_))) => {
+                    refused.push((replicas, command));
+                }
+                result => result?,
+            }
+        }
+        for (replicas, mut command) in refused {
+            self.read(replicas, &mut command).await?;
         }
         Ok(())
     }
 
-    /// Reads all pages of a command at the consistency level.
+    /// Reads all pages of a command at the consistency level. After a failure, the command continues with the page that
+    /// has failed.
     async fn read(
         &self,
         replicas: &ReplicaSet,
-        mut command: ReadCommand,
+        command: &mut ReadCommand,
     ) -> Result<(), ReadAttemptError> {
         loop {
             if self.request.deadline.has_passed(self.reader.context.now()) {

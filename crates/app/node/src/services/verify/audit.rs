@@ -5,7 +5,9 @@ use super::{Verification, Verifier};
 use crate::World;
 use crate::context::history::version_of;
 use futures_util::future::join_all;
-use quorate_cluster::{Metadata, TableSchema};
+use quorate_cluster::{Level, Metadata, TableSchema};
+use quorate_data::read::CellSelection;
+use quorate_data::{ReadBudget, ReadCommand};
 use quorate_types::{FailureReason, HostId, Token};
 use quorate_verify::{Cause, Cells, Kind, Obstacle, RangeStatus, RowKey};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +30,27 @@ struct SampledRow {
     writes: Vec<usize>,
 }
 
+/// The rows that a read accepts.
+#[derive(Clone, Copy)]
+enum RowSize {
+    /// For concurrent reads. A large row fails with `ReadSize`, and from format level 6 its cells stay on the replica.
+    Small,
+    /// For a read that runs alone.
+    Any,
+}
+
+impl RowSize {
+    fn limit(self, command: &mut ReadCommand, level: Level) {
+        match self {
+            Self::Small if level >= Level::LARGE_ROWS => {
+                command.cells = Some(Arc::new(CellSelection::of_columns(Vec::new(), Vec::new())));
+            }
+            Self::Small => {}
+            Self::Any => command.limits.reply_bytes = ReadBudget::MAX,
+        }
+    }
+}
+
 impl<W: World> Verifier<W> {
     /// Counts the lost writes, and withdraws the verdict on each range in which a replica cannot show a write.
     pub(super) async fn audit(&self, metadata: &Metadata, result: &mut Verification) {
@@ -38,11 +61,16 @@ impl<W: World> Verifier<W> {
             let reads = join_all(
                 chunk
                     .iter()
-                    .map(|row| self.read_copies(metadata, row, &timed_out)),
+                    .map(|row| self.read_copies(metadata, row, RowSize::Small, &timed_out)),
             );
             let replies = reads.await;
-            let current = self.context.current_metadata();
-            for (copies, row) in replies.into_iter().zip(chunk) {
+            for (mut copies, row) in replies.into_iter().zip(chunk) {
+                if matches!(copies, Err((_, FailureReason::ReadSize))) {
+                    copies = self
+                        .read_copies(metadata, row, RowSize::Any, &timed_out)
+                        .await;
+                }
+                let current = self.context.current_metadata();
                 if current
                     .table_by_id(row.table.id)
                     .is_none_or(|table| version_of(table) != version_of(&row.table))
@@ -77,14 +105,16 @@ impl<W: World> Verifier<W> {
         &self,
         metadata: &Metadata,
         row: &SampledRow,
+        size: RowSize,
         timed_out: &BTreeSet<HostId>,
     ) -> Result<Vec<(HostId, Cells)>, (HostId, FailureReason)> {
         let set = metadata.replicas_in(row.table.id, Token::of_key(&row.key.partition));
         let set = set.ok_or_else(|| (self.context.me(), FailureReason::Unknown))?;
-        let command = row.key.read(
+        let mut command = row.key.read(
             (row.table.id, metadata.epoch),
             self.context.clock.now_in_seconds(),
         );
+        size.limit(&mut command, metadata.level);
         let mut copies = Vec::new();
         for replica in &*set.natural {
             let host = replica.host_id;
@@ -96,6 +126,10 @@ impl<W: World> Verifier<W> {
                 .read_from(host, &command, self.call_deadline())
                 .await;
             let reply = reply.map_err(|failure| (host, failure.reason))?;
+            // The omitted cells would look like lost writes.
+            if reply.is_partial {
+                return Err((host, FailureReason::ReadSize));
+            }
             let cells = Cells::of_reply(&reply, &row.key.suffix);
             copies.push((host, cells.ok_or((host, FailureReason::Unknown))?));
         }

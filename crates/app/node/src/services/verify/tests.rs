@@ -226,3 +226,20 @@ fn loss_record_reaches_a_node_that_was_down_and_outlasts_its_origin() {
         assert_eq!(status(cluster, true).await, unverified(Cause::DataLost, 1));
     });
 }
+
+#[test]
+fn large_rows_are_verified_one_at_a_time() {
+    after_a_write(1, async |cluster| {
+        cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD b text"));
+        let value = "x".repeat(70_000);
+        for key in 2..6 {
+            let insert = format!("INSERT INTO ks.t (k, b) VALUES ({key}, '{value}')");
+            cluster.execute(1, &insert, All).await.unwrap();
+        }
+        cluster.sleep(Duration::from_secs(1)).await;
+        cluster.limit_reply_memory(1);
+        let result = verify(cluster, false).await.unwrap();
+        assert_eq!(result.lost_writes, 0);
+        assert!(result.partitions_read >= 4, "{}", result.partitions_read);
+    });
+}

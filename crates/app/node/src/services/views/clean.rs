@@ -32,6 +32,14 @@ const ROUND: Duration = Duration::from_hours(1);
 /// Each range is due once in this many rounds. That is a week, less than the default lifetime of tombstones.
 const ROUNDS: u64 = 7 * 24;
 
+/// The result of checking an entry concurrently with others.
+enum Check {
+    /// The tombstone, if the entry can be deleted.
+    Done(Option<ViewEntry>),
+    /// The rows did not fit into memory together, so this entry must be checked alone.
+    Refused(ViewEntry),
+}
+
 impl<W: World> ViewService<W> {
     /// Returns the tombstone for a stale entry, if deleting it is safe. Writes with timestamps up to `closed`
     /// lose against its row.
@@ -81,21 +89,33 @@ impl<W: World> ViewService<W> {
         };
         let of_base = &self.read_of_all(metadata, mapping.base());
         let now = self.context.clock.expiry_time();
-        let check = |view_entry: ViewEntry| async move {
-            Ok::<_, RequestError>(
-                match self
-                    .look_up_base_row(mapping, of_base, &view_entry, now)
-                    .await?
-                    .0
-                {
-                    ViewLookup::Row(_) => None,
-                    ViewLookup::Stale(closed) => self.deleted(mapping, &view_entry, closed),
-                },
-            )
+        let deletion = |view_entry: &ViewEntry, lookup: ViewLookup| match lookup {
+            ViewLookup::Row(_) => None,
+            ViewLookup::Stale(closed) => self.deleted(mapping, view_entry, closed),
         };
-        let checked = stream::iter(view_entries).map(check).buffered(ROWS_AT_ONCE);
-        let checked: Vec<Option<ViewEntry>> = checked.try_collect().await?;
-        let deletions = view::mutations(metadata, checked.into_iter().flatten().collect());
+        let check = |view_entry: ViewEntry| async move {
+            let lookup = self.look_up_base_row(mapping, of_base, &view_entry, now);
+            match lookup.await {
+                Ok((lookup, _)) => Ok(Check::Done(deletion(&view_entry, lookup))),
+                Err(RequestError::Overloaded(_)) => Ok(Check::Refused(view_entry)),
+                Err(error) => Err(error),
+            }
+        };
+        let checks = stream::iter(view_entries).map(check).buffered(ROWS_AT_ONCE);
+        let checks: Vec<Check> = checks.try_collect().await?;
+        let mut deletions = Vec::new();
+        for check in checks {
+            match check {
+                Check::Done(tombstone) => deletions.extend(tombstone),
+                Check::Refused(view_entry) => {
+                    let alone = self.read_of_all(metadata, mapping.base());
+                    let lookup = self.look_up_base_row(mapping, &alone, &view_entry, now);
+                    let (lookup, _) = lookup.await?;
+                    deletions.extend(deletion(&view_entry, lookup));
+                }
+            }
+        }
+        let deletions = view::mutations(metadata, deletions);
         let deletions = deletions
             .into_iter()
             .flat_map(|one| self.context.split_mutation(one));

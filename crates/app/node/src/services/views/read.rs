@@ -4,8 +4,7 @@
 use super::ViewService;
 use crate::World;
 use crate::coordinator::read_path::ReadRequest;
-use futures_util::future::select;
-use futures_util::{StreamExt, stream};
+use futures_util::future::{join_all, select};
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::key::row_suffix;
 use quorate_data::{
@@ -25,6 +24,11 @@ const ENTRIES_MAX: u32 = 512;
 const ENTRIES_FEW: u32 = 32;
 /// The size at which a read of entries ends. It includes the tombstones of deleted entries, and so bounds their number.
 const ENTRIES_BYTES_MAX: u32 = 256 << 10;
+/// The size up to which a row waits for its turn in a reply.
+const PREFETCHED_BYTES_MAX: usize = 512 << 10;
+
+/// The result of a lookup, its receipt, and the memory of its row.
+type HeldLookup = (ViewLookup, Option<Box<Receipt>>, Reservation);
 
 /// Returns an empty memory reservation for the request.
 type NewReservation<'a> = &'a (dyn Fn() -> Reservation + Sync);
@@ -135,48 +139,51 @@ impl<W: World> ViewService<W> {
         new_reservation: NewReservation<'_>,
         pause_at: Deadline,
     ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
-        let follow = |view_entry: ViewEntry| async move {
-            let (followed, part) = self
-                .look_up_base_row(mapping, of_base, &view_entry, command.now)
-                .await?;
-            let mut held = new_reservation();
-            if let ViewLookup::Row(entry) = &followed {
-                held.resize(entry.fragment.len())?;
-            }
-            Ok::<_, RequestError>((view_entry, followed, part, held))
-        };
         let found = mapping.found(&view_entries, command.now)?;
-        let mut all = stream::iter(found).map(follow).buffered(ROWS_AT_ONCE);
         let mut reply = DataReply {
             stopped_at: view_entries.stopped_at,
             ..DataReply::default()
         };
         let (mut receipt, mut bytes, mut stale) = (None, 0, Vec::new());
-        let mut count = 0;
-        let mut last_place: Option<RowKey> = None;
-        while let Some(next) = all.next().await {
-            let (view_entry, followed, part, _held) = next?;
+        let bytes_max = command.limits.reply_bytes.bytes();
+        let mut last_place: Option<&RowKey> = None;
+        let mut prefetched = Vec::new().into_iter();
+        for (index, view_entry) in found.iter().enumerate() {
             // The next read begins after a place, so it would skip the remaining entries of that place.
-            if let Some(place) = last_place.replace(view_entry.place.clone())
-                && place != view_entry.place
-                && count >= ROWS_AT_ONCE
+            if let Some(place) = last_place.replace(&view_entry.place)
+                && *place != view_entry.place
+                && index >= ROWS_AT_ONCE
                 && pause_at.has_passed(self.context.now())
             {
-                reply.stopped_at = Some(after(place));
+                reply.stopped_at = Some(after(place.clone()));
                 break;
             }
-            count += 1;
+            // A large row may have ended the previous reply. If the next is as large, it fills this reply alone.
+            let is_alone = index == 0 && command.after.is_some();
+            if !is_alone && prefetched.as_slice().is_empty() {
+                let mut lookups = Vec::new();
+                for next in found.iter().skip(index).take(ROWS_AT_ONCE) {
+                    lookups.push(self.prefetch(mapping, of_base, next, command, new_reservation));
+                }
+                prefetched = join_all(lookups).await.into_iter();
+            }
+            let (followed, part, _held) = if let Some(result) = prefetched.next().flatten() {
+                result?
+            } else {
+                let lookup = self.look_up_base_row(mapping, of_base, view_entry, command.now);
+                reserve(lookup.await?, new_reservation)?
+            };
             receipt = Receipt::sum(receipt, part);
             match followed {
                 ViewLookup::Stale(closed) => {
-                    let deleted = self.deleted(mapping, &view_entry, closed);
-                    stale.extend(deleted.map(|_| view_entry));
+                    let deleted = self.deleted(mapping, view_entry, closed);
+                    stale.extend(deleted.map(|_| view_entry.clone()));
                 }
                 ViewLookup::Row(entry) => {
                     bytes += entry.fragment.len();
                     add_row(&mut reply, &view_entry.place, entry);
-                    if bytes >= command.limits.reply_bytes.bytes() {
-                        reply.stopped_at = Some(after(view_entry.place));
+                    if bytes >= bytes_max {
+                        reply.stopped_at = Some(after(view_entry.place.clone()));
                         break;
                     }
                 }
@@ -184,6 +191,29 @@ impl<W: World> ViewService<W> {
         }
         self.clean_later(&of_base.metadata, stale);
         Ok((reply, receipt))
+    }
+
+    /// Looks up a row concurrently with others. Returns `None` if it must be looked up alone, because it is too large to
+    /// wait for its turn, or has found no memory.
+    async fn prefetch(
+        &self,
+        mapping: ViewMapping<'_>,
+        of_base: &ReadRequest,
+        view_entry: &ViewEntry,
+        command: &ReadCommand,
+        new_reservation: NewReservation<'_>,
+    ) -> Option<Result<HeldLookup, RequestError>> {
+        let lookup = self
+            .look_up_base_row(mapping, of_base, view_entry, command.now)
+            .await;
+        if matches!(&lookup, Ok((ViewLookup::Row(entry), _)) if entry.fragment.len() > PREFETCHED_BYTES_MAX)
+        {
+            return None;
+        }
+        match lookup.and_then(|lookup| reserve(lookup, new_reservation)) {
+            Err(RequestError::Overloaded(_)) => None,
+            result => Some(result),
+        }
     }
 
     /// Reads the base row of an entry.
@@ -203,6 +233,17 @@ impl<W: World> ViewService<W> {
         let (reply, receipt) = self.reader.read(of_base, command).await?;
         Ok((mapping.follow(view_entry, &reply, now)?, receipt))
     }
+}
+
+fn reserve(
+    (lookup, receipt): (ViewLookup, Option<Box<Receipt>>),
+    new_reservation: NewReservation<'_>,
+) -> Result<HeldLookup, RequestError> {
+    let mut held = new_reservation();
+    if let ViewLookup::Row(entry) = &lookup {
+        held.resize(entry.fragment.len())?;
+    }
+    Ok((lookup, receipt, held))
 }
 
 /// Adds a row to a reply. Keys that differ only in their encoding (1.0 and 1.00) may have the same view key,

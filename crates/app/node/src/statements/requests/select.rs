@@ -96,7 +96,7 @@ impl<W: World> Executor<W> {
             }
             let is_single = commands.len() == 1;
             let read_one = |command| self.read_one(request, &read, command, is_single);
-            let reads = if read.table.id.is_feed_log() {
+            let mut reads = if read.table.id.is_feed_log() {
                 Box::pin(log_reads(
                     self,
                     request,
@@ -117,15 +117,26 @@ impl<W: World> Executor<W> {
             if pauses_on_timeout && reads.iter().any(timed_out) && execution.pause() {
                 break;
             }
-            if !is_single
-                && lacks_memory(&read, &reads, needs_snapshot)
-                && execution.read_fewer_partitions()
-            {
-                // A snapshot that has returned nothing does not count.
-                if serial_reads == 1 {
-                    serial_reads = 0;
+            if needs_snapshot {
+                if is_snapshot_too_large(&reads) && execution.read_fewer_partitions() {
+                    // A snapshot that has returned nothing does not count.
+                    if serial_reads == 1 {
+                        serial_reads = 0;
+                    }
+                    continue;
                 }
-                continue;
+            } else if !read.table.id.is_feed_log()
+                && let Some(count) = fitting_count(request, &reads)
+            {
+                if execution.keep_reads(count) {
+                    reads.truncate(count);
+                    if count == 0 {
+                        held.resize(execution.bytes())?;
+                        continue;
+                    }
+                } else if execution.end_page() {
+                    break;
+                }
             }
             let mut replies = Vec::with_capacity(reads.len());
             let mut arrived = SmallVec::<[Reservation; 1]>::new();
@@ -348,16 +359,30 @@ async fn snapshot_reads<W: World>(
     replies.into_iter().map(reserve).collect()
 }
 
-/// Returns whether concurrent reads have failed because their replies do not fit into memory together. A snapshot is
-/// divided only because of its own size, so that its guarantee does not depend on the load.
-fn lacks_memory(read: &ReadRequest, results: &[ReadResult], is_snapshot: bool) -> bool {
+/// Returns whether a snapshot has failed because of its own size. It is divided for no other reason, so that its
+/// guarantee does not depend on the load.
+fn is_snapshot_too_large(results: &[ReadResult]) -> bool {
     let mut errors = results.iter().filter_map(|result| result.as_ref().err());
-    if is_snapshot {
-        errors.any(|error| *error == snapshot_too_large())
-    } else {
-        !read.table.id.is_feed_log()
-            && errors.any(|error| matches!(error, RequestError::Overloaded(_)))
+    errors.any(|error| *error == snapshot_too_large())
+}
+
+/// Returns the number of leading reads whose replies fit into memory together, or `None` if all do. Several replies
+/// must leave room for the rows that are built from them.
+#[inline]
+fn fitting_count(request: &Request<'_>, results: &[ReadResult]) -> Option<usize> {
+    let share = request.options.share.as_ref();
+    let mut bytes = 0;
+    for (index, result) in results.iter().enumerate() {
+        match result {
+            Ok((_, _, held)) => bytes += held.bytes(),
+            Err(RequestError::Overloaded(_)) => return Some(index),
+            Err(_) => return None,
+        }
+        if index > 0 && share.is_some_and(|share| bytes > share.result_bytes_max()) {
+            return Some(index);
+        }
     }
+    None
 }
 
 /// Refuses a page that cannot be read as one snapshot if the client has asked for one of several partitions, and warns

@@ -216,17 +216,24 @@ impl Reader {
         commands
     }
 
-    /// Withdraws the later half of the last reads, and halves the number of concurrent reads from now on. Returns
-    /// `false` if there was only one read.
-    pub(super) fn halve_reads(&mut self) -> bool {
-        let count = self.pending.len();
-        // Several reads are awaited only when no reply is buffered, and only the first can be a continuation.
-        if count < 2 || self.awaited_replies != count {
+    /// Returns the number of targets that are started but not complete.
+    pub(super) fn started_count(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// Withdraws all started targets but the first `count`, with their buffered replies, and reads at most that many
+    /// concurrently from now on. The first target always stays. Returns `false` if nothing can be withdrawn.
+    pub(super) fn keep_reads(&mut self, count: usize) -> bool {
+        let kept = count.max(1);
+        if kept >= self.pending.len() {
             return false;
         }
-        let kept = count / 2;
-        self.pending.truncate(kept);
-        self.next -= count - kept;
+        // Only the first target can be a continuation, so the others can start again.
+        self.next -= self.pending.len() - kept;
+        for reply in self.pending.drain(kept..).filter_map(|one| one.reply) {
+            self.reply_bytes -= reply.memory_bytes();
+        }
+        self.awaited_replies = self.awaited_replies.min(kept);
         self.concurrency_max = kept as u64;
         true
     }

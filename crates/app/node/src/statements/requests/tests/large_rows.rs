@@ -165,3 +165,53 @@ fn expired_elements_do_not_fill_a_row() {
         assert!(node.table_stats(&cluster.table()).sweeps > 0);
     });
 }
+
+/// Returns the number of rows in all pages of a query, for a client with this much memory.
+async fn count_rows(cluster: &TestCluster, query: &str, memory_bytes: usize) -> usize {
+    let mut count = 0;
+    let mut paging_state = None;
+    loop {
+        let request = Execute {
+            statement: Statement::Text(query.to_owned()),
+            values: Vec::new(),
+            names: None,
+            options: Options {
+                consistency: Some(All),
+                share: Some(Memory::new(memory_bytes).share()),
+                paging_state,
+                ..Options::default()
+            },
+        };
+        let Outcome::Rows(page) = cluster.node(1).execute(request).await.unwrap().outcome else {
+            panic!("{query} has returned no rows");
+        };
+        count += page.rows.len();
+        paging_state = page.paging_state;
+        if paging_state.is_none() {
+            return count;
+        }
+    }
+}
+
+#[test]
+fn scans_and_key_lists_read_rows_that_do_not_fit_into_memory_together() {
+    with_nodes(2, async |cluster| {
+        create_table(cluster, 1);
+        let value = "x".repeat(20_000);
+        for key in 0..24 {
+            let update = format!("UPDATE ks.t SET m[1] = '{value}' WHERE k = {key}");
+            cluster.execute(1, &update, All).await.unwrap();
+        }
+        let listed = "SELECT * FROM ks.t WHERE k IN (0, 1, 2, 3, 4, 5, 6, 7, 8, 9)";
+        // The rows of the list exceed the size of a result.
+        assert_eq!(count_rows(cluster, listed, 300_000).await, 10);
+        cluster.limit_reply_memory(1);
+        for (query, expected) in [
+            ("SELECT * FROM ks.t", 24),
+            (listed, 10),
+            ("SELECT count(m) FROM ks.t", 1),
+        ] {
+            assert_eq!(count_rows(cluster, query, 64 << 20).await, expected);
+        }
+    });
+}
