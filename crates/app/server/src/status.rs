@@ -142,7 +142,7 @@ impl ReadinessCheck {
 /// they can be filtered and have more than one format.
 pub(crate) fn print_stage(stage: &str, detail: impl Display) {
     // Standard output may be closed.
-    let _ = writeln!(std::io::stdout(), "{stage}{detail}");
+    let _ = writeln!(io::stdout(), "{stage}{detail}");
 }
 
 #[cfg(test)]

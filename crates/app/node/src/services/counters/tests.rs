@@ -581,7 +581,7 @@ fn no_shard_is_cached_between_a_deletion_and_its_completion() {
         });
         mutation.insert(
             quorate_data::key::header_suffix(),
-            &quorate_data::Row {
+            &Row {
                 deletion,
                 ..Default::default()
             },
