@@ -1,8 +1,8 @@
 //! Verifies SHA-512 crypt hashes, so that roles imported from ScyllaDB keep their passwords.
 
 use quorate_cluster::ShaCrypt;
-use ring::digest::{Context, Digest, SHA512};
-use std::iter::{repeat_n, successors};
+use ring::digest::{SHA512, digest};
+use sha_crypt::{Params, sha512_crypt};
 
 /// The limit of libxcrypt. The work grows with the square of the length.
 const PASSWORD_BYTES_MAX: usize = 512;
@@ -12,66 +12,18 @@ pub(super) fn verify(password: &[u8], hash: ShaCrypt<'_>) -> bool {
     if password.len() > PASSWORD_BYTES_MAX {
         return false;
     }
-    let computed = encode(stretch(password, hash.salt.as_bytes(), hash.rounds).as_ref());
+    let Ok(params) = Params::new(hash.rounds) else {
+        return false;
+    };
+    // The library's own verifier refuses an empty salt, which a stored hash may have.
+    let computed = encode(&sha512_crypt(password, hash.salt.as_bytes(), params));
     // Both sides are hashed again, so that the time of the comparison reveals no prefix of the stored digest.
-    sha512([computed.as_slice()]).as_ref() == sha512([hash.digest.as_bytes()]).as_ref()
-}
-
-fn sha512<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
-    let mut context = Context::new(&SHA512);
-    for part in parts {
-        context.update(part);
-    }
-    context.finish()
-}
-
-fn cycled(digest: &Digest, length: usize) -> Vec<u8> {
-    digest
-        .as_ref()
-        .iter()
-        .copied()
-        .cycle()
-        .take(length)
-        .collect()
-}
-
-fn stretch(password: &[u8], salt: &[u8], rounds: u32) -> Digest {
-    let length = password.len();
-    let alternate = sha512([password, salt, password]);
-    let by_length_bits = successors(Some(length), |bits| Some(bits >> 1))
-        .take_while(|bits| *bits > 0)
-        .map(|bits| {
-            if bits & 1 == 1 {
-                alternate.as_ref()
-            } else {
-                password
-            }
-        });
-    let initial = sha512(
-        [password, salt, &cycled(&alternate, length)]
-            .into_iter()
-            .chain(by_length_bits),
-    );
-    let salt_repeats = 16 + initial.as_ref().first().copied().map_or(0, usize::from);
-    let password = cycled(&sha512(repeat_n(password, length)), length);
-    let salt = cycled(&sha512(repeat_n(salt, salt_repeats)), salt.len());
-    (0..rounds).fold(initial, |previous, round| {
-        let mut parts: [&[u8]; 4] = [
-            previous.as_ref(),
-            if round % 3 == 0 { &[] } else { &salt },
-            if round % 7 == 0 { &[] } else { &password },
-            &password,
-        ];
-        if round % 2 == 1 {
-            parts.swap(0, 3);
-        }
-        sha512(parts)
-    })
+    digest(&SHA512, &computed).as_ref() == digest(&SHA512, hash.digest.as_bytes()).as_ref()
 }
 
 /// Encodes 21 groups of three interleaved bytes and then the last byte, each with its lowest bits first.
-fn encode(digest: &[u8]) -> Vec<u8> {
-    let byte = |index: usize| digest.get(index).copied().map_or(0, usize::from);
+fn encode(bytes: &[u8]) -> Vec<u8> {
+    let byte = |index: usize| bytes.get(index).copied().map_or(0, usize::from);
     (0..21)
         .map(|group| {
             (0..3).fold(0, |bits, place| {
@@ -102,6 +54,11 @@ mod tests {
                 "x",
                 64,
                 "$6$rounds=1000$s$5VfQ756pdOYj/9MSE29vJCaKV8ipigSTGfUQbsPIVbEaGsaeu3LA.6wZNtoiMbayD8qyw24sONZyLZZ1SqR0c1",
+            ),
+            (
+                "x",
+                1,
+                "$6$rounds=1000$$MwL1ngOSTyhRTmswE6q2bTvDqHdFuhV10m2l0x3JOy.OEau0xfOpeR/0OC9iLEfgib0feJ9KJveLUAQeA8NXr1",
             ),
             (
                 "abc",
