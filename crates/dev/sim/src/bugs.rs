@@ -1,9 +1,10 @@
 //! Bugs that tests inject to verify that the checkers detect them. A normal run has none.
 //!
-//! `--inject` selects a bug at the start of a run. Most bugs are in the simulated engine or network. The others
+//! `--inject` selects a bug at the start of a run. Some bugs are in the simulated engine or network. The others
 //! use a [`ProtocolBug`] to switch a rule off in the nodes themselves.
 
 use clap::ValueEnum;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use quorate_types::ProtocolBug;
 
 /// An injected bug.
@@ -35,8 +36,6 @@ pub enum InjectedBug {
     LoseRanges,
     /// Replicas report no writes, so repair skips a range although it was written.
     OverlookWrites,
-    /// The change journal omits some partitions.
-    JournalDropsEntry,
     /// Nodes keep the rows of ranges that they lose, or gain again.
     KeepRanges,
     /// Writes that were planned before a movement are accepted after it.
@@ -58,10 +57,6 @@ pub enum InjectedBug {
     TakeLateRepairs,
     /// Hints of any age are accepted.
     TakeLateHints,
-    /// A repair advances the watermark without deciding the open Paxos proposals.
-    RepairSkipsProposals,
-    /// Paxos rounds and their commits write data that is older than the repair watermark.
-    WriteBelowWatermark,
     /// Only rows that satisfy all predicates count as candidates.
     #[value(alias = "two-tests-select")]
     FilterBeforeMerge,
@@ -89,16 +84,12 @@ pub enum InjectedBug {
     ForgetRunClocks,
     /// TRUNCATE does not pause writes first.
     SkipTruncatePreparation,
-    /// A node does not notice that its peers follow a clone of it.
-    IgnoreClone,
     /// A node does not report that its disk is full.
     HideFullDisk,
     /// Hints for view entries expire like those for rows.
     ExpireViewHints,
     /// A metadata replica is replaced only if it is down, never to cover more datacenters.
     KeepMetadataReplicas,
-    /// A node that adopts another metadata history keeps its records of a movement in the discarded one.
-    KeepForkedMovement,
     /// A backup reads only the replica that uploads the range.
     BackUpOneReplica,
     /// A restore from a snapshot does not repair the imported tables.
@@ -115,214 +106,169 @@ pub enum InjectedBug {
     DateWritesEarly,
     /// The archive leaves out mutations.
     ArchiveNoWrites,
-    /// The archive is flushed only once, although a node has begun a new run meanwhile.
-    FlushArchiveOnce,
-    /// A coordinator keeps to the usual leader of a partition, although that cannot reach a majority.
-    KeepUsualLeader,
     /// A replica acknowledges a write without storing it.
     DropAcknowledgedWrite,
-    /// A receipt counts the replicas of all datacenters towards the quorum of one datacenter.
-    CountAllDatacenters,
-    /// A receipt ignores the pending layout of a movement.
-    IgnoreOneLayout,
-    /// A write that was sent to a replica is reported as `failed`.
-    FailedAfterSend,
-    /// A write stops being pending when its client is answered.
-    PendingEndsAtAnswer,
-    /// A forwarder sends no copies, and the replicas that wait for them acknowledge the write.
-    ForwarderLosesWrite,
-    /// A coordinator confirms a barrier although it holds hints for the replica.
-    BarrierIgnoresHints,
-    /// A delivery watermark is the time of the barrier's reply instead of its request.
-    WatermarkAtReply,
-    /// An unclean restart opens no gap.
-    RestartUnnoticed,
-    /// A replica uses a barrier reply before it has the reply's epoch.
-    BarrierIgnoresEpoch,
-    /// A repair that began before a gap closes it.
-    OldRepairClosesGap,
-    /// A replica takes its lag after it has read the rows.
-    LagAfterRows,
-    /// A bounded read relies on a new minimum write level before the range has been repaired.
-    TrustMinimumEarly,
-    /// An adaptive read may always miss its bound.
-    EndlessBudget,
-    /// A read replaces the session's replica sets instead of adding to them.
-    ReplaceSessionSets,
-    /// A session relies on a replica that may have lost its unsynced commit log.
-    TrustUnsyncedHolder,
-    /// Staleness samples leave out the replicas that got a hint.
-    SamplesOmitHinted,
-    /// Verification reports a range with a gap as delivered.
-    GapReportedDelivered,
-    /// A write counts as superseded by a write with the same timestamp, such as its own retry.
-    RetrySupersedesItself,
-    /// Post-streaming repair, LWT reads, backups and TRUNCATE use majorities instead of the table's quorum sizes.
-    MajoritiesForQuorums,
-    /// A transaction does not keep the locks of the partitions that it only reads.
-    NoReadLocks,
-    /// A serial read does not wait for a lock that will write.
-    ReadPassesLock,
-    /// An LWT or a single-partition transaction does not wait for a lock.
-    LwtPassesLock,
-    /// Resolving an attempt does not raise the abort bound.
-    NoAbortBound,
-    /// A transaction is acknowledged before its secondary partitions are written.
-    AnswerBeforeFinish,
-    /// A read-only transaction reads its partitions only once.
-    NoValidation,
-    /// Locks are released after an unanswered commit, without resolving it.
-    ReleaseOnUnknown,
-    /// A commit record is dropped although a secondary partition has not acknowledged its write.
-    ForgetBeforeFinish,
-    /// Tombstone GC purges Paxos state that has a lock or a commit record.
-    PurgeLocks,
-    /// A drain does not wait for locks and commit records.
-    SkipTransactionDrain,
-    /// A round re-proposes the rows of an undecided change without its lock and commit records.
-    ReproposalDropsTransactions,
-    /// A point-in-time restore does not apply the mutations in commit records.
-    ReplayIgnoresRecords,
-    /// A backup reads the live rows of transactional tables.
-    BackupReadsLiveTables,
-    /// An append does not check the head of its stream.
-    UnconditionalAppend,
-    /// An undecided proposal puts its changes into the outbox.
-    OutboxOnAccept,
-    /// A round re-proposes the rows of an undecided proposal without its changes.
-    UndecidedWithoutChanges,
-    /// A round re-proposes the rows of a decided proposal without its changes.
-    DecidedWithoutChanges,
-    /// A sequencer releases changes after an append that has failed.
-    ReleaseUnpublished,
-    /// A sequencer ignores the changes before its previous horizon.
-    PullAfterLastId,
-    /// A sequencer collects changes however recent they are.
-    NoHorizon,
-    /// TRUNCATE does not wait for the outboxes to be empty.
-    TruncateWithOutbox,
-    /// A write that is planned again after a TRUNCATE keeps its change ID.
-    KeepIdAcrossTruncate,
-    /// A leader acknowledges an LWT that it has applied after confirming an empty outbox to a TRUNCATE.
-    AcknowledgeAfterDrain,
-    /// A replica acknowledges a write that it has queued after confirming an empty outbox to a TRUNCATE.
-    QueueAfterDrain,
-    /// A leader acknowledges an LWT that it finds applied while a TRUNCATE may discard its change.
-    FindAppliedAfterDrain,
-    /// A sequencer uses the page of a replica that has newer metadata.
-    IgnoreNewerEpoch,
-    /// A node leaves the cluster without handing over its outboxes.
-    LeaveWithOutbox,
-    /// A sequencer asks only the current replicas of its stream.
-    PullFromReplicasOnly,
-    /// A consumer of a feed skips the segments that a replica lacks.
-    SkipHole,
-    /// A sequencer does not read the change IDs in the log.
-    IdsOnlyInMemory,
-    /// A consumer of a feed skips the segments that have expired.
-    SkipExpired,
-    /// The current rows of a change are delivered although they lack the change.
-    RowsWithoutWriteBack,
-    /// A time window of a feed is answered before the log reaches its end.
-    WindowBeyondHead,
     /// A release removes all changes up to an ID, instead of the named ones.
     ReleaseByTime,
     /// The replay of the commit log does not restore the outboxes.
     SkipOutboxReplay,
     /// The cleanup after a movement deletes the outboxes.
     CleanupEmptiesOutbox,
+    /// A bug in the nodes' own code. [`InjectedBug::all`] has those that the simulator detects.
+    #[value(skip)]
+    Protocol(ProtocolBug),
+}
+
+/// A protocol bug and its name on the command line.
+type NamedBug = (&'static str, ProtocolBug);
+
+/// The protocol bugs that test the receipt checker.
+const RECEIPT_BUGS: &[NamedBug] = &[
+    ("count-all-datacenters", ProtocolBug::CountAllDatacenters),
+    ("ignore-one-layout", ProtocolBug::IgnoreOneLayout),
+    ("failed-after-send", ProtocolBug::FailedAfterSend),
+    ("pending-ends-at-answer", ProtocolBug::PendingEndsAtAnswer),
+    ("forwarder-loses-write", ProtocolBug::ForwarderLosesWrite),
+    ("barrier-ignores-hints", ProtocolBug::BarrierIgnoresHints),
+    ("watermark-at-reply", ProtocolBug::WatermarkAtReply),
+    ("restart-unnoticed", ProtocolBug::RestartUnnoticed),
+    ("barrier-ignores-epoch", ProtocolBug::BarrierIgnoresEpoch),
+    ("journal-drops-entry", ProtocolBug::JournalDropsEntry),
+    ("old-repair-closes-gap", ProtocolBug::OldRepairClosesGap),
+    ("lag-after-rows", ProtocolBug::LagAfterRows),
+    ("trust-minimum-early", ProtocolBug::TrustMinimumEarly),
+    ("endless-budget", ProtocolBug::EndlessBudget),
+    ("replace-session-sets", ProtocolBug::ReplaceSessionSets),
+    ("trust-unsynced-holder", ProtocolBug::TrustUnsyncedHolder),
+    ("samples-omit-hinted", ProtocolBug::SamplesOmitHinted),
+    ("gap-reported-delivered", ProtocolBug::GapReportedDelivered),
+    (
+        "retry-supersedes-itself",
+        ProtocolBug::RetrySupersedesItself,
+    ),
+    ("majorities-for-quorums", ProtocolBug::MajoritiesForQuorums),
+];
+
+/// The protocol bugs that only the transaction workloads detect.
+const TRANSACTION_BUGS: &[NamedBug] = &[
+    ("no-read-locks", ProtocolBug::NoReadLocks),
+    ("read-passes-lock", ProtocolBug::ReadPassesLock),
+    ("lwt-passes-lock", ProtocolBug::LwtPassesLock),
+    ("no-abort-bound", ProtocolBug::NoAbortBound),
+    ("answer-before-finish", ProtocolBug::AnswerBeforeFinish),
+    ("no-validation", ProtocolBug::NoValidation),
+    ("release-on-unknown", ProtocolBug::ReleaseOnUnknown),
+    ("forget-before-finish", ProtocolBug::ForgetBeforeFinish),
+    ("purge-locks", ProtocolBug::PurgeLocks),
+    ("skip-transaction-drain", ProtocolBug::SkipDrain),
+    (
+        "reproposal-drops-transactions",
+        ProtocolBug::ReproposalDropsTransactions,
+    ),
+    ("replay-ignores-records", ProtocolBug::ReplayIgnoresRecords),
+    (
+        "backup-reads-live-tables",
+        ProtocolBug::BackupReadsLiveTables,
+    ),
+];
+
+/// The protocol bugs that only the feed workload detects.
+const FEED_BUGS: &[NamedBug] = &[
+    ("unconditional-append", ProtocolBug::UnconditionalAppend),
+    ("outbox-on-accept", ProtocolBug::OutboxOnAccept),
+    (
+        "undecided-without-changes",
+        ProtocolBug::UndecidedWithoutChanges,
+    ),
+    (
+        "decided-without-changes",
+        ProtocolBug::DecidedWithoutChanges,
+    ),
+    ("release-unpublished", ProtocolBug::ReleaseUnpublished),
+    ("pull-after-last-id", ProtocolBug::PullAfterLastId),
+    ("no-horizon", ProtocolBug::NoHorizon),
+    ("truncate-with-outbox", ProtocolBug::TruncateWithOutbox),
+    ("keep-id-across-truncate", ProtocolBug::KeepIdAcrossTruncate),
+    (
+        "acknowledge-after-drain",
+        ProtocolBug::AcknowledgeAfterDrain,
+    ),
+    ("queue-after-drain", ProtocolBug::QueueAfterDrain),
+    (
+        "find-applied-after-drain",
+        ProtocolBug::FindAppliedAfterDrain,
+    ),
+    ("ignore-newer-epoch", ProtocolBug::IgnoreNewerEpoch),
+    ("leave-with-outbox", ProtocolBug::LeaveWithOutbox),
+    ("ignore-clone", ProtocolBug::IgnoreClone),
+    ("pull-from-replicas-only", ProtocolBug::PullFromReplicasOnly),
+    ("skip-hole", ProtocolBug::SkipHole),
+    ("ids-only-in-memory", ProtocolBug::IdsOnlyInMemory),
+    ("skip-expired", ProtocolBug::SkipExpired),
+    ("rows-without-write-back", ProtocolBug::RowsWithoutWriteBack),
+    ("window-beyond-head", ProtocolBug::WindowBeyondHead),
+];
+
+/// The remaining protocol bugs that the simulator detects.
+const OTHER_BUGS: &[NamedBug] = &[
+    ("keep-forked-movement", ProtocolBug::KeepForkedMovement),
+    ("flush-archive-once", ProtocolBug::FlushArchiveOnce),
+    ("keep-usual-leader", ProtocolBug::KeepUsualLeader),
+    ("repair-skips-proposals", ProtocolBug::RepairSkipsProposals),
+    ("write-below-watermark", ProtocolBug::WriteBelowWatermark),
+];
+
+fn protocol_bugs() -> impl Iterator<Item = NamedBug> {
+    [RECEIPT_BUGS, TRANSACTION_BUGS, FEED_BUGS, OTHER_BUGS]
+        .into_iter()
+        .flatten()
+        .copied()
 }
 
 impl InjectedBug {
-    /// Returns the switch that injects this bug into the nodes' own code, if there is one.
-    pub(crate) const fn in_protocol(self) -> Option<ProtocolBug> {
+    /// Returns every bug that the simulator detects.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let simulated = Self::value_variants().iter().copied();
+        simulated.chain(protocol_bugs().map(|(_, bug)| Self::Protocol(bug)))
+    }
+
+    /// Returns the parser of `--inject`.
+    pub fn parser() -> impl TypedValueParser<Value = Self> {
+        PossibleValuesParser::new(Self::all().filter_map(Self::argument)).try_map(|name: String| {
+            Self::all()
+                .find(|bug| {
+                    bug.argument()
+                        .is_some_and(|value| value.matches(&name, false))
+                })
+                .ok_or("no bug has this name")
+        })
+    }
+
+    /// Returns the value of `--inject` that selects the bug, if there is one.
+    pub(crate) fn argument(self) -> Option<PossibleValue> {
         match self {
-            Self::KeepForkedMovement => Some(ProtocolBug::KeepForkedMovement),
-            Self::FlushArchiveOnce => Some(ProtocolBug::FlushArchiveOnce),
-            Self::KeepUsualLeader => Some(ProtocolBug::KeepUsualLeader),
-            Self::RepairSkipsProposals => Some(ProtocolBug::RepairSkipsProposals),
-            Self::WriteBelowWatermark => Some(ProtocolBug::WriteBelowWatermark),
-            _ if self.concerns_feeds() => self.in_feeds(),
-            _ if self.concerns_transactions() => self.in_transactions(),
-            _ => self.in_receipts(),
+            Self::Protocol(bug) => protocol_bugs()
+                .find(|(_, named)| *named == bug)
+                .map(|(name, _)| PossibleValue::new(name)),
+            _ => self.to_possible_value(),
         }
     }
 
-    const fn in_receipts(self) -> Option<ProtocolBug> {
-        Some(match self {
-            Self::CountAllDatacenters => ProtocolBug::CountAllDatacenters,
-            Self::IgnoreOneLayout => ProtocolBug::IgnoreOneLayout,
-            Self::FailedAfterSend => ProtocolBug::FailedAfterSend,
-            Self::PendingEndsAtAnswer => ProtocolBug::PendingEndsAtAnswer,
-            Self::ForwarderLosesWrite => ProtocolBug::ForwarderLosesWrite,
-            Self::BarrierIgnoresHints => ProtocolBug::BarrierIgnoresHints,
-            Self::WatermarkAtReply => ProtocolBug::WatermarkAtReply,
-            Self::RestartUnnoticed => ProtocolBug::RestartUnnoticed,
-            Self::BarrierIgnoresEpoch => ProtocolBug::BarrierIgnoresEpoch,
-            Self::JournalDropsEntry => ProtocolBug::JournalDropsEntry,
-            Self::OldRepairClosesGap => ProtocolBug::OldRepairClosesGap,
-            Self::LagAfterRows => ProtocolBug::LagAfterRows,
-            Self::TrustMinimumEarly => ProtocolBug::TrustMinimumEarly,
-            Self::EndlessBudget => ProtocolBug::EndlessBudget,
-            Self::ReplaceSessionSets => ProtocolBug::ReplaceSessionSets,
-            Self::TrustUnsyncedHolder => ProtocolBug::TrustUnsyncedHolder,
-            Self::SamplesOmitHinted => ProtocolBug::SamplesOmitHinted,
-            Self::GapReportedDelivered => ProtocolBug::GapReportedDelivered,
-            Self::RetrySupersedesItself => ProtocolBug::RetrySupersedesItself,
-            Self::MajoritiesForQuorums => ProtocolBug::MajoritiesForQuorums,
-            _ => return None,
-        })
+    /// Returns the switch that injects this bug into the nodes' own code, if there is one.
+    pub(crate) const fn in_protocol(self) -> Option<ProtocolBug> {
+        match self {
+            Self::Protocol(bug) => Some(bug),
+            _ => None,
+        }
     }
 
-    const fn in_transactions(self) -> Option<ProtocolBug> {
-        Some(match self {
-            Self::NoReadLocks => ProtocolBug::NoReadLocks,
-            Self::ReadPassesLock => ProtocolBug::ReadPassesLock,
-            Self::LwtPassesLock => ProtocolBug::LwtPassesLock,
-            Self::NoAbortBound => ProtocolBug::NoAbortBound,
-            Self::AnswerBeforeFinish => ProtocolBug::AnswerBeforeFinish,
-            Self::NoValidation => ProtocolBug::NoValidation,
-            Self::ReleaseOnUnknown => ProtocolBug::ReleaseOnUnknown,
-            Self::ForgetBeforeFinish => ProtocolBug::ForgetBeforeFinish,
-            Self::PurgeLocks => ProtocolBug::PurgeLocks,
-            Self::SkipTransactionDrain => ProtocolBug::SkipDrain,
-            Self::ReproposalDropsTransactions => ProtocolBug::ReproposalDropsTransactions,
-            Self::ReplayIgnoresRecords => ProtocolBug::ReplayIgnoresRecords,
-            Self::BackupReadsLiveTables => ProtocolBug::BackupReadsLiveTables,
-            _ => return None,
-        })
-    }
-
-    const fn in_feeds(self) -> Option<ProtocolBug> {
-        Some(match self {
-            Self::UnconditionalAppend => ProtocolBug::UnconditionalAppend,
-            Self::OutboxOnAccept => ProtocolBug::OutboxOnAccept,
-            Self::UndecidedWithoutChanges => ProtocolBug::UndecidedWithoutChanges,
-            Self::DecidedWithoutChanges => ProtocolBug::DecidedWithoutChanges,
-            Self::ReleaseUnpublished => ProtocolBug::ReleaseUnpublished,
-            Self::PullAfterLastId => ProtocolBug::PullAfterLastId,
-            Self::NoHorizon => ProtocolBug::NoHorizon,
-            Self::TruncateWithOutbox => ProtocolBug::TruncateWithOutbox,
-            Self::KeepIdAcrossTruncate => ProtocolBug::KeepIdAcrossTruncate,
-            Self::AcknowledgeAfterDrain => ProtocolBug::AcknowledgeAfterDrain,
-            Self::QueueAfterDrain => ProtocolBug::QueueAfterDrain,
-            Self::FindAppliedAfterDrain => ProtocolBug::FindAppliedAfterDrain,
-            Self::IgnoreNewerEpoch => ProtocolBug::IgnoreNewerEpoch,
-            Self::LeaveWithOutbox => ProtocolBug::LeaveWithOutbox,
-            Self::IgnoreClone => ProtocolBug::IgnoreClone,
-            Self::PullFromReplicasOnly => ProtocolBug::PullFromReplicasOnly,
-            Self::SkipHole => ProtocolBug::SkipHole,
-            Self::IdsOnlyInMemory => ProtocolBug::IdsOnlyInMemory,
-            Self::SkipExpired => ProtocolBug::SkipExpired,
-            Self::RowsWithoutWriteBack => ProtocolBug::RowsWithoutWriteBack,
-            Self::WindowBeyondHead => ProtocolBug::WindowBeyondHead,
-            _ => return None,
-        })
+    fn is_among(self, bugs: &[NamedBug]) -> bool {
+        bugs.iter().any(|(_, bug)| self == Self::Protocol(*bug))
     }
 
     /// Returns whether only the feed workload can detect the bug.
-    pub(crate) const fn concerns_feeds(self) -> bool {
-        self.in_feeds().is_some()
+    pub(crate) fn concerns_feeds(self) -> bool {
+        self.is_among(FEED_BUGS)
             || matches!(
                 self,
                 Self::ReleaseByTime | Self::SkipOutboxReplay | Self::CleanupEmptiesOutbox
@@ -330,17 +276,33 @@ impl InjectedBug {
     }
 
     /// Returns whether only the transaction workloads can detect the bug.
-    pub(crate) const fn concerns_transactions(self) -> bool {
-        self.in_transactions().is_some()
+    pub(crate) fn concerns_transactions(self) -> bool {
+        self.is_among(TRANSACTION_BUGS)
     }
 
     /// Returns whether the bug tests the receipt checker.
-    pub(crate) const fn concerns_receipts(self) -> bool {
-        self.in_receipts().is_some() || matches!(self, Self::DropAcknowledgedWrite)
+    pub(crate) fn concerns_receipts(self) -> bool {
+        self.is_among(RECEIPT_BUGS) || self == Self::DropAcknowledgedWrite
     }
 
     /// Returns whether the bug keeps nodes from finding out that they have lost writes.
     pub(crate) const fn hides_losses(bug: Option<Self>) -> bool {
         matches!(bug, Some(Self::IgnoreLostWrites | Self::KeepShardId))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_bug_is_selected_by_its_name() {
+        let (parser, command) = (InjectedBug::parser(), clap::Command::new("sim"));
+        let parse = |name: &str| parser.parse_ref(&command, None, name.as_ref()).ok();
+        for bug in InjectedBug::all() {
+            assert_eq!(parse(bug.argument().unwrap().get_name()), Some(bug));
+        }
+        assert_eq!(parse("forget-promises"), Some(InjectedBug::LosePromises));
+        assert_eq!(parse("protocol"), None);
     }
 }

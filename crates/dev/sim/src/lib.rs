@@ -94,7 +94,7 @@ pub struct Report {
 /// Returns the command that repeats a run.
 pub fn replay_command(seed: u64, injected: Option<InjectedBug>) -> String {
     let command = format!("cargo run -p quorate-sim -- --seed {seed}");
-    match injected.and_then(|bug| clap::ValueEnum::to_possible_value(&bug)) {
+    match injected.and_then(InjectedBug::argument) {
         Some(bug) => format!("{command} --inject {}", bug.get_name()),
         None => command,
     }

@@ -55,7 +55,7 @@ struct Args {
     #[arg(long)]
     log: bool,
     /// A bug to inject.
-    #[arg(long, alias = "plant")]
+    #[arg(long, alias = "plant", value_parser = InjectedBug::parser())]
     inject: Option<InjectedBug>,
 }
 

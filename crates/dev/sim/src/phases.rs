@@ -37,7 +37,7 @@ use quorate_engine::Engine;
 use quorate_query::BoundValue;
 use quorate_request::{Frontend, Options};
 use quorate_types::sync::lock;
-use quorate_types::{ConsistencyLevel, Epoch, HostId, Token};
+use quorate_types::{ConsistencyLevel, Epoch, HostId, ProtocolBug, Token};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -112,7 +112,7 @@ async fn run_phases(
         operator.record_results().await?;
     }
     // Each of the other bugs must be found by the checker that it is meant to test.
-    if injected.is_none_or(|bug| bug == InjectedBug::KeepUsualLeader) {
+    if injected.is_none_or(|bug| bug == InjectedBug::Protocol(ProtocolBug::KeepUsualLeader)) {
         Box::pin(steady::run(cluster, violations)).await?;
     }
     Ok(())

@@ -26,8 +26,8 @@ use futures_util::future::{join, join_all};
 use quorate_internode::PeerRequest;
 use quorate_paxos::Request;
 use quorate_request::{Options, Outcome};
-use quorate_types::ConsistencyLevel;
 use quorate_types::ConsistencyLevel::{All, One, Quorum};
+use quorate_types::{ConsistencyLevel, ProtocolBug};
 use std::time::Duration;
 
 /// The number of rows, enough for some to lie in each kind of range.
@@ -286,20 +286,15 @@ impl Scenario {
             InjectedBug::ServeOldWrites => Self::WriteOutlastsMovement,
             InjectedBug::ServeOldReads => Self::ReadOutlastsMovement,
             InjectedBug::WatermarkWithoutAll | InjectedBug::ReadByAge => Self::ReplicaIsAway,
-            InjectedBug::JournalDropsEntry | InjectedBug::OverlookWrites => {
-                Self::RepairIsIncremental
-            }
+            InjectedBug::OverlookWrites => Self::RepairIsIncremental,
             InjectedBug::WatermarkWithoutGrace => Self::DeletionOutlastsAntiEntropy,
             InjectedBug::WatermarkWithoutDelay => Self::ReadOutlastsAntiEntropy,
             InjectedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
             InjectedBug::DropHints => Self::HintOutlastsRestart,
             InjectedBug::TakeLateHints => Self::HintOutlastsDeletion,
-            InjectedBug::RepairSkipsProposals => Self::LwtOutlastsDeletion,
-            InjectedBug::WriteBelowWatermark => Self::CommitOutlastsDeletion,
             InjectedBug::FilterBeforeMerge => Self::CellsLieApart,
             InjectedBug::IgnoreLostWrites => Self::QuorumOutlastsLog,
             InjectedBug::KeepOutdatedRows => Self::CopyOutlastsDeletion,
-            InjectedBug::IgnoreClone => Self::CloneTakesWrites,
             InjectedBug::TrustOwnClock => Self::ClockJumpsAhead,
             InjectedBug::SkipCounterCatchUp => Self::LeaderMissesDeletion,
             InjectedBug::HideStalledDisk => Self::DiskStalls,
@@ -309,70 +304,80 @@ impl Scenario {
             InjectedBug::HideFullDisk => Self::JoinBesideFullDisk,
             InjectedBug::ExpireViewHints => Self::ViewReplicaIsAway,
             InjectedBug::KeepMetadataReplicas => Self::DatacenterReturns,
-            InjectedBug::KeepForkedMovement => Self::AdoptionMeetsMovement,
-            InjectedBug::FlushArchiveOnce => Self::ArchiveFlushMeetsRestart,
             InjectedBug::BackUpOneReplica => Self::BackupOfStaleReplica,
             InjectedBug::SkipRestoreRepair | InjectedBug::PurgeInStaging => {
                 Self::SnapshotOfStaleReplica
             }
-            InjectedBug::PendingEndsAtAnswer => Self::WriteOutlastsAnswer,
-            InjectedBug::BarrierIgnoresHints | InjectedBug::SamplesOmitHinted => {
+            InjectedBug::DropAcknowledgedWrite => Self::HistoryIsCheckedOffline,
+            InjectedBug::SkipOutboxReplay => Self::AppendIsUndecided,
+            InjectedBug::ReleaseByTime => Self::ChangeArrivesLate,
+            InjectedBug::CleanupEmptiesOutbox => Self::OutboxOutlastsRange,
+            InjectedBug::Protocol(bug) => return Self::against_protocol(bug),
+            _ => return None,
+        })
+    }
+
+    const fn against_protocol(bug: ProtocolBug) -> Option<Self> {
+        Some(match bug {
+            ProtocolBug::JournalDropsEntry => Self::RepairIsIncremental,
+            ProtocolBug::RepairSkipsProposals => Self::LwtOutlastsDeletion,
+            ProtocolBug::WriteBelowWatermark => Self::CommitOutlastsDeletion,
+            ProtocolBug::IgnoreClone => Self::CloneTakesWrites,
+            ProtocolBug::KeepForkedMovement => Self::AdoptionMeetsMovement,
+            ProtocolBug::FlushArchiveOnce => Self::ArchiveFlushMeetsRestart,
+            ProtocolBug::PendingEndsAtAnswer => Self::WriteOutlastsAnswer,
+            ProtocolBug::BarrierIgnoresHints | ProtocolBug::SamplesOmitHinted => {
                 Self::HintIsUndelivered
             }
-            InjectedBug::ForwarderLosesWrite => Self::ForwardedCopyIsLost,
-            InjectedBug::WatermarkAtReply => Self::BarrierReplyIsLate,
-            InjectedBug::RestartUnnoticed | InjectedBug::GapReportedDelivered => {
+            ProtocolBug::ForwarderLosesWrite => Self::ForwardedCopyIsLost,
+            ProtocolBug::WatermarkAtReply => Self::BarrierReplyIsLate,
+            ProtocolBug::RestartUnnoticed | ProtocolBug::GapReportedDelivered => {
                 Self::CoordinatorForgetsWrite
             }
-            InjectedBug::BarrierIgnoresEpoch => Self::CoordinatorIsUnknown,
-            InjectedBug::OldRepairClosesGap => Self::GapOpensDuringRepair,
-            InjectedBug::LagAfterRows => Self::WriteArrivesDuringRead,
-            InjectedBug::TrustMinimumEarly => Self::WritePrecedesMinimum,
-            InjectedBug::EndlessBudget => Self::BudgetRunsOut,
-            InjectedBug::ReplaceSessionSets => Self::SessionReadsSlices,
-            InjectedBug::TrustUnsyncedHolder => Self::HolderLosesPower,
-            InjectedBug::MajoritiesForQuorums => Self::WriteQuorumIsOne,
-            InjectedBug::IgnoreOneLayout => Self::WriteDuringQuorumChange,
-            InjectedBug::DropAcknowledgedWrite => Self::HistoryIsCheckedOffline,
-            InjectedBug::NoReadLocks
-            | InjectedBug::LwtPassesLock
-            | InjectedBug::AnswerBeforeFinish
-            | InjectedBug::NoValidation => Self::PartitionsAreHot,
-            InjectedBug::NoAbortBound
-            | InjectedBug::ReleaseOnUnknown
-            | InjectedBug::ReproposalDropsTransactions => Self::CoordinatorDies,
-            InjectedBug::ReadPassesLock => Self::PrimaryLosesMajority,
-            InjectedBug::ForgetBeforeFinish => Self::RecordsOutlastMovements,
-            InjectedBug::PurgeLocks => Self::ReplicasPurgeApart,
-            InjectedBug::SkipTransactionDrain => Self::DrainNeedsMajorities,
-            InjectedBug::ReplayIgnoresRecords | InjectedBug::BackupReadsLiveTables => {
+            ProtocolBug::BarrierIgnoresEpoch => Self::CoordinatorIsUnknown,
+            ProtocolBug::OldRepairClosesGap => Self::GapOpensDuringRepair,
+            ProtocolBug::LagAfterRows => Self::WriteArrivesDuringRead,
+            ProtocolBug::TrustMinimumEarly => Self::WritePrecedesMinimum,
+            ProtocolBug::EndlessBudget => Self::BudgetRunsOut,
+            ProtocolBug::ReplaceSessionSets => Self::SessionReadsSlices,
+            ProtocolBug::TrustUnsyncedHolder => Self::HolderLosesPower,
+            ProtocolBug::MajoritiesForQuorums => Self::WriteQuorumIsOne,
+            ProtocolBug::IgnoreOneLayout => Self::WriteDuringQuorumChange,
+            ProtocolBug::NoReadLocks
+            | ProtocolBug::LwtPassesLock
+            | ProtocolBug::AnswerBeforeFinish
+            | ProtocolBug::NoValidation => Self::PartitionsAreHot,
+            ProtocolBug::NoAbortBound
+            | ProtocolBug::ReleaseOnUnknown
+            | ProtocolBug::ReproposalDropsTransactions => Self::CoordinatorDies,
+            ProtocolBug::ReadPassesLock => Self::PrimaryLosesMajority,
+            ProtocolBug::ForgetBeforeFinish => Self::RecordsOutlastMovements,
+            ProtocolBug::PurgeLocks => Self::ReplicasPurgeApart,
+            ProtocolBug::SkipDrain => Self::DrainNeedsMajorities,
+            ProtocolBug::ReplayIgnoresRecords | ProtocolBug::BackupReadsLiveTables => {
                 Self::RestoresMeetTransactions
             }
-            InjectedBug::UnconditionalAppend => Self::SequencersCompete,
-            InjectedBug::OutboxOnAccept | InjectedBug::UndecidedWithoutChanges => {
+            ProtocolBug::UnconditionalAppend => Self::SequencersCompete,
+            ProtocolBug::OutboxOnAccept | ProtocolBug::UndecidedWithoutChanges => {
                 Self::LwtIsAbandoned
             }
-            InjectedBug::DecidedWithoutChanges => Self::DecisionOutlastsDisk,
-            InjectedBug::ReleaseUnpublished | InjectedBug::SkipOutboxReplay => {
-                Self::AppendIsUndecided
-            }
-            InjectedBug::ReleaseByTime | InjectedBug::PullAfterLastId => Self::ChangeArrivesLate,
-            InjectedBug::NoHorizon => Self::WritesOvertakePass,
-            InjectedBug::TruncateWithOutbox | InjectedBug::KeepIdAcrossTruncate => {
+            ProtocolBug::DecidedWithoutChanges => Self::DecisionOutlastsDisk,
+            ProtocolBug::ReleaseUnpublished => Self::AppendIsUndecided,
+            ProtocolBug::PullAfterLastId => Self::ChangeArrivesLate,
+            ProtocolBug::NoHorizon => Self::WritesOvertakePass,
+            ProtocolBug::TruncateWithOutbox | ProtocolBug::KeepIdAcrossTruncate => {
                 Self::WriteSpansTruncate
             }
-            InjectedBug::AcknowledgeAfterDrain => Self::LwtSpansTruncate,
-            InjectedBug::QueueAfterDrain => Self::WriteFollowsDrain,
-            InjectedBug::FindAppliedAfterDrain => Self::LwtIsFoundApplied,
-            InjectedBug::IgnoreNewerEpoch => Self::SequencerMissesTruncate,
-            InjectedBug::LeaveWithOutbox => Self::OutboxOutlastsNode,
-            InjectedBug::PullFromReplicasOnly | InjectedBug::CleanupEmptiesOutbox => {
-                Self::OutboxOutlastsRange
-            }
-            InjectedBug::SkipHole => Self::ReplicaLacksBodies,
-            InjectedBug::IdsOnlyInMemory | InjectedBug::SkipExpired => Self::ChangeIdsExpire,
-            InjectedBug::RowsWithoutWriteBack => Self::QuorumLacksChange,
-            InjectedBug::WindowBeyondHead => Self::WindowsPrecedeChanges,
+            ProtocolBug::AcknowledgeAfterDrain => Self::LwtSpansTruncate,
+            ProtocolBug::QueueAfterDrain => Self::WriteFollowsDrain,
+            ProtocolBug::FindAppliedAfterDrain => Self::LwtIsFoundApplied,
+            ProtocolBug::IgnoreNewerEpoch => Self::SequencerMissesTruncate,
+            ProtocolBug::LeaveWithOutbox => Self::OutboxOutlastsNode,
+            ProtocolBug::PullFromReplicasOnly => Self::OutboxOutlastsRange,
+            ProtocolBug::SkipHole => Self::ReplicaLacksBodies,
+            ProtocolBug::IdsOnlyInMemory | ProtocolBug::SkipExpired => Self::ChangeIdsExpire,
+            ProtocolBug::RowsWithoutWriteBack => Self::QuorumLacksChange,
+            ProtocolBug::WindowBeyondHead => Self::WindowsPrecedeChanges,
             _ => return None,
         })
     }

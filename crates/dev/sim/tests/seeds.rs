@@ -13,6 +13,7 @@ use quorate_sim::checkers::receipts::Coverage;
 use quorate_sim::plan::Plan;
 use quorate_sim::scenarios::Scenario;
 use quorate_sim::{Report, run_scenario, run_seed};
+use quorate_types::ProtocolBug;
 use quorate_types::sync::{IgnorePoison, lock};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -291,7 +292,7 @@ fn assert_most_restores_succeed(reports: &[Report]) {
 /// seeds, which takes longer. With `--nocapture`, it prints the seeds that it has found.
 const fn catching_seed(bug: InjectedBug) -> u64 {
     match bug {
-        InjectedBug::TakeOldPlans | InjectedBug::FailedAfterSend => 2,
+        InjectedBug::TakeOldPlans | InjectedBug::Protocol(ProtocolBug::FailedAfterSend) => 2,
         InjectedBug::KeepRanges | InjectedBug::KeepShardId => 5,
         InjectedBug::DeleteViewEntriesNow => 6,
         InjectedBug::HideCorruptFile => 8,
@@ -301,7 +302,7 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
         | InjectedBug::DateWritesEarly
         | InjectedBug::ArchiveNoWrites
         | InjectedBug::ExportAfterTruncation => 9,
-        InjectedBug::CountAllDatacenters => 10,
+        InjectedBug::Protocol(ProtocolBug::CountAllDatacenters) => 10,
         InjectedBug::SkipDrain => 12,
         InjectedBug::DropIdempotencyKeys => 24,
         InjectedBug::LosePromises | InjectedBug::SkipReadRepair => 28,
@@ -312,8 +313,7 @@ const fn catching_seed(bug: InjectedBug) -> u64 {
 #[test]
 #[ignore = "release tier: stress"]
 fn injected_bugs_are_caught() {
-    let every = InjectedBug::value_variants().iter().copied();
-    for injected in every.filter(|bug| Scenario::against(*bug).is_none()) {
+    for injected in InjectedBug::all().filter(|bug| Scenario::against(*bug).is_none()) {
         let likely = catching_seed(injected);
         let failure_in = |seeds| run_seeds(seeds, Some(injected), true).0.pop();
         if failure_in(likely..likely + 1).is_none() {
@@ -399,11 +399,11 @@ fn each_scenario_detects_its_injected_bug_with_other_timing() {
 
 fn assert_scenarios_detect_bugs(seeds: Range<u64>) {
     let mut unnoticed = Vec::new();
-    for bug in InjectedBug::value_variants() {
-        if let Some(scenario) = Scenario::against(*bug) {
+    for bug in InjectedBug::all() {
+        if let Some(scenario) = Scenario::against(bug) {
             let played = seeds
                 .clone()
-                .map(|seed| (bug, run_scenario(scenario, seed, Some(*bug), None)));
+                .map(|seed| (bug, run_scenario(scenario, seed, Some(bug), None)));
             unnoticed.extend(played.filter(|(_, wrong)| !matches!(wrong, Ok(1..))));
         }
     }

@@ -11,7 +11,7 @@ use quorate_node::{Node, World};
 use quorate_paxos::Request;
 use quorate_repair::WatermarkReport;
 use quorate_request::Frontend;
-use quorate_types::{NowInSeconds, TokenRange};
+use quorate_types::{NowInSeconds, ProtocolBug, TokenRange};
 use std::time::Duration;
 
 /// Modifies a request for the node `asked`, if `bug` applies to it.
@@ -32,7 +32,7 @@ pub(super) fn tamper(
             *progress = None;
         }
         (
-            InjectedBug::IgnoreClone,
+            InjectedBug::Protocol(ProtocolBug::IgnoreClone),
             PeerRequest::Gossip {
                 message, progress, ..
             },
