@@ -2,6 +2,7 @@
 //! arithmetic.
 
 use super::{NativeType, QualifiedName, TypeName};
+use std::cmp::Ordering;
 
 /// An expression.
 ///
@@ -274,6 +275,23 @@ impl Operator {
             Self::ContainsKey => "CONTAINS KEY",
             Self::NotContains => "NOT CONTAINS",
             Self::NotContainsKey => "NOT CONTAINS KEY",
+        }
+    }
+
+    /// Returns whether operands in this order satisfy the operator. Operators that do not compare never hold.
+    pub fn holds_for(self, order: Ordering) -> bool {
+        match self {
+            Self::Equal => order.is_eq(),
+            Self::NotEqual => order.is_ne(),
+            Self::Less => order.is_lt(),
+            Self::LessOrEqual => order.is_le(),
+            Self::Greater => order.is_gt(),
+            Self::GreaterOrEqual => order.is_ge(),
+            Self::Like
+            | Self::Contains
+            | Self::ContainsKey
+            | Self::NotContains
+            | Self::NotContainsKey => false,
         }
     }
 

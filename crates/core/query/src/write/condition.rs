@@ -308,16 +308,7 @@ impl Condition {
         let Some(value) = value else {
             return Ok(operator == Operator::NotEqual);
         };
-        let order = self.cql_type.compare(value, wanted);
-        Ok(match operator {
-            Operator::Equal => order.is_eq(),
-            Operator::NotEqual => order.is_ne(),
-            Operator::Less => order.is_lt(),
-            Operator::LessOrEqual => order.is_le(),
-            Operator::Greater => order.is_gt(),
-            Operator::GreaterOrEqual => order.is_ge(),
-            _ => false,
-        })
+        Ok(operator.holds_for(self.cql_type.compare(value, wanted)))
     }
 
     /// Returns the kind of collection, if the condition compares a whole non-frozen one.

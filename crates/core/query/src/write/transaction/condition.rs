@@ -122,15 +122,6 @@ impl Condition {
         };
         scope.budget.work(left.len() + right.len())?;
         scope.budget.arithmetic(cql_type)?;
-        let order = cql_type.compare(&left, &right);
-        Ok(match operator {
-            Operator::Equal => order.is_eq(),
-            Operator::NotEqual => order.is_ne(),
-            Operator::Less => order.is_lt(),
-            Operator::LessOrEqual => order.is_le(),
-            Operator::Greater => order.is_gt(),
-            Operator::GreaterOrEqual => order.is_ge(),
-            _ => false,
-        })
+        Ok(operator.holds_for(cql_type.compare(&left, &right)))
     }
 }
