@@ -23,6 +23,14 @@ use std::sync::Arc;
 /// A statement with its values, and their names if they have some.
 pub(super) type StatementInput<'a> = (Arc<CachedStatement>, &'a [BoundValue], Option<&'a [String]>);
 
+/// Returns the memory for sending the text of each statement to the leader. The client may have sent only their IDs.
+pub(super) fn forwarded_text_bytes(statements: &[StatementInput<'_>]) -> usize {
+    statements
+        .iter()
+        .map(|(cached, ..)| 2 * cached.text.len())
+        .sum()
+}
+
 impl<W: World> Executor<W> {
     /// Applies the statements if all of their conditions hold.
     pub(super) async fn run_conditional(
@@ -46,13 +54,7 @@ impl<W: World> Executor<W> {
         let plans = plans.collect::<Result<Vec<_>, _>>()?;
         let conditional = self.with_context(request, &[], None, |context| {
             if is_batch {
-                // The leader gets the text of each statement, although the client may have sent only its id.
-                context.budget.charge(
-                    statements
-                        .iter()
-                        .map(|(cached, ..)| 2 * cached.text.len())
-                        .sum(),
-                )?;
+                context.budget.charge(forwarded_text_bytes(statements))?;
             }
             Conditional::bind(&plans, is_batch, context)
         })?;

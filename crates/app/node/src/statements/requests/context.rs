@@ -5,7 +5,7 @@ use crate::World;
 use crate::context::world::random_bytes;
 use quorate_cluster::Setting;
 use quorate_query::{BoundValue, Budget, Context};
-use quorate_request::{PAGE_BYTES, RESULT_BYTES_MAX, Share};
+use quorate_request::{PAGE_BYTES, RESULT_BYTES_MAX, Reservation, Share};
 use quorate_types::sync::lock;
 use quorate_types::{RequestError, WriteType};
 use uuid::Uuid;
@@ -67,6 +67,13 @@ impl<W: World> Executor<W> {
 }
 
 impl Request<'_> {
+    /// Returns an empty reservation in the memory share of the request's connection.
+    #[inline]
+    pub(super) fn empty_reservation(&self) -> Reservation {
+        let share = self.options.share.as_ref();
+        share.map(Share::nothing).unwrap_or_default()
+    }
+
     /// Keeps the memory that is still charged to `budget` reserved until the request ends.
     #[inline]
     pub(super) fn keep(&self, budget: Budget<'_>) {

@@ -1,6 +1,6 @@
 //! The parts of `SELECT` for the log table of a change feed, and for the system tables that list its streams.
 
-use super::select::{ReadResult, empty_reservation};
+use super::select::ReadResult;
 use super::{Executor, Request};
 use crate::World;
 use crate::context::NodeContext;
@@ -41,7 +41,7 @@ pub(super) async fn log_reads<W: World>(
     let actor = request.options.login.as_ref().map(|login| &*login.role);
     let reader = &WindowReader::new(&log, &read.table, actor, read.deadline);
     let results = join_all(commands.into_iter().map(|command| async move {
-        let mut held = empty_reservation(request);
+        let mut held = request.empty_reservation();
         let reply = reader.read(&command, &mut held).await?;
         read.recorder.add_scanned(reply.scanned);
         Ok((reply, None, held))

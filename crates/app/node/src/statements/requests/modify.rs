@@ -10,7 +10,7 @@ use quorate_coordinator::{Guarantee, Receipt};
 use quorate_data::counter::operation::check_id;
 use quorate_data::{Mutation, ReadCommand};
 use quorate_query::{BatchPlan, BoundValue, Context, Found, ModifyPlan, Writes};
-use quorate_request::{Operation, Outcome, Response, Share};
+use quorate_request::{Operation, Outcome, Response};
 use quorate_types::{ConsistencyLevel, RequestError, WriteType};
 use quorate_verify::Superseded;
 use std::sync::Arc;
@@ -207,12 +207,7 @@ impl<W: World> Executor<W> {
                     .to_owned(),
             ));
         }
-        let mut held = request
-            .options
-            .share
-            .as_ref()
-            .map(Share::nothing)
-            .unwrap_or_default();
+        let mut held = request.empty_reservation();
         for command in commands {
             let table = request.metadata.table_by_id(command.table);
             let read = ReadRequest {

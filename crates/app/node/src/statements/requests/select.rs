@@ -47,7 +47,7 @@ impl<W: World> Executor<W> {
         }
         read.freshness = freshness(request, &read, &execution, system_table.is_some())?;
         let mut receipt: Option<Box<Receipt>> = None;
-        let mut held = empty_reservation(request);
+        let mut held = request.empty_reservation();
         let deadline = read.deadline;
         let mut pauses_on_timeout = false;
         let (mut serial_reads, mut is_unread) = (0_u32, true);
@@ -214,7 +214,7 @@ impl<W: World> Executor<W> {
         command: ReadCommand,
         is_single: bool,
     ) -> ReadResult {
-        let nothing = || empty_reservation(request);
+        let nothing = || request.empty_reservation();
         let (mut reply, receipt) = if read.table.view.is_some() {
             Box::pin(self.views.read_view(read, command, &nothing)).await?
         } else if is_single
@@ -341,7 +341,7 @@ async fn snapshot_reads<W: World>(
         Err(error) => return vec![Err(error)],
     };
     let reserve = |reply: DataReply| {
-        let mut held = empty_reservation(request);
+        let mut held = request.empty_reservation();
         held.resize(reply.memory_bytes())?;
         Ok((reply, receipt.take(), held))
     };
@@ -506,13 +506,6 @@ fn freshness(
             "MAX_STALENESS cannot be used on a system table, which has no replicas".to_owned(),
         )),
     }
-}
-
-/// Returns an empty reservation in the memory share of the request's connection.
-#[inline]
-pub(super) fn empty_reservation(request: &Request<'_>) -> Reservation {
-    let share = request.options.share.as_ref();
-    share.map(Share::nothing).unwrap_or_default()
 }
 
 /// Returns the time limit for the reads of a page that can end early. A client stops waiting at its own timeout, so a

@@ -1,6 +1,6 @@
 //! Executes `BEGIN TRANSACTION`, and the plain statements that run as transactions on a transactional table.
 
-use super::conditional::StatementInput;
+use super::conditional::{StatementInput, forwarded_text_bytes};
 use super::guardrails::guard_transaction;
 use super::request_ids::{id_of_key, id_of_timestamp};
 use super::row_limit::{check_copies, check_rows, sample_statements};
@@ -23,7 +23,7 @@ use quorate_lwt::accept::transactional_level;
 use quorate_query::{
     ResultSet, RowPlan, SelectExecution, SelectPlan, Transaction, TransactionPartition,
 };
-use quorate_request::{Outcome, Reservation, Response, Share};
+use quorate_request::{Outcome, Reservation, Response};
 use quorate_transaction::Member;
 use quorate_transaction::limits::READ_BYTES_MAX;
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
@@ -60,13 +60,7 @@ pub(super) async fn run_transaction<W: World>(
     );
     let metadata = &request.metadata;
     let mut transaction = executor.with_context(request, &[], None, |context| {
-        // The leader gets the text of each statement, although the client may have sent only its ID.
-        context.budget.charge(
-            statements
-                .iter()
-                .map(|(cached, ..)| 2 * cached.text.len())
-                .sum(),
-        )?;
+        context.budget.charge(forwarded_text_bytes(statements))?;
         Transaction::bind(&plans, seed, metadata, context)
     })?;
     let is_batch = explicit.is_none() && !matches!(plans.as_slice(), [(RowPlan::Modify(_), ..)]);
@@ -251,12 +245,7 @@ fn commit_level<W: World>(
 
 /// Reserves the memory of a result.
 fn reserve(request: &Request<'_>, result: &ResultSet) -> Result<Reservation, RequestError> {
-    let mut held = request
-        .options
-        .share
-        .as_ref()
-        .map(Share::nothing)
-        .unwrap_or_default();
+    let mut held = request.empty_reservation();
     let values = result.rows.iter().flatten();
     let sizes = values.map(|value| size_of_val(value) + value.as_ref().map_or(0, Bytes::len));
     held.resize(sizes.sum())?;
