@@ -30,6 +30,7 @@ pub(crate) mod row_parts;
 pub(crate) mod runs;
 pub(crate) mod silence;
 pub(crate) mod sources;
+pub(crate) mod state_files;
 pub(crate) mod superseded_log;
 pub(crate) mod tasks;
 pub(crate) mod value_sizes;

@@ -3,6 +3,7 @@
 //!
 //! Nothing is random, and nothing fails unless the test injects it. Randomized faults belong in the simulator.
 
+use crate::context::state_files;
 use crate::context::world::BlobError;
 use crate::membership::metadata_log::STATE_BLOB;
 use crate::{Identity, Node, NodeConfig, World};
@@ -494,7 +495,7 @@ pub(crate) struct TestWorld {
     cluster: TestCluster,
     me: HostId,
     engine: Arc<TestEngine>,
-    blobs: Arc<Mutex<BTreeMap<String, Bytes>>>,
+    blobs: Arc<Mutex<BTreeMap<String, Result<Bytes, BlobError>>>>,
 }
 
 impl TestWorld {
@@ -505,6 +506,12 @@ impl TestWorld {
             engine: Arc::default(),
             blobs: Arc::default(),
         }
+    }
+
+    /// Makes reads of a blob fail until it is replaced.
+    pub(crate) fn make_unreadable(&self, name: &str) {
+        let error = BlobError::read(name, "wrong checksum");
+        lock(&self.blobs).insert(name.to_owned(), Err(error));
     }
 }
 
@@ -590,11 +597,13 @@ impl World for TestWorld {
     }
 
     fn load_blob(&self, name: &str) -> Result<Option<Bytes>, BlobError> {
-        Ok(lock(&self.blobs).get(name).cloned())
+        lock(&self.blobs).get(name).cloned().transpose()
     }
 
     async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), BlobError> {
-        lock(&self.blobs).insert(name.to_owned(), bytes);
+        let is_listed = state_files::ALL.iter().any(|file| file.name == name);
+        assert!(is_listed, "{name} is not in the catalogue of state files");
+        lock(&self.blobs).insert(name.to_owned(), Ok(bytes));
         Ok(())
     }
 }

@@ -173,16 +173,16 @@ pub struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Reads the result of [`Self::encode_if_changed`]. Invalid input gives no checkpoints.
-    pub fn decode(bytes: &[u8]) -> Self {
+    /// Reads the result of [`Self::encode_if_changed`]. Returns `None` for invalid input.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut all = Self::default();
-        for checkpoint in Checkpoint::decode_all(bytes).unwrap_or_default() {
+        for checkpoint in Checkpoint::decode_all(bytes)? {
             all.tables
                 .entry(checkpoint.table)
                 .or_default()
                 .push(checkpoint);
         }
-        all
+        Some(all)
     }
 
     /// Adds a checkpoint in place of those of its kind that end within its range.
@@ -239,7 +239,7 @@ mod tests {
         stored.record(checkpoint(Evidence::Compared(NowInSeconds(0)), 0));
         stored.record(compared.clone());
         stored.record(delivered.clone());
-        let stored = Checkpoints::decode(&stored.encode_if_changed(|_| true).unwrap());
+        let stored = Checkpoints::decode(&stored.encode_if_changed(|_| true).unwrap()).unwrap();
         assert_eq!(stored.covering(TABLE, range(5, 11)), []);
         let select = |goal: RepairGoal, hosts: &[HostId]| {
             goal.select(stored.covering(TABLE, range(0, 5)), hosts, Level::NEWEST)

@@ -2,12 +2,11 @@
 
 use super::world::BlobError;
 use crate::World;
+use crate::context::state_files;
 use quorate_diagnostics::events::{Event, EventLog};
 use quorate_types::sync::lock;
 use std::sync::Mutex;
 use tokio::sync::Notify;
-
-const BLOB: &str = "events";
 
 /// The events that this node has recorded. Recording one does no I/O.
 #[derive(Debug, Default)]
@@ -31,15 +30,8 @@ impl EventStore {
 
     /// Adds the events of earlier runs. Returns whether the last of them ended without an orderly shutdown.
     pub(crate) fn load(&self, world: &impl World) -> bool {
-        let stored = match world.load_blob(BLOB) {
-            Ok(None) => Some(EventLog::default()),
-            Ok(Some(json)) => EventLog::from_json(&json).ok(),
-            Err(_) => None,
-        };
-        let stored = stored.unwrap_or_else(|| {
-            tracing::warn!("failed to read the event history; this node starts a new one");
-            EventLog::default()
-        });
+        let stored = state_files::EVENTS.load(world, |json| EventLog::from_json(&json).ok());
+        let stored = stored.ok().flatten().unwrap_or_default();
         let is_unfinished = stored.has_unfinished_run();
         lock(&self.log).prepend(stored);
         is_unfinished
@@ -53,6 +45,8 @@ impl EventStore {
     pub(crate) async fn persist(&self, world: &impl World) -> Result<(), BlobError> {
         let _writing = self.writing.lock().await;
         let json = lock(&self.log).to_json();
-        world.persist_blob(BLOB, json.into()).await
+        world
+            .persist_blob(state_files::EVENTS.name, json.into())
+            .await
     }
 }

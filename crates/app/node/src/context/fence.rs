@@ -23,6 +23,7 @@ pub(crate) use tables::write_liveness;
 use super::NodeContext;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::state_files;
 use crate::context::world::BlobError;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -39,10 +40,6 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
-/// The blob with the encoded [`Lineage`].
-const LINEAGE_BLOB: &str = "lineage";
-/// The blob with the reason for the fence. It is empty if there is none. `tables.rs` adds a prefix.
-const FENCE_BLOB: &str = "fence";
 /// The first format level at which a fence can be limited to a table, or admit requests at level ONE.
 pub(crate) const PARTIAL_FENCES: Level = Level(5);
 
@@ -130,10 +127,8 @@ impl Fence {
         is_restart: bool,
     ) -> Result<Self, BlobError> {
         // An unreadable lineage contradicts every report, so the peers will fence this node.
-        let stored = world.load_blob(LINEAGE_BLOB).ok().flatten();
-        let mut lineage = stored
-            .and_then(|bytes| Lineage::decode(&bytes))
-            .unwrap_or_default();
+        let stored = state_files::LINEAGE.load(world, |bytes| Lineage::decode(&bytes));
+        let mut lineage = stored.ok().flatten().unwrap_or_default();
         let incarnation = world.random();
         lineage.begin(Progress {
             incarnation,
@@ -142,10 +137,10 @@ impl Fence {
             epoch,
         });
         world
-            .persist_blob(LINEAGE_BLOB, lineage.encode().into())
+            .persist_blob(state_files::LINEAGE.name, lineage.encode().into())
             .await?;
-        let stored = world
-            .load_blob(FENCE_BLOB)
+        let stored = state_files::FENCE
+            .load(world, Some)
             .unwrap_or_else(|error| Some(format!("{error}{}", blocked::ROWS_DELETED).into()))
             .filter(|reason| !reason.is_empty());
         let stored = stored.map(|reason| String::from_utf8_lossy(&reason).into_owned());
@@ -327,7 +322,9 @@ impl Fence {
     /// Makes the fence survive a restart.
     pub(crate) async fn persist<W: World>(&self, world: &W) -> Result<(), BlobError> {
         let stored = tables::encode(&lock(&self.state));
-        world.persist_blob(FENCE_BLOB, stored.into()).await
+        world
+            .persist_blob(state_files::FENCE.name, stored.into())
+            .await
     }
 
     /// Durably records that recovery is complete. `generation` is that of this run.
@@ -349,9 +346,13 @@ impl Fence {
             }
             state.lineage.encode()
         };
-        world.persist_blob(LINEAGE_BLOB, lineage.into()).await?;
+        world
+            .persist_blob(state_files::LINEAGE.name, lineage.into())
+            .await?;
         world.engine().clear_lost_writes().await?;
-        Ok(world.persist_blob(FENCE_BLOB, Bytes::new()).await?)
+        Ok(world
+            .persist_blob(state_files::FENCE.name, Bytes::new())
+            .await?)
     }
 
     /// Lifts the fence, unless it was raised again since `attempt` began.

@@ -3,6 +3,7 @@
 use super::NodeContext;
 use super::world::BlobError;
 use crate::World;
+use crate::context::state_files;
 use quorate_cluster::{Level, Metadata, NodeState, ReplicaSet};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, TableId, TokenRange};
@@ -10,8 +11,6 @@ use quorate_verify::Losses;
 use quorate_verify::message::{decode, encode};
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};
-
-const BLOB: &str = "losses";
 
 /// The recorded losses and their durable copy.
 pub(crate) struct LossStore {
@@ -24,13 +23,9 @@ pub(crate) struct LossStore {
 
 impl LossStore {
     pub(crate) fn load<W: World>(world: &W, metadata: &Metadata, me: HostId) -> Self {
-        let stored = match world.load_blob(BLOB) {
-            Ok(None) => Some(Losses::default()),
-            Ok(Some(bytes)) => decode(&bytes).ok(),
-            Err(_) => None,
-        };
+        let stored = state_files::LOSSES.load(world, |bytes| decode::<Losses>(&bytes).ok());
+        let stored = stored.ok().map(Option::unwrap_or_default);
         let current = stored.clone().unwrap_or_else(|| {
-            tracing::warn!("failed to read the record of data losses; `quorate admin verify` will report every table");
             let mut losses = Losses::default();
             for table in metadata.base_tables() {
                 losses.record(table.id, table.truncated, TokenRange::FULL, me);
@@ -85,7 +80,9 @@ impl LossStore {
         let mut stored = self.stored.lock().await;
         let current = self.current().clone();
         if stored.as_ref() != Some(&current) {
-            world.persist_blob(BLOB, encode(&current)).await?;
+            world
+                .persist_blob(state_files::LOSSES.name, encode(&current))
+                .await?;
             *stored = Some(current);
         }
         Ok(())

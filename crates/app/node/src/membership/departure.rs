@@ -12,17 +12,15 @@
 //!   acknowledged.
 
 use crate::World;
-use crate::context::NodeContext;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use crate::context::world::BlobError;
+use crate::context::{NodeContext, state_files};
 use bytes::Bytes;
 use quorate_cluster::{Metadata, NodeState};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic};
 use std::sync::{Arc, Mutex};
 
-/// The blob that records the stage of this node's departure.
-const LEAVING_BLOB: &str = "leaving";
 /// The stage in which other nodes have taken over the ranges.
 const HANDED_OVER: &[u8] = b"handed over";
 /// The stage in which all hints and batches are delivered too.
@@ -49,7 +47,9 @@ impl Departure {
 pub fn may_erase_data_directory(
     load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
 ) -> bool {
-    load_blob(LEAVING_BLOB).is_ok_and(|stored| stored.as_deref() == Some(RETIRED))
+    state_files::LEAVING
+        .load_from(load_blob, Some)
+        .is_ok_and(|stored| stored.as_deref() == Some(RETIRED))
 }
 
 /// Returns whether the next entry completes the departure of a live node, or cancels its join.
@@ -123,7 +123,7 @@ impl<W: World> DepartureTracker<W> {
     /// Records that the data directory may be erased, if this node left voluntarily. Called once its hints
     /// and batches are delivered.
     pub(crate) async fn record_retired(&self) {
-        if matches!(self.context.world.load_blob(LEAVING_BLOB), Ok(Some(_))) {
+        if let Ok(Some(_)) = state_files::LEAVING.load(&self.context.world, Some) {
             self.persist_stage(RETIRED).await;
         }
     }
@@ -132,7 +132,7 @@ impl<W: World> DepartureTracker<W> {
         if let Err(why) = self
             .context
             .world
-            .persist_blob(LEAVING_BLOB, Bytes::from_static(stage))
+            .persist_blob(state_files::LEAVING.name, Bytes::from_static(stage))
             .await
         {
             tracing::warn!(

@@ -4,9 +4,9 @@ mod forks;
 mod links;
 pub(crate) mod peer_progress;
 
-use crate::context::NodeContext;
 use crate::context::fence::{Cause, clones};
 use crate::context::world::BlobError;
+use crate::context::{NodeContext, state_files};
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::{CommitError, MetadataService};
 use crate::{Condition, World};
@@ -28,8 +28,6 @@ use std::time::Duration;
 
 /// The interval between rounds while a starting node looks for its peers.
 pub(crate) const STARTUP_GOSSIP_INTERVAL: Duration = Duration::from_millis(50);
-/// The blob with the generation of this node's latest run.
-pub(crate) const GENERATION_BLOB: &str = "generation";
 /// The maximum number of nodes in the gossiped list of peers that have missed writes.
 pub(crate) const MISSED_MAX: usize = 64;
 
@@ -537,7 +535,9 @@ pub(crate) async fn persist_generation<W: World>(
     generation: Generation,
 ) -> Result<(), BlobError> {
     let bytes = Bytes::copy_from_slice(&generation.0.to_be_bytes());
-    world.persist_blob(GENERATION_BLOB, bytes).await
+    world
+        .persist_blob(state_files::GENERATION.name, bytes)
+        .await
 }
 
 #[cfg(test)]

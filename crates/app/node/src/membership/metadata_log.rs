@@ -37,7 +37,7 @@ use crate::World;
 use crate::context::events::EventStore;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::BlobError;
-use crate::context::{EpochListener, NodeContext};
+use crate::context::{EpochListener, NodeContext, state_files};
 use crate::membership::departure::DepartureTracker;
 use crate::membership::patterns::PatternCompiler;
 use apply_cache::ApplyCache;
@@ -62,9 +62,9 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
 
 /// The blob with the log's records.
-const LOG_BLOB: &str = "metadata-log";
+const LOG_BLOB: &str = state_files::METADATA_LOG.name;
 /// The blob with the snapshot that replaces older entries.
-pub(crate) const STATE_BLOB: &str = "metadata-state";
+pub(crate) const STATE_BLOB: &str = state_files::METADATA_STATE.name;
 /// The timeout of a Paxos round. A proposer lengthens it after each round that times out.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after entries could not be fetched from a peer.
@@ -296,11 +296,11 @@ fn read_files(
     load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
     cluster_name: &str,
 ) -> Result<(Metadata, MetadataLog), CorruptLog> {
-    let mut metadata = match load_blob(STATE_BLOB)? {
+    let mut metadata = match state_files::METADATA_STATE.load_from(&load_blob, Some)? {
         Some(bytes) => Metadata::decode(&bytes)?,
         None => Metadata::empty(cluster_name),
     };
-    let mut records = match load_blob(LOG_BLOB)? {
+    let mut records = match state_files::METADATA_LOG.load_from(&load_blob, Some)? {
         Some(bytes) => LogFile::decode(bytes.clone())
             .or_else(|corruption| legacy::convert(bytes, metadata.cluster_id).ok_or(corruption))?,
         None => LogFile::default(),

@@ -6,6 +6,7 @@
 use crate::context::fence::{Cause, Fence};
 use crate::context::forks::mark_of;
 use crate::context::losses::LossStore;
+use crate::context::state_files;
 use crate::context::world::BlobError;
 use crate::membership::metadata_log::{
     engine_snapshots, engine_tables, fetch_snapshot, replace_stored,
@@ -15,7 +16,6 @@ use crate::replica::markers;
 use crate::replica::storage_error::StorageError;
 use crate::replica::watermarks::RepairState;
 use crate::services::backup::invalidate_restore_checkpoint;
-use crate::services::movement_progress::COPIED_BLOB;
 use crate::{NodeConfig, World};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -232,7 +232,9 @@ impl<W: World> Adoption<'_, W> {
         } else {
             valid.extend(kept.iter().map(|table| table.id));
         }
-        self.world.persist_blob(COPIED_BLOB, Bytes::new()).await?;
+        self.world
+            .persist_blob(state_files::COPIED.name, Bytes::new())
+            .await?;
         invalidate_restore_checkpoint(self.world).await?;
         // A fenced peer would empty its own copy in favor of an emptied one that has a newer watermark.
         RepairState::retain_stored(self.world, self.config.purge_delay, |table| {

@@ -12,15 +12,15 @@ mod replacement;
 use super::StoredState;
 use super::adoption::Adoption;
 use crate::admin::operations::Admin;
-use crate::context::NodeContext;
 use crate::context::fence::Fence;
 use crate::context::peer_calls::ping;
 use crate::context::silence::probe_rounds;
 use crate::context::world::BlobError;
+use crate::context::{NodeContext, state_files};
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::hint_dispatcher::HintDispatcher;
 use crate::membership::gossip::peer_progress::PeerProgress;
-use crate::membership::gossip::{GENERATION_BLOB, Gossiper, persist_generation};
+use crate::membership::gossip::{Gossiper, persist_generation};
 use crate::membership::metadata_log;
 use crate::membership::metadata_log::drain::cancel_abandoned_drains;
 use crate::membership::metadata_log::{CommitError, LoadError, MetadataService, TransferTimeout};
@@ -488,11 +488,9 @@ fn replica_error(error: impl Display) -> StartError {
 async fn next_generation<W: World>(
     world: &W,
 ) -> Result<(Generation, Option<Generation>), StartError> {
-    let previous = world.load_blob(GENERATION_BLOB)?.and_then(|bytes| {
-        bytes
-            .first_chunk()
-            .map(|eight| Generation(u64::from_be_bytes(*eight)))
-    });
+    let previous = state_files::GENERATION.load(world, |bytes| {
+        Some(Generation(u64::from_be_bytes(*bytes.first_chunk()?)))
+    })?;
     let wall = WallSeconds(u64::try_from(world.unix_micros() / 1_000_000).unwrap_or(0));
     let generation = Generation::at_start(wall, previous);
     persist_generation(world, generation).await?;

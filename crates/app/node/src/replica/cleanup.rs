@@ -3,6 +3,7 @@
 use super::LocalReplica;
 use super::storage_error::StorageError;
 use crate::World;
+use crate::context::state_files;
 use crate::membership::metadata_log::{ListenerError, MetadataListener};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
@@ -11,9 +12,6 @@ use quorate_engine::{Engine, EngineError};
 use quorate_types::{Epoch, TableId, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The blob that stores [`CleanupState`].
-const CLEANUP_BLOB: &str = "movement";
 
 /// The last movement whose gained ranges were cleared, and the last layout whose lost ranges were cleared.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -24,7 +22,9 @@ pub(crate) struct CleanupState {
 
 impl CleanupState {
     pub(crate) fn load<W: World>(world: &W) -> Result<Self, StorageError> {
-        let bytes = world.load_blob(CLEANUP_BLOB)?;
+        let bytes = state_files::MOVEMENT.load(world, |bytes| {
+            bytes.len().is_multiple_of(8).then_some(bytes)
+        })?;
         let bytes = bytes.unwrap_or_default();
         let (epochs, _) = bytes.as_chunks::<8>();
         let epoch = |at: usize| {
@@ -40,7 +40,9 @@ impl CleanupState {
     pub(crate) async fn persist<W: World>(self, world: &W) -> Result<(), StorageError> {
         let epochs = [self.gained_for, self.lost_since];
         let bytes = epochs.map(|epoch| epoch.0.to_be_bytes()).concat();
-        Ok(world.persist_blob(CLEANUP_BLOB, Bytes::from(bytes)).await?)
+        Ok(world
+            .persist_blob(state_files::MOVEMENT.name, Bytes::from(bytes))
+            .await?)
     }
 }
 

@@ -6,8 +6,8 @@
 //!   therefore lists every write that the copy lacks.
 
 use crate::World;
-use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::{NodeContext, state_files};
 use quorate_cluster::{Level, Metadata, SnapshotCopy};
 use quorate_engine::journal::Cursor;
 use quorate_engine::{Engine, EngineError};
@@ -18,9 +18,6 @@ use quorate_types::{Deadline, Epoch, HostId, TableId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-
-/// The blob with the [`Checkpoints`].
-const BLOB: &str = "repair-checkpoints";
 
 /// The access to the change journals of this node and its peers.
 pub(crate) struct Journals<W: World> {
@@ -34,16 +31,11 @@ pub(crate) struct Journals<W: World> {
 
 impl<W: World> Journals<W> {
     pub(super) fn new(context: &Arc<NodeContext<W>>) -> Self {
-        // An unreadable file only makes the next repair longer.
-        let stored = context
-            .world
-            .load_blob(BLOB)
-            .ok()
-            .flatten()
-            .unwrap_or_default();
+        let stored = state_files::REPAIR_CHECKPOINTS
+            .load(&context.world, |bytes| Checkpoints::decode(&bytes));
         Self {
             context: context.clone(),
-            checkpoints: Mutex::new(Checkpoints::decode(&stored)),
+            checkpoints: Mutex::new(stored.ok().flatten().unwrap_or_default()),
             losses: AtomicU64::new(0),
             export_cursors: Mutex::default(),
         }
@@ -211,7 +203,12 @@ impl<W: World> Journals<W> {
             .encode_if_changed(|table| metadata.table_by_id(table).is_some());
         let Some(encoded) = encoded else { return 0 };
         let bytes = encoded.len();
-        if let Err(error) = self.context.world.persist_blob(BLOB, encoded.into()).await {
+        if let Err(error) = self
+            .context
+            .world
+            .persist_blob(state_files::REPAIR_CHECKPOINTS.name, encoded.into())
+            .await
+        {
             tracing::warn!(%error, "failed to store the repair checkpoints; after a restart, repair may read more rows");
         }
         bytes

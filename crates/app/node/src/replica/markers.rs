@@ -7,12 +7,12 @@
 //! # Invariants
 //!
 //! * **MK1** A marker is open in memory before its state is submitted, and is durable before that is acknowledged.
-//! * **MK2** Before markers are discarded, or their loss is forgotten, [`INCOMPLETE_BLOB`] durably demands a scan.
+//! * **MK2** Before markers are discarded, or their loss is forgotten, the state file `markers` durably demands a scan.
 
 use super::LocalReplica;
 use crate::World;
-use crate::context::NodeContext;
 use crate::context::world::{BlobError, random_bytes};
+use crate::context::{NodeContext, state_files};
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quorate_cluster::{MARKERS_VALUE, markers_table_id};
@@ -34,8 +34,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The blob that is not empty while markers may be missing, so that the tables must be scanned for them.
-const INCOMPLETE_BLOB: &str = "markers";
 /// The number of rows in one page of a scan.
 const PAGE_ROWS: u32 = 1_024;
 /// The interval between cleanups during a long scan or a long series of checks.
@@ -231,7 +229,7 @@ pub(crate) async fn persist_incomplete<W: World>(
     is_incomplete: bool,
 ) -> Result<(), BlobError> {
     let bytes = Bytes::from_static(if is_incomplete { &[1] } else { &[] });
-    world.persist_blob(INCOMPLETE_BLOB, bytes).await
+    world.persist_blob(state_files::MARKERS.name, bytes).await
 }
 
 /// Loads, checks and deletes the stored markers.
@@ -262,7 +260,7 @@ impl<W: World> MarkerStore<'_, W> {
             }
         }
         context.markers.lock().on_groups_loaded(groups);
-        let incomplete = context.world.load_blob(INCOMPLETE_BLOB);
+        let incomplete = state_files::MARKERS.load(&context.world, Some);
         if incomplete.map_or(true, |blob| blob.is_some_and(|bytes| !bytes.is_empty())) {
             tracing::warn!(
                 "markers of transactions may have been lost; scanning the transactional tables for locks"

@@ -1,15 +1,13 @@
 //! The conditions of this node's outboxes that other services than the change feed's need.
 
 use crate::World;
+use crate::context::state_files;
 use crate::context::world::BlobError;
 use bytes::Bytes;
 use quorate_data::field::Field;
 use quorate_types::TableId;
 use std::collections::BTreeSet;
 use tokio::sync::Mutex;
-
-/// The blob with the tables whose outboxes may have lost changes, until the metadata log records that.
-const LOSSES_BLOB: &str = "feed-losses";
 
 #[derive(Default)]
 pub(crate) struct OutboxState {
@@ -44,7 +42,10 @@ impl OutboxState {
         };
         tables.extend(earlier);
         world
-            .persist_blob(LOSSES_BLOB, Vec::from_iter(tables).to_bytes())
+            .persist_blob(
+                state_files::FEED_LOSSES.name,
+                Vec::from_iter(tables).to_bytes(),
+            )
             .await
     }
 
@@ -66,15 +67,20 @@ impl OutboxState {
         let mut noted = self.losses.lock().await;
         if noted.version == recorded.version {
             noted.tables.clear();
-            world.persist_blob(LOSSES_BLOB, Bytes::new()).await?;
+            world
+                .persist_blob(state_files::FEED_LOSSES.name, Bytes::new())
+                .await?;
         }
         Ok(())
     }
 }
 
 fn stored_losses<W: World>(world: &W) -> Option<Vec<TableId>> {
-    match world.load_blob(LOSSES_BLOB).ok()? {
-        Some(bytes) if !bytes.is_empty() => Vec::parse(&bytes),
-        _ => Some(Vec::new()),
-    }
+    let stored = state_files::FEED_LOSSES.load(world, |bytes| {
+        if bytes.is_empty() {
+            return Some(Vec::new());
+        }
+        Vec::<TableId>::parse(&bytes)
+    });
+    stored.ok().map(Option::unwrap_or_default)
 }

@@ -3,12 +3,10 @@
 
 use super::LocalReplica;
 use crate::World;
+use crate::context::state_files;
 use bytes::Bytes;
 use quorate_cluster::Level;
 use quorate_repair::{DirectoryHistory, PARTICIPATION_INTERVAL_SECS};
-
-/// The blob with the time, in seconds since 1970, as a big-endian `u32`.
-const BLOB: &str = "repaired";
 
 impl<W: World> LocalReplica<W> {
     /// Returns the recorded time, which is zero without a record, or `None` if it cannot be known.
@@ -16,10 +14,10 @@ impl<W: World> LocalReplica<W> {
         if self.context.peek().level < Level::REPAIR_PARTICIPATION {
             return None;
         }
-        match self.context.world.load_blob(BLOB).ok()? {
-            Some(bytes) => bytes.first_chunk().copied().map(u32::from_be_bytes),
-            None => Some(0),
-        }
+        let stored = state_files::REPAIRED.load(&self.context.world, |bytes| {
+            bytes.first_chunk::<4>().copied()
+        });
+        Some(stored.ok()?.map_or(0, u32::from_be_bytes))
     }
 
     /// Records the current time, unless this directory may be an old copy.
@@ -35,7 +33,10 @@ impl<W: World> LocalReplica<W> {
         }
         match context
             .world
-            .persist_blob(BLOB, Bytes::copy_from_slice(&now.to_be_bytes()))
+            .persist_blob(
+                state_files::REPAIRED.name,
+                Bytes::copy_from_slice(&now.to_be_bytes()),
+            )
             .await
         {
             Ok(()) => *recorded_at = now,

@@ -8,6 +8,7 @@ use super::storage_error::StorageError;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::published::Published;
+use crate::context::state_files;
 use quorate_cluster::{Access, Level, Metadata, TableSchema};
 use quorate_data::EncodedMutation;
 use quorate_engine::Engine;
@@ -23,8 +24,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// The blob with the watermarks that tombstone GC has used.
-const BLOB: &str = "proofs";
 /// The repair state of this node's ranges.
 pub(crate) struct RepairState {
     watermarks: Published<RepairWatermarks>,
@@ -40,8 +39,8 @@ pub(crate) struct RepairState {
 impl RepairState {
     pub(crate) fn load<W: World>(world: &W, delay: Duration) -> Result<Self, StorageError> {
         let delay_secs = u32::try_from(delay.as_secs()).unwrap_or(u32::MAX);
-        let stored = world.load_blob(BLOB)?;
-        let watermarks = stored.and_then(|bytes| RepairWatermarks::decode(delay_secs, &bytes));
+        let watermarks = state_files::WATERMARKS
+            .load(world, |bytes| RepairWatermarks::decode(delay_secs, &bytes))?;
         Ok(Self {
             watermarks: Published::new(watermarks.unwrap_or(RepairWatermarks::new(delay_secs))),
             history: Mutex::default(),
@@ -60,7 +59,9 @@ impl RepairState {
         let state = Self::load(world, delay)?;
         state.change(|watermarks| watermarks.retain(&is_kept));
         let bytes = state.watermarks.shared().load().encode();
-        Ok(world.persist_blob(BLOB, bytes.into()).await?)
+        Ok(world
+            .persist_blob(state_files::WATERMARKS.name, bytes.into())
+            .await?)
     }
 
     pub(crate) fn failures(&self) -> MutexGuard<'_, BTreeMap<(TableId, Token), String>> {
@@ -159,7 +160,11 @@ impl<W: World> LocalReplica<W> {
         repair_state
             .change(|watermarks| watermarks.retain(|table| metadata.table_by_id(table).is_some()));
         let bytes = repair_state.watermarks.shared().load().encode();
-        Ok(self.context.world.persist_blob(BLOB, bytes.into()).await?)
+        Ok(self
+            .context
+            .world
+            .persist_blob(state_files::WATERMARKS.name, bytes.into())
+            .await?)
     }
 
     /// Like [`Self::persist_watermarks`], but after a delay that batches the changes. A node that lost its

@@ -28,13 +28,13 @@ mod errors;
 mod receipt;
 
 use crate::World;
-use crate::context::NodeContext;
 use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::AttemptError;
 use crate::context::lag::pending::PendingChange;
 use crate::context::links::Links;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::{BlobError, random_bytes};
+use crate::context::{NodeContext, state_files};
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::session::Session;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
@@ -61,9 +61,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
-
-/// The blob that carries this node's shard id from a clean shutdown to the next start.
-const SHARD_BLOB: &str = "counter-shard";
 
 /// The state of this node as a counter leader.
 #[derive(Debug)]
@@ -138,10 +135,16 @@ impl<W: World> CounterService<W> {
 impl Counters {
     /// Takes the shard id left by a clean shutdown, which can be used only once, or else generates a new one.
     pub(crate) async fn open<W: World>(world: &W) -> Result<Self, BlobError> {
-        let found = world.load_blob(SHARD_BLOB)?;
+        let found = state_files::COUNTER_SHARD.load(world, |bytes| {
+            matches!(bytes.len(), 0 | 16).then_some(bytes)
+        })?;
         let was_killed = found.as_ref().is_some_and(Bytes::is_empty);
         // Clear the blob before any increment, so that the shutdown counts as unclean until it has completed.
-        let is_gone = was_killed || world.persist_blob(SHARD_BLOB, Bytes::new()).await.is_ok();
+        let is_gone = was_killed
+            || world
+                .persist_blob(state_files::COUNTER_SHARD.name, Bytes::new())
+                .await
+                .is_ok();
         let records = match (is_gone, was_killed) {
             // The disk may be full.
             (false, _) => Records::None,
@@ -181,7 +184,10 @@ impl Counters {
             return Ok(());
         }
         let shard = Bytes::copy_from_slice(&self.shard.load()[..]);
-        context.world.persist_blob(SHARD_BLOB, shard).await
+        context
+            .world
+            .persist_blob(state_files::COUNTER_SHARD.name, shard)
+            .await
     }
 
     /// Starts a new shard id, because this node has lost shards that other replicas may hold (**CO3**).

@@ -5,7 +5,7 @@
 //! extrapolated from the part of each table that has been streamed.
 
 use crate::World;
-use crate::context::NodeContext;
+use crate::context::{NodeContext, state_files};
 use crate::replica::storage_error::StorageError;
 use bytes::Bytes;
 use quorate_data::Position;
@@ -17,8 +17,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The blob with the movement's id and the ranges that have been streamed for it.
-pub(crate) const COPIED_BLOB: &str = "copied";
 /// The interval at which progress is gossiped and persisted.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum length of a gossiped failure message.
@@ -170,15 +168,9 @@ impl<W: World> ProgressTracker<W> {
     /// Returns the ranges that an earlier run or attempt has streamed for a movement. Their rows are durable
     /// in the commit log.
     pub(super) fn streamed_ranges(&self, movement: Epoch) -> BTreeSet<(TableId, TokenRange)> {
-        let stored = self.context.world.load_blob(COPIED_BLOB).unwrap_or_else(|why| {
-            tracing::warn!(
-                why = why.to_string(),
-                "failed to load the saved streaming progress; streaming restarts from the beginning"
-            );
-            None
-        });
-        let done = stored.and_then(|bytes| decode(movement, &bytes));
-        let done = done.unwrap_or_default();
+        let stored =
+            state_files::COPIED.load(&self.context.world, |bytes| decode(movement, &bytes));
+        let done = stored.ok().flatten().unwrap_or_default();
         lock(&self.step).done.clone_from(&done);
         done
     }
@@ -199,7 +191,11 @@ impl<W: World> ProgressTracker<W> {
             step.persisted_at = now;
             encode(movement, &step.done)
         };
-        Ok(self.context.world.persist_blob(COPIED_BLOB, bytes).await?)
+        Ok(self
+            .context
+            .world
+            .persist_blob(state_files::COPIED.name, bytes)
+            .await?)
     }
 
     /// Stops tracking a step that has finished or was abandoned.
@@ -221,18 +217,23 @@ fn encode(movement: Epoch, done: &BTreeSet<(TableId, TokenRange)>) -> Bytes {
     bytes.into()
 }
 
-/// Decodes the ranges. Returns `None` if they belong to another movement.
+/// Decodes the ranges. There are none if the file is empty or belongs to another movement.
 fn decode(movement: Epoch, bytes: &[u8]) -> Option<BTreeSet<(TableId, TokenRange)>> {
-    let (id, rest) = bytes.split_first_chunk()?;
-    let (ranges, _) = rest.as_chunks::<32>();
-    let ranges = ranges.iter().filter_map(|range| {
+    if bytes.is_empty() {
+        return Some(BTreeSet::new());
+    }
+    let (id, ranges) = bytes.split_first_chunk()?;
+    if u64::from_be_bytes(*id) != movement.0 {
+        return Some(BTreeSet::new());
+    }
+    let ranges = ranges.chunks(32).map(|range| {
         let (table, tokens) = range.split_first_chunk::<16>()?;
         let (start, end) = tokens.split_first_chunk::<8>()?;
         let end = Token::new(i64::from_be_bytes(*end.first_chunk()?));
         let range = TokenRange::new(i64::from_be_bytes(*start), end)?;
         Some((TableId(Uuid::from_bytes(*table)), range))
     });
-    (u64::from_be_bytes(*id) == movement.0).then(|| ranges.collect())
+    ranges.collect()
 }
 
 #[cfg(test)]
@@ -246,7 +247,7 @@ mod tests {
         let done = BTreeSet::from([(table, range(i64::MIN, -3)), (table, range(5, i64::MAX))]);
         let bytes = encode(Epoch(9), &done);
         assert_eq!(decode(Epoch(9), &bytes), Some(done));
-        assert_eq!(decode(Epoch(8), &bytes), None);
+        assert_eq!(decode(Epoch(8), &bytes), Some(BTreeSet::new()));
         assert_eq!(decode(Epoch(9), b"short"), None);
     }
 

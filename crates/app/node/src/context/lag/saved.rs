@@ -4,6 +4,7 @@ use super::Lag;
 use crate::World;
 use crate::context::in_progress::Requests;
 use crate::context::runs::Runs;
+use crate::context::state_files;
 use crate::context::world::BlobError;
 use bytes::Bytes;
 use quorate_cluster::Level;
@@ -12,30 +13,31 @@ use quorate_lag::{GapCause, HintLedger, SavedState, Wire};
 use quorate_types::{ProtocolBug, Token, TokenRange};
 use std::sync::atomic::Ordering;
 
-/// The blob with the [`SavedState`]. It is empty while the node runs.
-const BLOB: &str = "lag";
-/// The blob with the clock readings that the node had at its last clean stop.
-const CLOCKS_BLOB: &str = "run-clocks";
-
 impl<W: World> Lag<W> {
     /// Returns whether the previous run stopped cleanly. Must precede [`Self::open`].
     pub(crate) fn was_saved(&self) -> bool {
-        matches!(self.world.load_blob(BLOB), Ok(Some(bytes)) if !bytes.is_empty())
+        matches!(state_files::LAG.load(&self.world, Some), Ok(Some(bytes)) if !bytes.is_empty())
     }
 
     /// Restores and erases the saved state. This must precede all reads and writes.
     pub(crate) async fn open(&self, runs: &Runs) -> Result<(), BlobError> {
-        let stored = self.world.load_blob(BLOB).map(Option::unwrap_or_default);
-        if !stored.as_ref().is_ok_and(Bytes::is_empty) {
-            self.world.persist_blob(BLOB, Bytes::new()).await?;
+        let stored = state_files::LAG.load(&self.world, |bytes| {
+            if bytes.is_empty() {
+                return Some(None);
+            }
+            SavedState::decode(&bytes).map(Some)
+        });
+        let stored = stored.map(Option::flatten);
+        if !matches!(stored, Ok(None)) {
+            self.world
+                .persist_blob(state_files::LAG.name, Bytes::new())
+                .await?;
         }
-        self.restore(stored.ok().and_then(|bytes| SavedState::decode(&bytes)));
-        // If the file is unreadable, the peers supply the readings.
-        if let Ok(Some(bytes)) = self.world.load_blob(CLOCKS_BLOB) {
-            runs.import(
-                Wire::decode(&bytes).unwrap_or_default(),
-                self.world.monotonic(),
-            );
+        self.restore(stored.ok().flatten());
+        if let Ok(Some(clocks)) =
+            state_files::RUN_CLOCKS.load(&self.world, |bytes| Wire::decode(&bytes))
+        {
+            runs.import(clocks, self.world.monotonic());
         }
         Ok(())
     }
@@ -64,7 +66,10 @@ impl<W: World> Lag<W> {
     /// Saves the state, after the engine has been closed. The node then takes no further part in barriers.
     pub(crate) async fn save(&self, requests: &Requests) {
         if let Some(saved) = self.final_state(requests)
-            && let Err(error) = self.world.persist_blob(BLOB, saved.encode()).await
+            && let Err(error) = self
+                .world
+                .persist_blob(state_files::LAG.name, saved.encode())
+                .await
         {
             tracing::warn!(%error, "failed to store the replica lag state; after the restart, bounded reads use more replicas until a repair");
         }
@@ -76,7 +81,11 @@ impl<W: World> Lag<W> {
             let now = self.world.monotonic();
             runs.observe(self.cluster.me(), self.run(), now, now);
             let clocks = runs.export(now).encode();
-            if let Err(error) = self.world.persist_blob(CLOCKS_BLOB, clocks).await {
+            if let Err(error) = self
+                .world
+                .persist_blob(state_files::RUN_CLOCKS.name, clocks)
+                .await
+            {
                 tracing::warn!(%error, "failed to store the clocks of session tokens; after the restart, older sessions may need more replicas");
             }
         }

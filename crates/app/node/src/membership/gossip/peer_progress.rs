@@ -4,6 +4,7 @@
 use super::Gossiper;
 use crate::World;
 use crate::context::fence::Cause;
+use crate::context::state_files;
 use futures_util::future::select;
 use quorate_engine::Engine;
 use quorate_gossip::{Generation, Progress, ProgressExchange};
@@ -16,8 +17,6 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-/// The blob with a host id (16 bytes) and a [`Progress`] for each peer.
-const BLOB: &str = "peer-progress";
 /// The interval at which changed reports are stored. The first report of a run is stored at once.
 const PERSIST_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -30,20 +29,15 @@ pub(crate) struct PeerProgress {
 
 impl PeerProgress {
     pub(crate) fn load<W: World>(world: &W) -> Self {
-        let stored = world.load_blob(BLOB).unwrap_or_else(|error| {
-            tracing::warn!(
-                error = error.to_string(),
-                "failed to load the peers' progress; a restored peer may go undetected"
-            );
-            None
-        });
-        let bytes = stored.unwrap_or_default();
-        let reports = bytes.chunks(16 + Progress::BYTES).filter_map(|entry| {
-            let (host, progress) = entry.split_first_chunk()?;
-            Some((HostId(Uuid::from_bytes(*host)), Progress::decode(progress)?))
+        let stored = state_files::PEER_PROGRESS.load(world, |bytes| {
+            let reports = bytes.chunks(16 + Progress::BYTES).map(|entry| {
+                let (host, progress) = entry.split_first_chunk()?;
+                Some((HostId(Uuid::from_bytes(*host)), Progress::decode(progress)?))
+            });
+            reports.collect::<Option<BTreeMap<_, _>>>()
         });
         Self {
-            reports: Mutex::new(reports.collect()),
+            reports: Mutex::new(stored.ok().flatten().unwrap_or_default()),
             new_run: Notify::new(),
         }
     }
@@ -145,7 +139,7 @@ impl PeerProgress {
         let written = gossiper
             .context
             .world
-            .persist_blob(BLOB, encoded.into())
+            .persist_blob(state_files::PEER_PROGRESS.name, encoded.into())
             .await;
         if let Err(error) = &written {
             tracing::warn!(

@@ -3,7 +3,7 @@
 //! A finalized cluster has either a snapshot or a decided entry with the version byte of its level.
 
 use super::errors::NewerFormat;
-use super::{LOG_BLOB, STATE_BLOB};
+use crate::context::state_files::{METADATA_LOG, METADATA_STATE, StateFile};
 use crate::context::world::BlobError;
 use crate::membership::metadata_log::records::{EntryHeader, LogFile};
 use bytes::Bytes;
@@ -18,9 +18,9 @@ use quorate_cluster::Level;
 pub fn check_format(
     load_blob: impl Fn(&str) -> Result<Option<Bytes>, BlobError>,
 ) -> Result<(), NewerFormat> {
-    let load = |name| load_blob(name).ok().flatten();
-    let of_snapshot = load(STATE_BLOB).and_then(|bytes| Level::of_encoded(&bytes));
-    let log = load(LOG_BLOB).and_then(|bytes| LogFile::decode(bytes).ok());
+    let load = |file: StateFile| file.load_from(&load_blob, Some).ok().flatten();
+    let of_snapshot = load(METADATA_STATE).and_then(|bytes| Level::of_encoded(&bytes));
+    let log = load(METADATA_LOG).and_then(|bytes| LogFile::decode(bytes).ok());
     let level_of = |entry: &[u8]| Level::of_encoded(EntryHeader::split(entry).ok()?.1);
     let of_entries = log.and_then(|log| log.entries().filter_map(level_of).max());
     match of_snapshot.max(of_entries) {

@@ -3,6 +3,7 @@
 
 use super::cluster_micros;
 use crate::World;
+use crate::context::state_files::{self, StateFile};
 use crate::context::world::BlobError;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
@@ -10,9 +11,6 @@ use quorate_cluster::Level;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-const BLOB: &str = "promises";
-/// The bound on the request ids whose outcomes may be unknown after a movement. It is too far ahead to be a promise.
-const OUTCOMES_BLOB: &str = "outcomes";
 /// How far ahead of the clock the bound is set, in microseconds.
 const AHEAD_MICROS: u64 = 2_000_000;
 /// How far ahead of a future ballot the bound is set. It is small because ballots jump to the bound after a restart, so
@@ -26,17 +24,11 @@ pub(crate) enum PromiseBoundError {
     /// The file cannot be read or written.
     #[error(transparent)]
     Blob(#[from] BlobError),
-    /// The file does not contain a bound.
-    #[error("the file {0} is corrupt")]
-    Corrupt(&'static str),
 }
 
-fn load<W: World>(world: &W, blob: &'static str) -> Result<u64, PromiseBoundError> {
-    let Some(bytes) = world.load_blob(blob)? else {
-        return Ok(0);
-    };
-    let micros = <[u8; 8]>::try_from(&bytes[..]).map_err(|_| PromiseBoundError::Corrupt(blob))?;
-    Ok(u64::from_be_bytes(micros))
+fn load<W: World>(world: &W, file: StateFile) -> Result<u64, PromiseBoundError> {
+    let micros = file.load(world, |bytes| <[u8; 8]>::try_from(&bytes[..]).ok())?;
+    Ok(micros.map_or(0, u64::from_be_bytes))
 }
 
 /// The durable upper bound on promised ballots.
@@ -55,11 +47,11 @@ impl PromiseBound {
     const AHEAD_MICROS_MAX: u64 = 12_000_000;
 
     pub(super) fn open<W: World>(world: &W) -> Result<Self, PromiseBoundError> {
-        let durable = load(world, BLOB)?;
+        let durable = load(world, state_files::PROMISES)?;
         Ok(Self {
             durable: AtomicU64::new(durable),
             at_start: durable,
-            moved_at_start: load(world, OUTCOMES_BLOB)?,
+            moved_at_start: load(world, state_files::OUTCOMES)?,
             write_lock: tokio::sync::Mutex::new(()),
         })
     }
@@ -78,7 +70,8 @@ impl PromiseBound {
         self.moved_at_start
     }
 
-    /// Stores the latest time in a request id whose outcome may be known only to other nodes.
+    /// Stores the latest time in a request id whose outcome may be known only to other nodes. It has a file of its own,
+    /// because it is too far ahead to be a promise.
     pub(super) async fn store_moved<W: World>(
         &self,
         replica: &LocalReplica<W>,
@@ -93,7 +86,7 @@ impl PromiseBound {
         Ok(replica
             .context
             .world
-            .persist_blob(OUTCOMES_BLOB, bytes)
+            .persist_blob(state_files::OUTCOMES.name, bytes)
             .await?)
     }
 
@@ -148,7 +141,11 @@ impl PromiseBound {
             // The bound must not fall, even if the clock has been set back meanwhile.
             .max(wanted);
         let bytes = Bytes::copy_from_slice(&next.to_be_bytes());
-        replica.context.world.persist_blob(BLOB, bytes).await?;
+        replica
+            .context
+            .world
+            .persist_blob(state_files::PROMISES.name, bytes)
+            .await?;
         self.durable.store(next, Ordering::Release);
         Ok(())
     }

@@ -1,13 +1,11 @@
 //! The file in which a node records how far it has archived its commit log.
 
 use crate::World;
+use crate::context::state_files;
 use crate::context::world::BlobError;
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use quorate_backup::LogPoint;
 use quorate_types::Epoch;
-
-/// `since` (8), then the time (4) and position (8) of `next`, and of `uploaded` if that differs. Time 0 means none.
-const BLOB: &str = "archive";
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Cursor {
@@ -22,8 +20,12 @@ pub(super) struct Cursor {
 impl Cursor {
     /// An unreadable file counts as a gap.
     pub(super) fn load(world: &impl World) -> Self {
-        let mut bytes = world.load_blob(BLOB).ok().flatten().unwrap_or_default();
-        let since = Epoch(bytes.try_get_u64().unwrap_or(0));
+        let stored = state_files::ARCHIVE.load(world, Self::decode);
+        stored.ok().flatten().unwrap_or_default()
+    }
+
+    fn decode(mut bytes: Bytes) -> Option<Self> {
+        let since = Epoch(bytes.try_get_u64().ok()?);
         let mut point = || {
             Some(LogPoint {
                 secs: bytes.try_get_u32().ok()?,
@@ -33,11 +35,11 @@ impl Cursor {
         let next = point();
         let [next, uploaded] =
             [next, point().or(next)].map(|point| point.filter(|point| point.secs > 0));
-        Self {
+        Some(Self {
             since,
             next,
             uploaded,
-        }
+        })
     }
 
     pub(super) async fn persist(self, world: &impl World) -> Result<(), BlobError> {
@@ -48,6 +50,8 @@ impl Cursor {
             bytes.put_u32(point.map_or(0, |point| point.secs));
             bytes.put_u64(point.map_or(0, |point| point.position));
         }
-        world.persist_blob(BLOB, bytes.into()).await
+        world
+            .persist_blob(state_files::ARCHIVE.name, bytes.into())
+            .await
     }
 }

@@ -4,10 +4,8 @@
 //! stores the first UUID that it was seen with, and only a difference from that one changes its identity.
 
 use crate::World;
+use crate::context::state_files;
 use bytes::{Buf, Bytes};
-
-/// The hash of the first UUID (4).
-const BLOB: &str = "volume";
 
 /// Returns the identity for a new run.
 pub(super) fn disk_identity(world: &impl World) -> Option<u32> {
@@ -23,12 +21,13 @@ pub(super) async fn remember_volume(world: &impl World) {
     };
     if first_volume(world).is_none() {
         let bytes = Bytes::copy_from_slice(&disk.volume.to_be_bytes());
-        if let Err(error) = world.persist_blob(BLOB, bytes).await {
+        if let Err(error) = world.persist_blob(state_files::VOLUME.name, bytes).await {
             tracing::warn!(%error, "failed to store the identity of the volume; a block-level copy of it may look like a restart");
         }
     }
 }
 
 fn first_volume(world: &impl World) -> Option<u32> {
-    world.load_blob(BLOB).ok().flatten()?.try_get_u32().ok()
+    let stored = state_files::VOLUME.load(world, |mut bytes| bytes.try_get_u32().ok());
+    stored.ok().flatten()
 }

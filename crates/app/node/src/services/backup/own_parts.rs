@@ -5,11 +5,9 @@
 
 use super::BackupError;
 use crate::World;
+use crate::context::state_files;
 use quorate_cluster::{Metadata, TimelineId};
 use quorate_repository::{Parts, Repository};
-
-/// The names of the objects with parts that this node has written, one on each line.
-const BLOB: &str = "backup-parts";
 
 /// The parts that this node has written for one backup.
 pub(super) struct OwnParts {
@@ -22,11 +20,15 @@ pub(super) struct OwnParts {
 impl OwnParts {
     /// Reads the record. If it is lost or belongs to another backup, the work is repeated.
     pub(super) fn load<W: World>(world: &W, backup: &str) -> Self {
-        let stored = world.load_blob(BLOB).ok().flatten().unwrap_or_default();
+        let stored =
+            state_files::BACKUP_PARTS.load(world, |bytes| String::from_utf8(bytes.to_vec()).ok());
         Self {
             backup: backup.to_owned(),
             directory: backup.to_owned(),
-            names: String::from_utf8_lossy(&stored)
+            names: stored
+                .ok()
+                .flatten()
+                .unwrap_or_default()
                 .lines()
                 .filter(|name| name.contains(backup))
                 .map(str::to_owned)
@@ -63,7 +65,10 @@ impl OwnParts {
         }
         self.names.extend(names);
         // A node with a full disk must still be able to take a backup.
-        if let Err(error) = world.persist_blob(BLOB, self.names.join("\n").into()).await {
+        if let Err(error) = world
+            .persist_blob(state_files::BACKUP_PARTS.name, self.names.join("\n").into())
+            .await
+        {
             tracing::warn!(%error, "failed to record the progress of a backup; a restart will repeat some of it");
         }
     }

@@ -2,6 +2,7 @@
 
 use super::{FeedService, outboxes, status};
 use crate::World;
+use crate::context::state_files;
 use crate::context::world::BlobError;
 use quorate_cluster::{Feed, FeedChange, Metadata, Transformation};
 use quorate_engine::{Engine, EngineError, PurgePolicy};
@@ -12,8 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The blob that is not empty if the last run with a feed had periodic sync.
-const SYNC_BLOB: &str = "feed-sync";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 /// A node that has left and is down for this long is not expected to hand over its outboxes.
@@ -126,10 +125,8 @@ pub(crate) async fn note_unsynced_stop<W: World>(service: &FeedService<W>) {
 }
 
 fn had_periodic_sync<W: World>(service: &FeedService<W>) -> bool {
-    !service
-        .context
-        .world
-        .load_blob(SYNC_BLOB)
+    !state_files::FEED_SYNC
+        .load(&service.context.world, Some)
         .is_ok_and(|stored| stored.unwrap_or_default().is_empty())
 }
 
@@ -140,7 +137,7 @@ async fn store_sync_mode<W: World>(service: &FeedService<W>) {
         && let Err(error) = service
             .context
             .world
-            .persist_blob(SYNC_BLOB, mode.into())
+            .persist_blob(state_files::FEED_SYNC.name, mode.into())
             .await
     {
         tracing::warn!(%error, "failed to store the commit log's sync mode for change feeds");

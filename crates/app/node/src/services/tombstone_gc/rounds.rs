@@ -2,6 +2,7 @@
 
 use super::TombstoneGc;
 use crate::World;
+use crate::context::state_files;
 use quorate_cluster::{Level, TableSchema, system_tables};
 use quorate_engine::{DiskAdmission, Engine, EngineError, PurgePolicy};
 use quorate_repair::{Collection, CollectionPlanner, GarbageMap, SweepRange, SweepSchedule};
@@ -9,9 +10,7 @@ use quorate_types::{Monotonic, TableId, TokenRange};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The blob with the [`SweepSchedule`].
-const BLOB: &str = "sweeps";
-/// The first format level with that blob.
+/// The first format level at which the [`SweepSchedule`] is stored.
 const BLOB_LEVEL: Level = Level(5);
 /// The number of steps of a full pass after which other tables have their turn.
 const PASS_STEPS_MAX: usize = 16;
@@ -33,13 +32,12 @@ pub(super) struct Rounds<W: World> {
 impl<W: World> Rounds<W> {
     pub(super) fn load(service: Arc<TombstoneGc<W>>) -> Self {
         let context = &service.context;
-        let stored = context.world.load_blob(BLOB).unwrap_or_else(|failure| {
-            tracing::warn!(%failure, "failed to read the schedule of tombstone GC; starting a new one");
-            None
-        });
+        let stored =
+            state_files::SWEEPS.load(&context.world, |bytes| SweepSchedule::decode(&bytes));
         Self {
             schedule: stored
-                .and_then(|bytes| SweepSchedule::decode(&bytes))
+                .ok()
+                .flatten()
                 .unwrap_or_else(|| SweepSchedule::new(context.clock.expiry_time())),
             planner: CollectionPlanner::new(context.config.sweep_interval),
             service,
@@ -68,7 +66,7 @@ impl<W: World> Rounds<W> {
         }
         if let Err(failure) = context
             .world
-            .persist_blob(BLOB, self.schedule.encode().into())
+            .persist_blob(state_files::SWEEPS.name, self.schedule.encode().into())
             .await
         {
             tracing::warn!(%failure, "failed to store the schedule of tombstone GC; a restart may repeat some of its work");

@@ -5,13 +5,12 @@
 //! ```
 
 use crate::World;
+use crate::context::state_files;
 use crate::context::world::BlobError;
 use bytes::{Buf, BufMut, Bytes};
 use quorate_types::{Epoch, TableId};
 use std::collections::BTreeSet;
 use uuid::Uuid;
-
-const BLOB: &str = "restore";
 
 /// The work that this node has made durable in one attempt of a restore.
 #[derive(Debug, Clone, Default)]
@@ -30,8 +29,10 @@ pub(super) struct Checkpoint {
 impl Checkpoint {
     /// Returns the checkpoint of an attempt. One that is unreadable or belongs to another attempt counts as no work.
     pub(super) fn load<W: World>(world: &W, attempt: Epoch) -> Self {
-        let stored = world.load_blob(BLOB).ok().flatten().and_then(Self::decode);
+        let stored = state_files::RESTORE.load(world, Self::decode);
         stored
+            .ok()
+            .flatten()
             .filter(|stored| stored.attempt == attempt)
             .unwrap_or(Self {
                 attempt,
@@ -40,6 +41,9 @@ impl Checkpoint {
     }
 
     fn decode(mut bytes: Bytes) -> Option<Self> {
+        if bytes.is_empty() {
+            return Some(Self::default());
+        }
         Some(Self {
             attempt: Epoch(bytes.try_get_u64().ok()?),
             steps_done: bytes.try_get_u8().ok()?,
@@ -63,11 +67,15 @@ impl Checkpoint {
         bytes.put_u32(self.items_done as u32);
         bytes.put_u64(self.expired_cells);
         bytes.extend(self.missing.iter().flat_map(|table| table.0.into_bytes()));
-        world.persist_blob(BLOB, bytes.into()).await
+        world
+            .persist_blob(state_files::RESTORE.name, bytes.into())
+            .await
     }
 }
 
 /// Erases the checkpoint after a loss of writes, which may have included rows of staging tables (**RS2**).
 pub(crate) async fn invalidate_restore_checkpoint<W: World>(world: &W) -> Result<(), BlobError> {
-    world.persist_blob(BLOB, Bytes::new()).await
+    world
+        .persist_blob(state_files::RESTORE.name, Bytes::new())
+        .await
 }
