@@ -5,6 +5,7 @@
 
 pub(crate) mod clocks;
 pub(crate) mod cluster;
+pub(crate) mod condition;
 pub(crate) mod conditions;
 pub(crate) mod config;
 pub(crate) mod detach_on_drop;
@@ -48,7 +49,8 @@ use in_progress::Requests;
 use live_settings::LiveSettings;
 use quorate_cluster::{Keyspace, Metadata, TableSchema};
 use quorate_data::Mutation;
-use quorate_engine::{Engine, TableStats};
+use quorate_engine::TableStats;
+use quorate_engine::prelude::*;
 use quorate_gossip::Gossip;
 use quorate_request::Memory;
 use quorate_types::{Endpoint, Epoch, HostId, Monotonic, TokenRange};

@@ -417,7 +417,8 @@ async fn admit<F: Frontend>(
             ));
         }
         let connection = client.get_or_init(|| {
-            let connection = Arc::new(ClientConnection::of(&call, login.clone()));
+            let peer = call.extensions().get::<Peer<ConnectionState>>();
+            let connection = Arc::new(ClientConnection::of(&call, peer, login.clone()));
             let tracked: Weak<ClientConnection> = Arc::downgrade(&connection);
             frontend.track_connection(tracked);
             connection
@@ -644,6 +645,9 @@ impl AsRef<[u8]> for Part {
     }
 }
 
+/// A response with its memory reservation, which is kept until it is sent.
+pub(crate) type Outgoing<T> = (Result<T, Status>, Unsent);
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -690,6 +694,7 @@ mod tests {
         assert_eq!(share.used(), 0);
     }
 
+    /// **K2**.
     #[tokio::test(start_paused = true)]
     async fn message_waits_for_memory_until_timeout() {
         let memory = Memory::new(1 << 20);

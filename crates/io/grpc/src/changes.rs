@@ -3,10 +3,9 @@
 mod encoder;
 mod writer;
 
-use crate::admission::{Caller, Unsent};
+use crate::admission::{Caller, Outgoing, Unsent};
 use crate::framing::Chunk;
 use crate::proto::changes_request::Start as ProtoStart;
-use crate::service::Outgoing;
 use crate::values::ValueFormat;
 use crate::{convert, errors, proto};
 use encoder::PageEncoder;
@@ -119,6 +118,7 @@ fn subscription_of(request: proto::ChangesRequest) -> Result<Subscription, FeedE
     Ok(Subscription {
         streams: request.streams,
         wants_rows: request.rows,
+        wants_rows_once: request.rows_once,
         stops_at_end: request.stop_at_end,
         ..Subscription::new(request.keyspace, request.table, start)
     })

@@ -8,7 +8,8 @@ use crate::membership::metadata_log::{ListenerError, MetadataListener};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
 use quorate_cluster::Metadata;
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::EngineError;
+use quorate_engine::prelude::*;
 use quorate_types::{Epoch, TableId, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,6 +75,13 @@ impl<W: World> LocalReplica<W> {
             self.clear(metadata.absences.ranges_to_clear(me, movement.id, gained))
                 .await?;
             self.counter_listener.ranges_cleared(&self.context.world);
+            debug_assert!(
+                CleanupState::load(&self.context.world)
+                    .ok()
+                    .is_none_or(|stored| stored.gained_for != movement.id),
+                "DV2: this node has known of movement {} before",
+                movement.id
+            );
             self.begin_diversion(metadata);
         }
         let cleared = CleanupState {

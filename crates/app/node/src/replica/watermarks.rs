@@ -11,7 +11,7 @@ use crate::context::published::Published;
 use crate::context::state_files;
 use quorate_cluster::{Access, Level, Metadata, TableSchema};
 use quorate_data::EncodedMutation;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_internode::RangeCommand;
 use quorate_repair::{
     ComparisonHistory, PAGE_TIMEOUT, RepairWatermark, RepairWatermarks, ReplicaState,

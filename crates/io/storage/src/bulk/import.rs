@@ -13,7 +13,8 @@ use crate::clear::clear;
 use crate::corruption::discard;
 use crate::index::ROWS_START;
 use crate::index_set::Family;
-use crate::rocks::{POSITION_KEY, load_contents_summary, position_value, write_options};
+use crate::keys::POSITION_KEY;
+use crate::rocks::{load_contents_summary, position_value, write_options};
 use crate::space::check_space_for_schema_change;
 use crate::state::State;
 use crate::table::Table;
@@ -25,7 +26,7 @@ use quorate_engine::EngineError;
 use quorate_types::{Epoch, TableId};
 use rocksdb::{DB, ExportImportFilesMetaData, WriteBatch};
 
-/// See [`quorate_engine::Engine::import_snapshot`].
+/// See [`quorate_engine::Snapshots::import_snapshot`].
 pub(crate) fn import(
     state: &State,
     writer: &LogWriter<ApplySink>,

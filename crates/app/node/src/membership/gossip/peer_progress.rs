@@ -6,7 +6,7 @@ use crate::World;
 use crate::context::fence::Cause;
 use crate::context::state_files;
 use futures_util::future::select;
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_gossip::{Generation, Progress, ProgressExchange};
 use quorate_types::HostId;
 use quorate_types::sync::lock;

@@ -1,7 +1,8 @@
 //! Plans a restore from a repository: chooses the backups, checks them for damage and combines their schemas.
 
+use super::archive_reader::{catalog_of, time};
 use super::later_catalogs::LaterCatalogs;
-use super::point_in_time::{PlannedReplay, catalog_of, time};
+use super::point_in_time::PlannedReplay;
 use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
 use quorate_backup::{Choice, Layer, Manifest, Summary, cut_secs, is_covered, replay_bases};
@@ -519,7 +520,7 @@ impl<W: World> Planner<'_, W> {
     fn unreadable(&self, error: RepositoryError) -> BackupError {
         if error.is_bad_object() {
             self.refusal(&format!(
-                "{error}; repair or delete that object, or name another backup as {}/ID",
+                "{error}; repair that object, delete its backup with `quorate admin backup delete {0}/ID`, or name another backup as {0}/ID",
                 self.name
             ))
         } else {

@@ -7,7 +7,8 @@ use futures_util::StreamExt;
 use futures_util::future::join;
 use quorate_cluster::{MovementChange, Transformation};
 use quorate_data::{ReadCommand, ReadTarget};
-use quorate_engine::{Engine, ReadOrigin};
+use quorate_engine::ReadOrigin;
+use quorate_engine::prelude::*;
 use quorate_lag::{Backlog, GapCause};
 use quorate_types::{ConsistencyLevel, ProtocolBug, Token, TokenRange};
 use std::time::Duration;
@@ -145,6 +146,7 @@ fn new_table_has_no_gap_but_lag_needs_the_format_level() {
     });
 }
 
+/// **DW5**.
 #[test]
 fn write_stays_pending_after_its_client_is_answered() {
     check_missed_write(ProtocolBug::PendingEndsAtAnswer, async |cluster| {

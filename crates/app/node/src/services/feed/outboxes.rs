@@ -12,7 +12,8 @@ use quorate_data::change::Change;
 use quorate_data::field::Field;
 use quorate_data::outbox::{OutboxId, OutboxQuery};
 use quorate_data::{Entry, Mutation};
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::EngineError;
+use quorate_engine::prelude::*;
 use quorate_feed::{ChangeId, Offer, Pull, Reply, Request, stub};
 use quorate_internode::PeerReply;
 use quorate_types::{FailureReason, HostId, ProtocolBug, RequestError, TableId};
@@ -202,6 +203,8 @@ async fn is_drained<W: World>(
         .peek()
         .feed_of(table)
         .map(|feed| feed.id.epoch);
+    // Even the smallest page has a whole change.
+    let _permit = service.limits.outbox_reads.acquire().await;
     for summary in engine.outboxes(table) {
         if Some(summary.outbox.feed) == feed
             && !engine

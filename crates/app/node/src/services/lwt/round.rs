@@ -3,9 +3,11 @@
 //! The decisions are made by the state machines of [`quorate_lwt`]. This module and its children send the messages,
 //! wait, and execute the decisions: `bind` binds the statements, `prepare` and `reconcile` are step C4, `evaluate` is
 //! C5, and `propose` is C6 to C8. If a round is preempted or gets too few replies, the next round retries its requests with
-//! the same ids. `continuation` runs the steps of transactions that need no prepare phase.
+//! the same ids. `continuation` runs the steps of transactions that need no prepare phase, and
+//! `catch_up` passes the last decided change to the replicas that lack it.
 
 mod bind;
+mod catch_up;
 mod continuation;
 mod deletions;
 mod evaluate;
@@ -338,6 +340,10 @@ impl<W: World> Rounds<W> {
         let (undecided, lacking) = Promises(&promises).open_changes();
         let kinds = items.iter().map(|item| &item.queued.request.kind);
         let plan = if only_locks(kinds, undecided, lacking) {
+            debug_assert!(
+                change.rows.entries.is_empty() && change.evaluated.is_empty(),
+                "TX4: a proposal with rows or outcomes is decided before it is chosen"
+            );
             AcceptPlan::DECIDED_AT_ONCE
         } else {
             AcceptPlan::new(&round_context.voters, self.lwt.context.me())

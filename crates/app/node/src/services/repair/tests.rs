@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_cluster::TableSchema;
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_internode::RangeCommand;
 use quorate_repair::{COMPARISON_AGE_MAX, RepairWatermark, WatermarkReport};
 use quorate_types::ConsistencyLevel::{All, Quorum};
@@ -397,6 +397,7 @@ fn repair_failure_names_the_live_replica_that_failed() {
     });
 }
 
+/// **OV2**.
 #[test]
 fn tombstones_are_kept_during_a_backup_that_the_archive_will_extend() {
     use quorate_cluster::{Archive, Job, Selection, Task};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_cluster::{Level, Setting, Transformation, ViewChange};
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_query::view::ViewMapping;
 use quorate_query::{Plan, RowPlan};
 use quorate_request::{Execute, Frontend, Options, Outcome, Statement};
@@ -231,6 +231,7 @@ fn view_matches_a_scan_of_its_base_after_any_writes_and_cleaning() {
     });
 }
 
+/// **VP1**.
 #[test]
 fn stale_view_entry_is_deleted_once_all_replicas_have_the_newer_row() {
     with_base(async |cluster| {

@@ -11,7 +11,7 @@ use futures_util::future::select;
 use quorate_cluster::markers_table_id;
 use quorate_data::Mutation;
 use quorate_data::paxos_state::{Lock, Message, Reads, Step, StepRequest, StepResult};
-use quorate_engine::Engine;
+use quorate_engine::prelude::*;
 use quorate_types::Deadline;
 
 /// Sends node `leader` a step for a partition of `ks.a`, in an attempt of node 1 whose primary is key -1.
@@ -144,6 +144,7 @@ fn marker_survives_restarts_and_the_deletion_of_its_group() {
     }
 }
 
+/// **MK2**.
 #[test]
 fn scan_for_lost_markers_is_repeated_after_a_restart() {
     with_nodes(1, async |cluster| {
@@ -165,6 +166,7 @@ fn scan_for_lost_markers_is_repeated_after_a_restart() {
     });
 }
 
+/// **MK2**.
 #[test]
 fn lost_markers_are_found_if_recovery_ends_before_they_are_loaded() {
     with_nodes(1, async |cluster| {
