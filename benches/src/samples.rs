@@ -9,8 +9,8 @@ use quorate_cluster::{
 };
 use quorate_data::key::row_suffix;
 use quorate_data::{
-    Cell, CellState, ColumnId, Limits, Liveness, Mutation, ReadBudget, ReadCommand, ReadTarget,
-    Row, Slice,
+    Cell, CellState, ColumnId, Limits, Liveness, Mutation, ReadBudget, ReadCommand, ReadPurpose,
+    ReadTarget, Row, Slice,
 };
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId, NowInSeconds, TableId};
 use quorate_value::Scalar;
@@ -115,6 +115,7 @@ pub fn point_read(number: u64) -> ReadCommand {
         target: ReadTarget::Partition(key(number)),
         slices: vec![Slice::point(NO_CLUSTERING)],
         reversed: false,
+        purpose: ReadPurpose::Client,
         limits: Limits {
             rows: 5_000,
             rows_per_partition: u32::MAX,

@@ -39,7 +39,7 @@ use queue_shares::{BUSY_PAUSE, is_busy};
 use quorate_cluster::{Access, batches_table_id};
 use quorate_data::counter::may_delete;
 use quorate_data::paxos_state::outcomes_in;
-use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget};
+use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadPurpose, ReadTarget};
 use quorate_engine::prelude::*;
 use quorate_engine::{DiskAdmission, EngineError, ReadOrigin};
 use quorate_internode::{PeerReply, PeerRequest};
@@ -221,8 +221,7 @@ impl<W: World> LocalReplica<W> {
         let plan = (command.table, command.epoch);
         let admitted = self.admit_planned(Access::Read, plan, range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
-        // Only the reads of clients limit the number of tombstones.
-        let is_for_client = command.limits.tombstones != u32::MAX;
+        let is_for_client = command.purpose == ReadPurpose::Client;
         if is_for_client {
             behind::check(&self.context, plan)?;
         }

@@ -88,6 +88,8 @@ impl Level {
     pub const FEED_RESCANS: Self = Self(6);
     /// The first level at which nodes wake the sequencer of an idle stream, and offer it stubs for large changes.
     pub const FEED_WAKEUPS: Self = Self(6);
+    /// The first level at which the read of a view entry's base row is sent as a client's read, not as maintenance.
+    pub const VIEW_LOOKUPS_FOR_CLIENTS: Self = Self(6);
     /// The first level at which rows store the written form of their keys ([`quorate_data::spelling`]).
     pub const SPELLINGS: Self = Self(5);
     /// The first level at which a dropped column can be added again with a different type.

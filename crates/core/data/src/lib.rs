@@ -36,5 +36,5 @@ pub use key::{Bound, EntryKind, Slice};
 pub use mutation::{CorruptMutation, EncodedMutation, Mutation};
 pub use read::{
     CorruptReadMessage, DataReply, Entry, Limits, PartitionData, Position, ReadBudget, ReadCommand,
-    ReadTarget, ReplyTrailer, RowDigest, ScanCounts,
+    ReadPurpose, ReadTarget, ReplyTrailer, RowDigest, ScanCounts,
 };

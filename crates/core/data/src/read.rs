@@ -35,6 +35,8 @@ pub struct ReadCommand {
     pub slices: Vec<Slice>,
     /// Whether rows are returned in descending storage order.
     pub reversed: bool,
+    /// The kind of work that the read serves.
+    pub purpose: ReadPurpose,
     /// The limits at which the replica stops.
     pub limits: Limits,
     /// The position to resume after, from an earlier page or a short read.
@@ -44,6 +46,16 @@ pub struct ReadCommand {
     pub choice: Option<ReplicaFilter>,
     /// The cells to return of a large row, or `None` for all. Requires format level 6.
     pub cells: Option<Arc<CellSelection>>,
+}
+
+/// The kind of work that a read serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadPurpose {
+    /// A client's request depends on the result, so a replica that is fenced or behind must not answer.
+    Client,
+    /// Repair, streaming, a backup or other work of the nodes themselves. A fenced replica may answer it, and its
+    /// scans have their own threads and memory. It is sent to other nodes without a tombstone limit.
+    Maintenance,
 }
 
 /// The partitions that a read covers.
@@ -192,7 +204,7 @@ pub use selection::{ColumnFilter, RoundRead, Selection};
 const UNFILTERED_ROWS: u32 = 1_000;
 
 impl ReadCommand {
-    /// Returns a command that reads everything a replica must keep of `target`, including tombstones and hidden rows,
+    /// Returns a maintenance read of everything a replica must keep of `target`, including tombstones and hidden rows,
     /// in pages of about `reply_bytes`, and at most [`ReadBudget::MAX`].
     pub fn all_of(
         (table, epoch): (TableId, Epoch),
@@ -209,6 +221,7 @@ impl ReadCommand {
             target,
             slices: vec![Slice::everything(), Slice::hidden()],
             reversed: false,
+            purpose: ReadPurpose::Maintenance,
             limits: Limits {
                 rows: u32::MAX,
                 rows_per_partition: u32::MAX,
@@ -220,10 +233,20 @@ impl ReadCommand {
         }
     }
 
+    /// Returns the same read on behalf of a client, with a limit of `tombstones`.
+    #[must_use]
+    pub const fn for_client(mut self, tombstones: u32) -> Self {
+        self.purpose = ReadPurpose::Client;
+        self.limits.tombstones = tombstones;
+        self
+    }
+
     /// Returns the initial capacity of a reply's buffer: a page for streaming and repair, and otherwise a typical row.
     pub(crate) fn reply_capacity(&self) -> usize {
         match self.target {
-            ReadTarget::Range(_) | ReadTarget::Copy(_) if self.limits.tombstones == u32::MAX => {
+            ReadTarget::Range(_) | ReadTarget::Copy(_)
+                if self.purpose == ReadPurpose::Maintenance =>
+            {
                 self.limits.reply_bytes.bytes().min(256 << 10) / 8 * 9
             }
             _ => 256,

@@ -9,7 +9,8 @@ use quorate_data::paxos_state::{
     RequestKind, Step, StepRequest,
 };
 use quorate_data::{
-    Cell, CellState, ColumnId, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Row, Slice,
+    Cell, CellState, ColumnId, Limits, Mutation, ReadBudget, ReadCommand, ReadPurpose, ReadTarget,
+    Row, Slice,
 };
 use quorate_paxos::electorate::Electorate;
 use quorate_types::{Ballot, ConsistencyLevel, Endpoint, Epoch, HostId, NowInSeconds, TableId};
@@ -172,6 +173,7 @@ pub(crate) fn read_command(rows: u32) -> ReadCommand {
         target: ReadTarget::Partition(instance().key),
         slices: vec![Slice::everything()],
         reversed: false,
+        purpose: ReadPurpose::Client,
         limits: Limits {
             rows,
             rows_per_partition: rows,

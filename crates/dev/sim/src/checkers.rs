@@ -37,7 +37,7 @@ mod samples;
 
 use crate::history::History;
 use lww::Timeline;
-use quorate_data::{Limits, ReadBudget, ReadCommand, ReadTarget, Slice};
+use quorate_data::{Limits, ReadBudget, ReadCommand, ReadPurpose, ReadTarget, Slice};
 use quorate_types::{Epoch, NowInSeconds, TableId, TokenRange};
 use std::fmt;
 use std::time::Duration;
@@ -103,6 +103,7 @@ pub(crate) fn full_scan(table: TableId, now: u32, gc_grace: Duration) -> ReadCom
         target: ReadTarget::Range(TokenRange::FULL),
         slices: vec![Slice::everything()],
         reversed: false,
+        purpose: ReadPurpose::Maintenance,
         limits: Limits {
             rows: u32::MAX,
             rows_per_partition: u32::MAX,

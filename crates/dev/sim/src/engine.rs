@@ -28,7 +28,9 @@ use quorate_cluster::TableSchema;
 use quorate_data::memory::MemoryTable;
 use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::{PartitionEstimate, ReadError};
-use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget, partition};
+use quorate_data::{
+    DataReply, EncodedMutation, Mutation, ReadCommand, ReadPurpose, ReadTarget, partition,
+};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
 use quorate_engine::prelude::*;
 use quorate_engine::{
@@ -258,8 +260,7 @@ impl SimEngine {
     }
 
     fn answer(&self, command: &ReadCommand) -> Result<DataReply, EngineError> {
-        // Only repair and streaming read without a tombstone limit.
-        let compares = command.limits.tombstones == u32::MAX
+        let compares = command.purpose == ReadPurpose::Maintenance
             && matches!(command.target, ReadTarget::Range(_) | ReadTarget::Copy(_));
         let is_hidden = self.0.injected == Some(InjectedBug::LoseRanges)
             || lock(&self.0.state)

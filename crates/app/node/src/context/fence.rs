@@ -28,7 +28,7 @@ use crate::context::world::BlobError;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use quorate_cluster::Level;
-use quorate_data::{ReadCommand, ReadTarget};
+use quorate_data::{ReadCommand, ReadPurpose, ReadTarget};
 use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
 use quorate_gossip::{Generation, Lineage, Progress};
@@ -445,12 +445,11 @@ impl<W: World> NodeContext<W> {
 fn is_repair(request: &PeerRequest) -> bool {
     match request {
         PeerRequest::Range { .. } | PeerRequest::Compare(_) | PeerRequest::Repair { .. } => true,
-        // Clients' reads always limit the number of tombstones.
         PeerRequest::Read(command) => ReadCommand::decode(command.clone()).is_ok_and(|command| {
             matches!(
                 command.target,
                 ReadTarget::Range(_) | ReadTarget::PaxosStates(_)
-            ) && command.limits.tombstones == u32::MAX
+            ) && command.purpose == ReadPurpose::Maintenance
         }),
         _ => false,
     }

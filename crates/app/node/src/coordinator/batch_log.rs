@@ -31,8 +31,8 @@ use quorate_cluster::{BehindReason, Metadata, NodeState, batches_table_id};
 use quorate_coordinator::{Receipt, batch_log_replicas};
 use quorate_data::read::live_rows;
 use quorate_data::{
-    CorruptFragment, EncodedMutation, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Row,
-    Slice,
+    CorruptFragment, EncodedMutation, Limits, Mutation, ReadBudget, ReadCommand, ReadPurpose,
+    ReadTarget, Row, Slice,
 };
 use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
@@ -615,6 +615,7 @@ fn every_batch(now: NowInSeconds) -> ReadCommand {
         target: ReadTarget::Range(TokenRange::FULL),
         slices: vec![Slice::everything()],
         reversed: false,
+        purpose: ReadPurpose::Maintenance,
         limits: Limits {
             rows: PAGE_COUNT_MAX,
             rows_per_partition: 1,

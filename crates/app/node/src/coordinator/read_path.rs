@@ -150,8 +150,8 @@ impl<W: World> Reader<W> {
     ) {
         let everything = ReadTarget::Range(TokenRange::FULL);
         let now = self.context.clock.now_in_seconds();
-        let mut command = ReadCommand::all_of((table.id, table.epoch), everything, now, 0);
-        command.limits.tombstones = 0;
+        let mut command =
+            ReadCommand::all_of((table.id, table.epoch), everything, now, 0).for_client(0);
         command.choice = Some(ReplicaFilter {
             wanted: quorate_data::read::ReadOutput::BestIndex,
             ..choice.clone()

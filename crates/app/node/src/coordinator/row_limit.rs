@@ -216,7 +216,8 @@ impl<W: World> RowLimit<W> {
             ReadTarget::Growth(check.mutation.key.clone(), entries),
             self.context.clock.expiry_time(),
             0,
-        );
+        )
+        .for_client(u32::MAX);
         let deadline = check.deadline;
         let mut reads = Vec::with_capacity(hosts.len());
         for &host in hosts {

@@ -173,15 +173,13 @@ impl<W: World> FeedService<W> {
         target: ReadTarget,
         reply_bytes: u32,
     ) -> ReadCommand {
-        let mut command = ReadCommand::all_of(
+        ReadCommand::all_of(
             (table.id, metadata.epoch),
             target,
             self.context.clock.now_in_seconds(),
             reply_bytes,
-        );
-        // A read without any limit would count as repair, which a fenced replica may answer.
-        command.limits.tombstones = u32::MAX - 1;
-        command
+        )
+        .for_client(u32::MAX)
     }
 
     fn read<'a>(

@@ -14,8 +14,8 @@ use quorate_cluster::{Login, Metadata, TableSchema};
 use quorate_coordinator::{Answer, Receipt, ReplicaReceipt};
 use quorate_data::memory::MemoryTable;
 use quorate_data::{
-    DataReply, Limits, Mutation, PartitionData, ReadBudget, ReadCommand, ReadTarget, ReplyTrailer,
-    ScanCounts, Slice,
+    DataReply, Limits, Mutation, PartitionData, ReadBudget, ReadCommand, ReadPurpose, ReadTarget,
+    ReplyTrailer, ScanCounts, Slice,
 };
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_system::{TraceEvent, TraceView};
@@ -314,6 +314,7 @@ fn without_limits(command: &ReadCommand) -> ReadCommand {
     ReadCommand {
         slices: vec![Slice::everything()],
         reversed: false,
+        purpose: ReadPurpose::Maintenance,
         limits: Limits {
             rows: u32::MAX,
             rows_per_partition: u32::MAX,

@@ -9,7 +9,8 @@ use quorate_cluster::{ReplicaSet, ReplicationStrategy};
 use quorate_data::key::row_suffix;
 use quorate_data::read::{Chosen, ReadOutput, ReplicaFilter};
 use quorate_data::{
-    Cell, CellState, ColumnId, Entry, Limits, PartitionData, ReadBudget, ReadTarget, Row, Slice,
+    Cell, CellState, ColumnId, Entry, Limits, PartitionData, ReadBudget, ReadPurpose, ReadTarget,
+    Row, Slice,
 };
 use quorate_types::{ConsistencyLevel, Epoch, NowInSeconds, ProtocolBug, TableId};
 use uuid::Uuid;
@@ -52,6 +53,7 @@ fn command() -> ReadCommand {
         target: ReadTarget::Partition(Bytes::from_static(b"key")),
         slices: vec![Slice::everything()],
         reversed: false,
+        purpose: ReadPurpose::Client,
         limits: Limits {
             rows: 100,
             rows_per_partition: u32::MAX,

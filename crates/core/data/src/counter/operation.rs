@@ -215,6 +215,7 @@ mod tests {
             target: ReadTarget::Partition(Bytes::from_static(b"k")),
             slices: vec![slice],
             reversed: false,
+            purpose: crate::ReadPurpose::Maintenance,
             limits: Limits {
                 rows: all,
                 rows_per_partition: all,

@@ -282,6 +282,7 @@ mod tests {
             target,
             slices: vec![Slice::everything()],
             reversed: false,
+            purpose: crate::ReadPurpose::Maintenance,
             limits,
             after: None,
             cells: None,

@@ -6,8 +6,8 @@ use crate::key::{header_suffix, row_suffix, split_key, split_range_tombstone, st
 use crate::read::{LivePartition, live_rows};
 use crate::reconcile::{SweepVerdict, merge_or_quarantine, merge_rows, sweep};
 use crate::{
-    Bound, Cell, CellState, ColumnId, Entry, EntryKind, Limits, Mutation, ReadBudget, Row, Slice,
-    Tombstone,
+    Bound, Cell, CellState, ColumnId, Entry, EntryKind, Limits, Mutation, ReadBudget, ReadPurpose,
+    Row, Slice, Tombstone,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -339,6 +339,7 @@ pub(crate) fn everything() -> ReadCommand {
         target: ReadTarget::Range(TokenRange::FULL),
         slices: vec![Slice::everything()],
         reversed: false,
+        purpose: ReadPurpose::Maintenance,
         limits: UNLIMITED,
         after: None,
         cells: None,

@@ -4,13 +4,17 @@ use super::{CellSelection, Chosen, Point, ReplicaFilter};
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, read_bool};
 use crate::{
     Bound, DataReply, Entry, EntryKind, Limits, PartitionData, Position, ReadBudget, ReadCommand,
-    ReadTarget, RowDigest, Slice,
+    ReadPurpose, ReadTarget, RowDigest, Slice,
 };
 use bytes::Bytes;
 use quorate_types::{Epoch, NowInSeconds, TableId, Token, TokenRange};
 use std::sync::Arc;
 use uuid::Uuid;
 
+/// The encoded tombstone limit that marks [`ReadPurpose::Maintenance`].
+const TOMBSTONES_OF_MAINTENANCE: u32 = u32::MAX;
+/// The encoded tombstone limit of a client's read that has none.
+const TOMBSTONES_UNLIMITED: u32 = u32::MAX - 1;
 /// The format version that is written.
 const VERSION: u8 = 1;
 /// The version byte of filtered commands and their replies.
@@ -98,11 +102,15 @@ impl ReadCommand {
         put_slices(&self.slices, &mut out);
         out.push(u8::from(self.reversed));
         let limits = self.limits;
+        let tombstones = match self.purpose {
+            ReadPurpose::Client => limits.tombstones.min(TOMBSTONES_UNLIMITED),
+            ReadPurpose::Maintenance => TOMBSTONES_OF_MAINTENANCE,
+        };
         for limit in [
             limits.rows,
             limits.rows_per_partition,
             limits.reply_bytes.get(),
-            limits.tombstones,
+            tombstones,
         ] {
             put_varint(u64::from(limit), &mut out);
         }
@@ -130,11 +138,19 @@ impl ReadCommand {
         let target = read_target(&mut input, &bytes)?;
         let slices = read_slices(&mut input, &bytes)?;
         let reversed = read_bool(&mut input, "an order")?;
+        let rows = input.varint_u32("a limit of rows")?;
+        let rows_per_partition = input.varint_u32("a limit of rows per partition")?;
+        let reply_bytes = ReadBudget::new(input.varint_u32("a limit of bytes")?);
+        let (purpose, tombstones) = match input.varint_u32("a limit of tombstones")? {
+            TOMBSTONES_OF_MAINTENANCE => (ReadPurpose::Maintenance, u32::MAX),
+            TOMBSTONES_UNLIMITED => (ReadPurpose::Client, u32::MAX),
+            limit => (ReadPurpose::Client, limit),
+        };
         let limits = Limits {
-            rows: input.varint_u32("a limit of rows")?,
-            rows_per_partition: input.varint_u32("a limit of rows per partition")?,
-            reply_bytes: ReadBudget::new(input.varint_u32("a limit of bytes")?),
-            tombstones: input.varint_u32("a limit of tombstones")?,
+            rows,
+            rows_per_partition,
+            reply_bytes,
+            tombstones,
         };
         let after = read_position(&mut input, &bytes)?;
         let choice = has_choice.then(|| ReplicaFilter::read(&mut input, &bytes));
@@ -151,6 +167,7 @@ impl ReadCommand {
             target,
             slices,
             reversed,
+            purpose,
             limits,
             after,
             cells: selection,

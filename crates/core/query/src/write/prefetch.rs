@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_cluster::{Level, TableSchema};
 use quorate_data::read::{CellSelection, live_rows};
 use quorate_data::{
-    Cell, ColumnId, DataReply, Limits, ReadBudget, ReadCommand, ReadTarget, Row, Slice,
+    Cell, ColumnId, DataReply, Limits, ReadBudget, ReadCommand, ReadPurpose, ReadTarget, Row, Slice,
 };
 use quorate_types::{NowInSeconds, RequestError, TableId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +18,6 @@ use std::sync::Arc;
 
 /// Tombstones after which a replica refuses to read one row.
 const TOMBSTONES_MAX: u32 = 100_000;
-/// The limit for the read before a write, which tombstones must not prevent. `u32::MAX` would mark an internal read.
-const TOMBSTONES_ANY: u32 = u32::MAX - 1;
 
 /// The rows read before a write, by table, partition key and framed clustering (`None` for the static row).
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -74,6 +72,7 @@ pub(super) fn row_read(
         target: ReadTarget::Partition(key.clone()),
         slices: slices.to_vec(),
         reversed: false,
+        purpose: ReadPurpose::Client,
         limits: Limits {
             rows: 1,
             rows_per_partition: 1,
@@ -168,7 +167,8 @@ impl ModifyPlan {
         Ok(each
             .map(|(key, slices)| {
                 let mut command = row_read(&self.table, key, slices, now);
-                command.limits.tombstones = TOMBSTONES_ANY;
+                // Tombstones must not prevent the write.
+                command.limits.tombstones = u32::MAX;
                 command.cells.clone_from(&cells);
                 command
             })

@@ -15,7 +15,7 @@ use quorate_cluster::{
 };
 use quorate_data::partition::read;
 use quorate_data::read::live_rows;
-use quorate_data::{CellState, Limits, ReadBudget, ReadCommand, ReadTarget, Slice};
+use quorate_data::{CellState, Limits, ReadBudget, ReadCommand, ReadPurpose, ReadTarget, Slice};
 use quorate_types::{
     Endpoint, Epoch, HostId, NowInSeconds, Permission, TableId, Token, TokenRange,
 };
@@ -200,6 +200,7 @@ fn rows(name: &str, snapshot: &Snapshot<'_>) -> Vec<String> {
         target: ReadTarget::Range(TokenRange::FULL),
         slices: vec![Slice::everything()],
         reversed: false,
+        purpose: ReadPurpose::Maintenance,
         limits: Limits {
             rows: u32::MAX,
             rows_per_partition: u32::MAX,

@@ -7,7 +7,7 @@
 use super::Violation;
 use quorate_data::memory::MemoryTable;
 use quorate_data::{
-    DataReply, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Slice, partition,
+    DataReply, Limits, Mutation, ReadBudget, ReadCommand, ReadPurpose, ReadTarget, Slice, partition,
 };
 use quorate_engine::Hint;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId};
@@ -74,6 +74,7 @@ fn partition_of(table: &MemoryTable, mutation: &Mutation) -> Option<DataReply> {
         target: ReadTarget::Partition(mutation.key.clone()),
         slices: vec![Slice::everything()],
         reversed: false,
+        purpose: ReadPurpose::Maintenance,
         limits: Limits {
             rows: u32::MAX,
             rows_per_partition: u32::MAX,

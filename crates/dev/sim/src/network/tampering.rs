@@ -4,7 +4,7 @@ use crate::bugs::InjectedBug;
 use crate::world::SimWorld;
 use bytes::Bytes;
 use quorate_cluster::{NodeChange, Task, Transformation};
-use quorate_data::{EncodedMutation, Mutation, ReadCommand, ReadTarget, Row};
+use quorate_data::{EncodedMutation, Mutation, ReadCommand, ReadPurpose, ReadTarget, Row};
 use quorate_gossip::Message;
 use quorate_internode::{PeerRequest, RangeCommand};
 use quorate_node::{Node, World};
@@ -132,7 +132,7 @@ fn hide_rows_from_backup(bytes: &mut Bytes, asked: &Node<SimWorld>) {
         .values()
         .any(|job| matches!(job.task, Task::Backup { .. }))
         && let Ok(mut command) = ReadCommand::decode(bytes.clone())
-        && command.limits.tombstones == u32::MAX
+        && command.purpose == ReadPurpose::Maintenance
         && matches!(command.target, ReadTarget::Range(_) | ReadTarget::Copy(_))
     {
         // Keep only the last token of the range, so that the peer is still its replica.

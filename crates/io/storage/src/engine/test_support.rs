@@ -6,7 +6,7 @@ use quorate_cluster::{ColumnDefinition, Property, TableDefinition, TableSchema};
 use quorate_data::key::row_suffix;
 use quorate_data::{
     Cell, CellState, ColumnId, EncodedMutation, Limits, Mutation, PartitionData, ReadBudget,
-    ReadCommand, ReadTarget, Row, Slice,
+    ReadCommand, ReadPurpose, ReadTarget, Row, Slice,
 };
 use quorate_engine::prelude::*;
 use quorate_engine::{EngineError, Ingestion, SnapshotRequest};
@@ -173,6 +173,7 @@ pub(crate) fn command(table: u128, target: ReadTarget, slices: Vec<Slice>) -> Re
         target,
         slices,
         reversed: false,
+        purpose: ReadPurpose::Maintenance,
         limits: Limits {
             rows: u32::MAX,
             rows_per_partition: u32::MAX,

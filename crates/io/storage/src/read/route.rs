@@ -1,7 +1,7 @@
 //! Classifies a read: the thread on which it is tried first, and the flow in which it waits for its turn.
 
 use super::fair_queue::FlowKey;
-use quorate_data::{ReadCommand, ReadTarget, Slice};
+use quorate_data::{ReadCommand, ReadPurpose, ReadTarget, Slice};
 use quorate_engine::ReadOrigin;
 use quorate_types::TableId;
 
@@ -88,11 +88,13 @@ fn asks_for_few_rows(command: &ReadCommand) -> bool {
         || command.slices.len() <= SMALL_ROWS_MAX && command.slices.iter().all(Slice::is_point)
 }
 
-/// Returns whether this is a bulk read. Clients cannot issue such unlimited reads.
+/// Returns whether this is a bulk read.
 pub(super) const fn is_bulk(command: &ReadCommand) -> bool {
     match command.target {
         ReadTarget::Copy(_) | ReadTarget::PaxosStates(_) => true,
-        ReadTarget::Range(_) | ReadTarget::Points(..) => command.limits.tombstones == u32::MAX,
+        ReadTarget::Range(_) | ReadTarget::Points(..) => {
+            matches!(command.purpose, ReadPurpose::Maintenance)
+        }
         ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Growth(..) => false,
     }
 }

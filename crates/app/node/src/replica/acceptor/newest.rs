@@ -7,7 +7,7 @@ use crate::replica::LocalReplica;
 use bytes::Bytes;
 use quorate_data::paxos_state::PaxosInstance;
 use quorate_data::reconcile::newest_timestamp;
-use quorate_data::{Limits, ReadBudget, ReadCommand};
+use quorate_data::{Limits, ReadBudget, ReadCommand, ReadPurpose};
 use quorate_engine::prelude::*;
 use quorate_types::{Deadline, Epoch};
 
@@ -39,6 +39,7 @@ pub(crate) async fn newest_in<W: World>(
     for range in ranges {
         let mut command = ReadCommand {
             epoch,
+            purpose: ReadPurpose::Client,
             limits: PAGE,
             purge_before_secs: 0,
             ..ReadCommand::decode(range.clone()).map_err(failed)?

@@ -8,8 +8,8 @@ use quorate_data::key::{header_suffix, paxos_state_suffix};
 use quorate_data::paxos_state::{Accepted, PaxosInstance, PaxosState};
 use quorate_data::reconcile::written_since;
 use quorate_data::{
-    DataReply, Entry, EntryKind, Limits, Mutation, PartitionData, ReadBudget, ReadCommand,
-    ReadTarget, Slice,
+    DataReply, Entry, EntryKind, Mutation, PartitionData, ReadBudget, ReadCommand, ReadTarget,
+    Slice,
 };
 use quorate_engine::prelude::*;
 use quorate_lwt::LOW_MEMORY;
@@ -202,23 +202,11 @@ async fn look_up_one<W: World>(
 
 /// Returns a read at time zero, when nothing has expired and no tombstone is purgeable.
 fn command_for(instance: &PaxosInstance, target: ReadTarget, slices: Vec<Slice>) -> ReadCommand {
+    let plan = (instance.table, Epoch::NONE);
     ReadCommand {
-        choice: None,
-        table: instance.table,
-        epoch: Epoch::NONE,
-        now: NowInSeconds(0),
         purge_before_secs: 0,
-        target,
         slices,
-        reversed: false,
-        limits: Limits {
-            rows: u32::MAX,
-            rows_per_partition: u32::MAX,
-            reply_bytes: PART_BYTES,
-            tombstones: u32::MAX,
-        },
-        after: None,
-        cells: None,
+        ..ReadCommand::all_of(plan, target, NowInSeconds(0), ReadBudget::MAX.get())
     }
 }
 

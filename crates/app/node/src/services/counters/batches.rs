@@ -15,7 +15,8 @@ use quorate_data::counter::{Increments, Shard, operation};
 use quorate_data::key::{row_suffix, static_suffix};
 use quorate_data::read::live_rows;
 use quorate_data::{
-    EncodedMutation, Entry, Limits, Mutation, ReadBudget, ReadCommand, ReadTarget, Row, Slice,
+    EncodedMutation, Entry, Limits, Mutation, ReadBudget, ReadCommand, ReadPurpose, ReadTarget,
+    Row, Slice,
 };
 use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
@@ -533,6 +534,7 @@ fn read_command<W: World>(
         target: ReadTarget::Partition(key.clone()),
         slices,
         reversed: false,
+        purpose: ReadPurpose::Client,
         limits: Limits {
             rows,
             rows_per_partition: rows,

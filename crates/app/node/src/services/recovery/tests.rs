@@ -364,8 +364,7 @@ fn read_that_was_planned_before_a_rebuild_does_not_see_the_emptied_table() {
             context.clock.now_in_seconds(),
             u32::MAX,
         );
-        let mut query = repair.clone();
-        query.limits.tombstones = 100_000;
+        let query = repair.clone().for_client(u32::MAX);
         context
             .fence
             .raise(Cause::Table(table, "corrupt".to_owned()));

@@ -6,6 +6,7 @@ use crate::World;
 use crate::coordinator::read_path::ReadRequest;
 use futures_util::future::select;
 use futures_util::{StreamExt, stream};
+use quorate_cluster::Level;
 use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::key::row_suffix;
 use quorate_data::{
@@ -60,9 +61,8 @@ impl<W: World> ViewService<W> {
         let limits = &mut command.limits;
         let rows_max = limits.rows_per_partition.clamp(ENTRIES_FEW, ENTRIES_MAX);
         (limits.rows, limits.rows_per_partition) = (limits.rows.clamp(1, rows_max), u32::MAX);
-        // The tombstones are the server's own, so they must not fail the query. A read without any limit would count as
-        // repair, which a fenced replica may answer.
-        limits.tombstones = u32::MAX - 1;
+        // The tombstones are the server's own, so they must not fail the query.
+        limits.tombstones = u32::MAX;
         // A read that ran until its deadline would lose its progress, and time out on the same entries in every retry.
         let now = self.context.now();
         let pause_at = Deadline(now.after(request.deadline.remaining(now) / 2));
@@ -196,10 +196,14 @@ impl<W: World> ViewService<W> {
     ) -> Result<(ViewLookup, Option<Box<Receipt>>), RequestError> {
         let (base, RowKey { key, clustering }) = (mapping.base(), &view_entry.target);
         let target = ReadTarget::Partition(key.clone());
-        let command = ReadCommand {
+        let mut command = ReadCommand {
             slices: vec![Slice::point(clustering)],
             ..ReadCommand::all_of((base.id, base.epoch), target, now, ReadBudget::MAX.get())
         };
+        if of_base.metadata.level >= Level::VIEW_LOOKUPS_FOR_CLIENTS {
+            // A replica whose table was emptied for a rebuild would make the entry look stale.
+            command = command.for_client(u32::MAX);
+        }
         let (reply, receipt) = self.reader.read(of_base, command).await?;
         Ok((mapping.follow(view_entry, &reply, now)?, receipt))
     }

@@ -29,6 +29,7 @@ fn encoding_matches_documented_examples() {
         target: ReadTarget::Partition(Bytes::from_static(b"a")),
         slices: vec![Slice::everything()],
         reversed: false,
+        purpose: ReadPurpose::Client,
         limits: Limits {
             rows: 100,
             rows_per_partition: u32::MAX,
@@ -69,6 +70,32 @@ fn encoding_matches_documented_examples() {
         "{digest:02x?}"
     );
     assert_eq!(RowDigest::decode(&digest.encode()), Ok(digest));
+}
+
+#[test]
+fn purpose_is_encoded_as_the_tombstone_limit() {
+    // The limit is followed only by the byte that says that there is no position.
+    for (command, ending) in [
+        (everything(), [0xff, 0xff, 0xff, 0xff, 0x0f, 0]),
+        (
+            everything().for_client(u32::MAX),
+            [0xfe, 0xff, 0xff, 0xff, 0x0f, 0],
+        ),
+    ] {
+        let bytes = command.encode();
+        assert!(bytes.ends_with(&ending), "{:02x?}", &bytes[..]);
+        assert_eq!(ReadCommand::decode(bytes), Ok(command));
+    }
+}
+
+#[test]
+fn client_read_whose_limits_are_raised_does_not_become_maintenance() {
+    let mut command = everything().for_client(u32::MAX / 2);
+    command.limits.reply_bytes = ReadBudget::new(1 << 10);
+    command.read_at_once(1 << 20);
+    let received = ReadCommand::decode(command.encode()).unwrap();
+    assert_eq!(received.limits.tombstones, u32::MAX);
+    assert_eq!(received.purpose, ReadPurpose::Client);
 }
 
 #[test]

@@ -12,7 +12,9 @@ use crate::view::ViewMapping;
 use bytes::Bytes;
 use quorate_cluster::{Metadata, Setting};
 use quorate_data::read::{CellSelection, ReadOutput, ReplicaFilter};
-use quorate_data::{DataReply, Limits, Position, ReadBudget, ReadCommand, ReadTarget, Slice};
+use quorate_data::{
+    DataReply, Limits, Position, ReadBudget, ReadCommand, ReadPurpose, ReadTarget, Slice,
+};
 use quorate_types::{NowInSeconds, RequestError, Token};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -251,6 +253,7 @@ impl Reader {
             target: self.targets.get(pending.index)?.clone(),
             slices: self.slices.clone(),
             reversed: shape.reversed,
+            purpose: ReadPurpose::Client,
             limits: Limits {
                 rows,
                 rows_per_partition: u32::try_from(rows_per_partition).unwrap_or(u32::MAX),

@@ -8,7 +8,9 @@ use crate::write::condition::Predicate;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
 use quorate_data::read::{ColumnFilter, ExpiryWindow, RoundRead, Selection, is_changed_by_expiry};
-use quorate_data::{ColumnId, DataReply, Limits, ReadBudget, ReadCommand, ReadTarget, Slice};
+use quorate_data::{
+    ColumnId, DataReply, Limits, ReadBudget, ReadCommand, ReadPurpose, ReadTarget, Slice,
+};
 use quorate_types::RequestError;
 use std::collections::BTreeSet;
 
@@ -32,6 +34,7 @@ impl Conditional<'_> {
             target: ReadTarget::Partition(self.key.clone()),
             slices,
             reversed: false,
+            purpose: ReadPurpose::Client,
             limits: Limits {
                 rows,
                 // A reply that reaches this limit counts as complete, but the leader must know whether rows may follow.

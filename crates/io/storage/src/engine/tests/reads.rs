@@ -46,9 +46,7 @@ impl BlockedJobs {
 }
 
 fn scan() -> ReadCommand {
-    let mut command = whole_table(1);
-    command.limits.tombstones = 1_000;
-    command
+    whole_table(1).for_client(1_000)
 }
 
 fn slice(key: &'static [u8]) -> ReadCommand {

@@ -4,7 +4,7 @@ use super::*;
 use crate::merge_watch::LAST_OPERANDS;
 use crate::pairs::{STEPS, Tier};
 use quorate_data::read::{ReadOutput, ReplicaFilter, live_rows};
-use quorate_data::{Bound, Mutation, PartitionData, Slice};
+use quorate_data::{Bound, Mutation, PartitionData, ReadPurpose, Slice};
 
 const KEY: &[u8] = b"k";
 
@@ -55,8 +55,8 @@ fn partition(reversed: bool) -> ReadCommand {
         ReadTarget::Partition(KEY.into()),
         vec![Slice::everything()],
     );
-    (command.reversed, command.limits.tombstones) = (reversed, 1_000);
-    command
+    command.reversed = reversed;
+    command.for_client(1_000)
 }
 
 fn apply_all(engine: &DiskEngine, writes: impl Iterator<Item = EncodedMutation>) {
@@ -414,23 +414,30 @@ fn a_scan_fills_the_cache_only_while_it_has_room() {
     block_on(engine.close()).unwrap();
     drop(engine);
     let (engine, _) = open(dir.path(), &[schema(1, 0)]);
-    let scan = |tombstones| {
+    let scan = |purpose| {
         let (mut command, before) = (partition(false), engine.cache_bytes());
-        (command.target, command.limits.tombstones) =
-            (ReadTarget::Range(TokenRange::FULL), tombstones);
+        command.target = ReadTarget::Range(TokenRange::FULL);
+        command.purpose = purpose;
+        if purpose == ReadPurpose::Maintenance {
+            command.limits.tombstones = u32::MAX;
+        }
         block_on(engine.read(command)).unwrap();
         engine.cache_bytes().abs_diff(before)
     };
-    assert_eq!(scan(u32::MAX), 0, "repair does not use the cache");
+    assert_eq!(
+        scan(ReadPurpose::Maintenance),
+        0,
+        "repair does not use the cache"
+    );
     // RocksDB charges the cache for a scan's current block. That needs free space and a slot in the hash table.
     for c in 1_700..2_000 {
         assert!(value(&engine, 1, KEY, c).is_some());
     }
-    scan(u32::MAX);
+    scan(ReadPurpose::Maintenance);
     engine.set_memory_pressure(engine.cache_bytes() * 5 / 4, false);
-    assert_eq!(scan(1_000), 0);
+    assert_eq!(scan(ReadPurpose::Client), 0);
     engine.set_memory_pressure(64 << 20, false);
-    assert!(scan(1_000) > 900_000);
+    assert!(scan(ReadPurpose::Client) > 900_000);
 }
 
 #[test]

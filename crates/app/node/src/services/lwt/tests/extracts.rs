@@ -324,8 +324,8 @@ fn tombstone_limit_of_a_round_counts_selected_columns_and_is_reported_by_name() 
         let instance = instance(cluster);
         let target = ReadTarget::Partition(instance.key.clone());
         let now = node.context().clock.now_in_seconds();
-        let mut command = ReadCommand::all_of((instance.table, metadata.epoch), target, now, 1_000);
-        command.limits.tombstones = 2;
+        let command =
+            ReadCommand::all_of((instance.table, metadata.epoch), target, now, 1_000).for_client(2);
         for (omitted, is_refused) in [(Some(set), false), (None, true)] {
             let read = RoundRead {
                 command: command.clone(),
