@@ -140,18 +140,23 @@ impl Fence {
         world
             .persist_blob(state_files::LINEAGE.name, lineage.encode().into())
             .await?;
-        let stored = state_files::FENCE
-            .load(world, Some)
-            .unwrap_or_else(|error| Some(format!("{error}{}", blocked::ROWS_DELETED).into()))
-            .filter(|reason| !reason.is_empty());
-        let stored = stored.map(|reason| String::from_utf8_lossy(&reason).into_owned());
-        let (table, damaged, mut stored) = tables::decode(stored);
-        let blocked = blocked::Blocked::restore(&mut stored);
+        let stored = state_files::FENCE.load(world, |bytes| {
+            Some(tables::decode(&String::from_utf8_lossy(&bytes)))
+        });
+        let stored = match stored {
+            Ok(stored) => stored.unwrap_or_default(),
+            Err(error) => tables::StoredFence {
+                reason: Some(error.to_string()),
+                has_deleted_rows: true,
+                ..tables::StoredFence::default()
+            },
+        };
+        let table = stored.table;
         // A node that belongs to no cluster has acknowledged nothing.
         let reason = world
             .engine()
             .lost_writes()
-            .or(stored)
+            .or(stored.reason)
             .filter(|_| epoch != Epoch::NONE);
         if let Some(reason) = &reason {
             log_fence(reason);
@@ -175,9 +180,9 @@ impl Fence {
                         .map(|table| Cause::Table(table, format!("table {table} is being rebuilt")))
                 }),
                 table,
-                damaged,
+                damaged: stored.damaged,
                 peer_tables: BTreeMap::new(),
-                blocked,
+                blocked: blocked::Blocked::restore(stored.has_deleted_rows),
                 lineage,
                 contradicted: Generation::NONE,
             }),

@@ -15,8 +15,6 @@ use std::collections::BTreeSet;
 
 /// The word among a fenced node's gossiped conditions that offers requests at level ONE.
 pub(super) const SERVES_ONE: &str = "serves_one";
-/// Ends the stored reason for a fence once the node lacks more than its recent writes.
-pub(super) const ROWS_DELETED: &str = "; rows were deleted";
 
 /// The obstacles of the current recovery, and the losses that the operator has accepted.
 #[derive(Debug, Default)]
@@ -29,17 +27,10 @@ pub(super) struct Blocked {
 }
 
 impl Blocked {
-    /// Returns the state after a restart, and removes [`ROWS_DELETED`] from the stored reason.
-    pub(super) fn restore(reason: &mut Option<String>) -> Self {
-        let Some(rest) = reason
-            .as_ref()
-            .and_then(|text| text.strip_suffix(ROWS_DELETED))
-        else {
-            return Self::default();
-        };
-        *reason = Some(rest.to_owned());
+    /// Returns the state after a restart.
+    pub(super) fn restore(has_deleted_rows: bool) -> Self {
         Self {
-            has_deleted_rows: true,
+            has_deleted_rows,
             ..Self::default()
         }
     }

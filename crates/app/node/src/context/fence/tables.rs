@@ -2,7 +2,7 @@
 //!
 //! A node names its corrupt and fenced tables among its gossiped conditions, as `corrupt:ID` and `rebuilding:ID`.
 
-use super::blocked::{ROWS_DELETED, SERVES_ONE, words_of};
+use super::blocked::{SERVES_ONE, words_of};
 use super::{Cause, Fence, PARTIAL_FENCES, State};
 use crate::context::NodeContext;
 use crate::context::cluster::ClusterView;
@@ -19,6 +19,19 @@ const CORRUPT: &str = "corrupt:";
 const REBUILDING: &str = "rebuilding:";
 /// A node with more corrupt tables gossips `corrupt:*`, and counts as corrupt in all.
 const NAMED_TABLES_MAX: usize = 64;
+
+/// Ends the stored reason for a fence once the node lacks more than its recent writes.
+const ROWS_DELETED: &str = "; rows were deleted";
+
+/// The fence that an earlier run has left.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct StoredFence {
+    pub(super) table: Option<TableId>,
+    pub(super) damaged: Vec<TokenRange>,
+    /// The reason for a fence of the whole node.
+    pub(super) reason: Option<String>,
+    pub(super) has_deleted_rows: bool,
+}
 
 /// Returns the stored form of a fence: a line for the fenced table, if any, and the reason for a fence of the node.
 pub(super) fn encode(state: &State) -> String {
@@ -42,21 +55,24 @@ pub(super) fn encode(state: &State) -> String {
     format!("{}\n{reason}", words.join(" "))
 }
 
-/// Reads the table, its damaged ranges and the reason from the result of [`encode`]. Any other text fences the whole node.
-pub(super) fn decode(stored: Option<String>) -> (Option<TableId>, Vec<TokenRange>, Option<String>) {
-    if let Some((line, reason)) = stored.as_ref().and_then(|text| text.split_once('\n'))
+/// Reads the result of [`encode`]. Any other text fences the whole node.
+pub(super) fn decode(mut text: &str) -> StoredFence {
+    let mut stored = StoredFence::default();
+    if let Some((line, reason)) = text.split_once('\n')
         && let (first, ranges) = line.split_once(' ').unwrap_or((line, ""))
         && let Some(table) = parse_table(first, REBUILDING)
     {
         let ranges: Option<Vec<TokenRange>> = ranges.split(' ').map(parse_range).collect();
-        let ranges = ranges.unwrap_or_else(|| vec![TokenRange::FULL]);
-        return (
-            Some(table),
-            ranges,
-            (!reason.is_empty()).then(|| reason.to_owned()),
-        );
+        stored.table = Some(table);
+        stored.damaged = ranges.unwrap_or_else(|| vec![TokenRange::FULL]);
+        text = reason;
     }
-    (None, Vec::new(), stored)
+    if !text.is_empty() {
+        let without_suffix = text.strip_suffix(ROWS_DELETED);
+        stored.has_deleted_rows = without_suffix.is_some();
+        stored.reason = Some(without_suffix.unwrap_or(text).to_owned());
+    }
+    stored
 }
 
 fn parse_range(word: &str) -> Option<TokenRange> {
@@ -226,5 +242,27 @@ impl<W: World> NodeContext<W> {
                 .then(|| SERVES_ONE.to_owned()),
         );
         words
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_text_is_parsed_into_its_parts() {
+        assert_eq!(decode(""), StoredFence::default());
+        let table = TableId(uuid::Uuid::from_u128(7));
+        let expected = StoredFence {
+            table: Some(table),
+            damaged: vec![TokenRange::FULL],
+            reason: Some("lost".to_owned()),
+            has_deleted_rows: true,
+        };
+        assert_eq!(
+            decode(&format!("rebuilding:{table}\nlost; rows were deleted")),
+            expected
+        );
+        assert!(!decode("lost").has_deleted_rows);
     }
 }
