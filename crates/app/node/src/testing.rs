@@ -776,6 +776,7 @@ impl quorate_engine::Rows for TestEngine {
                 table: command.table,
                 key: Bytes::new(),
                 what: "injected".to_owned(),
+                is_file: false,
             }))
             .boxed();
         }

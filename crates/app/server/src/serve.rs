@@ -18,7 +18,7 @@ use crate::{disk_advice, first_start, memory_guard, stalled_exit, systemd, telem
 use anyhow::Context;
 use clap::Args;
 use quorate_cluster::Level;
-use quorate_engine::EngineError;
+use quorate_engine::{EngineError, LogFault};
 use quorate_internode::{Peers, PeersConfig, Suspicion, TransportOptions};
 use quorate_management::{AdminService, ProcessCommand};
 use quorate_native::NativeConfig;
@@ -711,13 +711,13 @@ fn open_engine(
         quorate_node::engine_snapshots(&metadata),
     );
     let (engine, report) = DiskEngine::open_with_snapshots(config, &tables, &snapshots).map_err(|error| {
-        let advice = if error.to_string().contains("Corruption") {
+        let advice = if error.is_corrupt_file() {
             format!(" because its files are corrupt; move the data directory away and start with --replace {host_id} \
              to stream the data from the other replicas")
-        } else if error.to_string().contains("the commit log is corrupt") {
+        } else if matches!(error, EngineError::Log(LogFault::Corrupt, _)) {
             " (to skip the corrupt part and fetch its writes from other replicas, start once with \
              --set commit_log_damage=skip)".to_owned()
-        } else if matches!(&error, EngineError::Log(reason) if reason.starts_with("failed to read")) {
+        } else if matches!(error, EngineError::Log(LogFault::Unreadable, _)) {
             " (check the disk; to fetch the unflushed writes from other replicas, move the directory \
              commitlog away and start again)".to_owned()
         } else {

@@ -6,6 +6,20 @@ use quorate_types::{FailureReason, TableId, Token};
 /// The text of [`EngineError::Overloaded`] for a write that does not fit into the commit log's queue. Peers compare it.
 pub const LOG_QUEUE_FULL: &str = "too many writes are waiting for the commit log";
 
+/// The text of [`EngineError::BecameTransactional`], by which a coordinator recognizes it in a peer's reply.
+pub const BECAME_TRANSACTIONAL: &str = "a table of the batch has become transactional";
+
+/// The reason why the commit log cannot be opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogFault {
+    /// It has corruption that a crash cannot explain.
+    Corrupt,
+    /// The disk fails to read it.
+    Unreadable,
+    /// Any other reason, such as a wrong setting.
+    Other,
+}
+
 /// The reason that the engine rejected or failed an operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
@@ -24,7 +38,16 @@ pub enum EngineError {
         key: Bytes,
         /// A description of the corruption.
         what: String,
+        /// Whether a file has failed a check, so that the table will be rebuilt. Otherwise the file is intact, but
+        /// an entry cannot be decoded.
+        is_file: bool,
     },
+    /// RocksDB has met a corrupt file outside the read of a table, for example while it opened or compacted.
+    #[error("{0}")]
+    CorruptStore(String),
+    /// The batch log refuses a batch that would bypass the locks of transactions. Nothing was done.
+    #[error("{BECAME_TRANSACTIONAL}")]
+    BecameTransactional,
     /// A read exceeded its tombstone limit.
     #[error("read {tombstones} tombstones and {live_rows} live rows of table {table}")]
     TooManyTombstones {
@@ -69,8 +92,8 @@ pub enum EngineError {
     #[error("{0}")]
     Io(String),
     /// The commit log or its settings prevent the start. Nothing was changed.
-    #[error("{0}")]
-    Log(String),
+    #[error("{1}")]
+    Log(LogFault, String),
 }
 
 impl EngineError {
@@ -88,8 +111,18 @@ impl EngineError {
             | Self::Overloaded(_)
             | Self::Poisoned(_)
             | Self::Io(_)
-            | Self::Log(_) => FailureReason::Unknown,
+            | Self::CorruptStore(_)
+            | Self::BecameTransactional
+            | Self::Log(..) => FailureReason::Unknown,
         }
+    }
+
+    /// Returns whether a table file or another of RocksDB's files is corrupt.
+    pub const fn is_corrupt_file(&self) -> bool {
+        matches!(
+            self,
+            Self::Corrupt { is_file: true, .. } | Self::CorruptStore(_)
+        )
     }
 
     /// Returns whether the operation was rejected, without any effect, because of overload.

@@ -16,7 +16,7 @@ mod snapshots;
 mod traits;
 
 pub use damage::{damaged_ranges, equal_parts, lost_ranges};
-pub use error::{EngineError, LOG_QUEUE_FULL};
+pub use error::{BECAME_TRANSACTIONAL, EngineError, LOG_QUEUE_FULL, LogFault};
 pub use garbage::{
     Deletions, FileGarbage, GarbageSummary, Samples, Shadowed, SummaryBuilder, extend_span,
 };

@@ -101,6 +101,7 @@ impl Disk {
                     table: id,
                     key: Bytes::new(),
                     what: "Corruption: block checksum mismatch".to_owned(),
+                    is_file: true,
                 })
             }
             None => Ok(()),

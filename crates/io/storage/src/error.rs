@@ -24,6 +24,9 @@ fn of_file(message: String, source: &std::io::Error) -> EngineError {
 pub(crate) fn rocksdb(action: &str, source: &rocksdb::Error) -> EngineError {
     if is_disk_full(source) {
         EngineError::DiskFull(source.to_string())
+    } else if source.as_ref().contains("Corruption") {
+        // The kind would miss corruption that RocksDB reports within another error.
+        EngineError::CorruptStore(format!("failed to {action}: {source}"))
     } else {
         EngineError::Io(format!("failed to {action}: {source}"))
     }

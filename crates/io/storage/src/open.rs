@@ -36,7 +36,7 @@ use quorate_commitlog::{
     CommitLog, LogCorruption, LogError, LogPosition, Replay, ReplayRecord, TornTail,
 };
 use quorate_data::{EncodedMutation, Mutation};
-use quorate_engine::{EngineError, LogRecord, SnapshotRequest};
+use quorate_engine::{EngineError, LogFault, LogRecord, SnapshotRequest};
 use quorate_types::TableId;
 use rocksdb::{DB, Options, WriteBatch, WriteOptions};
 use std::collections::BTreeMap;
@@ -187,7 +187,11 @@ fn record_lost_writes(config: &EngineConfig, reason: &str) -> Result<(), EngineE
 fn refused(error: &LogError) -> EngineError {
     match error {
         LogError::NoSegment { .. } => error::of_append(error),
-        other => EngineError::Log(other.to_string()),
+        LogError::Corrupt(_) => EngineError::Log(LogFault::Corrupt, error.to_string()),
+        LogError::Io { action: "read", .. } => {
+            EngineError::Log(LogFault::Unreadable, error.to_string())
+        }
+        _ => EngineError::Log(LogFault::Other, error.to_string()),
     }
 }
 

@@ -213,5 +213,6 @@ fn corrupt(table: &Table, key: &[u8]) -> EngineError {
         table: table.id,
         key: Bytes::copy_from_slice(key),
         what: "an entry of the change feed's outbox cannot be decoded".to_owned(),
+        is_file: false,
     }
 }

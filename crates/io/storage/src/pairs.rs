@@ -352,6 +352,7 @@ pub(crate) fn stop(table: TableId, key: &[u8], error: &rocksdb::Error) -> ReadSt
             table,
             key: Bytes::copy_from_slice(key),
             what: error.to_string(),
+            is_file: true,
         }),
         rocksdb::ErrorKind::IOError if corrupt_file_name(error.as_ref()).is_some() => {
             ReadStop::Failed(EngineError::Corrupt {
@@ -359,6 +360,7 @@ pub(crate) fn stop(table: TableId, key: &[u8], error: &rocksdb::Error) -> ReadSt
                 key: Bytes::copy_from_slice(key),
                 // Peers recognize a corrupt block by this word.
                 what: format!("Corruption: {error}"),
+                is_file: true,
             })
         }
         rocksdb::ErrorKind::ColumnFamilyDropped => {

@@ -180,7 +180,12 @@ fn asks_for_one_row(command: &ReadCommand) -> bool {
 }
 
 pub(crate) fn refused(table: TableId, error: ReadError<ReadStop>) -> ReadStop {
-    let corrupt = |key: Bytes, what: String| EngineError::Corrupt { table, key, what };
+    let corrupt = |key: Bytes, what: String| EngineError::Corrupt {
+        table,
+        key,
+        what,
+        is_file: false,
+    };
     ReadStop::Failed(match error {
         ReadError::Store(stop) => return stop,
         ReadError::CorruptFragment { key, source } => corrupt(key, source.to_string()),

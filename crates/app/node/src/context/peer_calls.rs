@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_cluster::{Ancestry, Metadata};
 use quorate_data::paxos_state::{Message, Reply};
 use quorate_data::{CorruptMutation, ReplyTrailer};
-use quorate_engine::EngineError;
+use quorate_engine::{BECAME_TRANSACTIONAL, EngineError, LOG_QUEUE_FULL};
 use quorate_internode::{
     Answered, CallError, Destination, MessageHeader, PeerReply, PeerRequest, RequestOwner,
 };
@@ -20,10 +20,49 @@ use std::fmt::Display;
 use std::future::Future;
 use std::sync::Arc;
 
+/// The message for a background write that got no place in a replica's queue.
+pub(crate) const BUSY: &str = "the replica is busy with other hints or repairs";
+
+/// The causes of a failure that callers act on, and for which a reply has no code.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FailureKind {
+    /// The replica has a corrupt file, so a retry fails too until the table is rebuilt. An entry that cannot be decoded
+    /// does not count, because it starts no rebuild.
+    CorruptFile,
+    /// The replica had no room in a queue. The write may be repeated after a pause.
+    Busy,
+    /// The batch log has refused a batch, because one of its tables has become transactional.
+    BecameTransactional,
+    Other,
+}
+
+impl FailureKind {
+    pub(crate) fn of_engine(error: &EngineError) -> Self {
+        match error {
+            EngineError::Overloaded(LOG_QUEUE_FULL) => Self::Busy,
+            EngineError::BecameTransactional => Self::BecameTransactional,
+            _ if error.is_corrupt_file() => Self::CorruptFile,
+            _ => Self::Other,
+        }
+    }
+
+    /// Classifies a peer's reply. Every release states these causes only in the message.
+    fn of_reply(message: &str) -> Self {
+        match message {
+            BUSY | LOG_QUEUE_FULL => Self::Busy,
+            _ if message.contains("Corruption") => Self::CorruptFile,
+            _ if message.contains(BECAME_TRANSACTIONAL) => Self::BecameTransactional,
+            _ => Self::Other,
+        }
+    }
+}
+
 /// The failure of a request to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PeerFailure {
     pub(crate) reason: FailureReason,
+    pub(crate) kind: FailureKind,
+    /// The description for operators. Decisions use the other fields.
     pub(crate) message: String,
     /// Whether the request certainly did not reach the peer.
     pub(crate) did_nothing: bool,
@@ -151,7 +190,10 @@ impl<W: World> NodeContext<W> {
         }
         match reply {
             PeerReply::Stale => Err(PeerFailure::stale()),
-            PeerReply::Failed { reason, message } => Err(PeerFailure::new(reason, &message)),
+            PeerReply::Failed { reason, message } => Err(PeerFailure {
+                kind: FailureKind::of_reply(&message),
+                ..PeerFailure::new(reason, &message)
+            }),
             reply if is_answer(&reply) => Ok(reply),
             _ => Err(PeerFailure::new(
                 FailureReason::Unknown,
@@ -221,6 +263,7 @@ impl From<CorruptMutation> for PeerFailure {
 impl From<EngineError> for PeerFailure {
     fn from(error: EngineError) -> Self {
         Self {
+            kind: FailureKind::of_engine(&error),
             is_stale: matches!(error, EngineError::Stale(_)),
             ..Self::new(error.reason(), &error.to_string())
         }
@@ -231,6 +274,7 @@ impl PeerFailure {
     pub(crate) fn new(reason: FailureReason, message: &str) -> Self {
         Self {
             reason,
+            kind: FailureKind::Other,
             message: message.to_owned(),
             did_nothing: false,
             is_queue_full: false,
@@ -246,9 +290,9 @@ impl PeerFailure {
         }
     }
 
-    /// Returns whether the replica failed on a corrupt file. Only RocksDB's message says so.
+    /// Returns whether the replica failed on a corrupt file.
     pub(crate) fn is_corruption(&self) -> bool {
-        self.message.contains("Corruption")
+        self.kind == FailureKind::CorruptFile
     }
 
     /// Returns the failure for a message that cannot be decoded.
@@ -285,5 +329,55 @@ fn not_found() -> PeerFailure {
     PeerFailure {
         did_nothing: true,
         ..PeerFailure::new(FailureReason::NodeDown, "the node's address is unknown")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_types::TableId;
+
+    fn corrupt(what: &str, is_file: bool) -> EngineError {
+        EngineError::Corrupt {
+            table: TableId(uuid::Uuid::nil()),
+            key: Bytes::new(),
+            what: what.to_owned(),
+            is_file,
+        }
+    }
+
+    #[test]
+    fn failure_has_the_same_kind_on_the_replica_and_in_its_reply() {
+        for (error, kind) in [
+            (
+                corrupt("Corruption: block checksum mismatch", true),
+                FailureKind::CorruptFile,
+            ),
+            (
+                EngineError::CorruptStore("failed to compact: Corruption".to_owned()),
+                FailureKind::CorruptFile,
+            ),
+            (corrupt("unknown version", false), FailureKind::Other),
+            (EngineError::Overloaded(LOG_QUEUE_FULL), FailureKind::Busy),
+            (
+                EngineError::Overloaded("the node is low on memory"),
+                FailureKind::Other,
+            ),
+            (
+                EngineError::BecameTransactional,
+                FailureKind::BecameTransactional,
+            ),
+        ] {
+            let failure = PeerFailure::from(error);
+            assert_eq!(failure.kind, kind, "{failure:?}");
+            assert_eq!(FailureKind::of_reply(&failure.message), kind, "{failure:?}");
+        }
+    }
+
+    #[test]
+    fn message_of_a_local_failure_decides_nothing() {
+        let error = EngineError::Io("failed to read /Corruption/data".to_owned());
+        assert!(!PeerFailure::from(error).is_corruption());
+        assert!(PeerFailure::from(corrupt("bad block", true)).is_corruption());
     }
 }

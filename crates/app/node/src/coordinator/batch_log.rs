@@ -18,11 +18,10 @@ mod rebuild;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::{AttemptError, wait_for_writes};
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{FailureKind, PeerFailure};
 use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::replica::batch_record::{batch_record, batch_tombstone, has_write, read_batch};
-use crate::replica::open_batches::BECAME_TRANSACTIONAL;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -34,8 +33,8 @@ use quorate_data::{
     CorruptFragment, EncodedMutation, Limits, Mutation, ReadBudget, ReadCommand, ReadPurpose,
     ReadTarget, Row, Slice,
 };
-use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
+use quorate_engine::{BECAME_TRANSACTIONAL, EngineError};
 use quorate_internode::PeerRequest;
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, NowInSeconds, RequestError, TableId, TokenRange,
@@ -88,7 +87,14 @@ impl<W: World> Writer<W> {
         mutations: Vec<Mutation>,
     ) -> Result<Option<Box<Receipt>>, RequestError> {
         let planned = self.plan_writes(request, mutations)?; // BL1
-        let mut written = self.write_logged_as_planned(request, planned.clone()).await;
+        let retry = || {
+            AttemptError::Failed(RequestError::Overloaded(format!(
+                "{BECAME_TRANSACTIONAL}; retry"
+            )))
+        };
+        let mut written = self
+            .write_logged_as_planned(request, planned.clone(), retry)
+            .await;
         let (first, mut request) = (&request.metadata, request.clone());
         loop {
             let (host, too_late) = match written {
@@ -130,13 +136,9 @@ impl<W: World> Writer<W> {
                 // No log takes the batch now (BL4), but its first copy stays logged until it has been replayed.
                 return Box::pin(self.write_all(&request, planned)).await;
             }
-            written = match self.write_logged_as_planned(&request, planned).await {
-                // The logs have refused this copy because of a new mode, which this node has then fetched.
-                Err(AttemptError::Failed(RequestError::Overloaded(message)))
-                    if message.contains(BECAME_TRANSACTIONAL) =>
-                {
-                    Err(AttemptError::StalePlan(self.context.me(), too_late))
-                }
+            // If the logs refuse this copy because of a new mode, this node has fetched it, and can plan again.
+            let stale = || AttemptError::StalePlan(self.context.me(), too_late.clone());
+            written = match self.write_logged_as_planned(&request, planned, stale).await {
                 Err(AttemptError::Failed(RequestError::Unavailable { .. })) => {
                     return Err(too_late);
                 }
@@ -145,10 +147,12 @@ impl<W: World> Writer<W> {
         }
     }
 
+    /// Logs and writes a batch. Fails with `refusal` if the logs know one of its tables to be transactional.
     async fn write_logged_as_planned(
         self: &Arc<Self>,
         request: &WriteRequest,
         planned: Vec<PlannedWrite>,
+        refusal: impl FnOnce() -> AttemptError + Send,
     ) -> Result<Option<Box<Receipt>>, AttemptError> {
         let replicas = self.batch_log_replicas(request, &[])?;
         let key = Bytes::copy_from_slice(&self.context.world.random().to_be_bytes());
@@ -156,6 +160,7 @@ impl<W: World> Writer<W> {
         let encoded = planned.iter().map(|planned| &planned.hint.mutation);
         let stored = batch_record(&key, self.context.clock.write_millis(), timestamp, encoded);
         let contacted = self.store_batch(request, replicas, stored.into()).await?;
+        let contacted = contacted.ok_or_else(refusal)?;
         let writes = planned
             .into_iter()
             .map(|planned| self.write_as_planned(request, planned));
@@ -205,12 +210,13 @@ impl<W: World> Writer<W> {
     ///
     /// A replica can fail before gossip reports it as down, for example while it stops. The replicas are then chosen
     /// again as if it were down. They are also chosen again if one falls silent, but its reply still counts.
+    /// Returns `None` if all of them know a table of the batch to be transactional.
     async fn store_batch(
         &self,
         request: &WriteRequest,
         mut replicas: Vec<HostId>,
         record: EncodedMutation,
-    ) -> Result<Vec<HostId>, RequestError> {
+    ) -> Result<Option<Vec<HostId>>, RequestError> {
         self.refuse_oversized(request, &record)?;
         request.recorder.may_take_effect(); // OC1
         let (mut stored, mut failed) = (Vec::new(), Vec::new());
@@ -240,7 +246,7 @@ impl<W: World> Writer<W> {
                     break;
                 };
                 let answer = if let Err(failure) = outcome {
-                    if failure.message.contains(BECAME_TRANSACTIONAL) {
+                    if failure.kind == FailureKind::BecameTransactional {
                         refused.push(host);
                     }
                     failed.push(host);
@@ -254,7 +260,7 @@ impl<W: World> Writer<W> {
             let received = replicas.iter().filter(|host| stored.contains(host)).count();
             // After a refusal no further log would take the batch, and one that has it will replay it in any case.
             if received == replicas.len() || !refused.is_empty() && !stored.is_empty() {
-                return Ok(contacted);
+                return Ok(Some(contacted));
             }
             if let Some(host) = refused.first()
                 && refused.len() == contacted.len()
@@ -262,9 +268,7 @@ impl<W: World> Writer<W> {
                 if *host != self.context.me() {
                     Box::pin(self.metadata_service.catch_up_with(*host)).await;
                 }
-                return Err(RequestError::Overloaded(format!(
-                    "{BECAME_TRANSACTIONAL}; retry"
-                )));
+                return Ok(None);
             }
             let timeout = RequestError::WriteTimeout {
                 level: if replicas.len() == 2 {

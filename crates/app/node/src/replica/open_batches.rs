@@ -13,9 +13,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The refusal of a batch that would bypass the locks. Coordinators recognize it by this text.
-pub(crate) const BECAME_TRANSACTIONAL: &str = "a table of the batch has become transactional";
-
 /// The number of separately locked lists, and the capacity of each.
 const SHARDS: usize = 16;
 const SHARD_KEYS_MAX: usize = 2_048;
@@ -114,7 +111,7 @@ pub(super) fn submit<W: World>(
         ));
     }
     if bypasses_locks(&record, &replica.context.peek()) {
-        return on_complete(refusal(BECAME_TRANSACTIONAL));
+        return on_complete(Err(EngineError::BecameTransactional));
     }
     let (owner, key) = (replica.clone(), record.key.clone());
     replica

@@ -4,23 +4,21 @@
 //! have 10,240 of the queue's 16,384 entries, and about half of the bytes of the smallest queue.
 
 use crate::World;
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{BUSY, FailureKind, PeerFailure};
 use futures_util::future::{Either, select};
-use quorate_engine::LOG_QUEUE_FULL;
 use quorate_types::FailureReason;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The message for a write that got no place. The sender may repeat it after a pause.
-pub(crate) const BUSY: &str = "the replica is busy with other hints or repairs";
+/// The pause before a write that got no place is repeated.
 pub(crate) const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Returns whether a write found no room in a queue, so that its sender may repeat it after a pause. A large write needs
 /// an almost empty queue, and the smaller ones that are sent with it would take that room at every attempt.
 pub(crate) fn is_busy(failure: &PeerFailure) -> bool {
-    failure.is_queue_full || [BUSY, LOG_QUEUE_FULL].contains(&failure.message.as_str())
+    failure.is_queue_full || failure.kind == FailureKind::Busy
 }
 
 /// The writes that may wait for one share.
@@ -111,7 +109,10 @@ impl QueueShare {
         if let Some(place) = self.queued.try_take(bytes) {
             return Ok(place);
         }
-        let busy = || PeerFailure::new(FailureReason::Unknown, BUSY);
+        let busy = || PeerFailure {
+            kind: FailureKind::Busy,
+            ..PeerFailure::new(FailureReason::Unknown, BUSY)
+        };
         let _waiting = self.waiting.try_take(bytes).ok_or_else(busy)?;
         match select(pin!(self.enter(bytes)), pin!(world.sleep(timeout))).await {
             Either::Left((place, _)) => Ok(place),
@@ -126,6 +127,7 @@ mod tests {
     use crate::testing::{CallFault, host, with_nodes};
     use futures_util::future::join;
     use quorate_data::Mutation;
+    use quorate_engine::LOG_QUEUE_FULL;
     use quorate_types::Deadline;
 
     #[test]

@@ -80,6 +80,7 @@ impl<W: World> SnapshotCopies<W> {
             Ok(false) => Import::Failed,
             Err(
                 error @ (EngineError::Corrupt { .. }
+                | EngineError::CorruptStore(_)
                 | EngineError::Io(_)
                 | EngineError::DiskFull(_)
                 | EngineError::UnknownTable(_)),

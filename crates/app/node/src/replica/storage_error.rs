@@ -2,8 +2,10 @@
 
 use super::acceptor::PromiseBoundError;
 use crate::context::fence::FenceError;
+use crate::context::peer_calls::{FailureKind, PeerFailure};
 use crate::context::world::BlobError;
 use quorate_engine::EngineError;
+use quorate_types::FailureReason;
 
 /// A failure to read or change the local state of a range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -20,4 +22,14 @@ pub(crate) enum StorageError {
     /// The storage engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
+}
+
+impl From<StorageError> for PeerFailure {
+    fn from(error: StorageError) -> Self {
+        let mut failure = Self::new(FailureReason::Unknown, &error.to_string());
+        if let StorageError::Engine(error) = &error {
+            failure.kind = FailureKind::of_engine(error);
+        }
+        failure
+    }
 }

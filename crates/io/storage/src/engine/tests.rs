@@ -265,7 +265,7 @@ fn a_directory_is_not_opened_twice() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[]);
     let refused = DiskEngine::open(config(dir.path()), &[]).unwrap_err();
-    assert!(matches!(refused, EngineError::Log(_)), "{refused}");
+    assert!(matches!(refused, EngineError::Log(..)), "{refused}");
     drop(engine);
     open(dir.path(), &[]);
 }

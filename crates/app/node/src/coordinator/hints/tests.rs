@@ -308,7 +308,7 @@ fn flood_of_hints_leaves_the_queue_to_clients() {
                 node.world().spawn(async move {
                     assert_eq!(
                         sent.await.unwrap_err().message,
-                        crate::replica::queue_shares::BUSY
+                        crate::context::peer_calls::BUSY
                     );
                 });
             };

@@ -66,7 +66,10 @@ impl BackupError {
             Self::Repository(error) => error.is_transient(),
             Self::Engine(error) => !matches!(
                 error,
-                EngineError::DiskFull(_) | EngineError::Corrupt { .. } | EngineError::Io(_)
+                EngineError::DiskFull(_)
+                    | EngineError::Corrupt { .. }
+                    | EngineError::CorruptStore(_)
+                    | EngineError::Io(_)
             ),
             Self::Commit(_)
             | Self::Refused(Refused::NeedsDrain(_))

@@ -43,7 +43,11 @@ pub(super) async fn load<W: World>(
     match imported.await {
         Ok(true) => {}
         Ok(false) => return Ok(()),
-        Err(error @ (EngineError::Corrupt { .. } | EngineError::Io(_))) => {
+        Err(
+            error @ (EngineError::Corrupt { .. }
+            | EngineError::CorruptStore(_)
+            | EngineError::Io(_)),
+        ) => {
             warn_unreadable(table, &error);
             return Ok(());
         }

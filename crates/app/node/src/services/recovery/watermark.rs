@@ -14,7 +14,7 @@ use quorate_engine::ReadOrigin;
 use quorate_internode::RangeCommand;
 use quorate_repair::ceiling::lower_to_ceiling;
 use quorate_repair::{ReplicaState, WatermarkReport};
-use quorate_types::{FailureReason, HostId, NowInSeconds, TokenRange};
+use quorate_types::{HostId, NowInSeconds, TokenRange};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -104,8 +104,7 @@ pub(crate) async fn discard_if_outdated<W: World>(
             .ceiling_on(context.me(), session.table, range);
         send_recent_writes(session, range, *keeper, state.watermark, ceiling).await?;
         let ranges = BTreeMap::from([(session.table, vec![range])]);
-        let cleared = replica.clear(ranges).await;
-        cleared.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))?;
+        replica.clear(ranges).await?;
     }
     Ok(range)
 }

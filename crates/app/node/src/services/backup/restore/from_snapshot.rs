@@ -46,7 +46,11 @@ impl<W: World> Step<'_, W> {
                 (table.id, self.state.attempt),
             );
             let is_imported = match imported.await {
-                Err(error @ (EngineError::Corrupt { .. } | EngineError::Io(_))) => {
+                Err(
+                    error @ (EngineError::Corrupt { .. }
+                    | EngineError::CorruptStore(_)
+                    | EngineError::Io(_)),
+                ) => {
                     tracing::warn!(table = table.name, %error, "failed to import a snapshot; using those of the other replicas");
                     self.while_staging(async { context.engine().discard(table.id).await })
                         .await?;

@@ -135,8 +135,7 @@ pub(crate) async fn lower_unseen_writes<W: World>(
     // The commit logs of the others may be in periodic mode.
     session.ask_about(range, RangeCommand::GetState).await?;
     let ranges = BTreeMap::from([(session.table, lowered.clone())]);
-    let cleared = session.comparer.replica().clear(ranges).await;
-    cleared.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))?;
+    session.comparer.replica().clear(ranges).await?;
     // The repair must find the writes that this node had acknowledged before it deleted them.
     context.world.sleep(timeout).await;
     for range in lowered {
