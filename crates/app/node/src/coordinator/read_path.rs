@@ -242,30 +242,22 @@ impl<W: World> Reader<W> {
             if pieces.is_empty() {
                 break;
             }
-            let mut reads = FuturesOrdered::new();
-            for (replicas, piece) in &pieces {
-                reads.push_back(self.read_part(request, keyspace, replicas, piece.clone()));
-            }
-            for (replicas, piece) in &pieces {
-                if !ring.wants_more() {
-                    break;
-                }
-                let concurrent = reads.next().await.filter(|read| {
-                    let is_overloaded = matches!(
-                        read,
-                        Err(ReadAttemptError::Failed(RequestError::Overloaded(_)))
-                    );
-                    !is_overloaded || pieces.len() == 1
-                });
-                let read = if let Some(read) = concurrent {
-                    read
-                } else {
-                    // The replies of later pieces may have taken the memory, so the rest is read one by one.
-                    reads = FuturesOrdered::new();
-                    Box::pin(self.read_part(request, keyspace, replicas, piece.clone())).await
-                };
+            let is_concurrent = pieces.len() > 1;
+            let reads = pieces.into_iter().map(async |(replicas, piece)| {
+                self.read_part(request, keyspace, &replicas, piece).await
+            });
+            let mut reads: FuturesOrdered<_> = reads.collect();
+            while ring.wants_more()
+                && let Some(read) = reads.next().await
+            {
                 let (reply, receipt) = match read {
                     Ok(read) => read,
+                    Err(ReadAttemptError::Failed(RequestError::Overloaded(_))) if is_concurrent => {
+                        // The other pieces may hold the memory, and an abandoned read would go on holding it.
+                        while reads.next().await.is_some() {}
+                        ring.read_one_at_a_time();
+                        break;
+                    }
                     Err(ReadAttemptError::Failed(error)) => return Err(error.into()),
                     // All subranges must be read with the same plan.
                     Err(ReadAttemptError::StalePlan(mut outdated)) => {
