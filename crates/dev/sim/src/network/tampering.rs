@@ -4,14 +4,14 @@ use crate::bugs::InjectedBug;
 use crate::world::SimWorld;
 use bytes::Bytes;
 use quorate_cluster::{NodeChange, Task, Transformation};
-use quorate_data::{EncodedMutation, Mutation, ReadCommand, ReadTarget, Row};
+use quorate_data::{EncodedMutation, Mutation, ReadCommand, ReadPurpose, ReadTarget, Row};
 use quorate_gossip::Message;
 use quorate_internode::{PeerRequest, RangeCommand};
 use quorate_node::{Node, World};
 use quorate_paxos::Request;
 use quorate_repair::WatermarkReport;
 use quorate_request::Frontend;
-use quorate_types::{NowInSeconds, TokenRange};
+use quorate_types::{NowInSeconds, ProtocolBug, TokenRange};
 use std::time::Duration;
 
 /// Modifies a request for the node `asked`, if `bug` applies to it.
@@ -32,7 +32,7 @@ pub(super) fn tamper(
             *progress = None;
         }
         (
-            InjectedBug::IgnoreClone,
+            InjectedBug::Protocol(ProtocolBug::IgnoreClone),
             PeerRequest::Gossip {
                 message, progress, ..
             },
@@ -132,7 +132,7 @@ fn hide_rows_from_backup(bytes: &mut Bytes, asked: &Node<SimWorld>) {
         .values()
         .any(|job| matches!(job.task, Task::Backup { .. }))
         && let Ok(mut command) = ReadCommand::decode(bytes.clone())
-        && command.limits.tombstones == u32::MAX
+        && command.purpose == ReadPurpose::Maintenance
         && matches!(command.target, ReadTarget::Range(_) | ReadTarget::Copy(_))
     {
         // Keep only the last token of the range, so that the peer is still its replica.
