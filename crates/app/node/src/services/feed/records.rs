@@ -3,8 +3,8 @@
 use super::first_feed;
 use super::losses::LossNotes;
 use crate::World;
-use crate::context::NodeContext;
 use crate::context::world::BlobError;
+use crate::context::{NodeContext, state_files};
 use crate::membership::metadata_log::MetadataService;
 use quorate_cluster::{FeedChange, Metadata, Transformation};
 use quorate_engine::prelude::*;
@@ -13,8 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The blob that is not empty if the last run with a feed had periodic sync.
-const SYNC_BLOB: &str = "feed-sync";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A node that has left and is down for this long is not expected to hand over its outboxes.
 const HANDOVER_PATIENCE: Duration = Duration::from_secs(10);
@@ -111,9 +109,8 @@ impl<W: World> FeedRecords<W> {
     }
 
     fn had_periodic_sync(&self) -> bool {
-        !self.context
-            .world
-            .load_blob(SYNC_BLOB)
+        !state_files::FEED_SYNC
+            .load(&self.context.world, Some)
             .is_ok_and(|stored| stored.unwrap_or_default().is_empty())
     }
 
@@ -123,7 +120,7 @@ impl<W: World> FeedRecords<W> {
         if is_periodic != self.had_periodic_sync()
             && let Err(error) = self.context
                 .world
-                .persist_blob(SYNC_BLOB, mode.into())
+                .persist_blob(state_files::FEED_SYNC.name, mode.into())
                 .await
         {
             tracing::warn!(%error, "failed to store the commit log's sync mode for change feeds");
