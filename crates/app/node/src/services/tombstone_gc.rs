@@ -157,7 +157,7 @@ impl<W: World> TombstoneGc<W> {
 
     /// Runs a round of tombstone GC at each interval, until the node stops.
     pub(crate) async fn sweep_rounds(self: Arc<Self>) {
-        rounds::Rounds::load(self).run().await;
+        rounds::GcRounds::load(self).run().await;
     }
 
     /// Sweeps the partitions in which garbage is filling a row, until the node stops. Such a row can be too small a

@@ -24,13 +24,13 @@ struct Turn {
 }
 
 /// The state of the background job.
-pub(super) struct Rounds<W: World> {
+pub(super) struct GcRounds<W: World> {
     service: Arc<TombstoneGc<W>>,
     schedule: SweepSchedule,
     planner: CollectionPlanner,
 }
 
-impl<W: World> Rounds<W> {
+impl<W: World> GcRounds<W> {
     pub(super) fn load(service: Arc<TombstoneGc<W>>) -> Self {
         let context = &service.context;
         let stored =
