@@ -359,6 +359,10 @@ impl<'a> Run<'a> {
     }
 
     async fn act(&self, coordinator: u8) -> anyhow::Result<()> {
+        // A program chooses its own coordinators, and a counter update through an isolated one cannot be repeated.
+        if self.cell.operation.profile().is_program {
+            self.site.wait_for_isolated_nodes().await?;
+        }
         self.site.watch.attribute_to(self.cell);
         let first = self
             .history

@@ -226,6 +226,24 @@ impl Site {
         Ok(())
     }
 
+    /// Waits until each node whose own requests reach no other node treats the others as down.
+    pub(crate) async fn wait_for_isolated_nodes(&self) -> anyhow::Result<()> {
+        let (cuts, live) = (self.topology().cuts, self.live_nodes());
+        for &node in &live {
+            let mut peers = live.iter().filter(|peer| **peer != node).peekable();
+            if peers.peek().is_none() || !peers.all(|peer| cuts.contains(&(node, *peer))) {
+                continue;
+            }
+            until("the node knows it is isolated", STATE_TIMEOUT, async || {
+                let members = self.client(node, None)?.status().await?.nodes;
+                ensure!(members.iter().filter(|member| member.up).count() == 1);
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
     /// Returns the epoch of a node's metadata.
     pub(crate) async fn epoch(&self, node: u8) -> anyhow::Result<u64> {
         until("the node reports its epoch", STATE_TIMEOUT, async || {

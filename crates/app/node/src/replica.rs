@@ -209,54 +209,60 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Reads local data, unless a metadata change has invalidated the plan of the read.
-    pub(crate) async fn read_for(
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "an async fn would hold the command twice"
+    )]
+    pub(crate) fn read_for(
         &self,
         origin: ReadOrigin,
         command: ReadCommand,
-    ) -> Result<DataReply, PeerFailure> {
-        if self.snapshot_copies.includes(command.table) {
-            return Box::pin(self.snapshot_copies.read(origin, command)).await;
+    ) -> impl Future<Output = Result<DataReply, PeerFailure>> {
+        async move {
+            if self.snapshot_copies.includes(command.table) {
+                return Box::pin(self.snapshot_copies.read(origin, command)).await;
+            }
+            let range = || command.target.tokens();
+            let plan = (command.table, command.epoch);
+            let admitted = self.admit_planned(Access::Read, plan, range);
+            let admitted = admitted.ok_or_else(PeerFailure::stale)?;
+            let is_for_client = command.purpose == ReadPurpose::Client;
+            if is_for_client {
+                behind::check(&self.context, plan)?;
+            }
+            let sample = match command.target {
+                ReadTarget::Partition(_) => self.begin_load_sample(),
+                _ => None,
+            };
+            let is_measurement = matches!(command.target, ReadTarget::Growth(..));
+            let reply = self
+                .context
+                .engine()
+                .read_for(origin, self.limit_purge_cutoff(command))
+                .await
+                .map_err(PeerFailure::of_read)?;
+            self.end_load_sample(sample);
+            if is_measurement {
+                let limit = self.context.config.row_bytes_max;
+                self.urgent_sweeps.on_measured(plan.0, &reply, limit);
+            }
+            // FN1: a read that was planned before the fence can run long after it, on a slow disk or as a failover.
+            if self.context.fence.has_emptied(plan.0) && is_for_client {
+                return Err(PeerFailure::new(
+                    FailureReason::NodeDown,
+                    "the replica was fenced during the read",
+                ));
+            }
+            // Unlike a write, a read needs no memory barrier before this check.
+            let epoch = self
+                .context
+                .cluster
+                .with_metadata(|metadata| metadata.epoch);
+            if epoch != admitted.known && !self.is_still_valid(admitted) {
+                return Err(PeerFailure::stale());
+            }
+            Ok(reply)
         }
-        let range = || command.target.tokens();
-        let plan = (command.table, command.epoch);
-        let admitted = self.admit_planned(Access::Read, plan, range);
-        let admitted = admitted.ok_or_else(PeerFailure::stale)?;
-        let is_for_client = command.purpose == ReadPurpose::Client;
-        if is_for_client {
-            behind::check(&self.context, plan)?;
-        }
-        let sample = match command.target {
-            ReadTarget::Partition(_) => self.begin_load_sample(),
-            _ => None,
-        };
-        let is_measurement = matches!(command.target, ReadTarget::Growth(..));
-        let reply = self
-            .context
-            .engine()
-            .read_for(origin, self.limit_purge_cutoff(command))
-            .await
-            .map_err(PeerFailure::of_read)?;
-        self.end_load_sample(sample);
-        if is_measurement {
-            let limit = self.context.config.row_bytes_max;
-            self.urgent_sweeps.on_measured(plan.0, &reply, limit);
-        }
-        // FN1: a read that was planned before the fence can run long after it, on a slow disk or as a failover.
-        if self.context.fence.has_emptied(plan.0) && is_for_client {
-            return Err(PeerFailure::new(
-                FailureReason::NodeDown,
-                "the replica was fenced during the read",
-            ));
-        }
-        // Unlike a write, a read needs no memory barrier before this check.
-        let epoch = self
-            .context
-            .cluster
-            .with_metadata(|metadata| metadata.epoch);
-        if epoch != admitted.known && !self.is_still_valid(admitted) {
-            return Err(PeerFailure::stale());
-        }
-        Ok(reply)
     }
 
     /// Lowers the purge cutoff of a read, so that it omits only tombstones that all replicas are known to

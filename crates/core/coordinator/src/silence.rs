@@ -117,9 +117,12 @@ impl SilenceDetector {
 
     /// Returns whether a node has been silent for longer than a busy one would be.
     pub fn is_hung(&self, host: HostId) -> bool {
-        self.nodes
-            .get(&host)
-            .is_some_and(|probes| probes.unanswered() >= HUNG_PROBES)
+        self.unanswered(host) >= HUNG_PROBES
+    }
+
+    /// Returns the number of a node's latest probes that are unanswered.
+    pub fn unanswered(&self, host: HostId) -> u64 {
+        self.nodes.get(&host).map_or(0, Probes::unanswered)
     }
 
     /// Records that a node has refused a connection, so its process has ended.

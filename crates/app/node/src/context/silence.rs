@@ -27,7 +27,7 @@ use tokio::sync::Notify;
 
 /// With more live nodes than this, a node probes only the peers that it uses.
 pub(crate) const ALWAYS_PROBED_MAX: usize = 12;
-/// How long a probe waits. Such a late reply no longer ends a silence.
+/// How long a probe waits at least. Such a late reply no longer ends a silence.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a probe checks whether the commit log has made progress.
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -278,8 +278,16 @@ pub(crate) async fn probe_rounds<W: World>(context: Arc<NodeContext<W>>) {
 /// Treats the hung peers of an isolated node as down until the next round has passed. Its requests would time out,
 /// whereas `Unavailable` makes every driver try another node.
 fn suspend_hung_peers<W: World>(context: &NodeContext<W>, silent: &[HostId]) {
+    // A link that is slow, but fast enough for writes, still serves clients.
+    let outlasts_writes = |host| {
+        let rounds = context.silence.detector().unanswered(host);
+        let waited = context.config.probe_interval.saturating_mul(rounds as u32);
+        waited > context.live.longer_write_timeout()
+    };
     let mut hung = silent.to_vec();
-    hung.retain(|host| *host != context.me() && context.silence.is_hung(*host));
+    hung.retain(|host| {
+        *host != context.me() && context.silence.is_hung(*host) && outlasts_writes(*host)
+    });
     if hung.is_empty() || !is_isolated(context) {
         return;
     }
@@ -349,9 +357,10 @@ fn probe<W: World>(context: &Arc<NodeContext<W>>, host: HostId, round: u64) {
     } else if let Some(to) = context.cluster.route_to(host) {
         let request = probe_request();
         let header = context.message_header();
+        let timeout = PROBE_TIMEOUT.max(context.live.longer_write_timeout());
         context
             .world
-            .call_then(&to, header, PROBE_TIMEOUT, request, None, move |reply| {
+            .call_then(&to, header, timeout, request, None, move |reply| {
                 if reply.is_ok() {
                     prober.silence.detector().on_reply(host, round);
                 }
