@@ -116,6 +116,9 @@ pub(super) async fn fetch_missing<W: World>(service: &Arc<MetadataService<W>>, f
     let transfer = &service.transfers.entries;
     let count_max = if transfer.try_lock().is_ok() {
         COUNT_MAX
+    } else if service.context.silence.contains(from) {
+        // Its replies may be queued behind the transfer, and further ones would arrive faster than the link drains.
+        return service.context.world.sleep(ROUND_TIMEOUT).await;
     } else {
         COUNT_BESIDE_TRANSFER
     };
