@@ -19,6 +19,14 @@ use quorate_types::{ConsistencyLevel, RequestError, Token};
 use std::iter;
 use std::sync::Arc;
 
+/// Returns the memory for sending the text of each statement to the leader. The client may have sent only their IDs.
+pub(super) fn forwarded_text_bytes(statements: &[StatementInput<'_>]) -> usize {
+    statements
+        .iter()
+        .map(|(cached, ..)| 2 * cached.text.len())
+        .sum()
+}
+
 impl<W: World> Executor<W> {
     /// Applies the statements if all of their conditions hold.
     pub(super) async fn run_conditional(
@@ -42,13 +50,7 @@ impl<W: World> Executor<W> {
         let plans = plans.collect::<Result<Vec<_>, _>>()?;
         let conditional = self.with_context(request, &[], None, |context| {
             if is_batch {
-                // The leader gets the text of each statement, although the client may have sent only its id.
-                context.budget.charge(
-                    statements
-                        .iter()
-                        .map(|(cached, ..)| 2 * cached.text.len())
-                        .sum(),
-                )?;
+                context.budget.charge(forwarded_text_bytes(statements))?;
             }
             Conditional::bind(&plans, is_batch, context)
         })?;
