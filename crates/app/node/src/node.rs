@@ -25,7 +25,6 @@ use crate::services::counters::Counters;
 use crate::services::movement::MovementService;
 use crate::services::repair::RepairService;
 use crate::services::tombstone_gc::TombstoneGc;
-use crate::statements::requests::feed;
 use crate::{BackupService, NodeConfig, World};
 use assembly::Services;
 use quorate_cluster::{Change, Metadata, TableSchema, Transformation};
@@ -341,7 +340,7 @@ impl<W: World> Frontend for Node<W> {
         &self,
         subscription: &mut Subscription,
     ) -> impl Future<Output = Result<ChangePage, FeedError>> + Send {
-        Box::pin(feed::next_changes(&self.0.executor, subscription))
+        Box::pin(self.0.executor.feed_reader().next_changes(subscription))
     }
 
     fn load_rows(

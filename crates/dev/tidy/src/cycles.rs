@@ -24,10 +24,6 @@ pub const ACCEPTED_CYCLES: &[(&str, &str)] = &[
         "large_changes log replicas",
     ),
     (
-        "crates/app/node/src/statements/requests",
-        "log_table select",
-    ),
-    (
         "crates/app/shell/src",
         "command complete copy external habits output pager receipt_log script session watch",
     ),

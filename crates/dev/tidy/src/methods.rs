@@ -13,7 +13,6 @@ const METHODS_MAX: usize = 49;
 /// The limits of the larger types. Lower a limit when its type shrinks.
 const LARGE_TYPES: &[(&str, usize)] = &[
     ("BackupService", 79),
-    ("Executor", 90),
     ("LocalReplica", 54),
     ("NodeContext", 61),
 ];

@@ -155,7 +155,7 @@ impl<W: World> Services<W> {
             &access,
             &tracer,
             &system_tables,
-            prepared.clone(),
+            &prepared,
             &request_monitor,
             &history,
         );
@@ -214,7 +214,7 @@ impl<W: World> Services<W> {
             recovery: data.recovery.clone(),
             catch_up: data.catch_up.clone(),
             access: access.clone(),
-            executor: executor.clone(),
+            truncator: executor.truncator().clone(),
             admin: admin.clone(),
             own_names: ArcSwap::default(),
             snapshot_timeout: TransferTimeout::default(),

@@ -41,7 +41,7 @@ use crate::services::transactions::TransactionService;
 use crate::services::verify::share_losses;
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
-use crate::statements::requests::Executor;
+use crate::statements::requests::truncate::Truncator;
 use crate::{Identity, Node, NodeConfig, World};
 use arc_swap::ArcSwap;
 use quorate_gossip::{ApplicationState, Config as GossipConfig, Generation, Gossip, WallSeconds};
@@ -164,7 +164,7 @@ pub(crate) struct Startup<W: World> {
     pub(super) recovery: Arc<RecoveryService<W>>,
     pub(super) catch_up: Arc<CatchUpService<W>>,
     pub(super) access: Arc<AccessControl<W>>,
-    pub(super) executor: Arc<Executor<W>>,
+    pub(super) truncator: Arc<Truncator<W>>,
     pub(super) admin: Arc<Admin<W>>,
     /// The seeds that are other names of this node.
     pub(super) own_names: ArcSwap<Vec<Endpoint>>,
@@ -358,8 +358,8 @@ impl<W: World> Startup<W> {
         );
         context.jobs().spawn(
             "truncation guard",
-            &self.executor,
-            Executor::cancel_abandoned_truncations,
+            &self.truncator,
+            Truncator::cancel_abandoned_truncations,
         );
         context.jobs().spawn(
             "range movements",

@@ -1,6 +1,6 @@
 //! Keeps the slow-query log, statement statistics, hot partitions and running queries of this coordinator.
 //!
-//! The executor feeds it (`statements/requests/observe.rs`), and reports read it. Only slow and sampled requests take
+//! The executor feeds it (`statements/requests/report/observe.rs`), and reports read it. Only slow and sampled requests take
 //! its locks.
 
 mod slots;

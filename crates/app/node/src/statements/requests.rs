@@ -21,12 +21,11 @@ mod change;
 mod conditional;
 mod context;
 mod explain;
-pub(crate) mod feed;
+mod feed;
 mod guardrails;
 mod load;
 mod log_table;
 mod modify;
-mod observe;
 mod prepare;
 mod report;
 mod request_ids;
@@ -35,7 +34,7 @@ mod row_limit;
 mod select;
 mod snapshot_check;
 mod transaction;
-mod truncate;
+pub(crate) mod truncate;
 
 use crate::context::NodeContext;
 use crate::context::history::History;
@@ -55,18 +54,27 @@ use crate::services::request_monitor::RequestMonitor;
 use crate::services::transactions::TransactionService;
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
-use crate::statements::functions::Functions;
-use crate::statements::passwords::permits::at_once_max;
 use crate::statements::system_tables::SystemTables;
 use crate::statements::traces::Tracer;
 use crate::{Condition, World};
-use admission::hold_plans;
-use explain::explained;
-use quorate_cluster::Metadata;
+use admission::{RequestAdmission, hold_plans};
+use calls::FunctionCalls;
+use change::SchemaChanger;
+use conditional::ConditionalRunner;
+use explain::{Explainer, explained};
+use feed::FeedReader;
+use guardrails::Guardrails;
+use load::BulkLoader;
+use log_table::LogTables;
+use modify::WriteRunner;
+use prepare::StatementPlanner;
+use quorate_cluster::{Metadata, TableSchema};
+use quorate_coordinator::Receipt;
+use quorate_data::DataReply;
 use quorate_data::counter::operation::named_at;
 use quorate_engine::ReadOrigin;
 use quorate_gossip::ApplicationState;
-use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits};
+use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits, prepare_load};
 use quorate_request::{
     Batch, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome, PreparedStatement,
     Reservation, Response, ResultColumns, Statement, check_marker_digest,
@@ -74,11 +82,15 @@ use quorate_request::{
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
 };
-use report::{RequestSummary, Subject, is_other_text};
+use report::{RequestReporter, RequestSummary, Subject, is_other_text};
+use row_limit::RowSizeCheck;
+use select::SelectRunner;
+use snapshot_check::SnapshotCheck;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
-use transaction::run_transaction;
+use transaction::TransactionRunner;
+use truncate::Truncator;
 
 /// The state that all parts of one request share.
 struct Request<'a> {
@@ -116,26 +128,29 @@ impl Request<'_> {
     }
 }
 
-/// Executes client requests.
+/// The reply to one read, with its receipt and the memory that is reserved for it.
+type ReadResult = Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError>;
+
+/// Admits, plans and authorizes client requests, and passes each to the type that executes its kind.
 pub(crate) struct Executor<W: World> {
     context: Arc<NodeContext<W>>,
-    metadata_service: Arc<MetadataService<W>>,
     readiness_probe: Arc<ReadinessProbe<W>>,
-    writer: Arc<Writer<W>>,
     reader: Arc<Reader<W>>,
-    lwt: Arc<LwtService<W>>,
-    transactions: Arc<TransactionService<W>>,
-    counter_service: Arc<CounterService<W>>,
-    feeds: Arc<FeedService<W>>,
-    views: Arc<ViewService<W>>,
-    movements: Arc<MovementService<W>>,
     access: Arc<AccessControl<W>>,
-    tracer: Arc<Tracer<W>>,
     system_tables: Arc<SystemTables<W>>,
-    prepared: Arc<PreparedStatements>,
-    functions: Functions,
-    monitor: Arc<RequestMonitor<W>>,
-    history: Arc<History<W>>,
+    admission: Arc<RequestAdmission<W>>,
+    planner: Arc<StatementPlanner<W>>,
+    calls: Arc<FunctionCalls<W>>,
+    reporter: Arc<RequestReporter<W>>,
+    selects: Arc<SelectRunner<W>>,
+    writes: Arc<WriteRunner<W>>,
+    conditionals: Arc<ConditionalRunner<W>>,
+    transaction_runner: Arc<TransactionRunner<W>>,
+    loader: Arc<BulkLoader<W>>,
+    explainer: Arc<Explainer<W>>,
+    schema_changer: Arc<SchemaChanger<W>>,
+    truncator: Arc<Truncator<W>>,
+    feed_reader: Arc<FeedReader<W>>,
 }
 
 impl<W: World> Executor<W> {
@@ -158,48 +173,103 @@ impl<W: World> Executor<W> {
         access: &Arc<AccessControl<W>>,
         tracer: &Arc<Tracer<W>>,
         system_tables: &Arc<SystemTables<W>>,
-        prepared: Arc<PreparedStatements>,
+        prepared: &Arc<PreparedStatements>,
         monitor: &Arc<RequestMonitor<W>>,
         history: &Arc<History<W>>,
     ) -> Arc<Self> {
+        let admission = RequestAdmission::new(context);
+        let planner = StatementPlanner::new(context, &admission, access, tracer, prepared);
+        let calls = FunctionCalls::new(context);
+        let reporter = RequestReporter::new(context, monitor, tracer);
+        let guardrails = Guardrails::new(context);
+        let row_sizes = RowSizeCheck::new(context, writer);
+        let snapshots = SnapshotCheck::new(context);
+        let writes = WriteRunner::new(
+            context,
+            writer,
+            reader,
+            counter_service,
+            history,
+            &guardrails,
+            &row_sizes,
+            &reporter,
+        );
+        let transaction_runner =
+            TransactionRunner::new(context, transactions, &guardrails, &row_sizes, &reporter);
         Arc::new(Self {
             context: context.clone(),
-            metadata_service: metadata_service.clone(),
             readiness_probe: readiness_probe.clone(),
-            writer: writer.clone(),
             reader: reader.clone(),
-            lwt: lwt.clone(),
-            transactions: transactions.clone(),
-            counter_service: counter_service.clone(),
-            feeds: feeds.clone(),
-            views: views.clone(),
-            movements: movements.clone(),
             access: access.clone(),
-            tracer: tracer.clone(),
             system_tables: system_tables.clone(),
-            prepared,
-            functions: Functions::new(at_once_max()),
-            monitor: monitor.clone(),
-            history: history.clone(),
+            selects: SelectRunner::new(
+                context,
+                reader,
+                views,
+                history,
+                system_tables,
+                tracer,
+                &LogTables::new(context, feeds),
+                &transaction_runner,
+                &calls,
+                &guardrails,
+                &reporter,
+            ),
+            conditionals: ConditionalRunner::new(
+                context,
+                lwt,
+                transactions,
+                &guardrails,
+                &row_sizes,
+                &reporter,
+            ),
+            loader: BulkLoader::new(context, writer, &writes, &guardrails, &row_sizes),
+            explainer: Explainer::new(context, reader),
+            schema_changer: SchemaChanger::new(
+                context,
+                metadata_service,
+                movements,
+                &planner,
+                &calls,
+                &guardrails,
+                &snapshots,
+            ),
+            truncator: Truncator::new(context, metadata_service, feeds, &guardrails, &snapshots),
+            feed_reader: FeedReader::new(context, feeds, &admission, access),
+            admission,
+            planner,
+            calls,
+            reporter,
+            writes,
+            transaction_runner,
         })
     }
 
+    pub(crate) fn truncator(&self) -> &Arc<Truncator<W>> {
+        &self.truncator
+    }
+
+    pub(crate) fn feed_reader(&self) -> &FeedReader<W> {
+        &self.feed_reader
+    }
+
+    #[cfg(test)]
     pub(crate) fn monitor(&self) -> &Arc<RequestMonitor<W>> {
-        &self.monitor
+        self.reporter.monitor()
     }
 
     async fn execute_planned(
-        self: &Arc<Self>,
+        &self,
         execute: &mut Execute,
         summary: &mut RequestSummary<'_>,
     ) -> Result<Response, RequestError> {
         let share = execute.options.share.as_ref();
-        let _guard = self.admit(share)?;
+        let _guard = self.admission.admit(share)?;
         let _planned = hold_plans(share, [&execute.statement])?;
         let mut request = self.begin(&execute.options, summary)?;
         let is_prepared = matches!(execute.statement, Statement::Prepared(_));
-        let cached = self.plan_of(&mut execute.statement, &request)?;
-        self.planned(summary, &cached);
+        let cached = self.planner.plan_of(&mut execute.statement, &request)?;
+        self.reporter.planned(summary, &cached);
         request.sample_weight = summary.sample_weight;
         let cached = &*summary.statement.insert(cached);
         let plan = &cached.prepared.plan;
@@ -213,7 +283,7 @@ impl<W: World> Executor<W> {
         check_marker_digest(execute.options.marker_digest, [&cached.prepared])?;
         let _computed = if cached.prepared.computes_values() {
             let (values, names) = (&mut execute.values, execute.names.take());
-            Some(Box::pin(self.compute_values(&request, cached, values, names)).await?)
+            Some(Box::pin(self.calls.compute_values(&request, cached, values, names)).await?)
         } else {
             None
         };
@@ -222,15 +292,7 @@ impl<W: World> Executor<W> {
         let mut response = match self.run(&request, cached, values, names).await {
             Ok(response) => response,
             Err(error) => {
-                Box::pin(rerun::statement(
-                    self,
-                    &mut request,
-                    cached,
-                    values,
-                    names,
-                    error,
-                ))
-                .await?
+                Box::pin(self.run_again(&mut request, cached, values, names, error)).await?
             }
         };
         // The result columns of an LWT are known only with its result.
@@ -245,12 +307,12 @@ impl<W: World> Executor<W> {
     }
 
     async fn run_batch(
-        self: &Arc<Self>,
+        &self,
         batch: &mut Batch,
         summary: &mut RequestSummary<'_>,
     ) -> Result<Response, RequestError> {
         let share = batch.options.share.as_ref();
-        let _guard = self.admit(share)?;
+        let _guard = self.admission.admit(share)?;
         let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
         let mut request = self.begin(&batch.options, summary)?;
         let mut prepared: Vec<(Arc<CachedStatement>, _)> =
@@ -263,10 +325,10 @@ impl<W: World> Executor<W> {
                 {
                     Arc::clone(last)
                 }
-                _ => self.plan_of(statement, &request)?,
+                _ => self.planner.plan_of(statement, &request)?,
             };
             if summary.statement.is_none() {
-                self.planned(summary, &cached);
+                self.reporter.planned(summary, &cached);
                 request.sample_weight = summary.sample_weight;
                 summary.statement = Some(Arc::clone(&cached));
             }
@@ -277,8 +339,9 @@ impl<W: World> Executor<W> {
                 &mut summary.audit,
             )?;
             if cached.prepared.computes_values() {
-                computed
-                    .push(Box::pin(self.compute_values(&request, &cached, values, None)).await?);
+                computed.push(
+                    Box::pin(self.calls.compute_values(&request, &cached, values, None)).await?,
+                );
             }
             prepared.push((cached, values.as_slice()));
         }
@@ -287,79 +350,112 @@ impl<W: World> Executor<W> {
             prepared.iter().map(|(cached, _)| &cached.prepared),
         )?;
         loop {
-            let error = match run_statements(self, &request, batch.kind, &prepared, summary).await {
+            let error = match self
+                .run_statements(&request, batch.kind, &prepared, summary)
+                .await
+            {
                 Ok(mut response) => {
                     response.session_token = request.session.token();
                     return Ok(response);
                 }
                 Err(error) => error,
             };
-            rerun::restart(self, &mut request, error)?;
+            self.restart(&mut request, error)?;
             for (cached, _) in &mut prepared {
-                *cached = rerun::plan_again(self, &request, cached)?;
+                *cached = self.planner.plan_again(&request, cached)?;
             }
         }
     }
-}
 
-/// Runs the planned statements of a protocol-level batch.
-async fn run_statements<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    kind: quorate_query::BatchKind,
-    prepared: &[(Arc<CachedStatement>, &[BoundValue])],
-    summary: &mut RequestSummary<'_>,
-) -> Result<Response, RequestError> {
-    let statements = prepared.iter().map(|(cached, values)| {
-        let plan = cached.prepared.modification()?;
-        Ok::<_, RequestError>((plan, *values))
-    });
-    let statements = statements.collect::<Result<Vec<_>, _>>()?;
-    summary.table = statements.first().map(|(plan, _)| plan.table().id);
-    let is_conditional = statements.iter().any(|(plan, _)| plan.is_conditional());
-    if is_conditional
-        || statements
-            .iter()
-            .any(|(plan, _)| plan.table().is_transactional())
-    {
-        let given: Vec<_> = prepared
-            .iter()
-            .map(|(cached, values)| (Arc::clone(cached), *values, None))
-            .collect();
-        return if is_conditional {
-            summary.operation = Operation::Conditional;
-            Box::pin(executor.run_conditional(request, &given, true)).await
-        } else {
-            Box::pin(run_transaction(executor, request, &given)).await
-        };
+    /// Runs the planned statements of a protocol-level batch.
+    async fn run_statements(
+        &self,
+        request: &Request<'_>,
+        kind: quorate_query::BatchKind,
+        prepared: &[(Arc<CachedStatement>, &[BoundValue])],
+        summary: &mut RequestSummary<'_>,
+    ) -> Result<Response, RequestError> {
+        let statements = prepared.iter().map(|(cached, values)| {
+            let plan = cached.prepared.modification()?;
+            Ok::<_, RequestError>((plan, *values))
+        });
+        let statements = statements.collect::<Result<Vec<_>, _>>()?;
+        summary.table = statements.first().map(|(plan, _)| plan.table().id);
+        let is_conditional = statements.iter().any(|(plan, _)| plan.is_conditional());
+        if is_conditional
+            || statements
+                .iter()
+                .any(|(plan, _)| plan.table().is_transactional())
+        {
+            let given: Vec<_> = prepared
+                .iter()
+                .map(|(cached, values)| (Arc::clone(cached), *values, None))
+                .collect();
+            return if is_conditional {
+                summary.operation = Operation::Conditional;
+                Box::pin(self.conditionals.run_conditional(request, &given, true)).await
+            } else {
+                Box::pin(self.transaction_runner.run_transaction(request, &given)).await
+            };
+        }
+        let reads = request.with_context(&self.context, &[], None, |context| {
+            quorate_query::batch_reads(&statements, context)
+        })?;
+        let found = self.writes.find(request, reads).await?;
+        let bound = self.writes.bind_batch(request, kind, &statements, &found)?;
+        self.writes.write_bound(request, bound).await
     }
-    let reads = executor.with_context(request, &[], None, |context| {
-        quorate_query::batch_reads(&statements, context)
-    })?;
-    let found = executor.find(request, reads).await?;
-    let mut tables = statements.iter().map(|(plan, _)| plan.table());
-    let has_counters = tables.any(|table| table.is_counter());
-    let bound = executor.with_context(request, &[], None, |context| {
-        executor.timestamp_counter_deletions(context, has_counters);
-        quorate_query::batch(kind, &statements, context, &found)
-    })?;
-    executor.write_bound(request, bound).await
+
+    async fn run_load(
+        &self,
+        load: &Load,
+        summary: &mut RequestSummary<'_>,
+    ) -> Result<Loaded, RequestError> {
+        let _guard = self.admission.admit(load.options.share.as_ref())?;
+        let mut request = self.begin(&load.options, summary)?;
+        request.wants_receipt = false;
+        let table = self.authorize_load(&request, load, summary)?;
+        self.loader.load(request, table, load).await
+    }
+
+    /// Resolves the table, checks the permission and reserves the audit record.
+    fn authorize_load(
+        &self,
+        request: &Request<'_>,
+        load: &Load,
+        summary: &mut RequestSummary<'_>,
+    ) -> Result<Arc<TableSchema>, RequestError> {
+        let (prepared, table) =
+            prepare_load(&request.metadata, &load.keyspace, &load.table, &load.rows)?;
+        let cached = Arc::new(CachedStatement {
+            prepared,
+            text: String::new(),
+            schema_epoch: request.metadata.schema_epoch,
+            keyspace: None,
+            have_columns_changed: false,
+            is_outdated: false,
+            is_kept: false,
+        });
+        self.reporter.planned(summary, &cached);
+        let cached = &*summary.statement.insert(cached);
+        self.access
+            .authorize(&request.metadata, &load.options, cached, &mut summary.audit)?;
+        Ok(table)
+    }
 }
 
 /// The methods behind the node's `Frontend` implementation.
 impl<W: World> Executor<W> {
-    pub(crate) async fn execute_reported(
-        self: &Arc<Self>,
-        mut execute: Execute,
-    ) -> Result<Response, Failure> {
-        let mut summary = self.summarize(&execute.options, false);
+    pub(crate) async fn execute_reported(&self, mut execute: Execute) -> Result<Response, Failure> {
+        let mut summary = self.reporter.summarize(&execute.options, false);
         summary.is_other_text = is_other_text(&execute.statement);
         let mut answer = self.execute_planned(&mut execute, &mut summary).await;
         let (options, subject) = (&execute.options, Subject::Statement(&execute.statement));
         if let Ok(response) = &mut answer {
-            self.succeeded(&mut summary, options, subject, response);
+            self.reporter
+                .succeeded(&mut summary, options, subject, response);
         }
-        answer.map_err(|error| self.failed(&mut summary, options, subject, error))
+        answer.map_err(|error| self.reporter.failed(&mut summary, options, subject, error))
     }
 
     pub(crate) fn prepare(
@@ -372,7 +468,7 @@ impl<W: World> Executor<W> {
             .consistency
             .unwrap_or(context.config.default_consistency);
         let started = context.now();
-        let answer = self.prepare_planned(text, options);
+        let answer = self.planner.prepare_planned(text, options);
         let answered = Answered {
             table: None,
             operation: Operation::Prepare,
@@ -383,23 +479,21 @@ impl<W: World> Executor<W> {
         answer
     }
 
-    pub(crate) async fn batch_reported(
-        self: &Arc<Self>,
-        mut batch: Batch,
-    ) -> Result<Response, Failure> {
-        let mut summary = self.summarize(&batch.options, true);
+    pub(crate) async fn batch_reported(&self, mut batch: Batch) -> Result<Response, Failure> {
+        let mut summary = self.reporter.summarize(&batch.options, true);
         let mut answer = self.run_batch(&mut batch, &mut summary).await;
         let (options, subject) = (&batch.options, Subject::Batch(batch.statements.len()));
         if let Ok(response) = &mut answer {
-            self.succeeded(&mut summary, options, subject, response);
+            self.reporter
+                .succeeded(&mut summary, options, subject, response);
         }
-        answer.map_err(|error| self.failed(&mut summary, options, subject, error))
+        answer.map_err(|error| self.reporter.failed(&mut summary, options, subject, error))
     }
 
     pub(crate) async fn load_rows(&self, load: Load) -> Result<Loaded, RequestError> {
-        let mut summary = self.summarize(&load.options, false);
+        let mut summary = self.reporter.summarize(&load.options, false);
         let answer = self.run_load(&load, &mut summary).await;
-        self.finish(
+        self.reporter.finish(
             &mut summary,
             &load.options,
             answer.as_ref().and(Ok(&Outcome::Void)),
@@ -423,7 +517,7 @@ impl<W: World> Executor<W> {
         // Logins have their own limits and do not count as requests. A node that was drained or has left
         // still answers its operator.
         if !self.answers_operators() {
-            self.check_serving()?;
+            self.admission.check_serving()?;
         }
         self.access.log_in(name, password, from).await
     }
@@ -535,8 +629,16 @@ impl<W: World> Executor<W> {
                 table,
                 instance,
                 request: id,
-            } => Box::pin(self.settle_request(request, table, instance, *id)).await,
-            Plan::Schema(schema) => Box::pin(self.change_schema(request, schema)).await,
+            } => {
+                Box::pin(
+                    self.conditionals
+                        .settle_request(request, table, instance, *id),
+                )
+                .await
+            }
+            Plan::Schema(schema) => {
+                Box::pin(self.schema_changer.change_schema(request, schema)).await
+            }
             Plan::Roles(roles) => {
                 let (options, recorder) = (request.options, &request.recorder);
                 Box::pin(self.access.change_roles(options, recorder, roles)).await
@@ -547,11 +649,15 @@ impl<W: World> Executor<W> {
                 Ok(Outcome::Rows(rows).into())
             }
             Plan::Use(keyspace) => Ok(Outcome::SetKeyspace(keyspace.clone()).into()),
-            Plan::Truncate { table } => Box::pin(self.guarded_truncate(request, table)).await,
+            Plan::Truncate { table } => {
+                Box::pin(self.truncator.guarded_truncate(request, table)).await
+            }
             Plan::Load { .. } => Err(RequestError::Server(
                 "a load cannot run as a statement".to_owned(),
             )),
-            Plan::Explain(plan) => Box::pin(self.explain(request, plan, values, names)).await,
+            Plan::Explain(plan) => {
+                Box::pin(self.explainer.explain(request, plan, values, names)).await
+            }
             Plan::ExplainConsistency(RowPlan::Select(select))
                 if select.table().id.is_feed_log() =>
             {
@@ -586,18 +692,18 @@ impl<W: World> Executor<W> {
             conditional if conditional.is_conditional() => {
                 let given = [(Arc::clone(cached), values, names)];
                 let is_batch = matches!(plan, RowPlan::Batch(_));
-                Box::pin(self.run_conditional(request, &given, is_batch)).await
+                Box::pin(self.conditionals.run_conditional(request, &given, is_batch)).await
             }
-            RowPlan::Select(select) => self.select(request, select, values, names).await,
+            RowPlan::Select(select) => self.selects.select(request, select, values, names).await,
             RowPlan::Modify(modify) if !plan.runs_as_transaction() => {
-                self.modify(request, modify, values, names).await
+                self.writes.modify(request, modify, values, names).await
             }
             RowPlan::Batch(batch) if !plan.runs_as_transaction() => {
-                Box::pin(self.batch_statement(request, batch, values, names)).await
+                Box::pin(self.writes.batch_statement(request, batch, values, names)).await
             }
             RowPlan::Transaction(_) | RowPlan::Modify(_) | RowPlan::Batch(_) => {
                 let given = [(Arc::clone(cached), values, names)];
-                Box::pin(run_transaction(self, request, &given)).await
+                Box::pin(self.transaction_runner.run_transaction(request, &given)).await
             }
         }
     }

@@ -1,10 +1,10 @@
 //! Admission control: limits the number of requests in progress and reserves memory for their plans.
 
-use super::Executor;
 use crate::World;
+use crate::context::NodeContext;
 use quorate_request::{Reservation, Share, Statement};
 use quorate_types::RequestError;
-
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The plans of shorter texts are too small to be worth accounting for.
@@ -54,7 +54,18 @@ impl Drop for RequestGuard<'_> {
     }
 }
 
-impl<W: World> Executor<W> {
+/// Decides whether the node accepts another request.
+pub(super) struct RequestAdmission<W: World> {
+    context: Arc<NodeContext<W>>,
+}
+
+impl<W: World> RequestAdmission<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+        })
+    }
+
     pub(super) fn check_serving(&self) -> Result<(), RequestError> {
         if self.context.is_serving() {
             return Ok(());

@@ -1,19 +1,35 @@
 //! The steps of a request that call user-defined functions. Each takes a permit for their threads (`functions.rs`).
 
-use super::{Executor, Request};
+use super::Request;
 use crate::World;
+use crate::context::NodeContext;
 use crate::services::prepared::CachedStatement;
+use crate::statements::functions::Functions;
+use crate::statements::passwords::permits::at_once_max;
 use quorate_cluster::Setting;
 use quorate_query::{BoundValue, Plan, ResultSet, RowPlan, SchemaPlan, SelectExecution};
 use quorate_request::Reservation;
 use quorate_types::{Deadline, RequestError};
 use std::sync::{Arc, Mutex};
 
-impl<W: World> Executor<W> {
+/// Runs the steps of requests that call user-defined functions.
+pub(super) struct FunctionCalls<W: World> {
+    context: Arc<NodeContext<W>>,
+    functions: Functions,
+}
+
+impl<W: World> FunctionCalls<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            functions: Functions::new(at_once_max()),
+        })
+    }
+
     /// Evaluates the function calls in a statement's terms and appends the results to its values, which are
     /// positional afterwards.
     pub(super) async fn compute_values(
-        self: &Arc<Self>,
+        &self,
         request: &Request<'_>,
         cached: &Arc<CachedStatement>,
         values: &mut Vec<BoundValue>,
@@ -24,7 +40,11 @@ impl<W: World> Executor<W> {
             _ => Setting::WriteTimeout,
         };
         let timeout = self.context.live.duration(setting);
-        let (service, cached, given) = (self.clone(), Arc::clone(cached), std::mem::take(values));
+        let (node, cached, given) = (
+            self.context.clone(),
+            Arc::clone(cached),
+            std::mem::take(values),
+        );
         let (options, metadata) = (request.options.clone(), Arc::clone(&request.metadata));
         let Request {
             level,
@@ -55,7 +75,7 @@ impl<W: World> Executor<W> {
                 session,
                 accounts: Mutex::default(),
             };
-            service.with_timed_context(&request, setting, &given, names.as_deref(), |context| {
+            request.with_timed_context(&node, setting, &given, names.as_deref(), |context| {
                 cached.prepared.compute_values(context, sandbox)
             })
         };

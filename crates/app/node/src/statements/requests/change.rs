@@ -1,8 +1,15 @@
 //! Schema changes. (Roles: `access.rs`.)
 
-use super::{Executor, Request};
+use super::Request;
+use super::calls::FunctionCalls;
+use super::guardrails::Guardrails;
+use super::prepare::StatementPlanner;
+use super::snapshot_check::SnapshotCheck;
 use crate::World;
+use crate::context::NodeContext;
 use crate::context::world::random_bytes;
+use crate::membership::metadata_log::MetadataService;
+use crate::services::movement::MovementService;
 use crate::statements::access::{authored, change_failure};
 use futures_util::future::select;
 use quorate_cluster::SchemaChange::{AlterKeyspace, AlterTable};
@@ -16,16 +23,47 @@ use quorate_types::{Epoch, RequestError, TableId};
 use std::pin::pin;
 use std::sync::Arc;
 
-impl<W: World> Executor<W> {
+/// Executes the statements that change the schema.
+pub(super) struct SchemaChanger<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    movements: Arc<MovementService<W>>,
+    planner: Arc<StatementPlanner<W>>,
+    calls: Arc<FunctionCalls<W>>,
+    guardrails: Arc<Guardrails<W>>,
+    snapshots: Arc<SnapshotCheck<W>>,
+}
+
+impl<W: World> SchemaChanger<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        movements: &Arc<MovementService<W>>,
+        planner: &Arc<StatementPlanner<W>>,
+        calls: &Arc<FunctionCalls<W>>,
+        guardrails: &Arc<Guardrails<W>>,
+        snapshots: &Arc<SnapshotCheck<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            movements: movements.clone(),
+            planner: planner.clone(),
+            calls: calls.clone(),
+            guardrails: guardrails.clone(),
+            snapshots: snapshots.clone(),
+        })
+    }
+
     /// Commits a schema statement as an entry of the metadata log.
     pub(super) async fn change_schema(
         &self,
         request: &Request<'_>,
         plan: &SchemaPlan,
     ) -> Result<Response, RequestError> {
-        self.check_routine(request, plan).await?;
+        self.calls.check_routine(request, plan).await?;
         if plan.has_patterns() {
-            let account = self.planning_account(None, request.started);
+            let account = self.planner.planning_account(None, request.started);
             self.metadata_service
                 .patterns
                 .check(plan.clone(), Arc::clone(&request.metadata), account)
@@ -43,7 +81,7 @@ impl<W: World> Executor<W> {
                 .map_err(quorate_query::refused)?;
             return Ok(Outcome::Void.into());
         }
-        let mut warnings = self.guard_schema(request, &transformation)?;
+        let mut warnings = self.guardrails.check_schema(request, &transformation)?;
         let consistency_of = match &transformation {
             Transformation::Schema(AlterTable {
                 keyspace,
@@ -99,9 +137,13 @@ impl<W: World> Executor<W> {
         );
         warnings.extend(plan.warning().map(str::to_owned));
         warnings.extend(match &change {
-            Change::KeyspaceDropped { name, .. } => self.snapshot_warning(request, name, "").await,
+            Change::KeyspaceDropped { name, .. } => {
+                self.snapshots.snapshot_warning(request, name, "").await
+            }
             Change::TableDropped { keyspace, name, .. } => {
-                self.snapshot_warning(request, keyspace, name).await
+                self.snapshots
+                    .snapshot_warning(request, keyspace, name)
+                    .await
             }
             _ => None,
         });

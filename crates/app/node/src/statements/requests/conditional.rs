@@ -1,13 +1,18 @@
 //! Executes conditional statements and `SETTLE`, from the plan and values to the decision of the partition's leader.
 
+use super::Request;
+use super::guardrails::Guardrails;
+use super::report::RequestReporter;
 use super::request_ids::id_of_key;
-use super::row_limit::{StatementInput, check_rows, sample_statements};
-use super::{Executor, Request};
+use super::row_limit::{RowSizeCheck, StatementInput};
 use crate::World;
+use crate::context::NodeContext;
 use crate::replica::acceptor::unix_micros;
 use crate::services::lwt::{
-    ClientRequestId, Outcome as Decided, SerialRequest, serial_level_for, to_wire_statements,
+    ClientRequestId, LwtService, Outcome as Decided, SerialRequest, serial_level_for,
+    to_wire_statements,
 };
+use crate::services::transactions::TransactionService;
 use quorate_cluster::{Level, ReplicationStrategy, Setting, TableSchema};
 use quorate_coordinator::Receipt;
 use quorate_data::field::Trailing;
@@ -27,7 +32,35 @@ pub(super) fn forwarded_text_bytes(statements: &[StatementInput<'_>]) -> usize {
         .sum()
 }
 
-impl<W: World> Executor<W> {
+/// Executes LWTs and `SETTLE`.
+pub(super) struct ConditionalRunner<W: World> {
+    context: Arc<NodeContext<W>>,
+    lwt: Arc<LwtService<W>>,
+    transactions: Arc<TransactionService<W>>,
+    guardrails: Arc<Guardrails<W>>,
+    row_sizes: Arc<RowSizeCheck<W>>,
+    reporter: Arc<RequestReporter<W>>,
+}
+
+impl<W: World> ConditionalRunner<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        lwt: &Arc<LwtService<W>>,
+        transactions: &Arc<TransactionService<W>>,
+        guardrails: &Arc<Guardrails<W>>,
+        row_sizes: &Arc<RowSizeCheck<W>>,
+        reporter: &Arc<RequestReporter<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            lwt: lwt.clone(),
+            transactions: transactions.clone(),
+            guardrails: guardrails.clone(),
+            row_sizes: row_sizes.clone(),
+            reporter: reporter.clone(),
+        })
+    }
+
     /// Applies the statements if all of their conditions hold.
     pub(super) async fn run_conditional(
         &self,
@@ -48,7 +81,7 @@ impl<W: World> Executor<W> {
             Ok((rows, *values, *names))
         });
         let plans = plans.collect::<Result<Vec<_>, _>>()?;
-        let conditional = self.with_context(request, &[], None, |context| {
+        let conditional = request.with_context(&self.context, &[], None, |context| {
             if is_batch {
                 context.budget.charge(forwarded_text_bytes(statements))?;
             }
@@ -56,14 +89,21 @@ impl<W: World> Executor<W> {
         })?;
         let table = conditional.table();
         let serial_level = Self::serial_level(request, table)?;
-        let mut warnings = self.guard_conditional(request, &conditional, serial_level)?;
+        let mut warnings =
+            self.guardrails
+                .check_conditional(request, &conditional, serial_level)?;
         if request.sample_weight > 0 {
-            self.sample_partitions(request, true, [(table.id, conditional.key())]);
+            self.reporter
+                .sample_partitions(request, true, [(table.id, conditional.key())]);
         }
-        if let Some(sampling) = sample_statements(self, request, statements, iter::once(table.id)) {
-            let written =
-                self.with_context(request, &[], None, |context| conditional.preview(context));
-            Box::pin(check_rows(self, request, &written, sampling)).await?;
+        if let Some(sampling) =
+            self.row_sizes
+                .sample_statements(request, statements, iter::once(table.id))
+        {
+            let written = request.with_context(&self.context, &[], None, |context| {
+                conditional.preview(context)
+            });
+            Box::pin(self.row_sizes.check_rows(request, &written, sampling)).await?;
         }
         let values = conditional.values();
         let own = statements.iter().map(|(cached, ..)| Arc::clone(cached));
@@ -138,7 +178,7 @@ impl<W: World> Executor<W> {
                 Some(rows)
             }
         };
-        let rows = self.with_context(request, &[], None, |context| {
+        let rows = request.with_context(&self.context, &[], None, |context| {
             context.now = time;
             conditional.result(refused_by, &request.metadata, context)
         })?;

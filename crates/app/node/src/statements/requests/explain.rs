@@ -3,11 +3,30 @@
 
 mod plan;
 
+use crate::World;
+use crate::context::NodeContext;
+use crate::coordinator::read_path::Reader;
 use bytes::Bytes;
 use quorate_coordinator::{Receipt, ReplicaReceipt};
 use quorate_query::{ResultSet, explanation};
 use quorate_request::Outcome;
 use quorate_types::WriteTimestamp;
+use std::sync::Arc;
+
+/// Executes `EXPLAIN`.
+pub(super) struct Explainer<W: World> {
+    context: Arc<NodeContext<W>>,
+    reader: Arc<Reader<W>>,
+}
+
+impl<W: World> Explainer<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>, reader: &Arc<Reader<W>>) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            reader: reader.clone(),
+        })
+    }
+}
 
 /// Formats the outcome and receipt of an executed statement. `applied` is set for a transaction.
 pub(super) fn explained(

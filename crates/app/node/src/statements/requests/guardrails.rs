@@ -6,8 +6,9 @@
 mod batch;
 mod schema;
 
-use super::{Executor, Request};
+use super::Request;
 use crate::World;
+use crate::context::NodeContext;
 use crate::context::live_settings::violation_message;
 use crate::context::value_sizes::largest_value;
 use bytes::Bytes;
@@ -15,10 +16,11 @@ use quorate_cluster::{Guardrail, Setting, TableSchema, Violation, is_system_keys
 use quorate_data::Mutation;
 use quorate_query::{BatchKind, Conditional, SelectExecution, SelectPlan, Transaction};
 use quorate_types::{ConsistencyLevel, RequestError, murmur3_h1};
+use std::sync::Arc;
 
 /// The checks of one request, which add to its warnings.
 struct Checks<'a, W: World> {
-    executor: &'a Executor<W>,
+    context: &'a Arc<NodeContext<W>>,
     request: &'a Request<'a>,
     warnings: &'a mut Vec<String>,
 }
@@ -29,7 +31,18 @@ enum Access {
     Write,
 }
 
-impl<W: World> Executor<W> {
+/// Checks client requests against the guardrails in the live settings.
+pub(super) struct Guardrails<W: World> {
+    context: Arc<NodeContext<W>>,
+}
+
+impl<W: World> Guardrails<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+        })
+    }
+
     #[inline]
     fn checks<'a>(
         &'a self,
@@ -37,7 +50,7 @@ impl<W: World> Executor<W> {
         warnings: &'a mut Vec<String>,
     ) -> Checks<'a, W> {
         Checks {
-            executor: self,
+            context: &self.context,
             request,
             warnings,
         }
@@ -45,7 +58,7 @@ impl<W: World> Executor<W> {
 
     /// Checks one page of a SELECT, and sets its tombstone limit.
     #[inline]
-    pub(super) fn guard_select(
+    pub(super) fn check_select(
         &self,
         request: &Request<'_>,
         plan: &SelectPlan,
@@ -84,7 +97,7 @@ impl<W: World> Executor<W> {
 
     /// Checks the mutations and counter increments of a statement or batch without conditions.
     #[inline]
-    pub(super) fn guard_writes(
+    pub(super) fn check_writes(
         &self,
         request: &Request<'_>,
         batch: Option<BatchKind>,
@@ -105,7 +118,7 @@ impl<W: World> Executor<W> {
     }
 
     /// Checks the level of a bulk load, and counts it as one write to each of its partitions.
-    pub(super) fn guard_load<'k>(
+    pub(super) fn check_load<'k>(
         &self,
         request: &Request<'_>,
         table: &TableSchema,
@@ -119,7 +132,7 @@ impl<W: World> Executor<W> {
     }
 
     /// Checks the values of one row of a bulk load.
-    pub(super) fn guard_value_sizes(
+    pub(super) fn check_value_sizes(
         &self,
         request: &Request<'_>,
         mutations: &[Mutation],
@@ -130,7 +143,7 @@ impl<W: World> Executor<W> {
 
     /// Checks an LWT, and returns its warnings.
     #[inline]
-    pub(super) fn guard_conditional(
+    pub(super) fn check_conditional(
         &self,
         request: &Request<'_>,
         conditional: &Conditional<'_>,
@@ -143,57 +156,58 @@ impl<W: World> Executor<W> {
         }
         Ok(warnings)
     }
-}
 
-/// Checks a transaction before it locks anything, and returns its warnings. `is_batch` says that it is a plain batch.
-pub(super) fn guard_transaction<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    transaction: &Transaction<'_>,
-    is_batch: bool,
-) -> Result<Vec<String>, RequestError> {
-    let (live, partitions, mut warnings) =
-        (&executor.context.live, transaction.partitions(), Vec::new());
-    let mut checks = executor.checks(request, &mut warnings);
-    let has_batch_limits = is_batch && partitions.len() > 1;
-    if has_batch_limits || live.is_configured(Guardrail::ColumnValueSize) {
-        let mutations =
-            executor.with_context(request, &[], None, |context| transaction.preview(context));
-        if has_batch_limits {
-            checks.batch(BatchKind::Logged, &mutations)?;
+    /// Checks a transaction before it locks anything, and returns its warnings. `is_batch` says that it is a plain batch.
+    pub(super) fn check_transaction(
+        &self,
+        request: &Request<'_>,
+        transaction: &Transaction<'_>,
+        is_batch: bool,
+    ) -> Result<Vec<String>, RequestError> {
+        let (live, partitions, mut warnings) =
+            (&self.context.live, transaction.partitions(), Vec::new());
+        let mut checks = self.checks(request, &mut warnings);
+        let has_batch_limits = is_batch && partitions.len() > 1;
+        if has_batch_limits || live.is_configured(Guardrail::ColumnValueSize) {
+            let mutations = request.with_context(&self.context, &[], None, |context| {
+                transaction.preview(context)
+            });
+            if has_batch_limits {
+                checks.batch(BatchKind::Logged, &mutations)?;
+            }
+            checks.value_sizes(&mutations)?;
         }
-        checks.value_sizes(&mutations)?;
+        if live.has_guardrails() {
+            let writes = partitions.iter().any(|partition| partition.is_written);
+            checks.level(
+                if writes {
+                    Guardrail::WriteLevels
+                } else {
+                    Guardrail::ReadLevels
+                },
+                request.level,
+            )?;
+            for (query, keys) in transaction.queries() {
+                let of_table = partitions
+                    .iter()
+                    .filter(|partition| partition.table.id == query.table().id);
+                let slices = of_table
+                    .flat_map(|partition| &partition.reads)
+                    .map(|read| read.slices.len());
+                checks.filtering(query)?;
+                checks.key_counts(query.table(), keys, slices.max().unwrap_or(0))?;
+            }
+            for partition in partitions {
+                let access = if partition.is_written {
+                    Access::Write
+                } else {
+                    Access::Read
+                };
+                checks.rate(&partition.table, &partition.key, access)?;
+            }
+        }
+        Ok(warnings)
     }
-    if live.has_guardrails() {
-        let writes = partitions.iter().any(|partition| partition.is_written);
-        checks.level(
-            if writes {
-                Guardrail::WriteLevels
-            } else {
-                Guardrail::ReadLevels
-            },
-            request.level,
-        )?;
-        for (query, keys) in transaction.queries() {
-            let of_table = partitions
-                .iter()
-                .filter(|partition| partition.table.id == query.table().id);
-            let slices = of_table
-                .flat_map(|partition| &partition.reads)
-                .map(|read| read.slices.len());
-            checks.filtering(query)?;
-            checks.key_counts(query.table(), keys, slices.max().unwrap_or(0))?;
-        }
-        for partition in partitions {
-            let access = if partition.is_written {
-                Access::Write
-            } else {
-                Access::Read
-            };
-            checks.rate(&partition.table, &partition.key, access)?;
-        }
-    }
-    Ok(warnings)
 }
 
 impl<W: World> Checks<'_, W> {
@@ -205,7 +219,7 @@ impl<W: World> Checks<'_, W> {
         observed: u64,
         detail: impl FnOnce() -> String,
     ) -> Result<(), RequestError> {
-        match self.executor.context.live.violation(guardrail, observed) {
+        match self.context.live.violation(guardrail, observed) {
             None => Ok(()),
             Some(violation) => self.report(guardrail, violation, &detail()),
         }
@@ -222,10 +236,7 @@ impl<W: World> Checks<'_, W> {
         let login = self.request.options.login.as_ref();
         let is_rejected = violation.fails
             && !login.is_some_and(|login| self.request.metadata.is_superuser(&login.role));
-        self.executor
-            .context
-            .live
-            .count_violation(guardrail, is_rejected);
+        self.context.live.count_violation(guardrail, is_rejected);
         if is_rejected {
             return Err(RequestError::Invalid(message));
         }
@@ -333,15 +344,10 @@ impl<W: World> Checks<'_, W> {
     ) -> Result<(), RequestError> {
         self.level(Guardrail::WriteLevels, self.request.level)?;
         self.level(Guardrail::WriteLevels, serial_level)?;
-        if self
-            .executor
-            .context
-            .live
-            .is_configured(Guardrail::ColumnValueSize)
-        {
+        if self.context.live.is_configured(Guardrail::ColumnValueSize) {
             let mutations = self
-                .executor
-                .with_context(self.request, &[], None, |context| {
+                .request
+                .with_context(self.context, &[], None, |context| {
                     conditional.preview(context)
                 });
             self.value_sizes(&mutations)?;
@@ -351,11 +357,7 @@ impl<W: World> Checks<'_, W> {
 
     /// Checks the largest written value.
     fn value_sizes(&mut self, mutations: &[Mutation]) -> Result<(), RequestError> {
-        match largest_value(
-            &self.executor.context.live,
-            &self.request.metadata,
-            mutations,
-        ) {
+        match largest_value(&self.context.live, &self.request.metadata, mutations) {
             Some((bytes, detail)) => self.check(Guardrail::ColumnValueSize, bytes, || detail),
             None => Ok(()),
         }
@@ -372,10 +374,10 @@ impl<W: World> Checks<'_, W> {
             return Ok(());
         };
         let hash = (murmur3_h1(key) ^ murmur3_h1(table.id.0.as_bytes())) as u64 ^ access as u64;
-        let live = &self.executor.context.live;
+        let live = &self.context.live;
         if live
             .rate_limiter()
-            .admit(hash, limit, self.executor.context.now().0 / 1_000_000)
+            .admit(hash, limit, self.context.now().0 / 1_000_000)
         {
             return Ok(());
         }

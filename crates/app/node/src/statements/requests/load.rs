@@ -3,18 +3,18 @@
 //! A row that can never be written is reported in the response, and the other rows are written. Any other error fails
 //! the request, which the client can repeat.
 
-use super::report::RequestSummary;
-use super::row_limit::check_rows;
-use super::{Executor, Request};
+use super::Request;
+use super::guardrails::Guardrails;
+use super::modify::WriteRunner;
+use super::row_limit::RowSizeCheck;
 use crate::World;
-use crate::services::prepared::CachedStatement;
+use crate::context::NodeContext;
+use crate::coordinator::write_path::Writer;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
-use quorate_query::{
-    Budget, Found, LOAD_ROWS_MAX, LoadClock, LoadPlan, LoadRow, RejectedRow, prepare_load,
-};
+use quorate_query::{Budget, Found, LOAD_ROWS_MAX, LoadClock, LoadPlan, LoadRow, RejectedRow};
 use quorate_request::{Load, Loaded, Reservation, Share};
 use quorate_types::{RequestError, WriteType};
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ struct Accepted {
     plain: Vec<Mutation>,
     /// A logged batch for each row that has view entries. The row's own mutation comes first.
     logged: Vec<Vec<Mutation>>,
-    /// The index in the request of each of `plain`, until [`reject_full_rows`] takes them.
+    /// The index in the request of each of `plain`, until [`BulkLoader::reject_full_rows`] takes them.
     plain_rows: Vec<usize>,
     /// The same for `logged`.
     logged_rows: Vec<usize>,
@@ -52,17 +52,40 @@ impl Accepted {
     }
 }
 
-impl<W: World> Executor<W> {
-    pub(super) async fn run_load(
+/// Compiles, checks and writes the rows of bulk loads.
+pub(super) struct BulkLoader<W: World> {
+    context: Arc<NodeContext<W>>,
+    writer: Arc<Writer<W>>,
+    writes: Arc<WriteRunner<W>>,
+    guardrails: Arc<Guardrails<W>>,
+    row_sizes: Arc<RowSizeCheck<W>>,
+}
+
+impl<W: World> BulkLoader<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        writer: &Arc<Writer<W>>,
+        writes: &Arc<WriteRunner<W>>,
+        guardrails: &Arc<Guardrails<W>>,
+        row_sizes: &Arc<RowSizeCheck<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            writer: writer.clone(),
+            writes: writes.clone(),
+            guardrails: guardrails.clone(),
+            row_sizes: row_sizes.clone(),
+        })
+    }
+
+    /// Writes the rows of a load that has been admitted and authorized.
+    pub(super) async fn load(
         &self,
+        mut request: Request<'_>,
+        table: Arc<TableSchema>,
         load: &Load,
-        summary: &mut RequestSummary<'_>,
     ) -> Result<Loaded, RequestError> {
         let share = load.options.share.as_ref();
-        let _guard = self.admit(share)?;
-        let mut request = self.begin(&load.options, summary)?;
-        request.wants_receipt = false;
-        let table = self.authorize_load(&request, load, summary)?;
         if load.rows.len() > LOAD_ROWS_MAX {
             return Err(RequestError::Invalid(format!(
                 "The request has {} rows; the maximum is {LOAD_ROWS_MAX}",
@@ -79,23 +102,25 @@ impl<W: World> Executor<W> {
         };
         // Reading, compiling and writing each have a timeout of their own.
         request.started = self.context.now();
-        let (mut accepted, mut loaded) = self.with_context(&request, &[], None, |context| {
-            self.compile_rows(
-                &request,
-                &plan,
-                &load.rows,
-                &counters,
-                context.budget,
-                &mut held,
-            )
-        })?;
-        reject_full_rows(self, &request, &mut accepted, &mut loaded.rejected).await?;
+        let (mut accepted, mut loaded) =
+            request.with_context(&self.context, &[], None, |context| {
+                self.compile_rows(
+                    &request,
+                    &plan,
+                    &load.rows,
+                    &counters,
+                    context.budget,
+                    &mut held,
+                )
+            })?;
+        self.reject_full_rows(&request, &mut accepted, &mut loaded.rejected)
+            .await?;
         accepted.plain = plan.merge_partitions(accepted.plain);
         if load.is_dry_run {
             return Ok(loaded);
         }
         if self.context.live.has_guardrails() {
-            self.guard_load(
+            self.guardrails.check_load(
                 &request,
                 &table,
                 accepted.partition_keys(),
@@ -111,31 +136,6 @@ impl<W: World> Executor<W> {
         Ok(loaded)
     }
 
-    /// Resolves the table, checks the permission and reserves the audit record.
-    fn authorize_load(
-        &self,
-        request: &Request<'_>,
-        load: &Load,
-        summary: &mut RequestSummary<'_>,
-    ) -> Result<Arc<TableSchema>, RequestError> {
-        let (prepared, table) =
-            prepare_load(&request.metadata, &load.keyspace, &load.table, &load.rows)?;
-        let cached = Arc::new(CachedStatement {
-            prepared,
-            text: String::new(),
-            schema_epoch: request.metadata.schema_epoch,
-            keyspace: None,
-            have_columns_changed: false,
-            is_outdated: false,
-            is_kept: false,
-        });
-        self.planned(summary, &cached);
-        let cached = &*summary.statement.insert(cached);
-        self.access
-            .authorize(&request.metadata, &load.options, cached, &mut summary.audit)?;
-        Ok(table)
-    }
-
     /// Reads the current counters of each row.
     async fn read_counters(
         &self,
@@ -147,7 +147,7 @@ impl<W: World> Executor<W> {
         for chunk in rows.chunks(READS_MAX) {
             let mut reads = Vec::with_capacity(chunk.len());
             for row in chunk {
-                reads.push(self.find(
+                reads.push(self.writes.find(
                     request,
                     plan.counter_read(row, request.now).into_iter().collect(),
                 ));
@@ -214,7 +214,8 @@ impl<W: World> Executor<W> {
         batch: &mut Vec<Mutation>,
         warnings: &mut Vec<String>,
     ) -> Result<usize, RequestError> {
-        self.guard_value_sizes(request, batch, warnings)?;
+        self.guardrails
+            .check_value_sizes(request, batch, warnings)?;
         self.writer.add_view_entries(&request.metadata, batch)?;
         let bytes: usize = batch
             .iter()
@@ -245,7 +246,9 @@ impl<W: World> Executor<W> {
                 mutation.pieces(bytes_max.saturating_sub(reserved))
             })
             .collect();
-        let write = self.write_request(request, WriteType::UnloggedBatch, &[]);
+        let write = self
+            .writes
+            .write_request(request, WriteType::UnloggedBatch, &[]);
         let mut logged = Vec::with_capacity(accepted.logged.len());
         for batch in accepted.logged {
             logged.push(self.writer.write_logged(&write, batch));
@@ -254,54 +257,54 @@ impl<W: World> Executor<W> {
         plain?;
         logged.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
-}
 
-/// Rejects the rows that would grow a stored row beyond its limit.
-async fn reject_full_rows<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    accepted: &mut Accepted,
-    rejected: &mut Vec<RejectedRow>,
-) -> Result<(), RequestError> {
-    let plain_rows = std::mem::take(&mut accepted.plain_rows);
-    for (index, mutation) in plain_rows
-        .into_iter()
-        .zip(std::mem::take(&mut accepted.plain))
-    {
-        let mutations = std::slice::from_ref(&mutation);
-        let rejection = rejection_of(executor, request, index, mutations).await?;
-        match rejection {
-            Some(rejection) => rejected.push(rejection),
-            None => accepted.plain.push(mutation),
+    /// Rejects the rows that would grow a stored row beyond its limit.
+    async fn reject_full_rows(
+        &self,
+        request: &Request<'_>,
+        accepted: &mut Accepted,
+        rejected: &mut Vec<RejectedRow>,
+    ) -> Result<(), RequestError> {
+        let plain_rows = std::mem::take(&mut accepted.plain_rows);
+        for (index, mutation) in plain_rows
+            .into_iter()
+            .zip(std::mem::take(&mut accepted.plain))
+        {
+            let mutations = std::slice::from_ref(&mutation);
+            let rejection = self.rejection_of(request, index, mutations).await?;
+            match rejection {
+                Some(rejection) => rejected.push(rejection),
+                None => accepted.plain.push(mutation),
+            }
         }
-    }
-    let logged_rows = std::mem::take(&mut accepted.logged_rows);
-    for (index, batch) in logged_rows
-        .into_iter()
-        .zip(std::mem::take(&mut accepted.logged))
-    {
-        let rejection = rejection_of(executor, request, index, &batch).await?;
-        match rejection {
-            Some(rejection) => rejected.push(rejection),
-            None => accepted.logged.push(batch),
+        let logged_rows = std::mem::take(&mut accepted.logged_rows);
+        for (index, batch) in logged_rows
+            .into_iter()
+            .zip(std::mem::take(&mut accepted.logged))
+        {
+            let rejection = self.rejection_of(request, index, &batch).await?;
+            match rejection {
+                Some(rejection) => rejected.push(rejection),
+                None => accepted.logged.push(batch),
+            }
         }
+        rejected.sort_by_key(|rejection| rejection.row);
+        Ok(())
     }
-    rejected.sort_by_key(|rejection| rejection.row);
-    Ok(())
-}
 
-/// Returns the rejection of the row with this index, if its mutations do not fit.
-async fn rejection_of<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    index: usize,
-    mutations: &[Mutation],
-) -> Result<Option<RejectedRow>, RequestError> {
-    let Some(sampling) = executor.writer.row_limit.sample(mutations) else {
-        return Ok(None);
-    };
-    match Box::pin(check_rows(executor, request, mutations, sampling)).await {
-        Err(error @ RequestError::Invalid(_)) => Ok(Some(RejectedRow::invalid(index, &error))),
-        checked => checked.map(|()| None),
+    /// Returns the rejection of the row with this index, if its mutations do not fit.
+    async fn rejection_of(
+        &self,
+        request: &Request<'_>,
+        index: usize,
+        mutations: &[Mutation],
+    ) -> Result<Option<RejectedRow>, RequestError> {
+        let Some(sampling) = self.writer.row_limit.sample(mutations) else {
+            return Ok(None);
+        };
+        match Box::pin(self.row_sizes.check_rows(request, mutations, sampling)).await {
+            Err(error @ RequestError::Invalid(_)) => Ok(Some(RejectedRow::invalid(index, &error))),
+            checked => checked.map(|()| None),
+        }
     }
 }

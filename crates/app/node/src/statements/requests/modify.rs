@@ -1,21 +1,64 @@
 //! Executes `INSERT`, `UPDATE`, `DELETE` and batches, from the plan to a receipt.
 
-use super::row_limit::check_rows;
-use super::{Executor, Request};
+use super::Request;
+use super::guardrails::Guardrails;
+use super::report::RequestReporter;
+use super::row_limit::RowSizeCheck;
 use crate::World;
-use crate::coordinator::read_path::{Freshness, ReadRequest};
-use crate::coordinator::write_path::WriteRequest;
+use crate::context::NodeContext;
+use crate::context::history::History;
+use crate::coordinator::read_path::{Freshness, ReadRequest, Reader};
+use crate::coordinator::write_path::{WriteRequest, Writer};
+use crate::services::counters::CounterService;
 use quorate_cluster::Setting;
 use quorate_coordinator::{Guarantee, Receipt};
 use quorate_data::counter::operation::check_id;
 use quorate_data::{Mutation, ReadCommand};
-use quorate_query::{BatchPlan, BoundValue, Context, Found, ModifyPlan, Writes};
+use quorate_query::{BatchKind, BatchPlan, BoundValue, Context, Found, ModifyPlan, Writes};
 use quorate_request::{Operation, Outcome, Response};
 use quorate_types::{ConsistencyLevel, RequestError, WriteType};
 use quorate_verify::Superseded;
 use std::sync::Arc;
 
-impl<W: World> Executor<W> {
+/// Executes plain writes and batches, including those of counters.
+pub(super) struct WriteRunner<W: World> {
+    context: Arc<NodeContext<W>>,
+    writer: Arc<Writer<W>>,
+    reader: Arc<Reader<W>>,
+    counter_service: Arc<CounterService<W>>,
+    history: Arc<History<W>>,
+    guardrails: Arc<Guardrails<W>>,
+    row_sizes: Arc<RowSizeCheck<W>>,
+    reporter: Arc<RequestReporter<W>>,
+}
+
+impl<W: World> WriteRunner<W> {
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one argument for each service that it calls"
+    )]
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        writer: &Arc<Writer<W>>,
+        reader: &Arc<Reader<W>>,
+        counter_service: &Arc<CounterService<W>>,
+        history: &Arc<History<W>>,
+        guardrails: &Arc<Guardrails<W>>,
+        row_sizes: &Arc<RowSizeCheck<W>>,
+        reporter: &Arc<RequestReporter<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            writer: writer.clone(),
+            reader: reader.clone(),
+            counter_service: counter_service.clone(),
+            history: history.clone(),
+            guardrails: guardrails.clone(),
+            row_sizes: row_sizes.clone(),
+            reporter: reporter.clone(),
+        })
+    }
+
     // W2 Bind the values to the plan and encode one `Mutation`.
     pub(super) async fn modify(
         &self,
@@ -26,10 +69,11 @@ impl<W: World> Executor<W> {
     ) -> Result<Response, RequestError> {
         let mut found = Found::default();
         if plan.needs_rows() {
-            let reads = self.with_context(request, values, names, |context| plan.reads(context))?;
+            let reads = request
+                .with_context(&self.context, values, names, |context| plan.reads(context))?;
             found = self.find(request, reads).await?;
         }
-        let bound = self.with_context(request, values, names, |context| {
+        let bound = request.with_context(&self.context, values, names, |context| {
             self.timestamp_counter_deletions(context, plan.table().is_counter());
             plan.bind(context, &found)
         })?;
@@ -38,11 +82,7 @@ impl<W: World> Executor<W> {
 
     /// Gives counter deletions a timestamp from the cluster's clock, which orders them against later
     /// increments.
-    pub(super) fn timestamp_counter_deletions(
-        &self,
-        context: &mut Context<'_>,
-        has_counters: bool,
-    ) {
+    fn timestamp_counter_deletions(&self, context: &mut Context<'_>, has_counters: bool) {
         if has_counters {
             context.timestamp = self.context.clock.next_timestamp();
         }
@@ -56,14 +96,30 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
-        let reads = self.with_context(request, values, names, |context| plan.reads(context))?;
+        let reads =
+            request.with_context(&self.context, values, names, |context| plan.reads(context))?;
         let found = self.find(request, reads).await?;
         let has_counters = plan.tables().any(|table| table.is_counter());
-        let bound = self.with_context(request, values, names, |context| {
+        let bound = request.with_context(&self.context, values, names, |context| {
             self.timestamp_counter_deletions(context, has_counters);
             plan.bind(context, &found)
         })?;
         self.write_bound(request, bound).await
+    }
+
+    /// Binds the statements of a protocol-level batch. `found` has the rows that they need.
+    pub(super) fn bind_batch(
+        &self,
+        request: &Request<'_>,
+        kind: BatchKind,
+        statements: &[(&ModifyPlan, &[BoundValue])],
+        found: &Found,
+    ) -> Result<Writes, RequestError> {
+        let has_counters = statements.iter().any(|(plan, _)| plan.table().is_counter());
+        request.with_context(&self.context, &[], None, |context| {
+            self.timestamp_counter_deletions(context, has_counters);
+            quorate_query::batch(kind, statements, context, found)
+        })
     }
 
     /// Writes the mutations of a statement or batch. The batch log is used only for a logged batch of several
@@ -80,10 +136,12 @@ impl<W: World> Executor<W> {
             batch,
             mut warnings,
         } = bound;
-        self.guard_writes(request, batch, &mutations, &increments, &mut warnings)?;
+        self.guardrails
+            .check_writes(request, batch, &mutations, &increments, &mut warnings)?;
         if request.sample_weight > 0 {
             let all = mutations.iter().chain(&increments);
-            self.sample_partitions(request, true, all.map(|one| (one.table, &one.key)));
+            self.reporter
+                .sample_partitions(request, true, all.map(|one| (one.table, &one.key)));
         }
         if let Some(share) = &request.options.share {
             share.check_writable()?;
@@ -103,7 +161,7 @@ impl<W: World> Executor<W> {
                 .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
         }
         if let Some(sampling) = self.writer.row_limit.sample(&mutations) {
-            Box::pin(check_rows(self, request, &mutations, sampling)).await?;
+            Box::pin(self.row_sizes.check_rows(request, &mutations, sampling)).await?;
         }
         let single = mutations.len() <= 1;
         let write_type = match (single, logged) {

@@ -1,11 +1,12 @@
 //! Plans statements, and keeps the plans of prepared statements up to date with the schema.
 
-use super::admission::hold_plan;
-use super::{Executor, Request, is_conditional};
+use super::admission::{RequestAdmission, hold_plan};
+use super::{Request, is_conditional};
 use crate::World;
-use crate::services::prepared::CachedStatement;
-use crate::statements::access::shown_text;
-use crate::statements::traces::TracedRequest;
+use crate::context::NodeContext;
+use crate::services::prepared::{CachedStatement, PreparedStatements};
+use crate::statements::access::{AccessControl, shown_text};
+use crate::statements::traces::{TracedRequest, Tracer};
 use bytes::Bytes;
 use quorate_query::{Account, Budget, Plan, RowPlan, prepare_within};
 use quorate_request::{Options, PreparedStatement, Share, Statement, StatementId};
@@ -19,14 +20,39 @@ const TIMED_TEXT_BYTES_MIN: usize = 4 << 10;
 /// The time limit for planning. The timeout of a request is not known until it is planned.
 const PLANNING_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl<W: World> Executor<W> {
+/// Plans statements, and prepares them.
+pub(super) struct StatementPlanner<W: World> {
+    context: Arc<NodeContext<W>>,
+    admission: Arc<RequestAdmission<W>>,
+    access: Arc<AccessControl<W>>,
+    tracer: Arc<Tracer<W>>,
+    prepared: Arc<PreparedStatements>,
+}
+
+impl<W: World> StatementPlanner<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        admission: &Arc<RequestAdmission<W>>,
+        access: &Arc<AccessControl<W>>,
+        tracer: &Arc<Tracer<W>>,
+        prepared: &Arc<PreparedStatements>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            admission: admission.clone(),
+            access: access.clone(),
+            tracer: tracer.clone(),
+            prepared: prepared.clone(),
+        })
+    }
+
     pub(super) fn prepare_planned(
         &self,
         text: String,
         options: Options,
     ) -> Result<PreparedStatement, RequestError> {
         let share = options.share.as_ref();
-        let _guard = self.admit(share)?;
+        let _guard = self.admission.admit(share)?;
         let _planned = hold_plan(share, &text)?;
         let started = self.context.now();
         let metadata = self.context.current_metadata();
@@ -149,5 +175,38 @@ impl<W: World> Executor<W> {
             return Err(unprepared());
         }
         Ok(cached)
+    }
+
+    /// Plans and authorizes a statement under the request's metadata.
+    pub(super) fn plan_again(
+        &self,
+        request: &Request<'_>,
+        cached: &CachedStatement,
+    ) -> Result<Arc<CachedStatement>, RequestError> {
+        let (metadata, options) = (&request.metadata, request.options);
+        let open = || self.planning_account(options.share.as_ref(), request.started);
+        let budget = Budget::new(&open);
+        let prepared = prepare_within(&cached.text, metadata, cached.keyspace.as_deref(), &budget);
+        request.keep(budget);
+        let prepared = prepared?;
+        if prepared.markers != cached.prepared.markers
+            || prepared.result_metadata_id != cached.prepared.result_metadata_id
+        {
+            // The values and the expected result belong to the first plan.
+            return Err(RequestError::Overloaded(
+                "a table was altered during the request; retry".to_owned(),
+            ));
+        }
+        self.access
+            .authorize_login(metadata, options.login.as_ref(), &prepared)?;
+        Ok(Arc::new(CachedStatement {
+            prepared,
+            text: cached.text.clone(),
+            schema_epoch: metadata.schema_epoch,
+            keyspace: cached.keyspace.clone(),
+            have_columns_changed: false,
+            is_outdated: false,
+            is_kept: false,
+        }))
     }
 }

@@ -1,16 +1,18 @@
 //! Completes a request: passes it to the metrics, the request monitor and the audit log, records its trace and spans,
 //! and builds the receipt of an error.
 
-use super::Executor;
+mod observe;
+
 use crate::World;
+use crate::context::NodeContext;
 use crate::coordinator::recorder::{Effect, Recorder};
 use crate::metrics::{Answered, Operation};
 use crate::services::prepared::CachedStatement;
-use crate::services::request_monitor::{SlotGuard, redacted_text};
+use crate::services::request_monitor::{RequestMonitor, SlotGuard, redacted_text};
 use crate::statements::access::shown_text;
 use crate::statements::audit::RequestAudit;
 use crate::statements::spans;
-use crate::statements::traces::TracedRequest;
+use crate::statements::traces::{TracedRequest, Tracer};
 use quorate_cluster::Setting;
 use quorate_coordinator::{Guarantees, Receipt, RequestOutcome};
 use quorate_query::{Plan, RowPlan};
@@ -22,7 +24,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Replaces a text without a plan, which may contain a password.
-pub(super) const UNPLANNED: &str = "(statement hidden because it was not planned)";
+const UNPLANNED: &str = "(statement hidden because it was not planned)";
 
 /// The data for a request's metrics and reports, whatever its outcome.
 pub(super) struct RequestSummary<'a> {
@@ -68,7 +70,7 @@ impl RequestSummary<'_> {
     }
 
     /// Returns the request's text without literals, if it has been planned.
-    pub(super) fn redacted_text(&self) -> Option<Arc<str>> {
+    fn redacted_text(&self) -> Option<Arc<str>> {
         Some(redacted_text(self.statement.as_ref()?, self.is_batch))
     }
 
@@ -104,14 +106,38 @@ impl RequestSummary<'_> {
     }
 }
 
-impl<W: World> Executor<W> {
+/// Summarizes each request, and passes the summary to those who record it.
+pub(super) struct RequestReporter<W: World> {
+    context: Arc<NodeContext<W>>,
+    monitor: Arc<RequestMonitor<W>>,
+    tracer: Arc<Tracer<W>>,
+}
+
+impl<W: World> RequestReporter<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        monitor: &Arc<RequestMonitor<W>>,
+        tracer: &Arc<Tracer<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            monitor: monitor.clone(),
+            tracer: tracer.clone(),
+        })
+    }
+
+    #[cfg(test)]
+    pub(super) fn monitor(&self) -> &Arc<RequestMonitor<W>> {
+        &self.monitor
+    }
+
     /// Begins the summary of a statement or a batch.
     #[inline]
     pub(super) fn summarize(&self, options: &Options, is_batch: bool) -> RequestSummary<'_> {
         let has_spans = spans::is_sampled(&self.context.world, options);
         let report =
             (options.receipt || options.trace || has_spans).then_some(Report { has_spans });
-        let slot = self.monitor().claim_slot();
+        let slot = self.monitor.claim_slot();
         let recorder = slot
             .as_ref()
             .and_then(SlotGuard::recorder)
@@ -147,7 +173,7 @@ impl<W: World> Executor<W> {
         if !summary.is_batch {
             (summary.operation, summary.table) = (operation_of(&cached.prepared.plan), table);
         }
-        summary.sample_weight = self.monitor().sample_weight(cached, table, summary.started);
+        summary.sample_weight = self.monitor.sample_weight(cached, table, summary.started);
         if let Some(slot) = &mut summary.slot {
             slot.publish(summary.started, cached, summary.is_batch);
         }

@@ -6,89 +6,57 @@
 use super::{Executor, Request};
 use crate::World;
 use crate::services::prepared::CachedStatement;
-use quorate_query::{BoundValue, Budget, Plan, prepare_within};
+use quorate_query::{BoundValue, Plan};
 use quorate_request::Response;
 use quorate_types::RequestError;
-use std::sync::Arc;
 
-/// Gives the request the current metadata if a mode has changed and `error` proves that nothing was written.
-/// Otherwise returns the error.
-pub(super) fn restart<W: World>(
-    executor: &Executor<W>,
-    request: &mut Request<'_>,
-    error: RequestError,
-) -> Result<(), RequestError> {
-    let metadata = executor.context.current_metadata();
-    let has_no_effect = matches!(
-        error,
-        RequestError::Overloaded(_)
-            | RequestError::ConditionalTimeout {
-                is_applied: false,
-                ..
-            }
-    );
-    if !has_no_effect || metadata.transactions.periods == request.metadata.transactions.periods {
-        return Err(error);
+impl<W: World> Executor<W> {
+    /// Gives the request the current metadata if a mode has changed and `error` proves that nothing was written.
+    /// Otherwise returns the error.
+    pub(super) fn restart(
+        &self,
+        request: &mut Request<'_>,
+        error: RequestError,
+    ) -> Result<(), RequestError> {
+        let metadata = self.context.current_metadata();
+        let has_no_effect = matches!(
+            error,
+            RequestError::Overloaded(_)
+                | RequestError::ConditionalTimeout {
+                    is_applied: false,
+                    ..
+                }
+        );
+        if !has_no_effect || metadata.transactions.periods == request.metadata.transactions.periods
+        {
+            return Err(error);
+        }
+        self.context.metrics.replanned();
+        request.recorder.restart();
+        request.metadata = metadata;
+        Ok(())
     }
-    executor.context.metrics.replanned();
-    request.recorder.restart();
-    request.metadata = metadata;
-    Ok(())
-}
 
-/// Plans and authorizes a statement under the request's metadata.
-pub(super) fn plan_again<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    cached: &CachedStatement,
-) -> Result<Arc<CachedStatement>, RequestError> {
-    let (metadata, options) = (&request.metadata, request.options);
-    let open = || executor.planning_account(options.share.as_ref(), request.started);
-    let budget = Budget::new(&open);
-    let prepared = prepare_within(&cached.text, metadata, cached.keyspace.as_deref(), &budget);
-    request.keep(budget);
-    let prepared = prepared?;
-    if prepared.markers != cached.prepared.markers
-        || prepared.result_metadata_id != cached.prepared.result_metadata_id
-    {
-        // The values and the expected result belong to the first plan.
-        return Err(RequestError::Overloaded(
-            "a table was altered during the request; retry".to_owned(),
-        ));
-    }
-    executor
-        .access
-        .authorize_login(metadata, options.login.as_ref(), &prepared)?;
-    Ok(Arc::new(CachedStatement {
-        prepared,
-        text: cached.text.clone(),
-        schema_epoch: metadata.schema_epoch,
-        keyspace: cached.keyspace.clone(),
-        have_columns_changed: false,
-        is_outdated: false,
-        is_kept: false,
-    }))
-}
-
-/// Runs a statement that has failed with `error` again, once for each change of a mode.
-pub(super) async fn statement<W: World>(
-    executor: &Executor<W>,
-    request: &mut Request<'_>,
-    cached: &CachedStatement,
-    values: &[BoundValue],
-    names: Option<&[String]>,
-    mut error: RequestError,
-) -> Result<Response, RequestError> {
-    if !matches!(cached.prepared.plan, Plan::Rows(_)) {
-        return Err(error);
-    }
-    loop {
-        restart(executor, request, error)?;
-        let planned = plan_again(executor, request, cached)?;
-        error = match executor.run(request, &planned, values, names).await {
-            Ok(response) => return Ok(response),
-            Err(error) => error,
-        };
+    /// Runs a statement that has failed with `error` again, once for each change of a mode.
+    pub(super) async fn run_again(
+        &self,
+        request: &mut Request<'_>,
+        cached: &CachedStatement,
+        values: &[BoundValue],
+        names: Option<&[String]>,
+        mut error: RequestError,
+    ) -> Result<Response, RequestError> {
+        if !matches!(cached.prepared.plan, Plan::Rows(_)) {
+            return Err(error);
+        }
+        loop {
+            self.restart(request, error)?;
+            let planned = self.planner.plan_again(request, cached)?;
+            error = match self.run(request, &planned, values, names).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+        }
     }
 }
 

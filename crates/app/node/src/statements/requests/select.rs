@@ -1,15 +1,21 @@
 //! Executes `SELECT` on tables, views and system tables.
 
-use super::log_table::{log_reads, wait_for_generation};
-use super::transaction::{read_snapshot, reads_serially};
-use super::{Executor, Request};
+use super::calls::FunctionCalls;
+use super::guardrails::Guardrails;
+use super::log_table::LogTables;
+use super::report::RequestReporter;
+use super::transaction::{TransactionRunner, reads_serially};
+use super::{ReadResult, Request};
 use crate::World;
-use crate::context::history::Observation;
-use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest};
+use crate::context::NodeContext;
+use crate::context::history::{History, Observation};
+use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest, Reader};
 use crate::services::lwt::ROUND_READ_BYTES;
 use crate::services::transactions::snapshot_too_large;
-use crate::statements::system_tables::{ComputedRows, read_system_table};
+use crate::services::views::ViewService;
+use crate::statements::system_tables::{ComputedRows, SystemTables, read_system_table};
 use crate::statements::traces;
+use crate::statements::traces::Tracer;
 use futures_util::future::join_all;
 use quorate_cluster::Setting;
 use quorate_coordinator::{Receipt, one_partition_only};
@@ -20,6 +26,7 @@ use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
 use quorate_request::{FREE_BYTES, Outcome, Reservation, Response, Share};
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError};
 use smallvec::SmallVec;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A page that has rows ends after this time even if it is not full, because drivers time out within seconds.
@@ -27,7 +34,54 @@ const PAGE_TIME: Duration = Duration::from_millis(1_500);
 /// The number of entries in the replies of one round that the request thread evaluates itself.
 const INLINE_ENTRIES_MAX: usize = 512;
 
-impl<W: World> Executor<W> {
+/// Executes `SELECT`, one page for each request.
+pub(super) struct SelectRunner<W: World> {
+    context: Arc<NodeContext<W>>,
+    reader: Arc<Reader<W>>,
+    views: Arc<ViewService<W>>,
+    history: Arc<History<W>>,
+    system_tables: Arc<SystemTables<W>>,
+    tracer: Arc<Tracer<W>>,
+    log_tables: Arc<LogTables<W>>,
+    transaction_runner: Arc<TransactionRunner<W>>,
+    calls: Arc<FunctionCalls<W>>,
+    guardrails: Arc<Guardrails<W>>,
+    reporter: Arc<RequestReporter<W>>,
+}
+
+impl<W: World> SelectRunner<W> {
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one argument for each service that it calls"
+    )]
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        reader: &Arc<Reader<W>>,
+        views: &Arc<ViewService<W>>,
+        history: &Arc<History<W>>,
+        system_tables: &Arc<SystemTables<W>>,
+        tracer: &Arc<Tracer<W>>,
+        log_tables: &Arc<LogTables<W>>,
+        transaction_runner: &Arc<TransactionRunner<W>>,
+        calls: &Arc<FunctionCalls<W>>,
+        guardrails: &Arc<Guardrails<W>>,
+        reporter: &Arc<RequestReporter<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            reader: reader.clone(),
+            views: views.clone(),
+            history: history.clone(),
+            system_tables: system_tables.clone(),
+            tracer: tracer.clone(),
+            log_tables: log_tables.clone(),
+            transaction_runner: transaction_runner.clone(),
+            calls: calls.clone(),
+            guardrails: guardrails.clone(),
+            reporter: reporter.clone(),
+        })
+    }
+
     // R2 Build the `ReadCommand`.
     pub(super) async fn select(
         &self,
@@ -84,7 +138,8 @@ impl<W: World> Executor<W> {
                 Box::pin(self.fill_system_table(request, plan, &commands, table)).await?;
                 let replies = read_system_table(&table.rows, &commands)?;
                 if execution.calls_functions() {
-                    execution = Box::pin(self.feed_calling(execution, replies, deadline)).await?;
+                    execution =
+                        Box::pin(self.calls.feed_calling(execution, replies, deadline)).await?;
                 } else {
                     execution.feed(replies)?;
                 }
@@ -92,23 +147,24 @@ impl<W: World> Executor<W> {
                 continue;
             }
             if request.sample_weight > 0 {
-                self.sample_reads(request, &commands);
+                self.reporter.sample_reads(request, &commands);
             }
             let is_single = commands.len() == 1;
             let read_one = |command| self.read_one(request, &read, command, is_single);
             let reads = if read.table.id.is_feed_log() {
-                Box::pin(log_reads(
-                    self,
-                    request,
-                    &read,
-                    commands,
-                    execution.warnings_mut(),
-                ))
+                Box::pin(
+                    self.log_tables
+                        .read(request, &read, commands, execution.warnings_mut()),
+                )
                 .await
             } else if is_single {
                 vec![read_one(commands.swap_remove(0)).await]
             } else if needs_snapshot {
-                Box::pin(snapshot_reads(self, request, &read, commands)).await
+                Box::pin(
+                    self.transaction_runner
+                        .snapshot_reads(request, &read, commands),
+                )
+                .await
             } else {
                 Box::pin(join_all(commands.into_iter().map(read_one))).await
             };
@@ -147,7 +203,7 @@ impl<W: World> Executor<W> {
                 continue;
             }
             if execution.calls_functions() {
-                execution = Box::pin(self.feed_calling(execution, replies, deadline)).await?;
+                execution = Box::pin(self.calls.feed_calling(execution, replies, deadline)).await?;
             } else if entry_count(&replies) > INLINE_ENTRIES_MAX {
                 let world = &self.context.world;
                 execution = Box::pin(feed_large(world, read.origin, execution, replies)).await?;
@@ -176,7 +232,7 @@ impl<W: World> Executor<W> {
         }
         self.reader.count_bounded_page(&read, true);
         let mut rows = if execution.calls_functions() {
-            Box::pin(self.finish_calling(execution)).await?
+            Box::pin(self.calls.finish_calling(execution)).await?
         } else {
             execution.finish()?
         };
@@ -199,7 +255,11 @@ impl<W: World> Executor<W> {
             }));
         }
         let scanned = request.recorder.scanned();
-        self.warn_of_tombstones(plan.table(), scanned.tombstones.into(), &mut rows.warnings);
+        self.guardrails.warn_of_tombstones(
+            plan.table(),
+            scanned.tombstones.into(),
+            &mut rows.warnings,
+        );
         if let Some(receipt) = &mut receipt {
             receipt.scanned = Some(scanned);
         }
@@ -268,12 +328,18 @@ impl<W: World> Executor<W> {
             .page_size
             .or(Some(self.context.config.page_size));
         let paging_state = request.options.paging_state.as_deref();
-        let mut execution =
-            self.with_timed_context(request, timeout_setting(plan), values, names, |context| {
+        let mut execution = request.with_timed_context(
+            &self.context,
+            timeout_setting(plan),
+            values,
+            names,
+            |context| {
                 context.now = now;
                 plan.bind(&request.metadata, context, page_size, paging_state)
-            })?;
-        self.guard_select(request, plan, &mut execution)?;
+            },
+        )?;
+        self.guardrails
+            .check_select(request, plan, &mut execution)?;
         if request.level.is_serial() || reads_serially(request, plan, &execution) {
             // CE2: a Paxos round merges the rows of its replicas, and stores them where they are missing.
             execution.read_whole_rows();
@@ -300,7 +366,7 @@ impl<W: World> Executor<W> {
         let mut metadata = request.metadata.clone();
         if quorate_system::shows_generation(table) {
             let deadline = request.deadline(self.context.live.duration(Setting::ReadTimeout));
-            metadata = Box::pin(wait_for_generation(&self.context, deadline)).await?;
+            metadata = Box::pin(self.log_tables.wait_for_generation(deadline)).await?;
         }
         let tables = &self.system_tables;
         Box::pin(tables.compute(table, &metadata, login, commands, computed)).await?;
@@ -313,9 +379,6 @@ impl<W: World> Executor<W> {
     }
 }
 
-/// The reply to one read, with its receipt and the memory that is reserved for it.
-pub(super) type ReadResult = Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError>;
-
 /// Refuses a reply with a row that no retry could fit into the memory for clients.
 fn check_row_sizes(request: &Request<'_>, reply: &DataReply) -> Result<(), RequestError> {
     let share = request.options.share.as_ref();
@@ -327,25 +390,6 @@ fn check_row_sizes(request: &Request<'_>, reply: &DataReply) -> Result<(), Reque
         )));
     }
     Ok(())
-}
-
-/// Reads several partitions of a transactional table on one snapshot.
-async fn snapshot_reads<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    read: &ReadRequest,
-    commands: Vec<ReadCommand>,
-) -> Vec<ReadResult> {
-    let (replies, mut receipt) = match read_snapshot(executor, request, read, commands).await {
-        Ok(read) => read,
-        Err(error) => return vec![Err(error)],
-    };
-    let reserve = |reply: DataReply| {
-        let mut held = request.empty_reservation();
-        held.resize(reply.memory_bytes())?;
-        Ok((reply, receipt.take(), held))
-    };
-    replies.into_iter().map(reserve).collect()
 }
 
 /// Returns whether concurrent reads have failed because their replies do not fit into memory together. A snapshot is

@@ -1,7 +1,8 @@
 //! Warns the client of a DROP or TRUNCATE whose automatic snapshot has failed.
 
-use super::{Executor, Request};
+use super::Request;
 use crate::World;
+use crate::context::NodeContext;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Selection, SnapshotCause};
@@ -9,12 +10,24 @@ use quorate_engine::prelude::*;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{Deadline, Epoch, HostId, TableId};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest wait for other nodes. Some drivers give a statement only two seconds.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-impl<W: World> Executor<W> {
+/// Asks the nodes whether they have taken an automatic snapshot.
+pub(super) struct SnapshotCheck<W: World> {
+    context: Arc<NodeContext<W>>,
+}
+
+impl<W: World> SnapshotCheck<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+        })
+    }
+
     /// Returns a warning if a node failed to take the snapshot of a committed statement, and too few others are known
     /// to have it. `table` is empty for a whole keyspace.
     pub(super) async fn snapshot_warning(

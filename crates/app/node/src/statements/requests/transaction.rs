@@ -1,17 +1,19 @@
 //! Executes `BEGIN TRANSACTION`, and the plain statements that run as transactions on a transactional table.
 
 use super::conditional::forwarded_text_bytes;
-use super::guardrails::guard_transaction;
+use super::guardrails::Guardrails;
+use super::report::RequestReporter;
 use super::request_ids::{id_of_key, id_of_timestamp};
-use super::row_limit::{StatementInput, check_copies, check_rows, sample_statements};
-use super::{Executor, Request};
+use super::row_limit::{RowSizeCheck, StatementInput};
+use super::{ReadResult, Request};
 use crate::World;
+use crate::context::NodeContext;
 use crate::coordinator::read_path::ReadRequest;
 use crate::services::lwt::{
     ClientRequestId, ROUND_READ_BYTES, SerialRequest, Statements, decode_rows, to_wire_statements,
 };
 use crate::services::transactions::{
-    Completed, ExpiryCheck, TransactionRequest, applied_without_result,
+    Completed, ExpiryCheck, TransactionRequest, TransactionService, applied_without_result,
 };
 use bytes::Bytes;
 use quorate_cluster::{Level, Setting, TransactionalMode};
@@ -34,190 +36,351 @@ use std::sync::Arc;
 /// so is one that exceeds the memory of a request.
 const SNAPSHOT_BYTES_MAX: usize = 100 << 20;
 
-/// Runs one statement, or the statements of a protocol-level batch, as a transaction.
-pub(super) async fn run_transaction<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    statements: &[StatementInput<'_>],
-) -> Result<Response, RequestError> {
-    let plans: Vec<_> = statements
-        .iter()
-        .filter_map(|(cached, values, names)| Some((cached.prepared.plan.rows()?, *values, *names)))
-        .collect();
-    let explicit = match plans.as_slice() {
-        [(RowPlan::Transaction(plan), ..)] => Some(plan),
-        _ => None,
-    };
-    let writes = explicit.is_none_or(|plan| plan.writes());
-    if let Some(share) = request.options.share.as_ref().filter(|_| writes) {
-        share.check_writable()?;
-    }
-    // A retry with the same idempotency key must generate the same IDs.
-    let operation = request.options.operation;
-    let seed = operation.map_or_else(
-        || executor.context.clock.time_uuid(),
-        |operation| operation.id,
-    );
-    let metadata = &request.metadata;
-    let mut transaction = executor.with_context(request, &[], None, |context| {
-        context.budget.charge(forwarded_text_bytes(statements))?;
-        Transaction::bind(&plans, seed, metadata, context)
-    })?;
-    let is_batch = explicit.is_none() && !matches!(plans.as_slice(), [(RowPlan::Modify(_), ..)]);
-    let mut warnings = guard_transaction(executor, request, &transaction, is_batch)?;
-    warnings.extend(transaction.warnings());
-    if writes {
-        let sampling = {
-            let tables = transaction.partitions().iter().map(|one| one.table.id);
-            sample_statements(executor, request, statements, tables)
-        };
-        if let Some(sampling) = sampling {
-            let written =
-                executor.with_context(request, &[], None, |context| transaction.preview(context));
-            Box::pin(check_rows(executor, request, &written, sampling)).await?;
-        }
-        if transaction.copies_values() {
-            Box::pin(check_copies(executor, request, &transaction)).await?;
-        }
-    }
-    if request.sample_weight > 0 {
-        let partitions = transaction.partitions().iter();
-        executor.sample_partitions(
-            request,
-            writes,
-            partitions.map(|one| (one.table.id, &one.key)),
-        );
-    }
+/// Executes transactions, and the reads of several partitions on one snapshot.
+pub(super) struct TransactionRunner<W: World> {
+    context: Arc<NodeContext<W>>,
+    transactions: Arc<TransactionService<W>>,
+    guardrails: Arc<Guardrails<W>>,
+    row_sizes: Arc<RowSizeCheck<W>>,
+    reporter: Arc<RequestReporter<W>>,
+}
 
-    let tombstones_max = executor.context.live.get(Setting::TombstoneFail) as u32;
-    let members: Vec<Member> = transaction
-        .partitions()
-        .iter()
-        .map(|partition| member(partition, tombstones_max, metadata.level))
-        .collect();
-    let level = commit_level(executor, request, &members);
-    let own: Vec<_> = statements
-        .iter()
-        .map(|(cached, ..)| Arc::clone(cached))
-        .zip(transaction.values())
-        .collect();
-    let is_changed_by_expiry = |rows: &[Vec<Bytes>], window: ExpiryWindow| {
-        // Rows that cannot be decoded are reported when the result is built.
-        decode_rows(rows).is_ok_and(|rows| {
-            executor.with_context(request, &[], None, |context| {
-                transaction.is_changed_by_expiry(&rows, window, metadata, context)
-            })
+impl<W: World> TransactionRunner<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        transactions: &Arc<TransactionService<W>>,
+        guardrails: &Arc<Guardrails<W>>,
+        row_sizes: &Arc<RowSizeCheck<W>>,
+        reporter: &Arc<RequestReporter<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            transactions: transactions.clone(),
+            guardrails: guardrails.clone(),
+            row_sizes: row_sizes.clone(),
+            reporter: reporter.clone(),
         })
-    };
-    let expiry_check: ExpiryCheck<'_> = &is_changed_by_expiry;
-    let time = request
-        .options
-        .now
-        .is_none()
-        .then_some((request.now, expiry_check));
-    let completed = match members.last() {
-        Some(primary) if members.iter().any(|member| member.is_written) => {
-            let (options, now_micros) = (request.options, executor.context.clock.unix_micros());
-            let client_id = id_of_key(options, now_micros, &primary.instance, &own)?
-                .or_else(|| id_of_timestamp(options, now_micros, &primary.instance, &own));
-            let commit = Commit {
-                attempt: None,
-                now: request.now,
-                is_time_fixed: request.options.now.is_some(),
-                now_millis: request.now_millis,
-                seed,
-                is_guarded: !request
-                    .options
-                    .login
-                    .as_ref()
-                    .is_some_and(|login| metadata.is_superuser(&login.role)),
-                statements: to_wire_statements(&own),
-                reads: Reads::default(),
-                locked_rows: Vec::new(),
-            };
-            let deadline = request.deadline(executor.context.live.duration(Setting::WriteTimeout));
-            run(
-                executor,
-                request,
-                members,
-                Some((commit, &own, client_id)),
-                time,
-                deadline,
-            )
-            .await?
-        }
-        _ => {
-            let deadline = request.deadline(executor.context.live.duration(Setting::ReadTimeout));
-            run(executor, request, members, None, time, deadline).await?
-        }
-    };
-    if let Some(time) = completed.time {
-        transaction.set_time(time);
     }
 
-    let mut receipt = completed.receipt;
-    let mut rows_held = completed.held;
-    let Some(plan) = explicit else {
-        return Ok(Response {
+    /// Runs one statement, or the statements of a protocol-level batch, as a transaction.
+    pub(super) async fn run_transaction(
+        &self,
+        request: &Request<'_>,
+        statements: &[StatementInput<'_>],
+    ) -> Result<Response, RequestError> {
+        let plans: Vec<_> = statements
+            .iter()
+            .filter_map(|(cached, values, names)| {
+                Some((cached.prepared.plan.rows()?, *values, *names))
+            })
+            .collect();
+        let explicit = match plans.as_slice() {
+            [(RowPlan::Transaction(plan), ..)] => Some(plan),
+            _ => None,
+        };
+        let writes = explicit.is_none_or(|plan| plan.writes());
+        if let Some(share) = request.options.share.as_ref().filter(|_| writes) {
+            share.check_writable()?;
+        }
+        // A retry with the same idempotency key must generate the same IDs.
+        let operation = request.options.operation;
+        let seed =
+            operation.map_or_else(|| self.context.clock.time_uuid(), |operation| operation.id);
+        let metadata = &request.metadata;
+        let mut transaction = request.with_context(&self.context, &[], None, |context| {
+            context.budget.charge(forwarded_text_bytes(statements))?;
+            Transaction::bind(&plans, seed, metadata, context)
+        })?;
+        let is_batch =
+            explicit.is_none() && !matches!(plans.as_slice(), [(RowPlan::Modify(_), ..)]);
+        let mut warnings = self
+            .guardrails
+            .check_transaction(request, &transaction, is_batch)?;
+        warnings.extend(transaction.warnings());
+        if writes {
+            let sampling = {
+                let tables = transaction.partitions().iter().map(|one| one.table.id);
+                self.row_sizes
+                    .sample_statements(request, statements, tables)
+            };
+            if let Some(sampling) = sampling {
+                let written = request.with_context(&self.context, &[], None, |context| {
+                    transaction.preview(context)
+                });
+                Box::pin(self.row_sizes.check_rows(request, &written, sampling)).await?;
+            }
+            if transaction.copies_values() {
+                Box::pin(self.row_sizes.check_copies(request, &transaction)).await?;
+            }
+        }
+        if request.sample_weight > 0 {
+            let partitions = transaction.partitions().iter();
+            self.reporter.sample_partitions(
+                request,
+                writes,
+                partitions.map(|one| (one.table.id, &one.key)),
+            );
+        }
+
+        let tombstones_max = self.context.live.get(Setting::TombstoneFail) as u32;
+        let members: Vec<Member> = transaction
+            .partitions()
+            .iter()
+            .map(|partition| member(partition, tombstones_max, metadata.level))
+            .collect();
+        let level = self.commit_level(request, &members);
+        let own: Vec<_> = statements
+            .iter()
+            .map(|(cached, ..)| Arc::clone(cached))
+            .zip(transaction.values())
+            .collect();
+        let is_changed_by_expiry = |rows: &[Vec<Bytes>], window: ExpiryWindow| {
+            // Rows that cannot be decoded are reported when the result is built.
+            decode_rows(rows).is_ok_and(|rows| {
+                request.with_context(&self.context, &[], None, |context| {
+                    transaction.is_changed_by_expiry(&rows, window, metadata, context)
+                })
+            })
+        };
+        let expiry_check: ExpiryCheck<'_> = &is_changed_by_expiry;
+        let time = request
+            .options
+            .now
+            .is_none()
+            .then_some((request.now, expiry_check));
+        let completed = match members.last() {
+            Some(primary) if members.iter().any(|member| member.is_written) => {
+                let (options, now_micros) = (request.options, self.context.clock.unix_micros());
+                let client_id = id_of_key(options, now_micros, &primary.instance, &own)?
+                    .or_else(|| id_of_timestamp(options, now_micros, &primary.instance, &own));
+                let commit = Commit {
+                    attempt: None,
+                    now: request.now,
+                    is_time_fixed: request.options.now.is_some(),
+                    now_millis: request.now_millis,
+                    seed,
+                    is_guarded: !request
+                        .options
+                        .login
+                        .as_ref()
+                        .is_some_and(|login| metadata.is_superuser(&login.role)),
+                    statements: to_wire_statements(&own),
+                    reads: Reads::default(),
+                    locked_rows: Vec::new(),
+                };
+                let deadline = request.deadline(self.context.live.duration(Setting::WriteTimeout));
+                self.run(
+                    request,
+                    members,
+                    Some((commit, &own, client_id)),
+                    time,
+                    deadline,
+                )
+                .await?
+            }
+            _ => {
+                let deadline = request.deadline(self.context.live.duration(Setting::ReadTimeout));
+                self.run(request, members, None, time, deadline).await?
+            }
+        };
+        if let Some(time) = completed.time {
+            transaction.set_time(time);
+        }
+
+        let mut receipt = completed.receipt;
+        let mut rows_held = completed.held;
+        let Some(plan) = explicit else {
+            return Ok(Response {
+                warnings,
+                receipt,
+                ..Outcome::Void.into()
+            });
+        };
+        let built = request.with_context(&self.context, &[], None, |context| {
+            let rows = completed.rows.as_deref().map(decode_rows).transpose()?;
+            let replies = rows.iter().flatten().flatten();
+            let decoded_bytes = replies.map(DataReply::memory_bytes).sum();
+            if completed.has_written {
+                // A lack of memory must not cost a committed transaction its result.
+                rows_held.count(decoded_bytes);
+                warnings.extend(transaction.lost_amounts(rows.as_deref(), context)?);
+            } else {
+                rows_held.resize(decoded_bytes)?;
+            }
+            match rows {
+                Some(rows) => {
+                    let false_condition = if completed.has_written {
+                        None
+                    } else {
+                        transaction.false_condition(&rows, metadata, context)?
+                    };
+                    Ok((
+                        transaction.result(&rows, metadata, context)?,
+                        false_condition,
+                    ))
+                }
+                None if plan.returns_rows() => Err(applied_without_result(level)),
+                None => Ok((None, None)),
+            }
+        });
+        drop(rows_held);
+        let (result, false_condition) =
+            built.map_err(|error| after_commit(request, error, completed.has_written, level))?;
+        let is_applied = false_condition.is_none();
+        if let Some(details) = receipt
+            .as_mut()
+            .and_then(|receipt| receipt.transaction.as_mut())
+        {
+            details.false_condition = false_condition;
+        }
+        let mut held = Reservation::default();
+        let outcome = match transaction.with_applied(result, is_applied) {
+            Some(mut rows) => {
+                warnings.append(&mut rows.warnings);
+                held = reserve(request, &rows)
+                    .map_err(|error| after_commit(request, error, completed.has_written, level))?;
+                Outcome::Rows(rows)
+            }
+            None => Outcome::Void,
+        };
+        Ok(Response {
             warnings,
             receipt,
-            ..Outcome::Void.into()
-        });
-    };
-    let built = executor.with_context(request, &[], None, |context| {
-        let rows = completed.rows.as_deref().map(decode_rows).transpose()?;
-        let replies = rows.iter().flatten().flatten();
-        let decoded_bytes = replies.map(DataReply::memory_bytes).sum();
-        if completed.has_written {
-            // A lack of memory must not cost a committed transaction its result.
-            rows_held.count(decoded_bytes);
-            warnings.extend(transaction.lost_amounts(rows.as_deref(), context)?);
-        } else {
-            rows_held.resize(decoded_bytes)?;
-        }
-        match rows {
-            Some(rows) => {
-                let false_condition = if completed.has_written {
-                    None
-                } else {
-                    transaction.false_condition(&rows, metadata, context)?
-                };
-                Ok((
-                    transaction.result(&rows, metadata, context)?,
-                    false_condition,
-                ))
-            }
-            None if plan.returns_rows() => Err(applied_without_result(level)),
-            None => Ok((None, None)),
-        }
-    });
-    drop(rows_held);
-    let (result, false_condition) =
-        built.map_err(|error| after_commit(request, error, completed.has_written, level))?;
-    let is_applied = false_condition.is_none();
-    if let Some(details) = receipt
-        .as_mut()
-        .and_then(|receipt| receipt.transaction.as_mut())
-    {
-        details.false_condition = false_condition;
+            applied: Some(is_applied),
+            held,
+            ..outcome.into()
+        })
     }
-    let mut held = Reservation::default();
-    let outcome = match transaction.with_applied(result, is_applied) {
-        Some(mut rows) => {
-            warnings.append(&mut rows.warnings);
-            held = reserve(request, &rows)
-                .map_err(|error| after_commit(request, error, completed.has_written, level))?;
-            Outcome::Rows(rows)
+
+    /// Returns the level of the transaction's writes.
+    fn commit_level(&self, request: &Request<'_>, members: &[Member]) -> ConsistencyLevel {
+        let written = members.iter().filter(|member| member.is_written);
+        let tables = written.map(|member| member.instance.table);
+        transactional_level(
+            request.level,
+            &request.metadata,
+            tables,
+            &self.context.identity().datacenter,
+        )
+    }
+
+    /// Runs a transaction on `members`, of which there may be none. TTLs are evaluated from `time` on, or else at the
+    /// fixed time of the reads.
+    async fn run(
+        &self,
+        request: &Request<'_>,
+        members: Vec<Member>,
+        commit: Option<(Commit, &Statements, Option<ClientRequestId>)>,
+        time: Option<(NowInSeconds, ExpiryCheck<'_>)>,
+        deadline: Deadline,
+    ) -> Result<Completed, RequestError> {
+        let Some(primary) = members.last() else {
+            return Ok(Completed {
+                rows: Some(Vec::new()),
+                has_written: false,
+                time: None,
+                receipt: None,
+                held: Reservation::default(),
+            });
+        };
+        let serial = SerialRequest {
+            metadata: request.metadata.clone(),
+            instance: primary.instance.clone(),
+            serial_level: ConsistencyLevel::Serial,
+            level: self.commit_level(request, &members),
+            started: request.started,
+            compiled_after: self.context.now().since(request.started),
+            deadline,
+            wants_receipt: request.wants_receipt || request.session.is_active(),
+            recorder: request.recorder.clone(),
+        };
+        let transaction = TransactionRequest {
+            serial,
+            time,
+            members,
+            client_id: commit.as_ref().and_then(|(.., client_id)| *client_id),
+            needs_rows: commit
+                .as_ref()
+                .is_some_and(|(_, statements, _)| returns_rows(statements)),
+            commit: commit.map(|(commit, statements, _)| (commit, statements)),
+            session: &request.session,
+            share: request.options.share.as_ref(),
+        };
+        let mut completed = self.transactions.run(transaction).await?;
+        completed.receipt.take_if(|_| !request.wants_receipt);
+        Ok(completed)
+    }
+
+    /// Runs the reads of several partitions of a transactional table on one snapshot.
+    async fn read_snapshot(
+        &self,
+        request: &Request<'_>,
+        read: &ReadRequest,
+        commands: Vec<ReadCommand>,
+    ) -> Result<(Vec<DataReply>, Option<Box<Receipt>>), RequestError> {
+        // For each partition in the order of locking, the positions of its commands and their encodings.
+        let mut partitions: BTreeMap<_, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+        let mut replies = vec![DataReply::default(); commands.len()];
+        let share = u32::try_from(SNAPSHOT_BYTES_MAX / commands.len().max(1)).unwrap_or(u32::MAX);
+        for (position, mut command) in commands.into_iter().enumerate() {
+            let ReadTarget::Partition(key) = command.target.clone() else {
+                return Err(quorate_coordinator::one_partition_only());
+            };
+            command.read_at_once(ROUND_READ_BYTES.min(share));
+            let (positions, encoded) = partitions.entry((Token::of_key(&key), key)).or_default();
+            positions.push(position);
+            encoded.push(command.encode());
         }
-        None => Outcome::Void,
-    };
-    Ok(Response {
-        warnings,
-        receipt,
-        applied: Some(is_applied),
-        held,
-        ..outcome.into()
-    })
+        let (mut members, mut positions) = (Vec::new(), Vec::new());
+        for ((_, key), (own_positions, commands)) in partitions {
+            positions.extend(own_positions);
+            members.push(Member {
+                instance: PaxosInstance {
+                    table: read.table.id,
+                    key,
+                    datacenter: None,
+                },
+                reads: Reads {
+                    commands,
+                    probes: Vec::new(),
+                    is_paged: true,
+                },
+                deletions: Vec::new(),
+                is_written: false,
+            });
+        }
+        // A plain SELECT builds its result for the time of its request.
+        let completed = self
+            .run(request, members, None, None, read.deadline)
+            .await?;
+        let rows = decode_rows(&completed.rows.unwrap_or_default())?;
+        for (position, reply) in positions.into_iter().zip(rows.into_iter().flatten()) {
+            request.recorder.add_scanned(reply.scanned_or_estimate());
+            if let Some(place) = replies.get_mut(position) {
+                *place = reply;
+            }
+        }
+        Ok((replies, completed.receipt))
+    }
+
+    /// Reads several partitions of a transactional table on one snapshot.
+    pub(super) async fn snapshot_reads(
+        &self,
+        request: &Request<'_>,
+        read: &ReadRequest,
+        commands: Vec<ReadCommand>,
+    ) -> Vec<ReadResult> {
+        let (replies, mut receipt) = match self.read_snapshot(request, read, commands).await {
+            Ok(read) => read,
+            Err(error) => return vec![Err(error)],
+        };
+        let reserve = |reply: DataReply| {
+            let mut held = request.empty_reservation();
+            held.resize(reply.memory_bytes())?;
+            Ok((reply, receipt.take(), held))
+        };
+        replies.into_iter().map(reserve).collect()
+    }
 }
 
 /// Returns whether the statements are a transaction with a SELECT.
@@ -225,22 +388,6 @@ fn returns_rows(statements: &Statements) -> bool {
     statements.iter().any(|(cached, _)| {
         matches!(cached.prepared.plan.rows(), Some(RowPlan::Transaction(plan)) if plan.returns_rows())
     })
-}
-
-/// Returns the level of the transaction's writes.
-fn commit_level<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    members: &[Member],
-) -> ConsistencyLevel {
-    let written = members.iter().filter(|member| member.is_written);
-    let tables = written.map(|member| member.instance.table);
-    transactional_level(
-        request.level,
-        &request.metadata,
-        tables,
-        &executor.context.identity().datacenter,
-    )
 }
 
 /// Reserves the memory of a result.
@@ -309,53 +456,6 @@ fn member(partition: &TransactionPartition, tombstones_max: u32, level: Level) -
     }
 }
 
-/// Runs a transaction on `members`, of which there may be none. TTLs are evaluated from `time` on, or else at the
-/// fixed time of the reads.
-async fn run<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    members: Vec<Member>,
-    commit: Option<(Commit, &Statements, Option<ClientRequestId>)>,
-    time: Option<(NowInSeconds, ExpiryCheck<'_>)>,
-    deadline: Deadline,
-) -> Result<Completed, RequestError> {
-    let Some(primary) = members.last() else {
-        return Ok(Completed {
-            rows: Some(Vec::new()),
-            has_written: false,
-            time: None,
-            receipt: None,
-            held: Reservation::default(),
-        });
-    };
-    let serial = SerialRequest {
-        metadata: request.metadata.clone(),
-        instance: primary.instance.clone(),
-        serial_level: ConsistencyLevel::Serial,
-        level: commit_level(executor, request, &members),
-        started: request.started,
-        compiled_after: executor.context.now().since(request.started),
-        deadline,
-        wants_receipt: request.wants_receipt || request.session.is_active(),
-        recorder: request.recorder.clone(),
-    };
-    let transaction = TransactionRequest {
-        serial,
-        time,
-        members,
-        client_id: commit.as_ref().and_then(|(.., client_id)| *client_id),
-        needs_rows: commit
-            .as_ref()
-            .is_some_and(|(_, statements, _)| returns_rows(statements)),
-        commit: commit.map(|(commit, statements, _)| (commit, statements)),
-        session: &request.session,
-        share: request.options.share.as_ref(),
-    };
-    let mut completed = executor.transactions.run(transaction).await?;
-    completed.receipt.take_if(|_| !request.wants_receipt);
-    Ok(completed)
-}
-
 /// Returns whether a SELECT reads through Paxos because of its table's mode. A staleness bound opts out of that.
 #[inline]
 pub(super) fn reads_serially(
@@ -371,54 +471,4 @@ pub(super) fn reads_serially(
             .max_staleness()
             .or(request.options.max_staleness)
             .is_none()
-}
-
-/// Runs the reads of several partitions of a transactional table on one snapshot.
-pub(super) async fn read_snapshot<W: World>(
-    executor: &Executor<W>,
-    request: &Request<'_>,
-    read: &ReadRequest,
-    commands: Vec<ReadCommand>,
-) -> Result<(Vec<DataReply>, Option<Box<Receipt>>), RequestError> {
-    // For each partition in the order of locking, the positions of its commands and their encodings.
-    let mut partitions: BTreeMap<_, (Vec<usize>, Vec<_>)> = BTreeMap::new();
-    let mut replies = vec![DataReply::default(); commands.len()];
-    let share = u32::try_from(SNAPSHOT_BYTES_MAX / commands.len().max(1)).unwrap_or(u32::MAX);
-    for (position, mut command) in commands.into_iter().enumerate() {
-        let ReadTarget::Partition(key) = command.target.clone() else {
-            return Err(quorate_coordinator::one_partition_only());
-        };
-        command.read_at_once(ROUND_READ_BYTES.min(share));
-        let (positions, encoded) = partitions.entry((Token::of_key(&key), key)).or_default();
-        positions.push(position);
-        encoded.push(command.encode());
-    }
-    let (mut members, mut positions) = (Vec::new(), Vec::new());
-    for ((_, key), (own_positions, commands)) in partitions {
-        positions.extend(own_positions);
-        members.push(Member {
-            instance: PaxosInstance {
-                table: read.table.id,
-                key,
-                datacenter: None,
-            },
-            reads: Reads {
-                commands,
-                probes: Vec::new(),
-                is_paged: true,
-            },
-            deletions: Vec::new(),
-            is_written: false,
-        });
-    }
-    // A plain SELECT builds its result for the time of its request.
-    let completed = run(executor, request, members, None, None, read.deadline).await?;
-    let rows = decode_rows(&completed.rows.unwrap_or_default())?;
-    for (position, reply) in positions.into_iter().zip(rows.into_iter().flatten()) {
-        request.recorder.add_scanned(reply.scanned_or_estimate());
-        if let Some(place) = replies.get_mut(position) {
-            *place = reply;
-        }
-    }
-    Ok((replies, completed.receipt))
 }

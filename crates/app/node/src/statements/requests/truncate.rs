@@ -1,18 +1,20 @@
 //! TRUNCATE (`docs/decisions/0021-truncate-in-the-metadata-log.md`).
 
-use super::Executor;
+use super::Request;
+use super::guardrails::Guardrails;
+use super::snapshot_check::SnapshotCheck;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::links::is_responsive;
 use crate::coordinator::recorder::Recorder;
-use crate::membership::metadata_log::CommitError;
-use crate::services::feed::drain;
+use crate::membership::metadata_log::{CommitError, MetadataService};
+use crate::services::feed::{FeedService, drain};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Level, Metadata, SchemaChange, TableSchema, Transformation};
 use quorate_coordinator::write::WritePlan;
 use quorate_internode::PeerRequest;
-use quorate_request::Options;
+use quorate_request::{Options, Outcome, Response};
 use quorate_types::{ConsistencyLevel, Deadline, Epoch, HostId, RequestError, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
@@ -35,40 +37,81 @@ fn commit_failure(error: CommitError, consequence: &str) -> RequestError {
     }
 }
 
-/// Explains an `Unavailable`, whose level the client has not chosen, and names the replicas that do not answer.
-pub(super) fn explain_failure<W: World>(
-    context: &NodeContext<W>,
-    recorder: &Recorder,
-    table: &TableSchema,
-    error: &RequestError,
-) {
-    let RequestError::Unavailable {
-        level: ConsistencyLevel::EachQuorum,
-        ..
-    } = error
-    else {
-        return;
-    };
-    let mut hosts = BTreeSet::new();
-    for (_, replicas) in context.current_metadata().ranges_of(table) {
-        hosts.extend(replicas.all().map(|replica| replica.host_id));
+/// Executes TRUNCATE, and cancels the truncations that other coordinators have abandoned.
+pub(crate) struct Truncator<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    feeds: Arc<FeedService<W>>,
+    guardrails: Arc<Guardrails<W>>,
+    snapshots: Arc<SnapshotCheck<W>>,
+}
+
+impl<W: World> Truncator<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        feeds: &Arc<FeedService<W>>,
+        guardrails: &Arc<Guardrails<W>>,
+        snapshots: &Arc<SnapshotCheck<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            feeds: feeds.clone(),
+            guardrails: guardrails.clone(),
+            snapshots: snapshots.clone(),
+        })
     }
-    hosts.retain(|host| !is_responsive(context, *host));
-    let nodes = if hosts.is_empty() {
-        "the nodes that `quorate admin doctor` reports".to_owned()
-    } else {
-        context.cluster.list_nodes(&Vec::from_iter(hosts))
-    };
-    recorder.explain(&format!(
+
+    /// Truncates a table if its guardrail allows that.
+    pub(super) async fn guarded_truncate(
+        &self,
+        request: &Request<'_>,
+        table: &Arc<TableSchema>,
+    ) -> Result<Response, RequestError> {
+        let mut warnings = self.guardrails.check_truncate(request)?;
+        self.truncate(request.options, table)
+            .await
+            .inspect_err(|error| self.explain_failure(&request.recorder, table, error))?;
+        warnings.extend(
+            self.snapshots
+                .snapshot_warning(request, &table.keyspace, &table.name)
+                .await,
+        );
+        Ok(Response {
+            warnings,
+            ..Outcome::Void.into()
+        })
+    }
+
+    /// Explains an `Unavailable`, whose level the client has not chosen, and names the replicas that do not answer.
+    fn explain_failure(&self, recorder: &Recorder, table: &TableSchema, error: &RequestError) {
+        let RequestError::Unavailable {
+            level: ConsistencyLevel::EachQuorum,
+            ..
+        } = error
+        else {
+            return;
+        };
+        let mut hosts = BTreeSet::new();
+        for (_, replicas) in self.context.current_metadata().ranges_of(table) {
+            hosts.extend(replicas.all().map(|replica| replica.host_id));
+        }
+        hosts.retain(|host| !is_responsive(&self.context, *host));
+        let nodes = if hosts.is_empty() {
+            "the nodes that `quorate admin doctor` reports".to_owned()
+        } else {
+            self.context.cluster.list_nodes(&Vec::from_iter(hosts))
+        };
+        recorder.explain(&format!(
         "At any level, TRUNCATE needs a quorum of the replicas in each datacenter, because one that is cut off would \
          lose the writes that it acknowledges meanwhile. Start {nodes}, or replace or remove those that are lost."
     ));
-}
+    }
 
-impl<W: World> Executor<W> {
     /// Removes all rows of a table. Returns when a majority of every range's replicas in each datacenter has
     /// done so.
-    pub(super) async fn truncate(
+    async fn truncate(
         &self,
         options: &Options,
         table: &Arc<TableSchema>,

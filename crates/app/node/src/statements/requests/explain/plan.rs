@@ -1,7 +1,8 @@
 //! Executes `EXPLAIN`: adds the choice of index and the replicas to the planner's description. No other node is
 //! contacted.
 
-use super::super::{Executor, Request};
+use super::super::Request;
+use super::Explainer;
 use crate::World;
 use quorate_cluster::{ReplicaSet, TableSchema, TransactionalMode};
 use quorate_coordinator::{BlockFor, one_partition_only, ring_pieces};
@@ -11,7 +12,7 @@ use quorate_query::{BoundValue, Description, ExplainPlan, RowPlan, Target, expla
 use quorate_request::{Outcome, Response};
 use quorate_types::{ConsistencyLevel, RequestError, Token, TokenRange};
 
-impl<W: World> Executor<W> {
+impl<W: World> Explainer<W> {
     pub(in super::super) async fn explain(
         &self,
         request: &Request<'_>,
@@ -19,13 +20,14 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
-        let mut choice = self.with_context(request, values, names, |it| plan.index_choice(it))?;
+        let mut choice =
+            request.with_context(&self.context, values, names, |it| plan.index_choice(it))?;
         if let (RowPlan::Select(select), Some(choice)) = (plan.rows(), &mut choice) {
             self.reader
                 .choose_index(request.origin(), select.table(), choice)
                 .await;
         }
-        let mut description = self.with_context(request, values, names, |context| {
+        let mut description = request.with_context(&self.context, values, names, |context| {
             plan.describe(&request.metadata, context, choice.as_ref())
         })?;
         let is_read = match plan.rows() {

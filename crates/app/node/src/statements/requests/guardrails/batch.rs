@@ -14,7 +14,7 @@ impl<W: World> Checks<'_, W> {
         kind: BatchKind,
         mutations: &[Mutation],
     ) -> Result<(), RequestError> {
-        let (live, request) = (&self.executor.context.live, self.request);
+        let (live, request) = (&self.context.live, self.request);
         if has_one_key(&request.metadata, mutations) {
             return Ok(());
         }

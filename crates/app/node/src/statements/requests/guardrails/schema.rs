@@ -1,21 +1,17 @@
 //! The guardrails of schema changes and TRUNCATE. They are checked against the coordinator's metadata, so concurrent
 //! statements can exceed a threshold together.
 
-use super::Checks;
+use super::{Checks, Guardrails};
 use crate::World;
-use crate::statements::requests::truncate::explain_failure;
-use crate::statements::requests::{Executor, Request};
+use crate::statements::requests::Request;
 use quorate_cluster::{
-    Change, Guardrail, ReplicationStrategy, SchemaChange, TableChange, TableSchema, Transformation,
-    ViewChange,
+    Change, Guardrail, ReplicationStrategy, SchemaChange, TableChange, Transformation, ViewChange,
 };
-use quorate_request::{Outcome, Response};
 use quorate_types::RequestError;
-use std::sync::Arc;
 
-impl<W: World> Executor<W> {
+impl<W: World> Guardrails<W> {
     /// Checks a schema change, and returns its warnings.
-    pub(in crate::statements::requests) fn guard_schema(
+    pub(in crate::statements::requests) fn check_schema(
         &self,
         request: &Request<'_>,
         transformation: &Transformation,
@@ -27,26 +23,15 @@ impl<W: World> Executor<W> {
         Ok(warnings)
     }
 
-    /// Truncates a table if its guardrail allows that.
-    pub(in crate::statements::requests) async fn guarded_truncate(
+    /// Checks that TRUNCATE is allowed, and returns its warnings.
+    pub(in crate::statements::requests) fn check_truncate(
         &self,
         request: &Request<'_>,
-        table: &Arc<TableSchema>,
-    ) -> Result<Response, RequestError> {
+    ) -> Result<Vec<String>, RequestError> {
         let mut warnings = Vec::new();
         self.checks(request, &mut warnings)
             .not_allowed(Guardrail::DropTruncateTable, "TRUNCATE")?;
-        self.truncate(request.options, table)
-            .await
-            .inspect_err(|error| explain_failure(&self.context, &request.recorder, table, error))?;
-        warnings.extend(
-            self.snapshot_warning(request, &table.keyspace, &table.name)
-                .await,
-        );
-        Ok(Response {
-            warnings,
-            ..Outcome::Void.into()
-        })
+        Ok(warnings)
     }
 }
 

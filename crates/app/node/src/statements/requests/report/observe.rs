@@ -1,11 +1,11 @@
 //! Describes slow and sampled requests for the request monitor.
 
-use super::report::{RequestSummary, UNPLANNED};
-use super::{Executor, Request};
+use super::{RequestReporter, RequestSummary, UNPLANNED};
 use crate::World;
 use crate::coordinator::recorder::ReplicaWait;
 use crate::services::prepared::CachedStatement;
 use crate::services::request_monitor::{first_table, redacted_text, table_names};
+use crate::statements::requests::Request;
 use bytes::Bytes;
 use quorate_cluster::Setting;
 use quorate_data::{ReadCommand, ReadTarget, ScanCounts};
@@ -23,7 +23,7 @@ const LARGE_SCAN: u32 = 1_000;
 /// The number of partitions that are sampled from one batch, or from one round of reads.
 const PARTITIONS_MAX: usize = 128;
 
-impl<W: World> Executor<W> {
+impl<W: World> RequestReporter<W> {
     /// Passes a finished request to the monitor if it was slow, large or sampled.
     #[inline]
     pub(super) fn observe(
@@ -51,7 +51,7 @@ impl<W: World> Executor<W> {
         let (now, scanned) = (summary.started.after(took), summary.recorder.scanned());
         let describe = || self.slow_query(summary, options, took, result);
         let is_kept =
-            summary.recorder.is_slow(micros) && self.monitor().record_slow_query(now, describe);
+            summary.recorder.is_slow(micros) && self.monitor.record_slow_query(now, describe);
         // These requests represent only themselves, whether or not they were sampled, so the totals stay unbiased.
         let weight = if is_kept || is_large(scanned) {
             self.context.live.get(Setting::StatementSampleRate).min(1)
@@ -76,7 +76,7 @@ impl<W: World> Executor<W> {
             unprepared: !statement.is_kept && matches!(statement.prepared.plan, Plan::Rows(_)),
             not_token_aware: summary.recorder.is_misrouted(),
         };
-        self.monitor().record_statement(now, sample);
+        self.monitor.record_statement(now, sample);
     }
 
     fn slow_query(
@@ -153,7 +153,11 @@ impl<W: World> Executor<W> {
 
     /// Counts the partitions that a sampled request reads. A partition counts once for each page.
     #[cold]
-    pub(super) fn sample_reads(&self, request: &Request<'_>, commands: &[ReadCommand]) {
+    pub(in crate::statements::requests) fn sample_reads(
+        &self,
+        request: &Request<'_>,
+        commands: &[ReadCommand],
+    ) {
         let is_first_round = !request.recorder.has_read();
         let partitions = commands.iter().filter_map(|command| match &command.target {
             ReadTarget::Partition(key) if is_first_round || command.after.is_none() => {
@@ -166,7 +170,7 @@ impl<W: World> Executor<W> {
 
     /// Counts the partitions of a sampled request.
     #[cold]
-    pub(super) fn sample_partitions<'k>(
+    pub(in crate::statements::requests) fn sample_partitions<'k>(
         &self,
         request: &Request<'_>,
         is_write: bool,
@@ -174,7 +178,7 @@ impl<W: World> Executor<W> {
     ) {
         for (table, key) in partitions.into_iter().take(PARTITIONS_MAX) {
             let (token, weight) = (Token::of_key(key), request.sample_weight.into());
-            self.monitor().record_partition(
+            self.monitor.record_partition(
                 request.started,
                 &PartitionSample {
                     table,
