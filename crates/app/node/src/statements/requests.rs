@@ -29,7 +29,6 @@ mod modify;
 mod prepare;
 mod report;
 mod request_ids;
-mod rerun;
 mod row_limit;
 mod select;
 mod snapshot_check;
@@ -65,7 +64,7 @@ use explain::{Explainer, explained};
 use feed::FeedReader;
 use guardrails::Guardrails;
 use load::BulkLoader;
-use log_table::LogTables;
+use log_table::{LogTables, is_log_table};
 use modify::WriteRunner;
 use prepare::StatementPlanner;
 use quorate_cluster::{Metadata, TableSchema};
@@ -658,9 +657,7 @@ impl<W: World> Executor<W> {
             Plan::Explain(plan) => {
                 Box::pin(self.explainer.explain(request, plan, values, names)).await
             }
-            Plan::ExplainConsistency(RowPlan::Select(select))
-                if select.table().id.is_feed_log() =>
-            {
+            Plan::ExplainConsistency(RowPlan::Select(select)) if is_log_table(select.table()) => {
                 Err(log_table::no_consistency())
             }
             Plan::ExplainConsistency(rows) => {

@@ -14,19 +14,19 @@ use crate::context::value_sizes::largest_value;
 use bytes::Bytes;
 use quorate_cluster::{Guardrail, Setting, TableSchema, Violation, is_system_keyspace, level_bit};
 use quorate_data::Mutation;
-use quorate_query::{BatchKind, Conditional, SelectExecution, SelectPlan, Transaction};
+use quorate_query::{BatchKind, Conditional, SelectExecution, SelectPlan};
 use quorate_types::{ConsistencyLevel, RequestError, murmur3_h1};
 use std::sync::Arc;
 
 /// The checks of one request, which add to its warnings.
-struct Checks<'a, W: World> {
+pub(super) struct Checks<'a, W: World> {
     context: &'a Arc<NodeContext<W>>,
     request: &'a Request<'a>,
     warnings: &'a mut Vec<String>,
 }
 
 #[derive(Clone, Copy)]
-enum Access {
+pub(super) enum Access {
     Read,
     Write,
 }
@@ -44,7 +44,7 @@ impl<W: World> Guardrails<W> {
     }
 
     #[inline]
-    fn checks<'a>(
+    pub(super) fn checks<'a>(
         &'a self,
         request: &'a Request<'a>,
         warnings: &'a mut Vec<String>,
@@ -156,58 +156,6 @@ impl<W: World> Guardrails<W> {
         }
         Ok(warnings)
     }
-
-    /// Checks a transaction before it locks anything, and returns its warnings. `is_batch` says that it is a plain batch.
-    pub(super) fn check_transaction(
-        &self,
-        request: &Request<'_>,
-        transaction: &Transaction<'_>,
-        is_batch: bool,
-    ) -> Result<Vec<String>, RequestError> {
-        let (live, partitions, mut warnings) =
-            (&self.context.live, transaction.partitions(), Vec::new());
-        let mut checks = self.checks(request, &mut warnings);
-        let has_batch_limits = is_batch && partitions.len() > 1;
-        if has_batch_limits || live.is_configured(Guardrail::ColumnValueSize) {
-            let mutations = request.with_context(&self.context, &[], None, |context| {
-                transaction.preview(context)
-            });
-            if has_batch_limits {
-                checks.batch(BatchKind::Logged, &mutations)?;
-            }
-            checks.value_sizes(&mutations)?;
-        }
-        if live.has_guardrails() {
-            let writes = partitions.iter().any(|partition| partition.is_written);
-            checks.level(
-                if writes {
-                    Guardrail::WriteLevels
-                } else {
-                    Guardrail::ReadLevels
-                },
-                request.level,
-            )?;
-            for (query, keys) in transaction.queries() {
-                let of_table = partitions
-                    .iter()
-                    .filter(|partition| partition.table.id == query.table().id);
-                let slices = of_table
-                    .flat_map(|partition| &partition.reads)
-                    .map(|read| read.slices.len());
-                checks.filtering(query)?;
-                checks.key_counts(query.table(), keys, slices.max().unwrap_or(0))?;
-            }
-            for partition in partitions {
-                let access = if partition.is_written {
-                    Access::Write
-                } else {
-                    Access::Read
-                };
-                checks.rate(&partition.table, &partition.key, access)?;
-            }
-        }
-        Ok(warnings)
-    }
 }
 
 impl<W: World> Checks<'_, W> {
@@ -247,7 +195,11 @@ impl<W: World> Checks<'_, W> {
         Ok(())
     }
 
-    fn level(&mut self, guardrail: Guardrail, level: ConsistencyLevel) -> Result<(), RequestError> {
+    pub(super) fn level(
+        &mut self,
+        guardrail: Guardrail,
+        level: ConsistencyLevel,
+    ) -> Result<(), RequestError> {
         self.check(guardrail, level_bit(level), || {
             format!("the request uses consistency level {level}")
         })
@@ -285,7 +237,7 @@ impl<W: World> Checks<'_, W> {
         Ok(())
     }
 
-    fn filtering(&mut self, plan: &SelectPlan) -> Result<(), RequestError> {
+    pub(super) fn filtering(&mut self, plan: &SelectPlan) -> Result<(), RequestError> {
         if !plan.filters_rows() {
             return Ok(());
         }
@@ -298,7 +250,7 @@ impl<W: World> Checks<'_, W> {
     }
 
     /// Checks the numbers of partitions and of clustering slices that a query names.
-    fn key_counts(
+    pub(super) fn key_counts(
         &mut self,
         table: &TableSchema,
         partitions: usize,
@@ -356,7 +308,7 @@ impl<W: World> Checks<'_, W> {
     }
 
     /// Checks the largest written value.
-    fn value_sizes(&mut self, mutations: &[Mutation]) -> Result<(), RequestError> {
+    pub(super) fn value_sizes(&mut self, mutations: &[Mutation]) -> Result<(), RequestError> {
         match largest_value(&self.context.live, &self.request.metadata, mutations) {
             Some((bytes, detail)) => self.check(Guardrail::ColumnValueSize, bytes, || detail),
             None => Ok(()),
@@ -364,7 +316,12 @@ impl<W: World> Checks<'_, W> {
     }
 
     /// Counts a request against the rate limit of its partition.
-    fn rate(&self, table: &TableSchema, key: &[u8], access: Access) -> Result<(), RequestError> {
+    pub(super) fn rate(
+        &self,
+        table: &TableSchema,
+        key: &[u8],
+        access: Access,
+    ) -> Result<(), RequestError> {
         let limits = &table.options.per_partition_rate_limit;
         let (limit, noun) = match access {
             Access::Read => (limits.reads, "reads"),

@@ -5,6 +5,7 @@
 
 use super::Request;
 use super::guardrails::Guardrails;
+use super::log_table::log_entry_bytes;
 use super::modify::WriteRunner;
 use super::row_limit::RowSizeCheck;
 use crate::World;
@@ -240,9 +241,7 @@ impl<W: World> BulkLoader<W> {
             .plain
             .into_iter()
             .flat_map(|mutation| {
-                // The entry of a change feed is added later.
-                let feed = request.metadata.feed_of(mutation.table);
-                let reserved = feed.map_or(0, |_| mutation.key.len() + BATCH_OVERHEAD_BYTES);
+                let reserved = log_entry_bytes(&request.metadata, &mutation);
                 mutation.pieces(bytes_max.saturating_sub(reserved))
             })
             .collect();

@@ -1,4 +1,5 @@
-//! The parts of `SELECT` for the log table of a change feed, and for the system tables that list its streams.
+//! What statements need to know about the log table of a change feed, and the parts of `SELECT` for it and for the
+//! system tables that list its streams.
 
 use super::{ReadResult, Request};
 use crate::World;
@@ -8,11 +9,14 @@ use crate::services::feed::FeedService;
 use crate::services::feed::log::Log;
 use crate::services::feed::window::WindowReader;
 use futures_util::future::{join_all, select};
-use quorate_cluster::Metadata;
-use quorate_data::ReadCommand;
+use quorate_cluster::{Metadata, TableSchema};
+use quorate_data::{Mutation, ReadCommand};
 use quorate_types::{Deadline, RequestError};
 use std::pin::pin;
 use std::sync::Arc;
+
+/// An upper bound for the bytes of a log entry in a mutation, without its partition key.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
 
 /// Reads the log tables of change feeds.
 pub(super) struct LogTables<W: World> {
@@ -101,4 +105,27 @@ pub(super) fn no_consistency() -> RequestError {
     RequestError::Invalid(
         "EXPLAIN CONSISTENCY cannot be used on the log of a change feed, whose rows do not depend on the consistency level".to_owned(),
     )
+}
+
+/// Returns the error for `MAX_STALENESS`.
+pub(super) fn no_staleness() -> RequestError {
+    RequestError::Invalid(
+        "MAX_STALENESS cannot be used on the log of a change feed; give \"cdc$time\" an upper bound instead".to_owned(),
+    )
+}
+
+#[inline]
+pub(super) fn is_log_table(table: &TableSchema) -> bool {
+    table.id.is_feed_log()
+}
+
+/// Returns the number of log tables, which no statement has created explicitly.
+pub(super) fn log_table_count(metadata: &Metadata) -> usize {
+    metadata.feeds.by_table.len()
+}
+
+/// Returns the most bytes that the write path adds to a mutation for the log of its table.
+pub(super) fn log_entry_bytes(metadata: &Metadata, mutation: &Mutation) -> usize {
+    let feed = metadata.feed_of(mutation.table);
+    feed.map_or(0, |_| mutation.key.len() + ENTRY_OVERHEAD_BYTES)
 }

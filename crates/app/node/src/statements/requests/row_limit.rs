@@ -8,7 +8,7 @@ use crate::services::prepared::CachedStatement;
 use quorate_cluster::Setting;
 use quorate_coordinator::row_limit::Sampling;
 use quorate_data::Mutation;
-use quorate_query::{BoundValue, Transaction};
+use quorate_query::BoundValue;
 use quorate_types::{RequestError, TableId};
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ impl<W: World> RowSizeCheck<W> {
         })
     }
 
-    /// Counts an LWT or a transaction that writes to `tables`. Returns the argument for [`Self::check_rows`] if it must be checked.
+    /// Counts statements that write to `tables` through Paxos. Returns the argument for [`Self::check_rows`] if it must be checked.
     #[inline]
     pub(super) fn sample_statements(
         &self,
@@ -44,21 +44,6 @@ impl<W: World> RowSizeCheck<W> {
             cached.text.len() + values.iter().map(BoundValue::bytes).sum::<usize>()
         });
         self.writer.row_limit.sample_request(sizes.sum(), tables)
-    }
-
-    /// Refuses a transaction that copies stored values into a full row. Their size is not known yet, so it is always measured.
-    pub(super) async fn check_copies(
-        &self,
-        request: &Request<'_>,
-        transaction: &Transaction<'_>,
-    ) -> Result<(), RequestError> {
-        if is_repeated(request) {
-            return Ok(());
-        }
-        let copies = request.with_context(&self.context, &[], None, |context| {
-            transaction.preview_copies(context)
-        });
-        self.check_rows(request, &copies, Sampling::Unsized).await
     }
 
     /// Refuses mutations that would grow a row beyond the limit.
@@ -77,6 +62,6 @@ impl<W: World> RowSizeCheck<W> {
 }
 
 /// The first attempt was checked, and may itself have filled the row. A refusal would deny that it was applied.
-fn is_repeated(request: &Request<'_>) -> bool {
+pub(super) fn is_repeated(request: &Request<'_>) -> bool {
     request.options.operation.is_some_and(|key| key.is_repeated)
 }

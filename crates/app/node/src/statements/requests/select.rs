@@ -2,7 +2,7 @@
 
 use super::calls::FunctionCalls;
 use super::guardrails::Guardrails;
-use super::log_table::LogTables;
+use super::log_table::{LogTables, is_log_table, no_staleness};
 use super::report::RequestReporter;
 use super::transaction::{TransactionRunner, reads_serially};
 use super::{ReadResult, Request};
@@ -151,7 +151,7 @@ impl<W: World> SelectRunner<W> {
             }
             let is_single = commands.len() == 1;
             let read_one = |command| self.read_one(request, &read, command, is_single);
-            let reads = if read.table.id.is_feed_log() {
+            let reads = if is_log_table(&read.table) {
                 Box::pin(
                     self.log_tables
                         .read(request, &read, commands, execution.warnings_mut()),
@@ -246,7 +246,7 @@ impl<W: World> SelectRunner<W> {
         if request.wants_receipt
             && receipt.is_none()
             && system_table.is_none()
-            && !read.table.id.is_feed_log()
+            && !is_log_table(&read.table)
         {
             // The statement selects no partition, as with `IN ()`.
             receipt = Some(Box::new(Receipt {
@@ -399,7 +399,7 @@ fn lacks_memory(read: &ReadRequest, results: &[ReadResult], is_snapshot: bool) -
     if is_snapshot {
         errors.any(|error| *error == snapshot_too_large())
     } else {
-        !read.table.id.is_feed_log()
+        !is_log_table(&read.table)
             && errors.any(|error| matches!(error, RequestError::Overloaded(_)))
     }
 }
@@ -535,7 +535,7 @@ fn freshness(
     execution: &SelectExecution,
     is_system_table: bool,
 ) -> Result<Freshness, RequestError> {
-    let is_computed = is_system_table || read.table.id.is_feed_log();
+    let is_computed = is_system_table || is_log_table(&read.table);
     match (is_computed, execution.max_staleness()) {
         (false, bound) => Freshness::of_select(
             read,
@@ -543,9 +543,7 @@ fn freshness(
             &request.session,
         ),
         (true, None) => Ok(Freshness::default()),
-        (true, Some(_)) if !is_system_table => Err(RequestError::Invalid(
-            "MAX_STALENESS cannot be used on the log of a change feed; give \"cdc$time\" an upper bound instead".to_owned(),
-        )),
+        (true, Some(_)) if !is_system_table => Err(no_staleness()),
         (true, Some(_)) => Err(RequestError::Invalid(
             "MAX_STALENESS cannot be used on a system table, which has no replicas".to_owned(),
         )),

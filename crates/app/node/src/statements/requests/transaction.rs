@@ -1,9 +1,13 @@
 //! Executes `BEGIN TRANSACTION`, and the plain statements that run as transactions on a transactional table.
 
+mod checks;
+mod repetition;
+mod rerun;
+
 use super::conditional::forwarded_text_bytes;
 use super::guardrails::Guardrails;
 use super::report::RequestReporter;
-use super::request_ids::{id_of_key, id_of_timestamp};
+use super::request_ids::id_of_key;
 use super::row_limit::{RowSizeCheck, StatementInput};
 use super::{ReadResult, Request};
 use crate::World;
@@ -29,6 +33,7 @@ use quorate_request::{Outcome, Reservation, Response};
 use quorate_transaction::Member;
 use quorate_transaction::limits::READ_BYTES_MAX;
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
+use repetition::id_of_timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -93,9 +98,7 @@ impl<W: World> TransactionRunner<W> {
         })?;
         let is_batch =
             explicit.is_none() && !matches!(plans.as_slice(), [(RowPlan::Modify(_), ..)]);
-        let mut warnings = self
-            .guardrails
-            .check_transaction(request, &transaction, is_batch)?;
+        let mut warnings = self.check_guardrails(request, &transaction, is_batch)?;
         warnings.extend(transaction.warnings());
         if writes {
             let sampling = {
@@ -110,7 +113,7 @@ impl<W: World> TransactionRunner<W> {
                 Box::pin(self.row_sizes.check_rows(request, &written, sampling)).await?;
             }
             if transaction.copies_values() {
-                Box::pin(self.row_sizes.check_copies(request, &transaction)).await?;
+                Box::pin(self.check_copies(request, &transaction)).await?;
             }
         }
         if request.sample_weight > 0 {

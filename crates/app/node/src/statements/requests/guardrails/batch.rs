@@ -9,7 +9,7 @@ use quorate_types::RequestError;
 use std::collections::BTreeSet;
 
 impl<W: World> Checks<'_, W> {
-    pub(super) fn batch(
+    pub(in crate::statements::requests) fn batch(
         &mut self,
         kind: BatchKind,
         mutations: &[Mutation],

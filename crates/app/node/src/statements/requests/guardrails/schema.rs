@@ -4,6 +4,7 @@
 use super::{Checks, Guardrails};
 use crate::World;
 use crate::statements::requests::Request;
+use crate::statements::requests::log_table::log_table_count;
 use quorate_cluster::{
     Change, Guardrail, ReplicationStrategy, SchemaChange, TableChange, Transformation, ViewChange,
 };
@@ -73,8 +74,7 @@ impl<W: World> Checks<'_, W> {
             return Ok(());
         };
         if matches!(change, Change::TableCreated { .. }) {
-            // The log table of each change feed does not count.
-            let tables = after.table_count() - after.feeds.by_table.len();
+            let tables = after.table_count() - log_table_count(&after);
             self.check(Guardrail::Tables, tables as u64, || {
                 format!("the statement results in {tables} tables and views")
             })?;
