@@ -10,10 +10,11 @@
 //!                                                  └──▶ roles                     access.rs
 //! ```
 //!
-//! `admission.rs` limits the requests in progress, `prepare.rs` plans statements, and `observe.rs` describes slow ones.
-//! `context.rs` provides the context for binding plans, and `calls.rs` runs user-defined functions. `load.rs` executes
-//! bulk loads, and `rerun.rs` repeats a request after a change of mode. Replicas are chosen in the coordinator layer
-//! (`write_path.rs` and `read_path.rs`).
+//! [`Executor`] takes the steps of the first line, and `route.rs` chooses the branch for statements on rows. Each branch
+//! is a type that holds only the services that it calls. So are the shared steps: `admission.rs` limits the requests in
+//! progress, `prepare.rs` plans statements, `guardrails.rs` and `row_limit.rs` check them, and `calls.rs` runs
+//! user-defined functions. `context.rs` provides the context for binding plans, and `load.rs` executes bulk loads.
+//! Replicas are chosen in the coordinator layer (`write_path.rs` and `read_path.rs`).
 
 mod admission;
 mod calls;
@@ -29,6 +30,7 @@ mod modify;
 mod prepare;
 mod report;
 mod request_ids;
+mod route;
 mod row_limit;
 mod select;
 mod snapshot_check;
@@ -82,7 +84,8 @@ use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
 };
 use report::{RequestReporter, RequestSummary, Subject, is_other_text};
-use row_limit::RowSizeCheck;
+use route::Route;
+use row_limit::{RowSizeCheck, StatementInput};
 use select::SelectRunner;
 use snapshot_check::SnapshotCheck;
 use std::net::IpAddr;
@@ -380,22 +383,22 @@ impl<W: World> Executor<W> {
         });
         let statements = statements.collect::<Result<Vec<_>, _>>()?;
         summary.table = statements.first().map(|(plan, _)| plan.table().id);
-        let is_conditional = statements.iter().any(|(plan, _)| plan.is_conditional());
-        if is_conditional
-            || statements
+        let route = Route::of(
+            prepared
                 .iter()
-                .any(|(plan, _)| plan.table().is_transactional())
-        {
-            let given: Vec<_> = prepared
-                .iter()
-                .map(|(cached, values)| (Arc::clone(cached), *values, None))
-                .collect();
-            return if is_conditional {
+                .filter_map(|(cached, _)| cached.prepared.plan.rows()),
+        );
+        match route {
+            Route::Plain => {}
+            Route::Conditional => {
                 summary.operation = Operation::Conditional;
-                Box::pin(self.conditionals.run_conditional(request, &given, true)).await
-            } else {
-                Box::pin(self.transaction_runner.run_transaction(request, &given)).await
-            };
+                let given = inputs_of(prepared);
+                return Box::pin(self.conditionals.run_conditional(request, &given, true)).await;
+            }
+            Route::Transaction => {
+                let given = inputs_of(prepared);
+                return Box::pin(self.transaction_runner.run_transaction(request, &given)).await;
+            }
         }
         let reads = request.with_context(&self.context, &[], None, |context| {
             quorate_query::batch_reads(&statements, context)
@@ -544,6 +547,13 @@ impl<W: World> Executor<W> {
     }
 }
 
+fn inputs_of<'a>(prepared: &[(Arc<CachedStatement>, &'a [BoundValue])]) -> Vec<StatementInput<'a>> {
+    prepared
+        .iter()
+        .map(|(cached, values)| (Arc::clone(cached), *values, None))
+        .collect()
+}
+
 fn is_conditional(plan: &Plan) -> bool {
     matches!(plan, Plan::Rows(rows) if rows.is_conditional())
 }
@@ -685,20 +695,22 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
-        match plan {
-            conditional if conditional.is_conditional() => {
+        match (Route::of([plan]), plan) {
+            (Route::Conditional, _) => {
                 let given = [(Arc::clone(cached), values, names)];
                 let is_batch = matches!(plan, RowPlan::Batch(_));
                 Box::pin(self.conditionals.run_conditional(request, &given, is_batch)).await
             }
-            RowPlan::Select(select) => self.selects.select(request, select, values, names).await,
-            RowPlan::Modify(modify) if !plan.runs_as_transaction() => {
+            (Route::Plain, RowPlan::Select(select)) => {
+                self.selects.select(request, select, values, names).await
+            }
+            (Route::Plain, RowPlan::Modify(modify)) => {
                 self.writes.modify(request, modify, values, names).await
             }
-            RowPlan::Batch(batch) if !plan.runs_as_transaction() => {
+            (Route::Plain, RowPlan::Batch(batch)) => {
                 Box::pin(self.writes.batch_statement(request, batch, values, names)).await
             }
-            RowPlan::Transaction(_) | RowPlan::Modify(_) | RowPlan::Batch(_) => {
+            (Route::Transaction, _) | (_, RowPlan::Transaction(_)) => {
                 let given = [(Arc::clone(cached), values, names)];
                 Box::pin(self.transaction_runner.run_transaction(request, &given)).await
             }

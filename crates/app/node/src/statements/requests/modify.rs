@@ -3,6 +3,7 @@
 use super::Request;
 use super::guardrails::Guardrails;
 use super::report::RequestReporter;
+use super::route::key_not_supported;
 use super::row_limit::RowSizeCheck;
 use crate::World;
 use crate::context::NodeContext;
@@ -150,12 +151,7 @@ impl<W: World> WriteRunner<W> {
         let operation = request.options.operation;
         if let Some(Operation { id, .. }) = operation {
             if increments.is_empty() || !mutations.is_empty() {
-                return Err(RequestError::Invalid(
-                    "An idempotency key (operation ID) can be used only with an LWT or with a \
-                     request that consists only of counter increments and decrements, or with a \
-                     write to a transactional table"
-                        .to_owned(),
-                ));
+                return Err(key_not_supported());
             }
             check_id(id, self.context.clock.unix_micros())
                 .map_err(|refused| RequestError::Invalid(refused.to_string()))?;

@@ -1,7 +1,8 @@
 //! Plans statements, and keeps the plans of prepared statements up to date with the schema.
 
+use super::Request;
 use super::admission::{RequestAdmission, hold_plan};
-use super::{Request, is_conditional};
+use super::route::Route;
 use crate::World;
 use crate::context::NodeContext;
 use crate::services::prepared::{CachedStatement, PreparedStatements};
@@ -99,8 +100,7 @@ impl<W: World> StatementPlanner<W> {
             partition_key_markers: prepared.partition_key_markers.clone(),
             is_idempotent: prepared.is_idempotent,
             is_select: matches!(prepared.plan, Plan::Rows(RowPlan::Select(_))),
-            is_conditional: is_conditional(&prepared.plan)
-                || matches!(&prepared.plan, Plan::Rows(rows) if rows.runs_as_transaction()),
+            is_conditional: matches!(&prepared.plan, Plan::Rows(rows) if Route::of([rows]) != Route::Plain),
         })
     }
 

@@ -3,6 +3,7 @@
 
 mod observe;
 
+use super::route::{has_own_messages, only_reads, operation_of, table_of};
 use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::recorder::{Effect, Recorder};
@@ -15,7 +16,7 @@ use crate::statements::spans;
 use crate::statements::traces::{TracedRequest, Tracer};
 use quorate_cluster::Setting;
 use quorate_coordinator::{Guarantees, Receipt, RequestOutcome};
-use quorate_query::{Plan, RowPlan};
+use quorate_query::Plan;
 use quorate_request::{Failure, Options, Outcome, Response, Statement};
 use quorate_types::{ConsistencyLevel, Epoch, Monotonic, ProtocolBug, RequestError, TableId};
 use std::collections::BTreeMap;
@@ -83,20 +84,16 @@ impl RequestSummary<'_> {
         }
     }
 
-    fn runs_as_transaction(&self) -> bool {
+    fn has_own_messages(&self) -> bool {
         let rows = self
             .statement
             .as_ref()
             .and_then(|first| first.prepared.plan.rows());
-        rows.is_some_and(RowPlan::runs_as_transaction)
+        rows.is_some_and(has_own_messages)
     }
 
     fn only_reads(&self) -> bool {
-        match self.plan().and_then(Plan::rows) {
-            Some(RowPlan::Select(_)) => true,
-            Some(RowPlan::Transaction(plan)) => !plan.writes(),
-            _ => false,
-        }
+        self.plan().and_then(Plan::rows).is_some_and(only_reads)
     }
 
     /// Returns the plan of a request that is not a batch.
@@ -258,12 +255,12 @@ impl<W: World> RequestReporter<W> {
         let outcome = self.outcome(summary, options, &error);
         let failure = Failure {
             outcome: Some(outcome),
-            // Programs compare the messages of invalid statements with Cassandra's, which has no keys or transactions.
+            // Programs compare the messages of invalid statements with Cassandra's, which has no keys.
             states_failure: summary.is_write()
                 && (outcome != RequestOutcome::Failed
                     || !error.blames_request()
                     || options.operation.is_some()
-                    || summary.runs_as_transaction()),
+                    || summary.has_own_messages()),
             explanation: recording.explanation,
             ..error.into()
         };
@@ -427,27 +424,6 @@ const fn replica_counts(error: &RequestError) -> (u32, u32) {
             ..
         } => (*received, *block_for),
         _ => (0, 0),
-    }
-}
-
-fn operation_of(plan: &Plan) -> Operation {
-    match plan {
-        Plan::Rows(rows) if rows.is_conditional() => Operation::Conditional,
-        Plan::Rows(RowPlan::Transaction(_)) => Operation::Transaction,
-        Plan::Rows(RowPlan::Select(_)) => Operation::Read,
-        Plan::Rows(RowPlan::Modify(_) | RowPlan::Batch(_)) | Plan::Load { .. } => Operation::Write,
-        _ => Operation::Other,
-    }
-}
-
-fn table_of(plan: &Plan) -> Option<TableId> {
-    match plan {
-        Plan::Rows(RowPlan::Select(select)) => Some(select.table().id),
-        Plan::Rows(RowPlan::Modify(modify)) => Some(modify.table().id),
-        Plan::Rows(RowPlan::Batch(batch)) => batch.tables().next().map(|table| table.id),
-        Plan::Rows(RowPlan::Transaction(plan)) => plan.tables().next().map(|table| table.id),
-        Plan::Load { table, .. } => Some(table.id),
-        _ => None,
     }
 }
 

@@ -104,9 +104,9 @@ impl<W: World> Truncator<W> {
             self.context.cluster.list_nodes(&Vec::from_iter(hosts))
         };
         recorder.explain(&format!(
-        "At any level, TRUNCATE needs a quorum of the replicas in each datacenter, because one that is cut off would \
-         lose the writes that it acknowledges meanwhile. Start {nodes}, or replace or remove those that are lost."
-    ));
+            "At any level, TRUNCATE needs a quorum of the replicas in each datacenter, because one that is cut off would \
+             lose the writes that it acknowledges meanwhile. Start {nodes}, or replace or remove those that are lost."
+        ));
     }
 
     /// Removes all rows of a table. Returns when a majority of every range's replicas in each datacenter has

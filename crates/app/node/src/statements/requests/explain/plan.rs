@@ -2,15 +2,15 @@
 //! contacted.
 
 use super::super::Request;
+use super::super::route::{has_one_snapshot, level_for, only_reads};
 use super::Explainer;
 use crate::World;
-use quorate_cluster::{ReplicaSet, TableSchema, TransactionalMode};
+use quorate_cluster::{ReplicaSet, TableSchema};
 use quorate_coordinator::{BlockFor, one_partition_only, ring_pieces};
 use quorate_engine::prelude::*;
-use quorate_lwt::accept::transactional_level;
 use quorate_query::{BoundValue, Description, ExplainPlan, RowPlan, Target, explanation};
 use quorate_request::{Outcome, Response};
-use quorate_types::{ConsistencyLevel, RequestError, Token, TokenRange};
+use quorate_types::{RequestError, Token, TokenRange};
 
 impl<W: World> Explainer<W> {
     pub(in super::super) async fn explain(
@@ -30,14 +30,9 @@ impl<W: World> Explainer<W> {
         let mut description = request.with_context(&self.context, values, names, |context| {
             plan.describe(&request.metadata, context, choice.as_ref())
         })?;
-        let is_read = match plan.rows() {
-            RowPlan::Transaction(transaction) => !transaction.writes(),
-            rows => matches!(rows, RowPlan::Select(_)),
-        };
-        let is_transaction = plan.rows().runs_as_transaction();
         let targets = std::mem::take(&mut description.targets);
         for (table, target) in &targets {
-            let text = self.describe_target(request, table, target, is_read, is_transaction)?;
+            let text = self.describe_target(request, plan.rows(), table, target)?;
             if targets.len() == 1 {
                 description.add("partitions", text);
                 self.add_replicas(request, table, target, &mut description);
@@ -53,24 +48,13 @@ impl<W: World> Explainer<W> {
     fn describe_target(
         &self,
         request: &Request<'_>,
+        plan: &RowPlan,
         table: &TableSchema,
         target: &Target,
-        is_read: bool,
-        is_transaction: bool,
     ) -> Result<String, RequestError> {
         let metadata = &request.metadata;
-        let is_full = table.options.transactional_mode == TransactionalMode::Full;
-        let level = match target {
-            _ if is_transaction && !is_read => transactional_level(
-                request.level,
-                metadata,
-                [table.id],
-                &self.context.identity().datacenter,
-            ),
-            Target::Range(_) => request.level,
-            _ if is_transaction || is_full && is_read => ConsistencyLevel::Serial,
-            _ => request.level,
-        };
+        let (is_read, datacenter) = (only_reads(plan), &self.context.identity().datacenter);
+        let level = level_for(request, plan, table, target, datacenter);
         let (extent, token) = match target {
             Target::Tokens(tokens) => match tokens.first() {
                 Some(first) => (tokens.len().to_string(), *first),
@@ -99,7 +83,7 @@ impl<W: World> Explainer<W> {
         if is_read && level.is_serial() {
             return if is_single
                 || matches!(target, Target::Unknown { .. })
-                || table.is_transactional() && matches!(target, Target::Tokens(_))
+                || has_one_snapshot(table, target)
             {
                 Ok(format!("{extent} (a Paxos read at {level})"))
             } else {
@@ -110,7 +94,7 @@ impl<W: World> Explainer<W> {
         let keyspace = keyspace.map_err(|missing| RequestError::Invalid(missing.to_string()))?;
         let replicas = replicas_of(request, table, token)
             .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
-        let (strategy, datacenter) = (&keyspace.replication, &self.context.identity().datacenter);
+        let strategy = &keyspace.replication;
         let required = if is_read {
             BlockFor::read(level, strategy, &replicas, datacenter)?
         } else {
