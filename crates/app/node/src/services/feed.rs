@@ -10,7 +10,7 @@
 
 mod base_reads;
 pub(crate) mod consumer;
-mod drain;
+pub(crate) mod drain;
 mod heads;
 pub(crate) mod id_watermark;
 mod large_changes;

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use quorate_feed::Drain;
-use quorate_types::{Deadline, HostId, ProtocolBug, RequestError, TableId};
+use quorate_types::{Deadline, HostId, ProtocolBug, TableId};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,90 +17,78 @@ use std::time::Duration;
 /// The pause before a node is asked again whether its outboxes are empty.
 const DRAIN_PAUSE: Duration = Duration::from_millis(100);
 
-impl<W: World> FeedService<W> {
-    /// Waits until the nodes that have left hand over their outboxes. They cannot while writes are paused.
-    pub(crate) async fn before_truncate(
-        &self,
-        table: TableId,
-        deadline: Deadline,
-    ) -> Result<(), RequestError> {
-        let context = &self.context;
-        let is_pending = || {
-            let metadata = context.peek();
-            metadata.feed_of(table).is_some() && !metadata.feeds.departed.is_empty()
-        };
-        while is_pending() && !ProtocolBug::TruncateWithOutbox.is_injected() {
-            if deadline.has_passed(context.now()) {
-                return Err(RequestError::Truncate("a decommissioned node has not yet handed over its unpublished changes; the table was not truncated".to_owned()));
-            }
-            context.world.sleep(DRAIN_PAUSE).await;
+/// Returns whether the nodes that have left hand over their outboxes by the deadline. They cannot while writes are paused.
+pub(crate) async fn wait_for_handovers<W: World>(
+    service: &FeedService<W>,
+    table: TableId,
+    deadline: Deadline,
+) -> bool {
+    let context = &service.context;
+    let is_pending = || {
+        let metadata = context.peek();
+        metadata.feed_of(table).is_some() && !metadata.feeds.departed.is_empty()
+    };
+    while is_pending() && !ProtocolBug::TruncateWithOutbox.is_injected() {
+        if deadline.has_passed(context.now()) {
+            return false;
         }
-        Ok(())
+        context.world.sleep(DRAIN_PAUSE).await;
     }
-
-    /// Waits until the changes of a table whose writes are paused have been published. Fails unless enough nodes confirm
-    /// that by the deadline.
-    pub(crate) async fn drain_for_truncate(
-        self: &Arc<Self>,
-        table: TableId,
-        deadline: Deadline,
-        is_enough: impl Fn(&BTreeSet<HostId>) -> bool,
-    ) -> Result<(), RequestError> {
-        let context = &self.context;
-        let metadata = context.current_metadata();
-        let Some((base, feed)) = metadata
-            .table_by_id(table)
-            .zip(metadata.feed_of(table))
-            .filter(|_| !ProtocolBug::TruncateWithOutbox.is_injected())
-        else {
-            return Ok(());
-        };
-        if !metadata.feeds.departed.is_empty() {
-            return Err(unpublished());
-        }
-        let ask = |host, is_repeated| async move {
-            if is_repeated {
-                context.world.sleep(DRAIN_PAUSE).await;
-            }
-            let reply = self.ask(host, barrier_request(self, table)).await;
-            (host, reply.ok().map(|reply| reply.is_drained))
-        };
-        let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
-        let mut replies: FuturesUnordered<_> = hosts.iter().map(|host| ask(*host, false)).collect();
-        let mut drain = Drain::new(hosts, deadline, is_enough);
-        if (0..feed.id.streams).any(|stream| blocker(self, &metadata, base, feed, stream).is_some())
-        {
-            drain.on_stalled(context.now());
-        }
-        loop {
-            let timeout = pin!(
-                context
-                    .world
-                    .sleep(drain.deadline().remaining(context.now()))
-            );
-            let Either::Left((Some((host, is_drained)), _)) = select(replies.next(), timeout).await
-            else {
-                break;
-            };
-            if is_drained == Some(false) {
-                drain.on_changes(host);
-            }
-            if is_drained != Some(true) {
-                replies.push(ask(host, true));
-            } else if drain.on_drained(host, context.now(), |host| context.is_peer_up(host)) {
-                break;
-            }
-        }
-        if drain.may_truncate() {
-            Ok(())
-        } else {
-            Err(unpublished())
-        }
-    }
+    true
 }
 
-fn unpublished() -> RequestError {
-    RequestError::Truncate(
-        "the table's change feed has changes that could not be published in time; the table was not truncated; run `quorate admin doctor`".to_owned(),
-    )
+/// Waits until the changes of a table whose writes are paused have been published. Returns whether enough nodes confirmed
+/// that by the deadline.
+pub(crate) async fn wait_for_outboxes<W: World>(
+    service: &Arc<FeedService<W>>,
+    table: TableId,
+    deadline: Deadline,
+    is_enough: impl Fn(&BTreeSet<HostId>) -> bool,
+) -> bool {
+    let context = &service.context;
+    let metadata = context.current_metadata();
+    let Some((base, feed)) = metadata
+        .table_by_id(table)
+        .zip(metadata.feed_of(table))
+        .filter(|_| !ProtocolBug::TruncateWithOutbox.is_injected())
+    else {
+        return true;
+    };
+    if !metadata.feeds.departed.is_empty() {
+        return false;
+    }
+    let ask = |host, is_repeated| async move {
+        if is_repeated {
+            context.world.sleep(DRAIN_PAUSE).await;
+        }
+        let reply = service.ask(host, barrier_request(service, table)).await;
+        (host, reply.ok().map(|reply| reply.is_drained))
+    };
+    let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
+    let mut replies: FuturesUnordered<_> = hosts.iter().map(|host| ask(*host, false)).collect();
+    let mut drain = Drain::new(hosts, deadline, is_enough);
+    if (0..feed.id.streams).any(|stream| blocker(service, &metadata, base, feed, stream).is_some())
+    {
+        drain.on_stalled(context.now());
+    }
+    loop {
+        let timeout = pin!(
+            context
+                .world
+                .sleep(drain.deadline().remaining(context.now()))
+        );
+        let Either::Left((Some((host, is_drained)), _)) = select(replies.next(), timeout).await
+        else {
+            break;
+        };
+        if is_drained == Some(false) {
+            drain.on_changes(host);
+        }
+        if is_drained != Some(true) {
+            replies.push(ask(host, true));
+        } else if drain.on_drained(host, context.now(), |host| context.is_peer_up(host)) {
+            break;
+        }
+    }
+    drain.may_truncate()
 }

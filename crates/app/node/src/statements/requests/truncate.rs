@@ -8,7 +8,7 @@ use crate::context::NodeContext;
 use crate::context::links::is_responsive;
 use crate::coordinator::recorder::Recorder;
 use crate::membership::metadata_log::{CommitError, MetadataService};
-use crate::services::feed::FeedService;
+use crate::services::feed::{FeedService, drain};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Level, Metadata, SchemaChange, TableSchema, Transformation};
@@ -172,7 +172,9 @@ impl<W: World> Truncator<W> {
         table: &TableSchema,
         deadline: Deadline,
     ) -> Result<Epoch, RequestError> {
-        self.feeds.before_truncate(table.id, deadline).await?;
+        if !drain::wait_for_handovers(&self.feeds, table.id, deadline).await {
+            return Err(RequestError::Truncate("a decommissioned node has not yet handed over its unpublished changes; the table was not truncated".to_owned()));
+        }
         let prepare = Transformation::Schema(SchemaChange::PrepareTruncate { table: table.id });
         let (metadata, prepared) = loop {
             let committed = self.metadata_service.commit(prepare.clone()).await;
@@ -187,17 +189,16 @@ impl<W: World> Truncator<W> {
             self.cancel_truncate(table.id, prepared).await;
             return Err(unavailable);
         }
+        // The truncation deletes the outboxes.
         let is_enough = |drained: &BTreeSet<HostId>| {
             self.check_majorities(&metadata, table, &|host| drained.contains(&host))
                 .is_ok()
         };
-        if let Err(error) = self
-            .feeds
-            .drain_for_truncate(table.id, deadline, is_enough)
-            .await
-        {
+        if !drain::wait_for_outboxes(&self.feeds, table.id, deadline, is_enough).await {
             self.cancel_truncate(table.id, prepared).await;
-            return Err(error);
+            return Err(RequestError::Truncate(
+                "the table's change feed has changes that could not be published in time; the table was not truncated; run `quorate admin doctor`".to_owned(),
+            ));
         }
         Ok(prepared)
     }
