@@ -3,6 +3,7 @@
 //!
 //! Nothing is random, and nothing fails unless the test injects it. Randomized faults belong in the simulator.
 
+use crate::context::state_files;
 use crate::context::world::BlobError;
 use crate::membership::metadata_log::STATE_BLOB;
 use crate::{Identity, Node, NodeConfig, World};
@@ -17,6 +18,7 @@ use quorate_cluster::{
 use quorate_data::memory::MemoryTable;
 use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::partition::{Pairs, PartitionEstimate, estimate_partitions};
+use quorate_data::read::ReadMemory;
 use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{DataReply, EncodedMutation, Mutation, PartitionData, ReadCommand};
 use quorate_engine::journal::{ChangePage, Cursor, Visit};
@@ -240,6 +242,15 @@ impl TestCluster {
         faults: impl Fn(HostId, HostId, &PeerRequest) -> Option<CallFault> + Send + 'static,
     ) {
         *lock(&self.0.call_faults) = Some(Box::new(faults));
+    }
+
+    /// Gives each node a pool of this size for replies. Reads then take a millisecond, so that concurrent ones overlap.
+    pub(crate) fn limit_reply_memory(&self, bytes: usize) {
+        for node in self.nodes() {
+            let mut stored = lock(&node.engine().0);
+            stored.faults.reply_memory = Some(ReadMemory::new(bytes));
+            stored.faults.read_delay = Some((self.clone(), Duration::from_millis(1)));
+        }
     }
 
     /// Makes a node stop replying to messages, or reply again.
@@ -498,7 +509,7 @@ pub(crate) struct TestWorld {
     cluster: TestCluster,
     me: HostId,
     engine: Arc<TestEngine>,
-    blobs: Arc<Mutex<BTreeMap<String, Bytes>>>,
+    blobs: Arc<Mutex<BTreeMap<String, Result<Bytes, BlobError>>>>,
 }
 
 impl TestWorld {
@@ -509,6 +520,12 @@ impl TestWorld {
             engine: Arc::default(),
             blobs: Arc::default(),
         }
+    }
+
+    /// Makes reads of a blob fail until it is replaced.
+    pub(crate) fn make_unreadable(&self, name: &str) {
+        let error = BlobError::read(name, "wrong checksum");
+        lock(&self.blobs).insert(name.to_owned(), Err(error));
     }
 }
 
@@ -594,14 +611,16 @@ impl World for TestWorld {
     }
 
     fn load_blob(&self, name: &str) -> Result<Option<Bytes>, BlobError> {
-        Ok(lock(&self.blobs).get(name).cloned())
+        lock(&self.blobs).get(name).cloned().transpose()
     }
 
     async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), BlobError> {
         if lock(&self.engine.0).faults.blobs_fail {
             return Err(BlobError::Engine(Box::new(disk_full())));
         }
-        lock(&self.blobs).insert(name.to_owned(), bytes);
+        let is_listed = state_files::ALL.iter().any(|file| file.name == name);
+        assert!(is_listed, "{name} is not in the catalogue of state files");
+        lock(&self.blobs).insert(name.to_owned(), Ok(bytes));
         Ok(())
     }
 }
@@ -657,6 +676,8 @@ pub(crate) struct Faults {
     pub(crate) read_delay: Option<(TestCluster, Duration)>,
     /// A filtered read takes this much of the cluster's time for each row.
     pub(crate) time_per_row: Option<(TestCluster, Duration)>,
+    /// The pool to which replies are charged, as the real engine does.
+    pub(crate) reply_memory: Option<Arc<ReadMemory>>,
 }
 
 impl TestEngine {
@@ -767,12 +788,19 @@ impl quorate_engine::Rows for TestEngine {
                 table: command.table,
                 key: Bytes::new(),
                 what: "injected".to_owned(),
+                is_file: false,
             }))
             .boxed();
         }
         let table = stored.tables.get(&command.table).unwrap();
-        let reply = quorate_data::partition::read(table, &command).unwrap();
+        let mut reply = quorate_data::partition::read(table, &command).unwrap();
         stored.read_bytes += reply.bytes();
+        if let Some(memory) = &stored.faults.reply_memory {
+            let Some(charge) = memory.charge(reply.memory_bytes()) else {
+                return ready(Err(EngineError::Overloaded("injected"))).boxed();
+            };
+            reply.charge = charge;
+        }
         if let Some((cluster, delay)) = &stored.faults.read_delay {
             return cluster.sleep(*delay).map(|()| Ok(reply)).boxed();
         }
