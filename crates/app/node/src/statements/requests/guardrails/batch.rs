@@ -9,12 +9,12 @@ use quorate_types::RequestError;
 use std::collections::BTreeSet;
 
 impl<W: World> Checks<'_, W> {
-    pub(super) fn batch(
+    pub(in crate::statements::requests) fn batch(
         &mut self,
         kind: BatchKind,
         mutations: &[Mutation],
     ) -> Result<(), RequestError> {
-        let (live, request) = (&self.executor.context.live, self.request);
+        let (live, request) = (&self.context.live, self.request);
         if has_one_key(&request.metadata, mutations) {
             return Ok(());
         }
