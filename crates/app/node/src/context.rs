@@ -113,7 +113,6 @@ pub(crate) struct NodeContext<W: World> {
     pub(crate) loss_store: losses::LossStore,
     pub(crate) superseded_log: superseded_log::SupersededLog,
     pub(crate) tasks: tasks::TaskRegistry,
-    /// The partitions with a lock or a commit record of a transaction.
     pub(crate) markers: markers::Markers,
     pub(crate) metrics: Metrics,
     leader_memory: Arc<Memory>,

@@ -27,6 +27,7 @@ mod superseded;
 mod trailer;
 pub(crate) mod urgent_sweeps;
 pub(crate) mod watermarks;
+mod write_kind;
 
 use crate::World;
 use crate::context::NodeContext;
@@ -36,8 +37,7 @@ use crate::metrics::Dropped;
 use acceptor::Acceptor;
 use markers::MarkerUpdate;
 use queue_shares::{BUSY_PAUSE, is_busy};
-use quorate_cluster::{Access, batches_table_id};
-use quorate_data::counter::may_delete;
+use quorate_cluster::Access;
 use quorate_data::paxos_state::outcomes_in;
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadTarget};
 use quorate_engine::prelude::*;
@@ -50,6 +50,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use tokio::sync::oneshot;
 use watermarks::RepairState;
+use write_kind::WriteKind;
 
 /// A mutation that has been applied, if the engine may hold newer data for one of its rows.
 type Suspect = Option<Box<EncodedMutation>>;
@@ -299,16 +300,18 @@ impl<W: World> LocalReplica<W> {
     fn check_disk_space(
         &self,
         mutation: &Mutation,
+        kind: &WriteKind,
         wanted: DiskAdmission,
     ) -> Result<(), EngineError> {
+        let wanted = match kind {
+            WriteKind::PaxosState(Some(marker)) => marker.admission(&self.context, wanted),
+            _ => wanted,
+        };
         let admission = self.context.engine().disk_admission();
         let wanted = if admission < wanted && mutation.only_deletes() {
             DiskAdmission::Deletions
-        } else if mutation.table.is_feed_log() {
-            // Publishing empties the outboxes.
-            wanted.min(DiskAdmission::Repairs)
         } else {
-            wanted
+            outboxes::disk_admission(mutation.table, wanted)
         };
         admission
             .check(wanted)
@@ -345,76 +348,67 @@ impl<W: World> LocalReplica<W> {
         admission: DiskAdmission,
         on_complete: impl FnOnce(Result<(), EngineError>, Suspect) + Send + 'static,
     ) {
-        let has_paxos_state = mutation.has_paxos_state();
-        let marker = if has_paxos_state {
-            MarkerUpdate::of(&self.context, &mutation)
-        } else {
-            None
-        };
-        let space = marker.as_ref().map_or(admission, |marker| {
-            marker.admission(&self.context, admission)
-        });
-        if let Err(full) = self.check_disk_space(&mutation, space) {
+        let context = &self.context;
+        let kind = context
+            .cluster
+            .with_metadata(|metadata| WriteKind::of(&mutation, metadata));
+        if let Err(full) = self.check_disk_space(&mutation, &kind, admission) {
             return on_complete(Err(full), None);
         }
         if admission == DiskAdmission::Everything
-            && let Some(guard) = self.diversion.admit(&mutation)
+            && let Some(guard) = self.diversion.admit(&mutation, &kind)
         {
-            return self.divert(
-                &mutation,
-                guard,
-                Box::new(|stored| on_complete(stored, None)),
-            );
+            let on_stored = Box::new(|stored| on_complete(stored, None));
+            return self.divert(&mutation, guard, on_stored);
         }
-        if has_paxos_state {
-            let (replica, outcomes) = (
-                self.clone(),
-                outcomes_in(&mutation, &self.context.identity().datacenter),
-            );
-            let results = marker
-                .as_ref()
-                .map(|marker| marker.results())
-                .unwrap_or_default();
-            let on_applied = move |applied: Result<(), EngineError>| {
-                if applied.is_ok() {
-                    replica.acceptor.note_results(&replica, &results);
-                    replica.acceptor.note(&replica, outcomes);
-                }
-                on_complete(applied, None);
-            };
-            return match marker {
-                Some(marker) => marker.apply(self, mutation, Box::new(on_applied)),
-                None => self
-                    .context
+        match kind {
+            WriteKind::Plain => context.world.apply_with_callback(mutation, on_complete),
+            WriteKind::CounterDeletion => {
+                let replica = self.clone();
+                self.counter_listener.begin_deletion();
+                context
                     .world
-                    .apply_with_callback(mutation, |applied, _| on_applied(applied)),
-            };
+                    .apply_with_callback(mutation, move |applied, _| {
+                        replica.counter_listener.end_deletion();
+                        on_complete(applied, None);
+                    });
+            }
+            WriteKind::PaxosState(marker) => {
+                self.apply_paxos_state(mutation, marker, |applied| on_complete(applied, None));
+            }
+            WriteKind::BatchRecord => {
+                let on_stored = Box::new(|stored| on_complete(stored, None));
+                open_batches::submit(self, mutation, on_stored);
+            }
         }
-        let has_no_counters = self.context.cluster.with_metadata(|metadata| {
-            metadata
-                .table_by_id(mutation.table)
-                .is_some_and(|table| !table.is_counter())
-        });
-        if mutation.table == batches_table_id() {
-            return open_batches::submit(
-                self,
-                mutation,
-                Box::new(|stored| on_complete(stored, None)),
-            );
-        }
-        if has_no_counters || !may_delete(&mutation) {
-            return self
+    }
+
+    /// Applies a mutation with Paxos state, and tells the acceptor of the outcomes in it.
+    fn apply_paxos_state(
+        self: &Arc<Self>,
+        mutation: EncodedMutation,
+        marker: Option<Box<MarkerUpdate>>,
+        on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+    ) {
+        let replica = self.clone();
+        let outcomes = outcomes_in(&mutation, &self.context.identity().datacenter);
+        let results = marker
+            .as_ref()
+            .map(|marker| marker.results())
+            .unwrap_or_default();
+        let on_applied = move |applied: Result<(), EngineError>| {
+            if applied.is_ok() {
+                replica.acceptor.note_results(&replica, &results);
+                replica.acceptor.note(&replica, outcomes);
+            }
+            on_complete(applied);
+        };
+        match marker {
+            Some(marker) => marker.apply(self, mutation, Box::new(on_applied)),
+            None => self
                 .context
                 .world
-                .apply_with_callback(mutation, on_complete);
+                .apply_with_callback(mutation, |applied, _| on_applied(applied)),
         }
-        let replica = self.clone();
-        self.counter_listener.begin_deletion();
-        self.context
-            .world
-            .apply_with_callback(mutation, move |applied, _| {
-                replica.counter_listener.end_deletion();
-                on_complete(applied, None);
-            });
     }
 }

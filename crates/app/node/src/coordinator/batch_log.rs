@@ -22,7 +22,7 @@ use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::replica::batch_record::{batch_record, batch_tombstone, has_write, read_batch};
-use crate::replica::open_batches::BECAME_TRANSACTIONAL;
+use crate::replica::markers::BECAME_TRANSACTIONAL;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;

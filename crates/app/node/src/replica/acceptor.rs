@@ -22,6 +22,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::fence::behind;
 use crate::replica::admission::AdmittedPlan;
+use crate::replica::outboxes::has_ballot_timestamps;
 use crate::replica::proposal_cutoff::trim_decided;
 use bytes::Bytes;
 pub(crate) use newest::newest_in;
@@ -485,9 +486,9 @@ impl Acceptor {
         if !replica.is_still_valid(admitted) {
             return Err(Refusal::Stale(replica.context.me()));
         }
-        // Later writes on this node must get later timestamps. The rows of a feed's log do not use the ballot, which is
+        // Later writes on this node must get later timestamps. A ballot that the rows do not use is ignored, because it is
         // in the future after a restart and would then disorder the writes to all tables.
-        if !instance.table.is_feed_log() {
+        if has_ballot_timestamps(instance.table) {
             let micros = i64::try_from(ballot.micros).unwrap_or(i64::MAX);
             replica
                 .context

@@ -1,6 +1,6 @@
 //! Checks that no metadata change has invalidated the plan of a request to this replica.
 
-use super::LocalReplica;
+use super::{LocalReplica, markers};
 use crate::World;
 use quorate_cluster::Access;
 use quorate_types::{Epoch, ProtocolBug, TableId, TokenRange};
@@ -52,10 +52,8 @@ impl<W: World> LocalReplica<W> {
         }
         // Node-local tables never move.
         let has_moved = metadata.layout.changed != layout && metadata.table_by_id(table).is_some();
-        // A drain may have been confirmed without this request's lock or record (TD1).
-        let transactions = &metadata.transactions;
-        let is_drained = transactions.is_fenced(table, epoch) || transactions.is_frozen(table);
-        // Likewise, an empty outbox may have been confirmed before this write was queued.
+        let is_drained = markers::may_miss_drain(&metadata, table, epoch);
+        // An empty outbox may have been confirmed before this write was queued.
         let may_be_discarded = access == Access::Write
             && metadata.may_discard_changes(table, epoch)
             && !ProtocolBug::QueueAfterDrain.is_injected();

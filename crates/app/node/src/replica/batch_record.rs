@@ -1,7 +1,7 @@
 //! Encodes and decodes the records of the batch log.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use quorate_cluster::{BATCHES_VALUE, Metadata, batches_table_id};
+use quorate_cluster::{BATCHES_VALUE, batches_table_id};
 use quorate_data::key::{header_suffix, row_suffix};
 use quorate_data::{Cell, CellState, Mutation, Row, Tombstone};
 use quorate_types::{Epoch, TableId};
@@ -83,19 +83,4 @@ pub(crate) fn has_write(row: &Row, is_wanted: impl Fn(TableId, Epoch) -> bool) -
         .first()
         .and_then(|cell| read_selected(cell, is_wanted))
         .is_some_and(|(_, mutations)| !mutations.iter().all(Mutation::has_paxos_state))
-}
-
-/// Returns whether the replay of a record would write to a transactional table without a lock (**BL4**).
-pub(super) fn bypasses_locks(record: &Mutation, metadata: &Metadata) -> bool {
-    // A later epoch has turned the mode off again.
-    let needs_lock = |table, epoch| {
-        epoch <= metadata.epoch
-            && metadata
-                .table_by_id(table)
-                .is_some_and(|table| table.is_transactional())
-    };
-    metadata.transactions.is_used
-        && record.entries.iter().any(|entry| {
-            Row::decode_shared(&entry.fragment).is_ok_and(|row| has_write(&row, needs_lock))
-        })
 }

@@ -10,7 +10,8 @@
 //! * **DV2** Diversion begins only when a node first learns of its bootstrap. After a restart, the node may not know that
 //!   it has already reported.
 
-use super::LocalReplica;
+use super::write_kind::WriteKind;
+use super::{LocalReplica, markers, outboxes};
 use crate::World;
 use quorate_cluster::{Level, Metadata, MovementStep};
 use quorate_data::EncodedMutation;
@@ -44,12 +45,16 @@ pub(super) struct Diversion {
 impl Diversion {
     /// Returns a guard if this write must be diverted.
     #[inline]
-    pub(super) fn admit(&self, mutation: &EncodedMutation) -> Option<OwnedRwLockReadGuard<()>> {
+    pub(super) fn admit(
+        &self,
+        mutation: &EncodedMutation,
+        kind: &WriteKind,
+    ) -> Option<OwnedRwLockReadGuard<()>> {
         if !self.is_active.load(Ordering::Acquire) {
             return None;
         }
         let mut tables = lock(&self.tables);
-        if mutation.has_paxos_state() {
+        if matches!(kind, WriteKind::PaxosState(_)) {
             tables.remove(&mutation.table);
         }
         tables.get(&mutation.table)?;
@@ -121,14 +126,8 @@ impl<W: World> LocalReplica<W> {
         guard: OwnedRwLockReadGuard<()>,
         on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
     ) {
-        let mut rows = mutation.bytes().clone();
-        // The diversion can outlast the time for which a feed recognizes a change as published.
-        let changes = mutation.has_changes().then(|| {
-            let mut mutation = quorate_data::Mutation::clone(mutation);
-            let changes = mutation.detach_changes();
-            rows = mutation.encode();
-            self.context.engine().apply(changes.into())
-        });
+        let (rows, changes) = outboxes::split_late_write(mutation);
+        let changes = changes.map(|changes| self.context.engine().apply(changes.into()));
         let hint = Hint {
             created_millis: self.context.clock.write_millis(),
             gc_grace_secs: 0,
@@ -179,7 +178,7 @@ fn derives_nothing(metadata: &Metadata, table: TableId) -> bool {
     metadata
         .table_by_id(table)
         .is_some_and(|table| table.indexes.is_empty())
-        && !metadata.transactions.periods.contains_key(&table)
+        && !markers::are_kept_for(metadata, table)
 }
 
 #[cfg(test)]
@@ -200,7 +199,7 @@ mod tests {
         };
         let mutation = Mutation::new(table, Epoch(1), vec![0; 1_000].into()).into();
         assert_eq!(
-            [(); 4].map(|()| diversion.admit(&mutation).is_some()),
+            [(); 4].map(|()| diversion.admit(&mutation, &WriteKind::Plain).is_some()),
             [true, true, false, false]
         );
     }

@@ -1,5 +1,6 @@
 //! Keeps a *marker* for each partition whose Paxos state has a lock or a commit record. Markers let a node find
-//! abandoned transactions and confirm a drain without scanning its tables.
+//! abandoned transactions and confirm a drain without scanning its tables. This module also decides which other requests
+//! a replica must refuse because of locks and drains.
 //!
 //! Markers are stored in a node-local table, where each group is a partition with a random key. A deletion therefore
 //! never covers a later marker.
@@ -10,12 +11,13 @@
 //! * **MK2** Before markers are discarded, or their loss is forgotten, [`INCOMPLETE_BLOB`] durably demands a scan.
 
 use super::LocalReplica;
+use super::batch_record::has_write;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::world::{BlobError, random_bytes};
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
-use quorate_cluster::{MARKERS_VALUE, markers_table_id};
+use quorate_cluster::{MARKERS_VALUE, Metadata, markers_table_id};
 use quorate_data::key::{header_suffix, row_suffix};
 use quorate_data::paxos_state::{
     Accepted, KeptResult, PaxosInstance, TransactionState, proposals_in,
@@ -41,8 +43,46 @@ const INCOMPLETE_BLOB: &str = "markers";
 const PAGE_ROWS: u32 = 1_024;
 /// The interval between cleanups during a long scan or a long series of checks.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(1);
+/// The refusal of a batch that would bypass the locks. Coordinators recognize it by this text.
+pub(crate) const BECAME_TRANSACTIONAL: &str = "a table of the batch has become transactional";
 
 type Completion = Box<dyn FnOnce(Result<(), EngineError>) + Send>;
+
+/// Returns whether a table has markers, because it is or was transactional.
+#[inline]
+pub(super) fn are_kept_for(metadata: &Metadata, table: TableId) -> bool {
+    metadata.transactions.periods.contains_key(&table)
+}
+
+/// Returns whether a drain may have been confirmed without the lock or record of a request that was planned at `epoch`
+/// (**TD1**).
+pub(super) fn may_miss_drain(metadata: &Metadata, table: TableId, epoch: Epoch) -> bool {
+    let transactions = &metadata.transactions;
+    transactions.is_fenced(table, epoch) || transactions.is_frozen(table)
+}
+
+/// Fails if the batch log must not store a record.
+pub(super) fn check_batch(record: &Mutation, metadata: &Metadata) -> Result<(), EngineError> {
+    if bypasses_locks(record, metadata) {
+        return Err(EngineError::Io(BECAME_TRANSACTIONAL.to_owned()));
+    }
+    Ok(())
+}
+
+/// Returns whether the replay of a record would write to a transactional table without a lock (**BL4**).
+fn bypasses_locks(record: &Mutation, metadata: &Metadata) -> bool {
+    // A later epoch has turned the mode off again.
+    let needs_lock = |table, epoch| {
+        epoch <= metadata.epoch
+            && metadata
+                .table_by_id(table)
+                .is_some_and(|table| table.is_transactional())
+    };
+    metadata.transactions.is_used
+        && record.entries.iter().any(|entry| {
+            Row::decode_shared(&entry.fragment).is_ok_and(|row| has_write(&row, needs_lock))
+        })
+}
 
 /// The effect of a mutation on the marker of its partition.
 pub(super) struct MarkerUpdate {
@@ -52,11 +92,8 @@ pub(super) struct MarkerUpdate {
 
 impl MarkerUpdate {
     /// Returns the update for a mutation with Paxos state, if its table is or was transactional.
-    pub(super) fn of<W: World>(context: &NodeContext<W>, mutation: &Mutation) -> Option<Box<Self>> {
-        let has_markers = context
-            .cluster
-            .with_metadata(|metadata| metadata.transactions.periods.contains_key(&mutation.table));
-        if !has_markers {
+    pub(super) fn of(metadata: &Metadata, mutation: &Mutation) -> Option<Box<Self>> {
+        if !are_kept_for(metadata, mutation.table) {
             return None;
         }
         Some(Box::new(Self {
@@ -337,7 +374,7 @@ impl<W: World> MarkerStore<'_, W> {
         let context = self.0;
         let mut state = Mutation::new(table, Epoch::NONE, stored.key);
         state.entries = stored.entries;
-        let Some(update) = MarkerUpdate::of(context, &state) else {
+        let Some(update) = MarkerUpdate::of(&context.peek(), &state) else {
             return Ok(true);
         };
         let copy = update.open(context);

@@ -1,8 +1,7 @@
 //! Lists the unfinished batches in this node's batch log. A scan would also read every finished batch, because
 //! tombstone GC removes those only minutes later.
 
-use super::LocalReplica;
-use super::batch_record::bypasses_locks;
+use super::{LocalReplica, markers};
 use crate::World;
 use bytes::Bytes;
 use quorate_data::EncodedMutation;
@@ -12,9 +11,6 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-
-/// The refusal of a batch that would bypass the locks. Coordinators recognize it by this text.
-pub(crate) const BECAME_TRANSACTIONAL: &str = "a table of the batch has become transactional";
 
 /// The number of separately locked lists, and the capacity of each.
 const SHARDS: usize = 16;
@@ -113,8 +109,9 @@ pub(super) fn submit<W: World>(
             "the batch log has a corrupt file and is being rebuilt",
         ));
     }
-    if bypasses_locks(&record, &replica.context.peek()) {
-        return on_complete(refusal(BECAME_TRANSACTIONAL));
+    let checked = markers::check_batch(&record, &replica.context.peek());
+    if checked.is_err() {
+        return on_complete(checked);
     }
     let (owner, key) = (replica.clone(), record.key.clone());
     replica

@@ -1,15 +1,44 @@
-//! The conditions of this node's outboxes that other services than the change feed's need.
+//! The part that a replica plays in change feeds: the rules for their writes, and the losses of its outboxes.
 
 use crate::World;
 use crate::context::world::BlobError;
 use bytes::Bytes;
 use quorate_data::field::Field;
+use quorate_data::{EncodedMutation, Mutation};
+use quorate_engine::DiskAdmission;
 use quorate_types::TableId;
 use std::collections::BTreeSet;
 use tokio::sync::Mutex;
 
 /// The blob with the tables whose outboxes may have lost changes, until the metadata log records that.
 const LOSSES_BLOB: &str = "feed-losses";
+
+/// Returns the disk space that a write to a table needs. A feed's log needs less, because publishing empties the outboxes.
+#[inline]
+pub(super) fn disk_admission(table: TableId, wanted: DiskAdmission) -> DiskAdmission {
+    if table.is_feed_log() {
+        wanted.min(DiskAdmission::Repairs)
+    } else {
+        wanted
+    }
+}
+
+/// Returns whether the rows of a table's proposals take their timestamps from the ballot. Those of a feed's log do not.
+#[inline]
+pub(super) fn has_ballot_timestamps(table: TableId) -> bool {
+    !table.is_feed_log()
+}
+
+/// Divides a write that is applied late into its encoded rows and its changes, if it has any. The changes must be queued
+/// now, because the delay can outlast the time for which a feed recognizes a change as published.
+pub(super) fn split_late_write(mutation: &EncodedMutation) -> (Bytes, Option<Mutation>) {
+    if !mutation.has_changes() {
+        return (mutation.bytes().clone(), None);
+    }
+    let mut rows = Mutation::clone(mutation);
+    let changes = rows.detach_changes();
+    (rows.encode(), Some(changes))
+}
 
 #[derive(Default)]
 pub(crate) struct OutboxState {
