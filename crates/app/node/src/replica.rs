@@ -19,8 +19,8 @@ pub(crate) mod markers;
 pub(crate) mod open_batches;
 pub(crate) mod outboxes;
 mod participation;
-pub(crate) mod proposal_cutoff;
 pub(crate) mod queue_shares;
+mod range_commands;
 mod snapshot_copies;
 pub(crate) mod storage_error;
 mod superseded;
@@ -35,6 +35,7 @@ use crate::context::fence::behind;
 use crate::context::peer_calls::PeerFailure;
 use crate::metrics::Dropped;
 use acceptor::Acceptor;
+use diversion::Diversion;
 use markers::MarkerUpdate;
 use queue_shares::{BUSY_PAUSE, is_busy};
 use quorate_cluster::Access;
@@ -44,12 +45,10 @@ use quorate_engine::prelude::*;
 use quorate_engine::{DiskAdmission, EngineError, ReadOrigin};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{Deadline, FailureReason, HostId, NowInSeconds, TokenRange};
-use quorate_verify::RateLimit;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use tokio::sync::oneshot;
-use watermarks::RepairState;
+use watermarks::{RepairState, Watermarks};
 use write_kind::WriteKind;
 
 /// A mutation that has been applied, if the engine may hold newer data for one of its rows.
@@ -71,23 +70,19 @@ pub(crate) trait CounterListener<W: World>: Send + Sync {
 pub(crate) struct LocalReplica<W: World> {
     context: Arc<NodeContext<W>>,
     acceptor: Acceptor,
-    repair_state: RepairState,
+    pub(crate) watermarks: Arc<Watermarks<W>>,
+    pub(crate) participation: participation::Participation<W>,
     pub(crate) journals: journal::Journals<W>,
     pub(crate) snapshot_copies: snapshot_copies::SnapshotCopies<W>,
     counter_listener: Arc<dyn CounterListener<W>>,
-    is_batch_log_closed: AtomicBool,
-    pub(crate) open_batches: open_batches::OpenBatches,
+    pub(crate) open_batches: Arc<open_batches::OpenBatches>,
     pub(crate) outboxes: outboxes::OutboxState,
-    diversion: diversion::Diversion,
+    diversion: Diversion,
     pub(crate) queue_shares: queue_shares::QueueShares,
     pub(crate) urgent_sweeps: urgent_sweeps::UrgentSweeps,
-    /// Whether a schema change is missing from the commit log, so that the archive has a gap.
-    lacks_catalog: AtomicBool,
-    /// Whether a backup holds the tombstones. This is set before its start is logged, and so before the metadata shows it.
-    pub(crate) holds_tombstones: AtomicBool,
-    /// Counts the requests from which `load.rs` takes its sample.
-    client_requests: AtomicU32,
-    suspect_checks: RateLimit<{ superseded::CHECKS_PER_SECOND }>,
+    pub(crate) catalog_log: catalog_log::CatalogLog<W>,
+    load: load::LoadSampler<W>,
+    superseded_check: Arc<superseded::SupersededCheck<W>>,
 }
 
 impl<W: World> LocalReplica<W> {
@@ -100,31 +95,25 @@ impl<W: World> LocalReplica<W> {
         Arc::new(Self {
             context: context.clone(),
             acceptor,
-            repair_state,
+            watermarks: Watermarks::new(context, repair_state),
+            participation: participation::Participation::new(context),
             journals: journal::Journals::new(context),
             snapshot_copies: snapshot_copies::SnapshotCopies::new(context),
             counter_listener,
-            is_batch_log_closed: AtomicBool::new(false),
-            open_batches: open_batches::OpenBatches::default(),
+            open_batches: Arc::default(),
             outboxes: outboxes::OutboxState::default(),
-            diversion: diversion::Diversion::default(),
+            diversion: Diversion::default(),
             queue_shares: queue_shares::QueueShares::default(),
             urgent_sweeps: urgent_sweeps::UrgentSweeps::default(),
-            lacks_catalog: AtomicBool::new(false),
-            holds_tombstones: AtomicBool::new(false),
-            client_requests: AtomicU32::new(0),
-            suspect_checks: RateLimit::default(),
+            catalog_log: catalog_log::CatalogLog::new(context),
+            load: load::LoadSampler::new(context),
+            superseded_check: superseded::SupersededCheck::new(context),
         })
     }
 
     /// Returns the Paxos acceptor for LWTs.
     pub(crate) fn acceptor(&self) -> &Acceptor {
         &self.acceptor
-    }
-
-    /// Makes the batch log reject new batches, or accept them again.
-    pub(crate) fn set_batch_log_closed(&self, is_closed: bool) {
-        self.is_batch_log_closed.store(is_closed, Ordering::SeqCst);
     }
 
     /// Sends a replica, which may be this node, the data that a read found it to lack.
@@ -228,17 +217,17 @@ impl<W: World> LocalReplica<W> {
             behind::check(&self.context, plan)?;
         }
         let sample = match command.target {
-            ReadTarget::Partition(_) => self.begin_load_sample(),
+            ReadTarget::Partition(_) => self.load.begin_sample(),
             _ => None,
         };
         let is_measurement = matches!(command.target, ReadTarget::Growth(..));
         let reply = self
             .context
             .engine()
-            .read_for(origin, self.limit_purge_cutoff(command))
+            .read_for(origin, self.watermarks.limit_purge_cutoff(command))
             .await
             .map_err(PeerFailure::of_read)?;
-        self.end_load_sample(sample);
+        self.load.end_sample(sample);
         if is_measurement {
             let limit = self.context.config.row_bytes_max;
             self.urgent_sweeps.on_measured(plan.0, &reply, limit);
@@ -259,24 +248,6 @@ impl<W: World> LocalReplica<W> {
             return Err(PeerFailure::stale());
         }
         Ok(reply)
-    }
-
-    /// Lowers the purge cutoff of a read, so that it omits only tombstones that all replicas are known to
-    /// have.
-    pub(crate) fn limit_purge_cutoff(&self, mut command: ReadCommand) -> ReadCommand {
-        if command.purge_before_secs > 0 {
-            let range = command.target.tokens();
-            let cutoff = match command.target {
-                ReadTarget::PaxosStates(_) => self.paxos_purge_before(command.table, range),
-                _ => self.context.cluster.with_metadata(|metadata| {
-                    metadata
-                        .table_by_id(command.table)
-                        .map_or(0, |table| self.purge_before(metadata, table, range))
-                }),
-            };
-            command.purge_before_secs = command.purge_before_secs.min(cutoff);
-        }
-        command
     }
 
     /// Reads from a replica, which may be this node.
@@ -359,7 +330,7 @@ impl<W: World> LocalReplica<W> {
             && let Some(guard) = self.diversion.admit(&mutation, &kind)
         {
             let on_stored = Box::new(|stored| on_complete(stored, None));
-            return self.divert(&mutation, guard, on_stored);
+            return Diversion::store(context, &mutation, guard, on_stored);
         }
         match kind {
             WriteKind::Plain => context.world.apply_with_callback(mutation, on_complete),
@@ -378,7 +349,7 @@ impl<W: World> LocalReplica<W> {
             }
             WriteKind::BatchRecord => {
                 let on_stored = Box::new(|stored| on_complete(stored, None));
-                open_batches::submit(self, mutation, on_stored);
+                self.open_batches.submit(context, mutation, on_stored);
             }
         }
     }

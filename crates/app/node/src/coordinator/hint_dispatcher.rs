@@ -444,7 +444,9 @@ impl<W: World> HintDispatcher<W> {
         if table.is_some_and(|table| accepts_late_writes(table)) {
             return false;
         }
-        let current = table.map_or(hint.gc_grace_secs, |table| self.replica.grace_secs(table));
+        let current = table.map_or(hint.gc_grace_secs, |table| {
+            self.replica.watermarks.grace_secs(table)
+        });
         let grace_secs = current.min(hint.gc_grace_secs);
         is_past_gc_grace(
             hint.created_millis,

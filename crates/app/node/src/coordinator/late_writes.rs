@@ -4,7 +4,6 @@ use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::hints::{accepts_late_writes, predates_legacy_truncation};
 use crate::coordinator::write_path::Writer;
-use crate::replica::proposal_cutoff::trim_decided;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorate_cluster::{Access, Metadata};
@@ -124,7 +123,7 @@ impl<W: World> Writer<W> {
         let token = mutation.token();
         let replicas = metadata.replicas_in(mutation.table, token);
         let late_after = if replicas.is_some_and(|set| set.is_natural(self.context.me())) {
-            self.replica.grace_secs(schema)
+            self.replica.watermarks.grace_secs(schema)
         } else {
             // A pending replica does not know which tombstones the others have purged.
             schema.options.gc_grace_secs()
@@ -140,7 +139,8 @@ impl<W: World> Writer<W> {
         }
         let watermark = self
             .replica
-            .newest_watermark(mutation.table, TokenRange::only(token));
+            .watermarks
+            .newest(mutation.table, TokenRange::only(token));
         if can_resurrect && created_millis / 1_000 < u64::from(watermark.purge_before_secs) {
             // The range was repaired long after this write, and tombstones that cover it may have been
             // purged.
@@ -148,7 +148,7 @@ impl<W: World> Writer<W> {
             return Ok(());
         }
         // A commit is as recent as its round, but the rows that it re-proposes can be much older.
-        let mutation = trim_decided(&self.replica, mutation);
+        let mutation = self.replica.watermarks.trim_decided(mutation);
         let mutation = lower_future_timestamps(&metadata, mutation, created_millis)?;
         let now_millis = self.context.clock.unix_millis();
         let mutation =

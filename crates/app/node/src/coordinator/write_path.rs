@@ -368,7 +368,7 @@ impl<W: World> Writer<W> {
         if predates_legacy_truncation(self.context.engine(), mutation.table, created_millis) {
             return true;
         }
-        let late_after = self.replica.grace_secs(table);
+        let late_after = self.replica.watermarks.grace_secs(table);
         if !accepts_late_writes(table)
             && is_past_gc_grace(
                 created_millis,
@@ -458,7 +458,7 @@ impl<W: World> Writer<W> {
         let hint = PendingHint {
             mutation: mutation.bytes().clone(),
             created_millis,
-            gc_grace_secs: self.replica.grace_secs(table),
+            gc_grace_secs: self.replica.watermarks.grace_secs(table),
         };
         let deletes_counters =
             table.is_counter() && matches!(kind, WriteKind::New) && may_delete(&mutation);
@@ -555,7 +555,7 @@ impl<W: World> Writer<W> {
             hint: PendingHint {
                 mutation: decided.bytes().clone(),
                 created_millis: since_millis,
-                gc_grace_secs: self.replica.grace_secs(table),
+                gc_grace_secs: self.replica.watermarks.grace_secs(table),
             },
             mutation: decided,
             plan: plan.or_else(|_| plan_at(Requirement::Delivery))?,

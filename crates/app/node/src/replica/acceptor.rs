@@ -23,7 +23,6 @@ use crate::context::NodeContext;
 use crate::context::fence::behind;
 use crate::replica::admission::AdmittedPlan;
 use crate::replica::outboxes::has_ballot_timestamps;
-use crate::replica::proposal_cutoff::trim_decided;
 use bytes::Bytes;
 pub(crate) use newest::newest_in;
 use promise_bound::PromiseBound;
@@ -474,7 +473,7 @@ impl Acceptor {
             paxos_state.accepted_ballot()
         };
         promised.propose(accepted, ballot)?;
-        let mutation = trim_decided(replica, mutation);
+        let mutation = replica.watermarks.trim_decided(mutation);
         let (applied_tx, applied_rx) = oneshot::channel();
         replica.apply_here_then(mutation, DiskAdmission::Everything, move |applied| {
             drop(partition); // RA3

@@ -56,7 +56,7 @@ impl<W: World> LocalReplica<W> {
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
         if id(&known).is_some() && id(&known) != id(metadata) {
             self.acceptor.ranges_have_moved(self).await?;
-            self.record_participation().await;
+            self.participation.record().await;
         }
         clear_missed_gains(self, metadata).await?;
         let Some(movement) = &metadata.movement else {
@@ -80,7 +80,7 @@ impl<W: World> LocalReplica<W> {
                 "DV2: this node has known of movement {} before",
                 movement.id
             );
-            self.begin_diversion(metadata);
+            self.diversion.begin(&self.context, metadata);
         }
         let cleared = CleanupState {
             gained_for: movement.id,
@@ -94,7 +94,7 @@ impl<W: World> LocalReplica<W> {
         &self,
         ranges: BTreeMap<TableId, Vec<TokenRange>>,
     ) -> Result<(), StorageError> {
-        self.remove_watermarks(&ranges).await?;
+        self.watermarks.remove(&ranges).await?;
         let cleared = ranges.into_iter().map(async |(table, ranges)| {
             match self.context.engine().clear(table, ranges).await {
                 // The table was dropped, so there is nothing to delete.
@@ -135,7 +135,7 @@ impl<W: World> MetadataListener for Arc<LocalReplica<W>> {
         Box::pin(async move {
             self.clear_gained(metadata).await?;
             self.context.record_removed_replicas(metadata).await?;
-            self.log_changed_catalog(metadata).await;
+            self.catalog_log.log_changed_catalog(metadata).await;
             Ok(())
         })
     }

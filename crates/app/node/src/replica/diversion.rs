@@ -13,6 +13,7 @@
 use super::write_kind::WriteKind;
 use super::{LocalReplica, markers, outboxes};
 use crate::World;
+use crate::context::NodeContext;
 use quorate_cluster::{Level, Metadata, MovementStep};
 use quorate_data::EncodedMutation;
 use quorate_engine::prelude::*;
@@ -22,7 +23,7 @@ use quorate_types::sync::lock;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use tokio::sync::{OwnedRwLockReadGuard, RwLock};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard};
 
 /// The size of the diverted writes that are read at once.
 const PAGE_BYTES: usize = 1 << 20;
@@ -65,76 +66,47 @@ impl Diversion {
         }
         self.in_flight.clone().try_read_owned().ok()
     }
-}
 
-impl<W: World> LocalReplica<W> {
     /// Begins the diversion, if this node is about to stream its first ranges (**DV2**).
-    pub(super) fn begin_diversion(&self, metadata: &Metadata) {
+    pub(super) fn begin<W: World>(&self, context: &NodeContext<W>, metadata: &Metadata) {
         let is_new = metadata
             .nodes
-            .get(&self.context.me())
+            .get(&context.me())
             .is_some_and(|node| !node.state.owns_ranges());
         let streams = metadata.movement.as_ref().is_some_and(|movement| {
-            movement.step == MovementStep::Copying
-                && movement.waits_for.contains(&self.context.me())
+            movement.step == MovementStep::Copying && movement.waits_for.contains(&context.me())
         });
         // An earlier release would not apply the writes after a downgrade.
         if is_new && streams && metadata.level >= Level::BACKUPS {
-            let diversion = &self.diversion;
             let mut tables: BTreeSet<_> = metadata
-                .ranges_gained_by(self.context.me())
+                .ranges_gained_by(context.me())
                 .into_keys()
                 .collect();
             tables.retain(|id| derives_nothing(metadata, *id));
-            diversion
-                .bytes_left
-                .store(self.diverted_bytes_max(), Ordering::Relaxed);
-            *lock(&diversion.tables) = tables;
-            diversion.is_active.store(true, Ordering::Release);
+            self.bytes_left
+                .store(bytes_max(&context.world), Ordering::Relaxed);
+            *lock(&self.tables) = tables;
+            self.is_active.store(true, Ordering::Release);
         }
     }
 
-    fn diverted_bytes_max(&self) -> u64 {
-        self.context
-            .world
-            .free_bytes()
-            .map_or(u64::MAX, |free| free / 4)
-    }
-
-    /// Returns whether the next streamed rows of a table should be ingested. If not, its writes are no longer diverted.
-    pub(crate) async fn keeps_diverting(
-        self: &Arc<Self>,
-        table: TableId,
-    ) -> Result<bool, EngineError> {
-        // Draining needs disk space, so it must happen before the streamed rows use that up.
-        if self.context.engine().hint_summary().iter().any(|hints| {
-            hints.target == self.context.me() && hints.bytes > self.diverted_bytes_max()
-        }) {
-            self.drain_diverted().await?;
-        }
-        let mut tables = lock(&self.diversion.tables);
-        if !derives_nothing(&self.context.current_metadata(), table) {
-            tables.remove(&table);
-        }
-        Ok(tables.contains(&table))
-    }
-
+    /// Stores a write for which [`Self::admit`] has returned `guard`.
     #[cold]
-    pub(super) fn divert(
-        &self,
+    pub(super) fn store<W: World>(
+        context: &NodeContext<W>,
         mutation: &EncodedMutation,
         guard: OwnedRwLockReadGuard<()>,
         on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
     ) {
         let (rows, changes) = outboxes::split_late_write(mutation);
-        let changes = changes.map(|changes| self.context.engine().apply(changes.into()));
+        let changes = changes.map(|changes| context.engine().apply(changes.into()));
         let hint = Hint {
-            created_millis: self.context.clock.write_millis(),
+            created_millis: context.clock.write_millis(),
             gc_grace_secs: 0,
             mutation: rows,
         };
-        let stored = self.context.engine().store_hint(self.context.me(), hint);
-        self.context.world.spawn(async move {
+        let stored = context.engine().store_hint(context.me(), hint);
+        context.world.spawn(async move {
             let mut result = stored.await;
             if let Some(changes) = changes {
                 result = result.and(changes.await);
@@ -144,12 +116,42 @@ impl<W: World> LocalReplica<W> {
         });
     }
 
+    /// Returns whether the writes of a table are still diverted. They no longer are once it derives other data.
+    fn keeps<W: World>(&self, context: &NodeContext<W>, table: TableId) -> bool {
+        let mut tables = lock(&self.tables);
+        if !derives_nothing(&context.current_metadata(), table) {
+            tables.remove(&table);
+        }
+        tables.contains(&table)
+    }
+
+    /// Ends the diversion, and waits until the writes that it has admitted are stored.
+    async fn end(&self) -> RwLockWriteGuard<'_, ()> {
+        lock(&self.tables).clear();
+        self.is_active.store(false, Ordering::Release);
+        self.in_flight.write().await
+    }
+}
+
+impl<W: World> LocalReplica<W> {
+    /// Returns whether the next streamed rows of a table should be ingested. If not, its writes are no longer diverted.
+    pub(crate) async fn keeps_diverting(
+        self: &Arc<Self>,
+        table: TableId,
+    ) -> Result<bool, EngineError> {
+        // Draining needs disk space, so it must happen before the streamed rows use that up.
+        if self.context.engine().hint_summary().iter().any(|hints| {
+            hints.target == self.context.me() && hints.bytes > bytes_max(&self.context.world)
+        }) {
+            self.drain_diverted().await?;
+        }
+        Ok(self.diversion.keeps(&self.context, table))
+    }
+
     /// Ends the diversion and applies the diverted writes (**DV1**). A node whose bootstrap was aborted discards them.
     pub(crate) async fn drain_diverted(self: &Arc<Self>) -> Result<(), EngineError> {
-        let (diversion, engine) = (&self.diversion, self.context.engine());
-        lock(&diversion.tables).clear();
-        diversion.is_active.store(false, Ordering::Release);
-        let _draining = diversion.in_flight.write().await;
+        let engine = self.context.engine();
+        let _draining = self.diversion.end().await;
         while engine
             .hint_summary()
             .iter()
@@ -171,6 +173,11 @@ impl<W: World> LocalReplica<W> {
         }
         Ok(())
     }
+}
+
+/// Returns the size of the writes that may be diverted.
+fn bytes_max(world: &impl World) -> u64 {
+    world.free_bytes().map_or(u64::MAX, |free| free / 4)
 }
 
 /// Returns whether the table needs neither index entries nor markers, which ingested files would lack.

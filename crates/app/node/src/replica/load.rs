@@ -1,18 +1,32 @@
 //! Times a sample of the clients' writes and partition reads on this replica, so that streaming yields to them.
 
-use super::LocalReplica;
 use crate::World;
+use crate::context::NodeContext;
 use quorate_internode::thread_number;
 use quorate_types::Monotonic;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// One request in this many is timed. A prime does not fall in step with a fixed ratio of reads to writes.
 const SAMPLE_INTERVAL: u32 = 17;
 
-impl<W: World> LocalReplica<W> {
+/// Chooses the requests that are timed.
+pub(super) struct LoadSampler<W: World> {
+    context: Arc<NodeContext<W>>,
+    client_requests: AtomicU32,
+}
+
+impl<W: World> LoadSampler<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>) -> Self {
+        Self {
+            context: context.clone(),
+            client_requests: AtomicU32::new(0),
+        }
+    }
+
     /// Counts a client request, and returns the current time if it is sampled.
     #[inline]
-    pub(super) fn begin_load_sample(&self) -> Option<Monotonic> {
+    pub(super) fn begin_sample(&self) -> Option<Monotonic> {
         let number = self.client_requests.fetch_add(1, Ordering::Relaxed);
         number
             .is_multiple_of(SAMPLE_INTERVAL)
@@ -21,7 +35,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Records the latency of a request, if it was sampled.
     #[inline]
-    pub(super) fn end_load_sample(&self, begun: Option<Monotonic>) {
+    pub(super) fn end_sample(&self, begun: Option<Monotonic>) {
         if let Some(begun) = begun {
             let now = self.context.now();
             self.context

@@ -1,8 +1,9 @@
 //! Lists the unfinished batches in this node's batch log. A scan would also read every finished batch, because
 //! tombstone GC removes those only minutes later.
 
-use super::{LocalReplica, markers};
+use super::markers;
 use crate::World;
+use crate::context::NodeContext;
 use bytes::Bytes;
 use quorate_data::EncodedMutation;
 use quorate_engine::EngineError;
@@ -38,6 +39,8 @@ pub(crate) struct OpenBatches {
     shards: [Shard; SHARDS],
     /// Whether no key is missing. It is false after a restart or an overflow.
     is_complete: AtomicBool,
+    /// Whether new batches are rejected.
+    is_closed: AtomicBool,
 }
 
 impl OpenBatches {
@@ -92,39 +95,42 @@ impl OpenBatches {
             .collect();
         was_complete.then_some(keys)
     }
-}
 
-/// Stores or removes a logged batch.
-pub(super) fn submit<W: World>(
-    replica: &Arc<LocalReplica<W>>,
-    record: EncodedMutation,
-    on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
-) {
-    let _submission = replica.open_batches.begin_submission(&record.key);
-    let is_removal = record.only_deletes();
-    let refusal = |message: &str| Err(EngineError::Io(message.to_owned()));
-    if !is_removal && replica.is_batch_log_closed.load(Ordering::SeqCst) {
-        // The log is about to be emptied. The coordinator chooses another node.
-        return on_complete(refusal(
-            "the batch log has a corrupt file and is being rebuilt",
-        ));
+    /// Makes the batch log reject new batches, or accept them again.
+    pub(crate) fn set_closed(&self, is_closed: bool) {
+        self.is_closed.store(is_closed, Ordering::SeqCst);
     }
-    let checked = markers::check_batch(&record, &replica.context.peek());
-    if checked.is_err() {
-        return on_complete(checked);
-    }
-    let (owner, key) = (replica.clone(), record.key.clone());
-    replica
-        .context
-        .world
-        .apply_with_callback(record, move |stored, _| {
+
+    /// Stores or removes a logged batch.
+    pub(super) fn submit<W: World>(
+        self: &Arc<Self>,
+        context: &NodeContext<W>,
+        record: EncodedMutation,
+        on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
+    ) {
+        let _submission = self.begin_submission(&record.key);
+        let is_removal = record.only_deletes();
+        let refusal = |message: &str| Err(EngineError::Io(message.to_owned()));
+        if !is_removal && self.is_closed.load(Ordering::SeqCst) {
+            // The log is about to be emptied. The coordinator chooses another node.
+            return on_complete(refusal(
+                "the batch log has a corrupt file and is being rebuilt",
+            ));
+        }
+        let checked = markers::check_batch(&record, &context.peek());
+        if checked.is_err() {
+            return on_complete(checked);
+        }
+        let (owner, key) = (self.clone(), record.key.clone());
+        context.world.apply_with_callback(record, move |stored, _| {
             if is_removal && stored.is_ok() {
-                owner.open_batches.remove(&key);
+                owner.remove(&key);
             } else {
-                owner.open_batches.add(&key);
+                owner.add(&key);
             }
             on_complete(stored);
         });
+    }
 }
 
 #[cfg(test)]

@@ -1,16 +1,32 @@
 //! Records when this data directory last took part in a repair or a range movement. Recovery uses the time to tell an
 //! old copy from a directory that has only missed a watermark.
 
-use super::LocalReplica;
 use crate::World;
+use crate::context::NodeContext;
 use bytes::Bytes;
 use quorate_cluster::Level;
 use quorate_repair::{DirectoryHistory, PARTICIPATION_INTERVAL_SECS};
+use std::sync::Arc;
+use tokio::sync::Mutex;
 
 /// The blob with the time, in seconds since 1970, as a big-endian `u32`.
 const BLOB: &str = "repaired";
 
-impl<W: World> LocalReplica<W> {
+/// The record of this data directory's last repair or range movement.
+pub(crate) struct Participation<W: World> {
+    context: Arc<NodeContext<W>>,
+    /// The time that this run has last stored. The lock is held during the write.
+    recorded_at: Mutex<u32>,
+}
+
+impl<W: World> Participation<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>) -> Self {
+        Self {
+            context: context.clone(),
+            recorded_at: Mutex::new(0),
+        }
+    }
+
     /// Returns the recorded time, which is zero without a record, or `None` if it cannot be known.
     fn participated_at(&self) -> Option<u32> {
         if self.context.peek().level < Level::REPAIR_PARTICIPATION {
@@ -23,12 +39,12 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Records the current time, unless this directory may be an old copy.
-    pub(super) async fn record_participation(&self) {
+    pub(super) async fn record(&self) {
         let context = &self.context;
         if context.peek().level < Level::REPAIR_PARTICIPATION || context.fence.may_be_outdated() {
             return;
         }
-        let mut recorded_at = self.repair_state().participation.lock().await;
+        let mut recorded_at = self.recorded_at.lock().await;
         let now = context.clock.now_in_seconds().0;
         if recorded_at.abs_diff(now) < PARTICIPATION_INTERVAL_SECS {
             return;

@@ -5,6 +5,7 @@
 
 use super::LocalReplica;
 use crate::World;
+use crate::context::NodeContext;
 use crate::context::history::has_plain_rows;
 use crate::context::peer_calls::PeerFailure;
 use futures_util::future::{Either, select};
@@ -13,13 +14,13 @@ use quorate_data::EncodedMutation;
 use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
 use quorate_system::SupersededWrite;
-use quorate_verify::Superseded;
+use quorate_verify::{RateLimit, Superseded};
 use std::pin::pin;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// The rate at which suspects are checked.
-pub(super) const CHECKS_PER_SECOND: u64 = 100;
+const CHECKS_PER_SECOND: u64 = 100;
 /// A check is abandoned after this fraction of the write timeout, so that a slow read does not fail a write.
 const TIMEOUT_DIVISOR: u32 = 8;
 
@@ -50,25 +51,44 @@ impl<W: World> LocalReplica<W> {
         on_complete: impl FnOnce(Acknowledgement) + Send + 'static,
     ) {
         let requested = always_check.then(|| Box::new(mutation.clone()));
-        let sample = self.begin_load_sample();
+        let sample = self.load.begin_sample();
         self.apply_planned_then(Access::Write, mutation, move |replica, applied| {
-            replica.end_load_sample(sample.filter(|_| applied.is_ok()));
+            replica.load.end_sample(sample.filter(|_| applied.is_ok()));
             match (applied, requested) {
                 (Err(failure), _) => on_complete(Err(failure)),
                 (Ok(None), None) => on_complete(Ok(None)),
                 (Ok(_), Some(mutation)) => {
-                    replica.check_superseded(*mutation, true, Box::new(on_complete));
+                    replica
+                        .superseded_check
+                        .start(*mutation, true, Box::new(on_complete));
                 }
                 (Ok(Some(suspect)), None) => {
-                    replica.check_superseded(*suspect, false, Box::new(on_complete));
+                    replica
+                        .superseded_check
+                        .start(*suspect, false, Box::new(on_complete));
                 }
             }
         });
     }
+}
+
+/// Checks whether applied writes were superseded.
+pub(super) struct SupersededCheck<W: World> {
+    context: Arc<NodeContext<W>>,
+    suspect_checks: RateLimit<CHECKS_PER_SECOND>,
+}
+
+impl<W: World> SupersededCheck<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            suspect_checks: RateLimit::default(),
+        })
+    }
 
     /// Starts the check on a task of its own, because the caller may be the commit log's thread.
     #[cold]
-    fn check_superseded(
+    fn start(
         self: &Arc<Self>,
         mutation: EncodedMutation,
         is_requested: bool,
@@ -80,9 +100,9 @@ impl<W: World> LocalReplica<W> {
         }) else {
             return on_complete(Ok(None));
         };
-        let (replica, has_clustering) = (self.clone(), !table.clustering().is_empty());
+        let (check, has_clustering) = (self.clone(), !table.clustering().is_empty());
         self.context.world.spawn(async move {
-            let superseded = replica.find_superseded(&mutation, has_clustering).await;
+            let superseded = check.find_superseded(&mutation, has_clustering).await;
             on_complete(Ok(superseded));
         });
     }

@@ -3,21 +3,17 @@
 //!
 //! [`RepairWatermarks`] has the rules, and `services/repair/session.rs` compares the replicas.
 
-use super::LocalReplica;
+mod proposal_cutoff;
+
 use super::storage_error::StorageError;
 use crate::World;
-use crate::context::peer_calls::PeerFailure;
+use crate::context::NodeContext;
 use crate::context::published::Published;
-use quorate_cluster::{Access, Level, Metadata, TableSchema};
-use quorate_data::EncodedMutation;
-use quorate_engine::prelude::*;
-use quorate_internode::RangeCommand;
-use quorate_repair::{
-    ComparisonHistory, PAGE_TIMEOUT, RepairWatermark, RepairWatermarks, ReplicaState,
-    WatermarkError, WatermarkReport, replicated_grace_secs,
-};
+use quorate_cluster::{Level, Metadata, TableSchema};
+use quorate_data::{ReadCommand, ReadTarget};
+use quorate_repair::{ComparisonHistory, RepairWatermark, RepairWatermarks, replicated_grace_secs};
 use quorate_types::sync::lock;
-use quorate_types::{Epoch, FailureReason, NowInSeconds, TableId, Token, TokenRange};
+use quorate_types::{NowInSeconds, TableId, Token, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -33,8 +29,6 @@ pub(crate) struct RepairState {
     failures: Mutex<BTreeMap<(TableId, Token), String>>,
     /// Whether a write of the watermarks is scheduled.
     is_persist_scheduled: AtomicBool,
-    /// The time that `participation.rs` last stored in this run. The lock is held during the write.
-    pub(super) participation: tokio::sync::Mutex<u32>,
 }
 
 impl RepairState {
@@ -47,7 +41,6 @@ impl RepairState {
             history: Mutex::default(),
             failures: Mutex::default(),
             is_persist_scheduled: AtomicBool::new(false),
-            participation: tokio::sync::Mutex::new(0),
         })
     }
 
@@ -80,7 +73,25 @@ impl RepairState {
     }
 }
 
-impl<W: World> LocalReplica<W> {
+/// The repair watermarks of this node, and the purge cutoffs that follow from them.
+pub(crate) struct Watermarks<W: World> {
+    context: Arc<NodeContext<W>>,
+    repair_state: RepairState,
+}
+
+impl<W: World> Watermarks<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>, repair_state: RepairState) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            repair_state,
+        })
+    }
+
+    /// Returns the watermarks of all ranges.
+    pub(super) fn current(&self) -> Arc<RepairWatermarks> {
+        self.repair_state.watermarks.shared().load_full()
+    }
+
     pub(crate) fn repair_state(&self) -> &RepairState {
         &self.repair_state
     }
@@ -122,9 +133,27 @@ impl<W: World> LocalReplica<W> {
         }
     }
 
+    /// Lowers the purge cutoff of a read, so that it omits only tombstones that all replicas are known to
+    /// have.
+    pub(crate) fn limit_purge_cutoff(&self, mut command: ReadCommand) -> ReadCommand {
+        if command.purge_before_secs > 0 {
+            let range = command.target.tokens();
+            let cutoff = match command.target {
+                ReadTarget::PaxosStates(_) => self.paxos_purge_before(command.table, range),
+                _ => self.context.cluster.with_metadata(|metadata| {
+                    metadata
+                        .table_by_id(command.table)
+                        .map_or(0, |table| self.purge_before(metadata, table, range))
+                }),
+            };
+            command.purge_before_secs = command.purge_before_secs.min(cutoff);
+        }
+        command
+    }
+
     /// Returns an upper bound on the ballots whose state may have been purged, or will be without another repair.
     pub(crate) fn paxos_floor_micros(&self, table: TableId, token: Token) -> u64 {
-        let newest = self.newest_watermark(table, TokenRange::only(token));
+        let newest = self.newest(table, TokenRange::only(token));
         (u64::from(newest.purge_before_secs) * 1_000_000).saturating_sub(1)
     }
 
@@ -144,7 +173,7 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Returns the newest watermark of a range.
-    pub(crate) fn newest_watermark(&self, table: TableId, range: TokenRange) -> RepairWatermark {
+    pub(crate) fn newest(&self, table: TableId, range: TokenRange) -> RepairWatermark {
         self.repair_state()
             .watermarks
             .shared()
@@ -153,7 +182,7 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Persists the watermarks, so that this node never accepts a late write whose tombstone it has purged.
-    pub(crate) async fn persist_watermarks(&self) -> Result<(), StorageError> {
+    pub(crate) async fn persist(&self) -> Result<(), StorageError> {
         let metadata = self.context.current_metadata();
         let repair_state = self.repair_state();
         repair_state
@@ -162,9 +191,9 @@ impl<W: World> LocalReplica<W> {
         Ok(self.context.world.persist_blob(BLOB, bytes.into()).await?)
     }
 
-    /// Like [`Self::persist_watermarks`], but after a delay that batches the changes. A node that lost its
+    /// Like [`Self::persist`], but after a delay that batches the changes. A node that lost its
     /// watermarks would return tombstones that the others omit, and cause read repairs until the next repair.
-    fn persist_watermarks_soon(self: &Arc<Self>) {
+    fn persist_soon(self: &Arc<Self>) {
         if self
             .repair_state()
             .is_persist_scheduled
@@ -172,14 +201,28 @@ impl<W: World> LocalReplica<W> {
         {
             return;
         }
-        let replica = self.clone();
+        let owner = self.clone();
         self.context.world.spawn(async move {
-            replica.context.world.sleep(replica.context.config.purge_delay / 2).await;
-            replica.repair_state().is_persist_scheduled.store(false, Ordering::Relaxed);
-            if let Err(why) = replica.persist_watermarks().await {
+            owner.context.world.sleep(owner.context.config.purge_delay / 2).await;
+            owner.repair_state().is_persist_scheduled.store(false, Ordering::Relaxed);
+            if let Err(why) = owner.persist().await {
                 tracing::warn!(why = why.to_string(), "failed to store the repair times; after a restart, tombstone GC may wait for another repair");
             }
         });
+    }
+
+    /// Records the watermark that a repair of a range has established.
+    pub(super) fn record(
+        self: &Arc<Self>,
+        table: TableId,
+        range: TokenRange,
+        watermark: RepairWatermark,
+        now: NowInSeconds,
+    ) {
+        self.repair_state
+            .change(|watermarks| watermarks.record(table, range, watermark, now));
+        self.persist_soon();
+        self.repair_state.failures().remove(&(table, range.end()));
     }
 
     /// Records, for each range, the time before which tombstones are about to be purged by age alone.
@@ -198,7 +241,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Removes the watermarks of these ranges. This must precede deleting their rows, to which the watermarks
     /// refer.
-    pub(crate) async fn remove_watermarks(
+    pub(crate) async fn remove(
         &self,
         ranges: &BTreeMap<TableId, Vec<TokenRange>>,
     ) -> Result<(), StorageError> {
@@ -207,100 +250,7 @@ impl<W: World> LocalReplica<W> {
                 watermarks.remove(*table, ranges);
             }
         });
-        self.persist_watermarks().await
-    }
-
-    /// Applies repair data, unless tombstones that cover it may have been purged since it was read.
-    pub(crate) async fn apply_repair(
-        self: &Arc<Self>,
-        mutation: EncodedMutation,
-        read_at: NowInSeconds,
-    ) -> Result<(), PeerFailure> {
-        let _place = self
-            .queue_shares
-            .copies
-            .enter_within(&self.context.world, mutation.bytes().len(), PAGE_TIMEOUT)
-            .await?;
-        let (table, token) = (mutation.table, mutation.token());
-        let watermarks = self.repair_state().watermarks.shared().load_full();
-        if watermarks.is_read_before_watermark(
-            table,
-            token,
-            read_at,
-            self.context.clock.now_in_seconds(),
-        ) {
-            let message = "the repair data was rejected as too old: tombstones that cover it may have been purged since it was read";
-            return Err(PeerFailure::new(FailureReason::Timeout, message));
-        }
-        self.apply_planned(Access::Read, mutation).await
-    }
-
-    /// Executes a range command unless the range has started to move, and returns the range's repair state on
-    /// this node. Refuses to raise the watermark of a range that is being recovered, because only the old watermark
-    /// shows that the range must be emptied (**RC2**).
-    pub(crate) async fn state_of_range(
-        self: &Arc<Self>,
-        (table, epoch): (TableId, Epoch),
-        range: TokenRange,
-        command: RangeCommand,
-    ) -> Result<ReplicaState, PeerFailure> {
-        if let RangeCommand::SetWatermark(report) = command
-            && self.context.fence.is_recovering(table, range)
-            && report.purge_before_secs > self.newest_watermark(table, range).purge_before_secs
-        {
-            return Err(WatermarkError::OutdatedRows.into());
-        }
-        self.execute_range_command((table, epoch), range, command)
-            .await
-    }
-
-    /// Sets the watermark of a range that recovery has just emptied.
-    pub(crate) async fn set_watermark_of_emptied(
-        self: &Arc<Self>,
-        planned: (TableId, Epoch),
-        range: TokenRange,
-        report: WatermarkReport,
-    ) -> Result<(), PeerFailure> {
-        let command = RangeCommand::SetWatermark(report);
-        self.execute_range_command(planned, range, command)
-            .await
-            .map(drop)
-    }
-
-    async fn execute_range_command(
-        self: &Arc<Self>,
-        (table, epoch): (TableId, Epoch),
-        range: TokenRange,
-        command: RangeCommand,
-    ) -> Result<ReplicaState, PeerFailure> {
-        let admitted = self.admit_planned(Access::Write, (table, epoch), || range);
-        let admitted = admitted.ok_or_else(PeerFailure::stale)?;
-        let now = self.context.clock.now_in_seconds();
-        match command {
-            RangeCommand::GetState => {}
-            RangeCommand::Flush => {
-                self.context.engine().flush(Some(table)).await?;
-                self.record_participation().await;
-            }
-            RangeCommand::SetWatermark(message) => {
-                let watermark = message.accept(now)?;
-                self.repair_state()
-                    .change(|watermarks| watermarks.record(table, range, watermark, now));
-                self.persist_watermarks_soon();
-                self.repair_state().failures().remove(&(table, range.end()));
-            }
-        }
-        let mark = self.context.engine().write_mark(table, range).await?;
-        if !self.is_still_valid(admitted) {
-            return Err(PeerFailure::stale());
-        }
-        let watermarks = self.repair_state().watermarks.shared().load();
-        Ok(ReplicaState {
-            watermark: WatermarkReport::of(watermarks.newest(table, range), now),
-            watermark_boundary: watermarks.first_boundary(table, range),
-            mark,
-            is_recovering: self.context.fence.is_recovering(table, range),
-        })
+        self.persist().await
     }
 
     /// Removes expired comparisons, and the failures of dropped tables.
@@ -311,17 +261,5 @@ impl<W: World> LocalReplica<W> {
             .retain(|(table, _), _| exists(*table));
         let now = self.context.now();
         self.repair_state().history().expire(now);
-    }
-}
-
-impl From<WatermarkError> for PeerFailure {
-    fn from(error: WatermarkError) -> Self {
-        let reason = match error {
-            WatermarkError::ClockSkew => FailureReason::Unknown,
-            WatermarkError::ReplicaRestarted | WatermarkError::OutdatedRows => {
-                FailureReason::NodeDown
-            }
-        };
-        Self::new(reason, &error.to_string())
     }
 }

@@ -86,9 +86,9 @@ impl<W: World> RepairService<W> {
                 continue;
             }
             let round = RepairRound::new(due, self.context.world.random(), |(table, range)| {
-                self.replica.newest_watermark(table.id, *range).received_at
+                self.replica.watermarks.newest(table.id, *range).received_at
             });
-            self.replica.expire_repair_history();
+            self.replica.watermarks.expire_repair_history();
             let mut sum = RepairTotals::default();
             for (start, (table, range)) in round.schedule(self.context.now(), interval) {
                 if !sleep(start.since(self.context.now())).await {
@@ -191,7 +191,11 @@ impl<W: World> RepairService<W> {
     ) -> RepairTotals {
         let (mut repair, mut pass) = (RangeRepair::new(range), None);
         let key = (table.id, range.end());
-        self.replica.repair_state().failures().remove(&key);
+        self.replica
+            .watermarks
+            .repair_state()
+            .failures()
+            .remove(&key);
         let blocked_by = OnceLock::new();
         while let Some(left) = repair.left() {
             let metadata = self.context.current_metadata();
@@ -205,7 +209,7 @@ impl<W: World> RepairService<W> {
             let answers = |host| is_up(host) && !self.context.silence.is_hung(host);
             let plan = repair.plan_session(&set, answers, |host| self.context.health.is_full(host));
             let watermark = plan.advances_watermark.then(|| WatermarkGoal {
-                grace_secs: self.replica.grace_secs(table),
+                grace_secs: self.replica.watermarks.grace_secs(table),
                 decider: self.decider.as_ref(),
                 blocked_by: &blocked_by,
             });
@@ -245,7 +249,11 @@ impl<W: World> RepairService<W> {
                     if let Some(pause) = repair.on_failure() {
                         self.context.world.sleep(pause).await;
                     } else {
-                        self.replica.repair_state().failures().insert(key, message);
+                        self.replica
+                            .watermarks
+                            .repair_state()
+                            .failures()
+                            .insert(key, message);
                     }
                 }
             }
@@ -257,7 +265,11 @@ impl<W: World> RepairService<W> {
                 "failed to decide an LWT during a repair; the range keeps its tombstones until a later repair succeeds"
             );
             repair.on_blocked();
-            self.replica.repair_state().failures().insert(key, reason);
+            self.replica
+                .watermarks
+                .repair_state()
+                .failures()
+                .insert(key, reason);
         }
         repair.totals()
     }

@@ -11,7 +11,6 @@ use quorate_engine::prelude::*;
 use quorate_engine::{EngineError, PurgePolicy, SweepReport};
 use quorate_types::{TableId, Token, TokenRange};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The pause after an urgent sweep, which syncs the purge cutoffs to disk.
@@ -48,7 +47,10 @@ impl<W: World> TombstoneGc<W> {
         if is_system_keyspace(&table.keyspace) {
             // A node-local table is not distributed over the ring.
             let all = TokenRange::FULL;
-            return vec![(all, self.replica.purge_before(&metadata, table, all))];
+            return vec![(
+                all,
+                self.replica.watermarks.purge_before(&metadata, table, all),
+            )];
         }
         if metadata.backups.holds_tombstones() {
             return Vec::new();
@@ -59,14 +61,21 @@ impl<W: World> TombstoneGc<W> {
             replicas.contains(self.context.me())
                 && !self.context.fence.is_recovering(table.id, *range)
         });
-        mine.map(|(range, _)| (range, self.replica.purge_before(&metadata, table, range)))
-            .collect()
+        mine.map(|(range, _)| {
+            (
+                range,
+                self.replica
+                    .watermarks
+                    .purge_before(&metadata, table, range),
+            )
+        })
+        .collect()
     }
 
     /// **OV2**
     fn is_paused_by_backup(&self, table: &TableSchema) -> bool {
         !is_system_keyspace(&table.keyspace)
-            && (self.replica.holds_tombstones.load(Ordering::SeqCst)
+            && (self.replica.catalog_log.holds_tombstones()
                 || self.context.peek().backups.holds_tombstones())
     }
 
@@ -84,12 +93,17 @@ impl<W: World> TombstoneGc<W> {
             purge_before_secs,
             paxos_before_secs: self
                 .replica
+                .watermarks
                 .paxos_purge_before(table.id, range)
                 .min(purge_before_secs),
             is_still_valid: Arc::new(move || {
                 let metadata = service.context.peek();
                 !service.is_paused_by_backup(&of)
-                    && service.replica.purge_before(&metadata, &of, range) >= purge_before_secs
+                    && service
+                        .replica
+                        .watermarks
+                        .purge_before(&metadata, &of, range)
+                        >= purge_before_secs
             }),
         }
     }
@@ -105,9 +119,12 @@ impl<W: World> TombstoneGc<W> {
         let ages = ranges.into_iter().filter_map(|(table, range)| {
             Some((table.id, range, metadata.purge_by_age(table, now)?))
         });
-        self.replica.record_age_cutoffs(&ages.collect::<Vec<_>>());
         self.replica
-            .persist_watermarks()
+            .watermarks
+            .record_age_cutoffs(&ages.collect::<Vec<_>>());
+        self.replica
+            .watermarks
+            .persist()
             .await
             .map_err(|error| EngineError::Io(error.to_string()))
     }
@@ -193,7 +210,10 @@ impl<W: World> TombstoneGc<W> {
         };
         // The row was measured with the cutoff of its token, which may be later than that of the range.
         let tokens = TokenRange::only(token);
-        let cutoff = self.replica.purge_before(&metadata, table, tokens);
+        let cutoff = self
+            .replica
+            .watermarks
+            .purge_before(&metadata, table, tokens);
         if self.context.clock.purge_time().is_none() || self.is_paused_by_backup(table) {
             return Ok(());
         }

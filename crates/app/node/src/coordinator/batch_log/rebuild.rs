@@ -20,7 +20,7 @@ impl<W: World> BatchReplayer<W> {
     /// Empties the batch log after each readable batch has been finished or stored on another node.
     pub(super) async fn rebuild(&self) -> Result<(), BatchLogError> {
         // After a failure the log stays closed, so that its batches are old enough to replay at the next attempt.
-        self.writer.replica.set_batch_log_closed(true);
+        self.writer.replica.open_batches.set_closed(true);
         self.wait_for_admitted().await?;
         let mut bisection = Bisection::with_attempts(TokenRange::FULL, READS_MAX);
         while let Some(part) = bisection.next_part() {
@@ -34,7 +34,7 @@ impl<W: World> BatchReplayer<W> {
             }
         }
         self.context.engine().discard(batches_table_id()).await?;
-        self.writer.replica.set_batch_log_closed(false);
+        self.writer.replica.open_batches.set_closed(false);
         let unreadable: f64 = bisection
             .into_suspects()
             .iter()

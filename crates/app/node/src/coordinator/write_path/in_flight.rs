@@ -10,7 +10,6 @@ use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::hints::PendingHint;
 use crate::coordinator::sampling;
 use crate::metrics::SampleTicket;
-use crate::replica::proposal_cutoff::trim_decided;
 use quorate_cluster::{Access, Level};
 use quorate_coordinator::ReplicaReceipt;
 use quorate_coordinator::write::{Effect, Input, Write};
@@ -266,7 +265,7 @@ impl<W: World> InFlightWrite<W> {
                 if !writer.lacks_view_entries(&own)
                     && !writer.context.cluster.has_moved_away(&own) =>
             {
-                let own = trim_decided(&writer.replica, own);
+                let own = writer.replica.watermarks.trim_decided(own);
                 let running = Arc::clone(self);
                 writer
                     .replica

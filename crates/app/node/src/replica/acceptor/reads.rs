@@ -96,7 +96,7 @@ async fn read_whole<W: World>(
     command: ReadCommand,
 ) -> Result<DataReply, Refusal> {
     let limit = command.limits.tombstones;
-    let command = replica.limit_purge_cutoff(command);
+    let command = replica.watermarks.limit_purge_cutoff(command);
     let reply = replica.context.engine().read(command).await;
     reply.map_err(|error| match error {
         EngineError::TooManyTombstones { .. } => too_many_tombstones(limit),
@@ -154,7 +154,7 @@ fn check_tombstones<W: World>(
     };
     let mut purging = read.command.clone();
     purging.purge_before_secs = u32::MAX;
-    let purging = replica.limit_purge_cutoff(purging);
+    let purging = replica.watermarks.limit_purge_cutoff(purging);
     let count = filter.tombstones_in(page, purging.now, purging.purge_before_secs);
     if count.map_err(failed)? > limit {
         return Err(too_many_tombstones(limit));

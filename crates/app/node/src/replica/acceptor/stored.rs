@@ -49,7 +49,9 @@ pub(super) async fn read_state<W: World>(
             PaxosState::read(fragment, instance.datacenter.as_ref())
         })
         .map_err(failed)?;
-    let floor_micros = replica.paxos_floor_micros(instance.table, Token::of_key(&instance.key));
+    let floor_micros = replica
+        .watermarks
+        .paxos_floor_micros(instance.table, Token::of_key(&instance.key));
     // A floor in the future comes from a wrong clock, and would give future timestamps to all LWTs.
     if floor_micros < unix_micros(&replica.context) {
         state.promised = state.promised.max(last_of(floor_micros));

@@ -22,7 +22,6 @@ use quorate_types::sync::lock;
 use quorate_types::{Epoch, Monotonic, TableId};
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -254,7 +253,7 @@ impl<W: World> Archiver<'_, W> {
             };
             // In this order, either the flag or the metadata shows every backup whose start is in the page.
             let replica = service.comparer.replica();
-            let is_backing_up = replica.holds_tombstones.load(Ordering::SeqCst);
+            let is_backing_up = replica.catalog_log.holds_tombstones();
             let metadata = context.current_metadata();
             for (record, after) in page.records {
                 let ends_second =
@@ -332,7 +331,13 @@ impl<W: World> Archiver<'_, W> {
     fn check(&self, object: &LogBuilder) -> Result<(), Gap> {
         if self.context().fence.losses() != self.losses {
             Err(Gap("this node has lost writes"))
-        } else if self.service.comparer.replica().take_missing_catalog() {
+        } else if self
+            .service
+            .comparer
+            .replica()
+            .catalog_log
+            .take_missing_catalog()
+        {
             Err(Gap("a schema change could not be logged"))
         } else {
             self.check_sole_process()?;

@@ -555,7 +555,7 @@ async fn read<W: World>(
     let reply = service
         .context
         .engine()
-        .read(service.replica.limit_purge_cutoff(command))
+        .read(service.replica.watermarks.limit_purge_cutoff(command))
         .await?;
     // A counter that was not read would start again from zero.
     limits

@@ -366,7 +366,7 @@ impl<'a, W: World> BaseReads<'a, W> {
         let created_millis = created_micros / 1_000;
         if !is_past_gc_grace(
             created_millis,
-            service.replica.grace_secs(&self.table),
+            service.replica.watermarks.grace_secs(&self.table),
             service.context.clock.unix_millis(),
         ) {
             service

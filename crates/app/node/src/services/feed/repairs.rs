@@ -14,12 +14,12 @@ pub(super) fn of_ranges<W: World>(
     metadata: &Metadata,
     table: &TableSchema,
 ) -> Vec<Repairs> {
-    let grace_secs = service.replica.grace_secs(table);
+    let grace_secs = service.replica.watermarks.grace_secs(table);
     let ranges = metadata.ranges_of(table).into_iter();
     ranges
         .filter(|(_, replicas)| replicas.contains(service.context.me()))
         .map(|(range, _)| {
-            let watermark = service.replica.newest_watermark(table.id, range);
+            let watermark = service.replica.watermarks.newest(table.id, range);
             // The sum is the start of the repair, unless `gc_grace_seconds` has been raised since.
             let started_secs = watermark.purge_before_secs.saturating_add(grace_secs);
             Repairs {
@@ -85,7 +85,7 @@ pub(super) async fn update_limit<W: World>(
     } else if cursor.watermark_max_secs.0 == 0 {
         let repairs = survey(log).await?;
         let now_secs = log.service.context.clock.now_in_seconds().0;
-        let grace_secs = log.service.replica.grace_secs(log.base);
+        let grace_secs = log.service.replica.watermarks.grace_secs(log.base);
         cursor.watermark_max_secs.0 = repairs.watermark_max(now_secs.into(), grace_secs.into());
     }
     Ok(())

@@ -178,7 +178,7 @@ impl<W: World> Recovery<W> {
         context.fence.add_damaged_ranges(table, &damaged);
         context.fence.prepare_to_delete_rows(&context.world).await?;
         let ranges = BTreeMap::from([(table, damaged.clone())]);
-        self.service.replica.remove_watermarks(&ranges).await?;
+        self.service.replica.watermarks.remove(&ranges).await?;
         let fraction: f64 = damaged.iter().map(|range| range.fraction()).sum();
         tracing::info!(
             table = name_of(context, table),

@@ -89,7 +89,7 @@ pub(crate) async fn discard_if_outdated<W: World>(
 ) -> Result<TokenRange, PeerFailure> {
     let replica = session.comparer.replica();
     let (range, states) = uniform_part(session, range).await?;
-    let own = replica.newest_watermark(session.table, range);
+    let own = replica.watermarks.newest(session.table, range);
     let newest = session
         .hosts
         .iter()
@@ -123,8 +123,8 @@ async fn send_recent_writes<W: World>(
     let metadata = comparer.context.current_metadata();
     let grace_secs = metadata
         .table_by_id(session.table)
-        .map_or(0, |table| comparer.replica().grace_secs(table));
-    let history = comparer.replica().directory_history();
+        .map_or(0, |table| comparer.replica().watermarks.grace_secs(table));
+    let history = comparer.replica().participation.directory_history();
     let Some(timestamps) = history.timestamps_to_hand_over(missed, grace_secs) else {
         return Ok(());
     };

@@ -32,7 +32,7 @@ impl<W: World> RepairService<W> {
         let mut why = BTreeSet::new();
         for (range, set) in shared {
             status.ranges += 1;
-            let watermark = self.replica.newest_watermark(table.id, range);
+            let watermark = self.replica.watermarks.newest(table.id, range);
             if watermark.received_at == NowInSeconds::default() {
                 status.unproved += 1;
             } else {
@@ -41,6 +41,7 @@ impl<W: World> RepairService<W> {
             }
             why.extend(
                 self.replica
+                    .watermarks
                     .repair_state()
                     .failures()
                     .get(&(table.id, range.end()))

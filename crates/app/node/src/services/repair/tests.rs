@@ -53,7 +53,7 @@ async fn old_row(node: &Node<TestWorld>, table: &TableSchema) -> Mutation {
     let command = ReadCommand::all_of((table.id, node.context().epoch()), target, now, 1 << 20);
     let mut reply = node
         .engine()
-        .read(node.replica().limit_purge_cutoff(command))
+        .read(node.replica().watermarks.limit_purge_cutoff(command))
         .await
         .unwrap();
     Mutation::of_copy(table.id, node.context().epoch(), reply.partitions.remove(0))
@@ -151,7 +151,7 @@ fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
         for other in cluster.nodes() {
             let message = WatermarkReport {
                 purge_before_secs: other.context().clock.now_in_seconds().0
-                    - other.replica().grace_secs(&table),
+                    - other.replica().watermarks.grace_secs(&table),
                 age_secs: 0,
                 clock_secs: other.context().clock.now_in_seconds().0,
             };
@@ -204,7 +204,7 @@ fn watermark_from_a_skewed_clock_is_rejected() {
         );
         noted.await.unwrap_err();
         assert_eq!(
-            node.replica().newest_watermark(table.id, TokenRange::FULL),
+            node.replica().watermarks.newest(table.id, TokenRange::FULL),
             RepairWatermark::default()
         );
     });
@@ -259,11 +259,11 @@ fn repair_skips_unchanged_ranges() {
             is_read
         };
         assert!(is_read().await);
-        let first = node.replica().newest_watermark(table.id, range);
+        let first = node.replica().watermarks.newest(table.id, range);
         cluster.sleep(HOUR).await;
         assert!(!is_read().await);
         assert!(
-            node.replica().newest_watermark(table.id, range) > first,
+            node.replica().watermarks.newest(table.id, range) > first,
             "the watermark advances even so"
         );
         execute(cluster, "INSERT INTO ks.t (k, v) VALUES (1, 2)", All).await;
@@ -295,7 +295,7 @@ fn gained_range_has_no_watermark() {
         let lost: Vec<TokenRange> = lost.map(|(range, _)| range).collect();
         assert!(!lost.is_empty());
         let has_watermark = |range: &TokenRange| {
-            node.replica().newest_watermark(table.id, *range) != RepairWatermark::default()
+            node.replica().watermarks.newest(table.id, *range) != RepairWatermark::default()
         };
         assert!(lost.iter().all(has_watermark));
         cluster.publish(&replicate(3));

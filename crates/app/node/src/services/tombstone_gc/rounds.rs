@@ -202,6 +202,7 @@ impl<W: World> Rounds<W> {
                 purge_before_secs,
                 paxos_before_secs: service
                     .replica
+                    .watermarks
                     .paxos_purge_before(turn.table.id, tokens)
                     .min(purge_before_secs),
             })

@@ -41,7 +41,7 @@ impl<W: World> ViewService<W> {
         view_entry: &ViewEntry,
         closed: Option<i64>,
     ) -> Option<ViewEntry> {
-        let grace = Duration::from_secs(self.replica.grace_secs(mapping.base()).into());
+        let grace = Duration::from_secs(self.replica.watermarks.grace_secs(mapping.base()).into());
         // While ranges move, the effective `gc_grace_seconds` is at least the hint window.
         let age = grace + self.context.config.hints.window + AGE_MARGIN;
         let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);

@@ -5,7 +5,6 @@ use super::{RoundContext, Rounds};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::acceptor::{Prepare, Refusal};
-use crate::replica::proposal_cutoff::trim_promises;
 use crate::services::lwt::request::QueuedRequest;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
@@ -103,7 +102,10 @@ impl<W: World> Rounds<W> {
                 phase.on_recall_event(event)?;
             }
         }
-        Ok(trim_promises(&lwt.replica, &self.instance, phase.finish()?))
+        Ok(lwt
+            .replica
+            .watermarks
+            .trim_promises(&self.instance, phase.finish()?))
     }
 
     /// Gets the promise of this node's acceptor.

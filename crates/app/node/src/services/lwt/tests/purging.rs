@@ -168,7 +168,9 @@ fn watermark_bounds_ballots_and_remembered_outcomes() {
 
         // With a short grace period, state is purged while the outcome cache would still have its outcomes.
         let cutoff = node.context().clock.now_in_seconds().0 - 60;
-        replica.record_age_cutoffs(&[(cluster.table().id, TokenRange::FULL, cutoff)]);
+        replica
+            .watermarks
+            .record_age_cutoffs(&[(cluster.table().id, TokenRange::FULL, cutoff)]);
         let promise = prepare(now + 1).await.unwrap();
         assert_eq!(promise.remembers_since, u64::from(cutoff) * 1_000_000 - 1);
     });

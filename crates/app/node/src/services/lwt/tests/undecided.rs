@@ -101,7 +101,7 @@ async fn set_watermark(cluster: &TestCluster) {
 fn watermark_of_row(cluster: &TestCluster, key: i32) -> u32 {
     let range = TokenRange::only(Token::of_key(&key.to_be_bytes()));
     let node = cluster.node(1);
-    let watermark = node.replica().newest_watermark(cluster.table().id, range);
+    let watermark = node.replica().watermarks.newest(cluster.table().id, range);
     watermark.purge_before_secs
 }
 

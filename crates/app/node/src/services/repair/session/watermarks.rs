@@ -82,7 +82,7 @@ impl<W: World> RepairSession<'_, W> {
 
     /// Returns whether no replica has been written since they were last found equal.
     pub(crate) fn is_unchanged(&self, baseline: &Baseline) -> bool {
-        let history = self.comparer.replica().repair_state().history();
+        let history = self.comparer.replica().watermarks.repair_state().history();
         history.is_unchanged(self.table, baseline)
     }
 
@@ -127,7 +127,7 @@ impl<W: World> RepairSession<'_, W> {
         self.ask_about(repaired, RangeCommand::SetWatermark(watermark))
             .await?;
         if was_read && self.trigger == RepairTrigger::Background {
-            let mut history = self.comparer.replica().repair_state().history();
+            let mut history = self.comparer.replica().watermarks.repair_state().history();
             history.record(self.table, baseline, repaired);
         }
         Ok(())
