@@ -1,8 +1,9 @@
 //! The context layer: the state and helpers that all services of a node share.
 //!
 //! [`NodeContext`] holds the `World`, the settings, and one part for each kind of shared state. A part owns its state and
-//! names the parts that it reads. The context's own methods, such as calls to peers, combine several parts.
+//! names the parts that it reads. No part holds the context.
 
+mod changes;
 pub(crate) mod clocks;
 pub(crate) mod cluster;
 pub(crate) mod condition;
@@ -26,11 +27,13 @@ pub(crate) mod losses;
 pub(crate) mod markers;
 mod namesakes;
 pub(crate) mod peer_calls;
+pub(crate) mod peers;
+pub(crate) mod probes;
 pub(crate) mod published;
 pub(crate) mod row_parts;
 pub(crate) mod runs;
 pub(crate) mod silence;
-pub(crate) mod sources;
+pub(crate) mod status;
 pub(crate) mod superseded_log;
 pub(crate) mod tasks;
 pub(crate) mod value_sizes;
@@ -38,31 +41,26 @@ pub(crate) mod world;
 
 use crate::metrics::Metrics;
 use crate::{Liveness, NodeConfig, World};
-use arc_swap::{ArcSwapOption, Guard};
+use arc_swap::Guard;
 use clocks::Clock;
 use cluster::ClusterView;
 use conditions::Health;
-use fence::Fence;
+use fence::{Fence, Fencing};
 use forks::Forks;
 use in_progress::Requests;
 use live_settings::LiveSettings;
+use peer_calls::PeerCalls;
+use peers::Peers;
 use quorate_cluster::{Keyspace, Metadata, TableSchema};
 use quorate_data::Mutation;
 use quorate_engine::TableStats;
 use quorate_engine::prelude::*;
 use quorate_gossip::Gossip;
-use quorate_request::Memory;
-use quorate_types::{Endpoint, Epoch, HostId, Monotonic, TokenRange};
+use quorate_types::{Endpoint, Epoch, HostId, Monotonic, TableId};
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
-
-/// The reason for not serving until startup has a more specific one.
-pub(crate) const STARTING: &str = "the node is starting";
-/// The interval at which the reason for a wait is logged.
-const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
+use tokio::sync::oneshot;
 
 /// The identity, addresses and location of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,12 +84,6 @@ pub struct Identity {
 /// How often a paused range movement checks whether it was resumed.
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Is notified when a message shows that a peer has newer metadata than this node.
-pub(crate) trait EpochListener: Send + Sync {
-    /// Starts fetching the entries up to `epoch` from the peer.
-    fn peer_is_ahead(self: Arc<Self>, peer: HostId, epoch: Epoch);
-}
-
 /// The state that all services share.
 pub(crate) struct NodeContext<W: World> {
     pub(crate) world: W,
@@ -99,35 +91,31 @@ pub(crate) struct NodeContext<W: World> {
     pub(crate) live: LiveSettings<W>,
     pub(crate) cluster: Arc<ClusterView>,
     pub(crate) clock: Arc<Clock<W>>,
-    pub(crate) liveness: Liveness,
+    pub(crate) liveness: Arc<Liveness>,
     pub(crate) silence: Arc<silence::Silence>,
-    pub(crate) links: links::Links,
+    pub(crate) links: Arc<links::Links>,
+    pub(crate) peers: Arc<Peers<W>>,
+    pub(crate) calls: Arc<PeerCalls<W>>,
+    pub(crate) prober: Arc<probes::Prober<W>>,
     pub(crate) health: Health<W>,
     pub(crate) fence: Arc<Fence>,
+    pub(crate) fencing: Fencing<W>,
     pub(crate) forks: Arc<Forks<W>>,
     pub(crate) namesakes: namesakes::Namesakes,
     pub(crate) forwarding: forwarding::Forwarding,
-    pub(crate) requests: Requests,
+    pub(crate) requests: Arc<Requests>,
     pub(crate) lag: lag::Lag<W>,
     pub(crate) runs: runs::Runs,
     pub(crate) loss_store: losses::LossStore,
     pub(crate) superseded_log: superseded_log::SupersededLog,
     pub(crate) tasks: tasks::TaskRegistry,
     pub(crate) markers: markers::Markers,
-    pub(crate) metrics: Metrics,
-    leader_memory: Arc<Memory>,
-    overflow_memory: Arc<Memory>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) accounts: Arc<evaluation::Accounts<W>>,
     critical_failure: jobs::CriticalFailure,
     pub(crate) latencies: latencies::Latencies,
-    serving: AtomicBool,
-    has_served: AtomicBool,
-    admits_operators: AtomicBool,
-    /// The reason why a starting node does not serve clients yet, or `None` once it does.
-    pub(crate) waits_for: ArcSwapOption<String>,
-    /// Counts changes. This is not a `watch` channel, which wakes its receivers in random order and would
-    /// make the simulator nondeterministic.
-    changes: (AtomicU64, Notify),
-    epoch_listener: OnceLock<Weak<dyn EpochListener>>,
+    pub(crate) status: status::Status<W>,
+    pub(crate) changes: Arc<changes::Changes>,
 }
 
 impl<W: World> NodeContext<W> {
@@ -143,14 +131,22 @@ impl<W: World> NodeContext<W> {
         let cluster = Arc::new(ClusterView::new(identity, metadata, gossip));
         let clock = Arc::new(Clock::new(&world, &cluster));
         let forks = Arc::new(Forks::new(&world, &config, &cluster));
+        let (liveness, links) = (Arc::default(), Arc::default());
+        let (requests, metrics) = (Arc::default(), Arc::default());
+        let peers = Peers::new(&world, &cluster, &fence, &liveness, &silence, &links);
+        let calls = PeerCalls::new(&world, &cluster, &clock, &liveness, &silence, &metrics);
+        let changes = Arc::new(changes::Changes::new());
         Arc::new(Self {
-            leader_memory: Memory::new(config.leader_memory_bytes),
-            overflow_memory: Memory::new(config.overflow_memory_bytes),
+            accounts: evaluation::Accounts::new(&world, &config),
+            prober: probes::Prober::new(
+                &world, &config, &clock, &silence, &peers, &calls, &requests,
+            ),
+            fencing: Fencing::new(&world, &config, &cluster, &fence, &forks),
+            status: status::Status::new(&world, &changes),
             live: LiveSettings::new(&world, &config, &cluster),
             health: Health::new(&world, &config, &cluster, &fence, &clock, &silence, &forks),
             lag: lag::Lag::new(&world, &cluster, &fence),
             forwarding: forwarding::Forwarding::new(&cluster.peek(), fence.incarnation),
-            links: links::Links::default(),
             runs: runs::Runs::default(),
             namesakes: namesakes::Namesakes::default(),
             markers: markers::Markers::default(),
@@ -164,32 +160,21 @@ impl<W: World> NodeContext<W> {
             silence,
             fence,
             forks,
-            liveness: Liveness::default(),
+            liveness,
+            links,
+            peers,
+            calls,
+            requests,
+            metrics,
+            changes,
             critical_failure: jobs::CriticalFailure::default(),
             latencies: latencies::Latencies::new(),
-            requests: Requests::default(),
-            metrics: Metrics::default(),
-            serving: AtomicBool::new(false),
-            has_served: AtomicBool::new(false),
-            admits_operators: AtomicBool::new(false),
-            waits_for: ArcSwapOption::from_pointee(STARTING.to_owned()),
-            changes: (AtomicU64::new(1), Notify::new()),
-            epoch_listener: OnceLock::new(),
         })
     }
 
     /// Returns the supervisor of background jobs.
     pub(crate) const fn jobs(self: &Arc<Self>) -> jobs::Jobs<'_, W> {
         jobs::Jobs(self)
-    }
-
-    /// Admits admin commands during a step of startup that can take hours or need an operator.
-    pub(crate) fn admit_operators(&self) {
-        self.admits_operators.store(true, Ordering::Release);
-    }
-
-    pub(crate) fn admits_operators(&self) -> bool {
-        self.admits_operators.load(Ordering::Acquire)
     }
 
     /// Makes `metadata` the current snapshot. Only the metadata service calls this.
@@ -199,18 +184,6 @@ impl<W: World> NodeContext<W> {
         self.live.update(&metadata);
         self.cluster.store_metadata(metadata);
         self.lag.wake_repair();
-    }
-
-    /// Registers the receiver of newer epochs. It holds this context, so the reference is weak.
-    pub(crate) fn set_epoch_listener(&self, listener: Weak<dyn EpochListener>) {
-        self.epoch_listener.get_or_init(|| listener);
-    }
-
-    #[cold]
-    fn report_newer_epoch(&self, peer: HostId, epoch: Epoch) {
-        if let Some(listener) = self.epoch_listener.get().and_then(Weak::upgrade) {
-            listener.peer_is_ahead(peer, epoch);
-        }
     }
 
     /// Returns the storage engine.
@@ -241,29 +214,6 @@ impl<W: World> NodeContext<W> {
         self.cluster.epoch()
     }
 
-    pub(crate) fn notify_change(&self) {
-        self.changes.0.fetch_add(1, Ordering::SeqCst);
-        self.changes.1.notify_waiters();
-    }
-
-    /// Returns the sequence number of the last change.
-    pub(crate) fn last_change(&self) -> u64 {
-        self.changes.0.load(Ordering::SeqCst)
-    }
-
-    /// Waits for a change after `seen`, and returns its sequence number.
-    pub(crate) async fn change_after(&self, seen: u64) -> u64 {
-        loop {
-            // Create the future before checking, so that no notification is missed.
-            let notified = self.changes.1.notified();
-            let last = self.last_change();
-            if last > seen {
-                return last;
-            }
-            notified.await;
-        }
-    }
-
     pub(crate) fn gossip(&self) -> MutexGuard<'_, Gossip> {
         self.cluster.gossip()
     }
@@ -272,37 +222,20 @@ impl<W: World> NodeContext<W> {
         self.world.monotonic()
     }
 
-    /// Returns whether requests should be sent to a node: it is reachable and not fenced.
+    /// See [`Peers::is_peer_up`].
     pub(crate) fn is_peer_up(&self, host: HostId) -> bool {
-        self.liveness_check()(host)
+        self.peers.is_peer_up(host)
     }
 
-    /// Returns a predicate that is true for the nodes to which requests should be sent now.
+    /// See [`Peers::liveness_check`].
     pub(crate) fn liveness_check(&self) -> impl Fn(HostId) -> bool {
-        let now = self.now();
-        move |host| {
-            if host == self.me() {
-                !self.fence.is_raised()
-            } else {
-                self.liveness.is_up(host, now)
-            }
-        }
+        self.peers.liveness_check()
     }
 
-    /// Returns whether the node accepts client requests.
-    pub(crate) fn is_serving(&self) -> bool {
-        self.serving.load(Ordering::Acquire)
-    }
-
-    /// Returns whether this node has served clients since it started.
-    pub(crate) fn has_served(&self) -> bool {
-        self.has_served.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn set_serving(&self, serving: bool) {
-        self.has_served.fetch_or(serving, Ordering::AcqRel);
-        self.serving.store(serving, Ordering::Release);
-        self.notify_change();
+    /// See [`Peers::liveness_for`].
+    #[inline]
+    pub(crate) fn liveness_for(&self, table: TableId) -> impl Fn(HostId) -> bool {
+        self.peers.liveness_for(table)
     }
 
     /// Runs `work` on its own task. Work that takes the metadata log's lock must do so. The lock is fair, so
@@ -336,65 +269,14 @@ impl<W: World> NodeContext<W> {
         bytes.sum()
     }
 
-    /// Returns the tables with these names. An empty name matches every keyspace or table.
-    pub(crate) fn tables(&self, keyspace: &str, table: &str) -> Vec<Arc<TableSchema>> {
-        let metadata = self.current_metadata();
-        let keyspaces = metadata
-            .keyspaces
-            .values()
-            .filter(|candidate| keyspace.is_empty() || candidate.name == keyspace);
-        keyspaces
-            .flat_map(|keyspace| keyspace.tables.values())
-            .filter(|candidate| table.is_empty() || candidate.name == table)
-            .cloned()
-            .collect()
-    }
-
     /// Returns the local statistics of a table.
     pub(crate) fn table_stats(&self, table: &TableSchema) -> TableStats {
         self.engine().table_stats(table.id)
     }
 
-    /// Stops accepting client requests. Requests in progress continue.
-    pub(crate) fn stop_serving(&self) {
-        self.set_serving(false);
-    }
-
-    /// Waits until all requests in progress are answered, or until `timeout` expires.
-    pub(crate) async fn wait_for_requests(&self, timeout: Duration) {
-        let ends = self.now().after(timeout);
-        while self.requests.in_flight.load(Ordering::Relaxed) > 0 && self.now() < ends {
-            self.world.sleep(Duration::from_millis(10)).await;
-        }
-    }
-
     /// Splits data read from a replica into mutations that fit into the commit log.
     pub(crate) fn split_mutation(&self, mutation: Mutation) -> Vec<Mutation> {
         mutation.pieces(self.config.mutation_bytes_max)
-    }
-
-    /// Returns whether this node is the first live replica of a range.
-    pub(crate) fn is_first_live_replica(&self, table: &TableSchema, range: TokenRange) -> bool {
-        let set = self.peek().replicas_in(table.id, range.end());
-        let is_up = self.liveness_for(table.id);
-        let mut replicas = set.iter().flat_map(|set| set.natural.iter());
-        let first = replicas.find(|one| is_up(one.host_id));
-        first.is_some_and(|first| first.host_id == self.me())
-    }
-
-    /// Logs the reason for a wait, at a limited rate, and stores it for clients of a node that is still
-    /// starting.
-    pub(crate) fn log_wait(&self, last_logged: &mut Option<Monotonic>, what: String) {
-        let now = self.now();
-        if last_logged.is_none_or(|last_logged| now.since(last_logged) >= WAIT_LOG_INTERVAL) {
-            *last_logged = Some(now);
-            tracing::warn!("{what}");
-        }
-        // A node that has served before answers operators regardless of what it waits for.
-        let waits_for = &self.waits_for;
-        if waits_for.load().is_some() {
-            waits_for.store(Some(Arc::new(what)));
-        }
     }
 }
 

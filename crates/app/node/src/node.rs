@@ -159,7 +159,7 @@ impl<W: World> Node<W> {
 
     /// Returns whether the node accepts client requests.
     pub fn is_serving(&self) -> bool {
-        self.0.context.is_serving()
+        self.0.context.status.is_serving()
     }
 
     /// Returns the gossip state of every known node, starting with this one.
@@ -169,7 +169,7 @@ impl<W: World> Node<W> {
 
     /// Returns the tables with these names. An empty name matches every keyspace or table.
     pub fn tables(&self, keyspace: &str, table: &str) -> Vec<Arc<TableSchema>> {
-        self.0.context.tables(keyspace, table)
+        self.0.context.cluster.tables(keyspace, table)
     }
 
     /// Returns the local statistics of a table.
@@ -179,12 +179,15 @@ impl<W: World> Node<W> {
 
     /// Stops accepting client requests. Requests in progress continue.
     pub fn stop_serving(&self) {
-        self.0.context.stop_serving();
+        self.0.context.status.stop_serving();
     }
 
     /// Waits until all requests in progress are answered, or until `timeout` expires.
     pub fn wait_for_requests(&self, timeout: Duration) -> impl Future<Output = ()> {
-        self.0.context.wait_for_requests(timeout)
+        self.0
+            .context
+            .requests
+            .wait_until_answered(&self.0.context.world, timeout)
     }
 
     /// Returns whether a node rejects new data. For a peer, the result lags by a few gossip rounds.
@@ -214,7 +217,7 @@ impl<W: World> Node<W> {
         lost: &BTreeSet<HostId>,
         corrupt_rows: bool,
     ) -> Result<(), RequestError> {
-        self.0.context.accept_data_loss(lost, corrupt_rows)
+        self.0.context.fencing.accept_data_loss(lost, corrupt_rows)
     }
 
     /// Reports that a connection to the node at `at` broke or was refused.
@@ -311,7 +314,7 @@ pub fn critical_job<W: World, F: Future>(
     name: &'static str,
     job: F,
 ) -> impl Future<Output = F::Output> + use<W, F> {
-    crate::context::jobs::critical(node.0.context.clone(), name, job)
+    node.0.context.jobs().critical(name, job)
 }
 
 impl<W: World> Frontend for Node<W> {
@@ -352,7 +355,7 @@ impl<W: World> Frontend for Node<W> {
     }
 
     fn waits_for(&self) -> Option<Arc<String>> {
-        self.0.context.waits_for.load_full()
+        self.0.context.status.waits_for.load_full()
     }
 
     fn answers_operators(&self) -> bool {
@@ -393,7 +396,7 @@ impl<W: World> Frontend for Node<W> {
     }
 
     fn changed(&self, seen: u64) -> impl Future<Output = u64> + Send {
-        self.0.context.change_after(seen)
+        self.0.context.changes.after(seen)
     }
 }
 
@@ -437,7 +440,7 @@ impl<W: World> Handler for Node<W> {
     }
 
     fn header(&self) -> MessageHeader {
-        self.0.context.message_header()
+        self.0.context.calls.message_header()
     }
 }
 

@@ -31,7 +31,6 @@ mod write_kind;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::behind;
 use crate::context::peer_calls::PeerFailure;
 use crate::metrics::Dropped;
 use acceptor::Acceptor;
@@ -134,6 +133,7 @@ impl<W: World> LocalReplica<W> {
                     let mutation = piece.bytes().clone();
                     let request = PeerRequest::Repair { mutation, read_at };
                     self.context
+                        .calls
                         .ask_peer(host, request, deadline)
                         .await
                         .map(drop)
@@ -214,7 +214,7 @@ impl<W: World> LocalReplica<W> {
         // Only the reads of clients limit the number of tombstones.
         let is_for_client = command.limits.tombstones != u32::MAX;
         if is_for_client {
-            behind::check(&self.context, plan)?;
+            self.context.fencing.check_not_behind(plan)?;
         }
         let sample = match command.target {
             ReadTarget::Partition(_) => self.load.begin_sample(),
@@ -261,7 +261,7 @@ impl<W: World> LocalReplica<W> {
             return self.read_for(ReadOrigin::Node, command.clone()).await;
         }
         let request = PeerRequest::Read(command.encode());
-        match self.context.ask_peer(host, request, deadline).await? {
+        match self.context.calls.ask_peer(host, request, deadline).await? {
             PeerReply::Data(rows) => DataReply::decode(rows).map_err(PeerFailure::corrupt),
             _ => Err(PeerFailure::corrupt("the replica's reply contains no data")),
         }

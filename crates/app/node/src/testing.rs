@@ -131,7 +131,7 @@ pub(crate) fn with_config<T>(
         }
         cluster.publish(&metadata);
         for number in 1..=count {
-            cluster.node(number).context().set_serving(true);
+            cluster.node(number).context().status.set_serving(true);
             cluster.set_up(number, true);
         }
         test(&cluster).await
@@ -215,7 +215,7 @@ impl TestCluster {
         let node = Node::open(world, old.identity().clone(), config)
             .await
             .unwrap();
-        node.context().set_serving(true);
+        node.context().status.set_serving(true);
         node.context().forks.peer_histories().confirm();
         for peer in self.nodes() {
             node.context().fence.mark_checked(peer.me());
@@ -433,7 +433,7 @@ impl TestCluster {
             arrival.await;
             let reply = called.handle(from, header, timeout, request).await;
             delay.await;
-            let header = called.context().message_header();
+            let header = called.context().calls.message_header();
             drop(tell.send(Answered::new(header, reply)));
         });
         lock(&self.0.time).spawned.push(answer);

@@ -116,6 +116,7 @@ impl<W: World> ConsistencyAdmin<W> {
         }
         let deadline = Deadline(context.now().after(COLLECT_TIMEOUT));
         match context
+            .calls
             .ask_peer(host, PeerRequest::Samples(query.encode()), deadline)
             .await
         {

@@ -169,7 +169,7 @@ impl<W: World> Admin<W> {
             Either::Left((reason, _)) => format!("it can no longer write: {reason}"),
             Either::Right((reason, _)) => reason,
         };
-        self.context.stop_serving();
+        self.context.status.stop_serving();
         self.gossiper.gossip_shutdown();
         reason
     }
@@ -181,9 +181,12 @@ impl<W: World> Admin<W> {
     /// The engine's error.
     pub(crate) async fn drain(&self) -> Result<(), EngineError> {
         let context = &self.context;
-        context.set_serving(false);
+        context.status.set_serving(false);
         self.gossiper.gossip_shutdown();
-        context.hint_late_writes(LATE_WRITES_TIMEOUT).await;
+        context
+            .requests
+            .hint_late_writes(&context.world, LATE_WRITES_TIMEOUT)
+            .await;
         context.lag.save_run_clocks(&context.runs).await;
         context.engine().close().await?;
         context.lag.save(&context.requests).await;

@@ -3,7 +3,7 @@
 use super::Identity;
 use super::published::Published;
 use arc_swap::Guard;
-use quorate_cluster::{Metadata, Node as ClusterNode, NodeState};
+use quorate_cluster::{Metadata, Node as ClusterNode, NodeState, TableSchema};
 use quorate_data::Mutation;
 use quorate_gossip::{ApplicationState, EndpointState, Generation, Gossip, Verdict};
 use quorate_internode::Destination;
@@ -35,17 +35,17 @@ impl ClusterView {
         self.metadata.shared().store(Arc::new(metadata));
     }
 
-    pub(super) const fn identity(&self) -> &Identity {
+    pub(crate) const fn identity(&self) -> &Identity {
         &self.identity
     }
 
     #[inline]
-    pub(super) fn me(&self) -> HostId {
+    pub(crate) fn me(&self) -> HostId {
         self.identity.host_id
     }
 
     #[inline]
-    pub(super) fn current_metadata(&self) -> Arc<Metadata> {
+    pub(crate) fn current_metadata(&self) -> Arc<Metadata> {
         self.metadata.with(Arc::clone)
     }
 
@@ -55,6 +55,20 @@ impl ClusterView {
         self.metadata.with(|metadata| read(metadata))
     }
 
+    /// Returns the tables with these names. An empty name matches every keyspace or table.
+    pub(crate) fn tables(&self, keyspace: &str, table: &str) -> Vec<Arc<TableSchema>> {
+        let metadata = self.current_metadata();
+        let keyspaces = metadata
+            .keyspaces
+            .values()
+            .filter(|candidate| keyspace.is_empty() || candidate.name == keyspace);
+        keyspaces
+            .flat_map(|keyspace| keyspace.tables.values())
+            .filter(|candidate| table.is_empty() || candidate.name == table)
+            .cloned()
+            .collect()
+    }
+
     /// Returns whether a node is [behind](quorate_cluster::CatchUp) on a table, and so must not serve it.
     #[inline]
     pub(crate) fn is_behind(&self, host: HostId, table: TableId) -> bool {
@@ -62,17 +76,17 @@ impl ClusterView {
     }
 
     #[inline]
-    pub(super) fn peek(&self) -> Guard<Arc<Metadata>> {
+    pub(crate) fn peek(&self) -> Guard<Arc<Metadata>> {
         self.metadata.shared().load()
     }
 
     #[inline]
-    pub(super) fn epoch(&self) -> Epoch {
+    pub(crate) fn epoch(&self) -> Epoch {
         self.metadata.shared().load().epoch
     }
 
     #[inline]
-    pub(super) fn gossip(&self) -> MutexGuard<'_, Gossip> {
+    pub(crate) fn gossip(&self) -> MutexGuard<'_, Gossip> {
         lock(&self.gossip)
     }
 

@@ -1,6 +1,7 @@
 //! Publishes the problems of this node's disk, data and clock, and tracks those of its peers.
 
 mod disk_space;
+pub(crate) mod sources;
 
 use super::clocks::Clock;
 use super::cluster::ClusterView;

@@ -1,9 +1,8 @@
 //! Connects the [`Budget`](quorate_query::Budget) of an evaluation to a memory pool and the node's clock.
 
-use super::NodeContext;
-use crate::World;
+use crate::{NodeConfig, World};
 use quorate_query::{Account, EVALUATION_BYTES_MAX};
-use quorate_request::{Reservation, Share};
+use quorate_request::{Memory, Reservation, Share};
 use quorate_types::{Deadline, RequestError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ const GRACE: Duration = Duration::from_millis(250);
 const OVERFLOW_PER_REQUEST_BYTE: usize = 128;
 
 struct EvaluationAccount<W: World> {
-    context: Arc<NodeContext<W>>,
+    accounts: Arc<Accounts<W>>,
     held: Reservation,
     held_bytes_max: usize,
     /// The reservation beyond `held_bytes_max`, in the overflow pool.
@@ -28,7 +27,24 @@ struct EvaluationAccount<W: World> {
     timeout_error: RequestError,
 }
 
-impl<W: World> NodeContext<W> {
+/// Opens the accounts of evaluations, and holds the pools that are not part of a client's share.
+pub(crate) struct Accounts<W: World> {
+    world: W,
+    config: Arc<NodeConfig>,
+    leader_memory: Arc<Memory>,
+    overflow_memory: Arc<Memory>,
+}
+
+impl<W: World> Accounts<W> {
+    pub(super) fn new(world: &W, config: &Arc<NodeConfig>) -> Arc<Self> {
+        Arc::new(Self {
+            world: world.clone(),
+            config: config.clone(),
+            leader_memory: Memory::new(config.leader_memory_bytes),
+            overflow_memory: Memory::new(config.overflow_memory_bytes),
+        })
+    }
+
     /// Opens an account that reserves memory in `share`, and fails with `timeout_error` after the deadline. A
     /// large write can also use the overflow pool.
     pub(crate) fn evaluation_account(
@@ -67,7 +83,7 @@ impl<W: World> NodeContext<W> {
         timeout_error: RequestError,
     ) -> EvaluationAccount<W> {
         EvaluationAccount {
-            context: self.clone(),
+            accounts: self.clone(),
             held: share.map(Share::nothing).unwrap_or_default(),
             held_bytes_max: share.map_or(EVALUATION_BYTES_MAX, Share::evaluation_bytes_max),
             overflow: None,
@@ -94,7 +110,7 @@ impl<W: World> Account for EvaluationAccount<W> {
             self.overflow = None;
             return Ok(());
         }
-        let pool = &self.context.overflow_memory;
+        let pool = &self.accounts.overflow_memory;
         Ok(self
             .overflow
             .get_or_insert_with(|| pool.share().nothing())
@@ -102,7 +118,7 @@ impl<W: World> Account for EvaluationAccount<W> {
     }
 
     fn is_late(&mut self) -> Result<bool, RequestError> {
-        let now = self.context.now();
+        let now = self.accounts.world.monotonic();
         if !self.deadline.has_passed(now) {
             return Ok(false);
         }

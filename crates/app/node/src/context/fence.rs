@@ -13,17 +13,16 @@
 //! * **FN2** After a restart, a node answers a peer's reads and Paxos rounds only once it has checked its
 //!   [`Lineage`] against the progress that this peer remembers.
 
-pub(crate) mod behind;
+mod behind;
 mod blocked;
-pub(crate) mod clones;
+mod clones;
 mod tables;
 
-pub(crate) use tables::write_liveness;
-
-use super::NodeContext;
-use crate::World;
+use super::cluster::ClusterView;
+use super::forks::Forks;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::BlobError;
+use crate::{Condition, NodeConfig, World};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use quorate_cluster::Level;
@@ -36,8 +35,8 @@ use quorate_paxos::Request;
 use quorate_types::sync::lock;
 use quorate_types::{Ballot, Epoch, FailureReason, HostId, RequestError, TableId, TokenRange};
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 /// The blob with the encoded [`Lineage`].
@@ -376,12 +375,37 @@ fn log_fence(reason: &str) {
     );
 }
 
-impl<W: World> NodeContext<W> {
+/// Decides which requests the fence admits, from its state and from what this node knows about the cluster.
+pub(crate) struct Fencing<W: World> {
+    world: W,
+    config: Arc<NodeConfig>,
+    cluster: Arc<ClusterView>,
+    fence: Arc<Fence>,
+    forks: Arc<Forks<W>>,
+}
+
+impl<W: World> Fencing<W> {
+    pub(super) fn new(
+        world: &W,
+        config: &Arc<NodeConfig>,
+        cluster: &Arc<ClusterView>,
+        fence: &Arc<Fence>,
+        forks: &Arc<Forks<W>>,
+    ) -> Self {
+        Self {
+            world: world.clone(),
+            config: config.clone(),
+            cluster: cluster.clone(),
+            fence: fence.clone(),
+            forks: forks.clone(),
+        }
+    }
+
     /// Fails if the peers follow a clone of this node. They ask only the clone about undelivered writes, so a
     /// write through this process could break a staleness bound.
     #[inline]
     pub(crate) fn check_not_superseded(&self) -> Result<(), RequestError> {
-        if self.fence.is_raised() && self.gossip().is_superseded() {
+        if self.fence.is_raised() && self.cluster.gossip().is_superseded() {
             let message = "this node accepts no writes while another process runs with its host id; use another node";
             return Err(RequestError::Overloaded(message.to_owned()));
         }
@@ -404,7 +428,7 @@ impl<W: World> NodeContext<W> {
             PeerRequest::Metadata(Request::Prepare { ballot, .. }) if *ballot == Ballot::NONE => {
                 !fence.withholds_votes()
             }
-            PeerRequest::Metadata(_) => clones::may_vote(self) && fence.has_checked(from),
+            PeerRequest::Metadata(_) => self.may_vote() && fence.has_checked(from),
             _ if fence.is_raised() || fence.covers_table_of(request) => {
                 self.passes_fence(from, request)
             }
@@ -431,12 +455,24 @@ impl<W: World> NodeContext<W> {
             request,
             PeerRequest::ReadFenced(_) | PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_)
         ) {
-            return self.serves_level_one(self.me());
+            return self.serves_level_one(self.cluster.me());
         }
         // If several replicas are fenced, they must repair each other.
         is_repair(request)
-            && tables::table_of(request)
-                .is_some_and(|table| self.health.is_fenced(from) || self.is_rebuilding(from, table))
+            && tables::table_of(request).is_some_and(|table| self.is_fenced_for(from, table))
+    }
+
+    /// Returns whether a node is fenced as a whole or for this table.
+    fn is_fenced_for(&self, host: HostId, table: TableId) -> bool {
+        let is_fenced = if host == self.cluster.me() {
+            self.fence.is_raised()
+        } else {
+            let gossip = self.cluster.gossip();
+            gossip
+                .endpoint(host)
+                .is_some_and(|state| Condition::Fenced.is_in(state))
+        };
+        is_fenced || self.fence.is_rebuilding(&self.cluster, host, table)
     }
 }
 

@@ -1,6 +1,8 @@
 //! The state of forwarded writes, and the part that replicas play in them. [`quorate_coordinator::forward`] has the rules.
 
 use super::NodeContext;
+use super::peer_calls::PeerCalls;
+use super::peers::Peers;
 use crate::World;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
@@ -73,6 +75,24 @@ impl Forwarding {
         avoided.retain(|_, until| now < *until);
         avoided.insert(host, now.after(AVOIDANCE)).is_none()
     }
+
+    async fn wait_for_copy(
+        &self,
+        world: &impl World,
+        id: CopyId,
+        timeout: Duration,
+    ) -> Option<Bytes> {
+        let (claim, copy) = oneshot::channel();
+        let stored = lock(&self.inbox).on_claim(id, claim);
+        if stored.is_some() {
+            return stored;
+        }
+        let _waiting = WaitingClaim(self, id);
+        match select(copy, pin!(world.sleep(claim_wait(timeout)))).await {
+            Either::Left((mutation, _)) => mutation.ok(),
+            Either::Right(_) => None,
+        }
+    }
 }
 
 /// Cancels a claim when it times out or its connection closes.
@@ -117,8 +137,8 @@ pub(crate) async fn receive<W: World>(
         ForwardStep::Distribute(mode, recipients) => {
             let deadline = Deadline(context.now().after(timeout));
             let copy = Forward::request(ticket, ForwardStep::Copy(from), mutation.clone());
-            let unreached =
-                (!loses_write).then(|| send_copies(context, recipients, &copy, deadline));
+            let unreached = (!loses_write)
+                .then(|| send_copies(&context.peers, &context.calls, recipients, &copy, deadline));
             ControlFlow::Continue((mode.request(mutation.clone()), unreached))
         }
         ForwardStep::Copy(coordinator) => {
@@ -130,7 +150,11 @@ pub(crate) async fn receive<W: World>(
             }
             ControlFlow::Break(PeerReply::Done)
         }
-        ForwardStep::Claim(mode) => match wait_for_copy(context, (from, ticket), timeout).await {
+        ForwardStep::Claim(mode) => match context
+            .forwarding
+            .wait_for_copy(&context.world, (from, ticket), timeout)
+            .await
+        {
             Some(mutation) => ControlFlow::Continue((mode.request(mutation), None)),
             None if loses_write => ControlFlow::Break(PeerReply::Done),
             None => ControlFlow::Break(PeerReply::NotForwarded),
@@ -139,21 +163,22 @@ pub(crate) async fn receive<W: World>(
 }
 
 fn send_copies<W: World>(
-    context: &Arc<NodeContext<W>>,
+    peers: &Peers<W>,
+    calls: &Arc<PeerCalls<W>>,
     recipients: &[HostId],
     copy: &PeerRequest,
     deadline: Deadline,
 ) -> Unreached {
     let unreached = Unreached::default();
     for host in recipients.iter().copied() {
-        let is_up = context.is_peer_up(host);
-        if !is_up || context.silence.contains(host) {
+        let is_up = peers.is_peer_up(host);
+        if !is_up || peers.is_silent(host) {
             unreached.add(host);
         }
         // A silent recipient still gets its copy, because it may only be slow.
         if is_up {
-            let (unreached, caller) = (unreached.clone(), Arc::clone(context));
-            context.ask_peer_then(host, copy.clone(), deadline, None, move |call| {
+            let (unreached, caller) = (unreached.clone(), Arc::clone(calls));
+            calls.ask_peer_then(host, copy.clone(), deadline, None, move |call| {
                 if call.check(&caller).0.is_err() {
                     unreached.add(host);
                 }
@@ -161,21 +186,4 @@ fn send_copies<W: World>(
         }
     }
     unreached
-}
-
-async fn wait_for_copy<W: World>(
-    context: &NodeContext<W>,
-    id: CopyId,
-    timeout: Duration,
-) -> Option<Bytes> {
-    let (claim, copy) = oneshot::channel();
-    let stored = lock(&context.forwarding.inbox).on_claim(id, claim);
-    if stored.is_some() {
-        return stored;
-    }
-    let _waiting = WaitingClaim(&context.forwarding, id);
-    match select(copy, pin!(context.world.sleep(claim_wait(timeout)))).await {
-        Either::Left((mutation, _)) => mutation.ok(),
-        Either::Right(_) => None,
-    }
 }

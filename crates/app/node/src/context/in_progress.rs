@@ -99,6 +99,52 @@ impl Requests {
         pending.retain(|write| !write.is_over_for(replica));
         pending
     }
+
+    /// Scans a table periodically until it is empty.
+    async fn sweep(&self, world: &impl World, number: usize) {
+        let table = self.table(number);
+        loop {
+            world.sleep(SWEEP_INTERVAL).await;
+            let left = {
+                let mut table = lock(table);
+                table.retain(|request| request.strong_count() > 0);
+                if table.is_empty() {
+                    return;
+                }
+                live_requests(&table)
+            };
+            for request in left {
+                request.check_deadline(world.monotonic(), self.is_stopping());
+            }
+        }
+    }
+
+    /// Stores hints for all replicas that have not replied yet, and waits for that for at most `timeout`.
+    pub(crate) async fn hint_late_writes(&self, world: &impl World, timeout: Duration) {
+        self.is_stopping.store(true, Ordering::Release);
+        let ends = world.monotonic().after(timeout);
+        loop {
+            let mut is_needed = false;
+            for table in &self.tables {
+                let left = live_requests(&lock(table));
+                for request in left {
+                    is_needed |= request.check_deadline(world.monotonic(), true);
+                }
+            }
+            if !is_needed || world.monotonic() >= ends {
+                return;
+            }
+            world.sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    /// Waits until all requests in progress are answered, or until `timeout` expires.
+    pub(crate) async fn wait_until_answered(&self, world: &impl World, timeout: Duration) {
+        let ends = world.monotonic().after(timeout);
+        while self.in_flight.load(Ordering::Relaxed) > 0 && world.monotonic() < ends {
+            world.sleep(Duration::from_millis(10)).await;
+        }
+    }
 }
 
 /// Waits until each write begun so far is acknowledged by `replica`, hinted or lost. Returns `false` after the write
@@ -106,7 +152,7 @@ impl Requests {
 pub(crate) async fn wait_for_writes<W: World>(context: &NodeContext<W>, replica: HostId) -> bool {
     let deadline = Deadline(context.now().after(context.config.write_timeout));
     let changes = context.lag.changes_in_progress();
-    if !wait_for_all(context, changes, deadline, |group| {
+    if !wait_for_all(&context.world, changes, deadline, |group| {
         group.strong_count() == 0
     })
     .await
@@ -114,24 +160,24 @@ pub(crate) async fn wait_for_writes<W: World>(context: &NodeContext<W>, replica:
         return false;
     }
     let writes = context.requests.writes_pending_for(replica);
-    wait_for_all(context, writes, deadline, |write| {
+    wait_for_all(&context.world, writes, deadline, |write| {
         write.is_over_for(replica)
     })
     .await
 }
 
-async fn wait_for_all<W: World, T>(
-    context: &NodeContext<W>,
+async fn wait_for_all<T>(
+    world: &impl World,
     mut pending: Vec<T>,
     deadline: Deadline,
     has_ended: impl Fn(&T) -> bool,
 ) -> bool {
     let mut pause = POLL_INTERVAL_MIN;
     while !pending.is_empty() {
-        if deadline.has_passed(context.now()) {
+        if deadline.has_passed(world.monotonic()) {
             return false;
         }
-        context.world.sleep(pause).await;
+        world.sleep(pause).await;
         pause = POLL_INTERVAL_MAX.min(2 * pause);
         pending.retain(|one| !has_ended(one));
     }
@@ -155,49 +201,9 @@ impl<W: World> NodeContext<W> {
         drop(table);
         if is_first {
             self.jobs()
-                .spawn("request deadlines", self, move |context| {
-                    context.sweep(number)
+                .spawn("request deadlines", self, move |context| async move {
+                    context.requests.sweep(&context.world, number).await;
                 });
-        }
-    }
-
-    /// Scans a table periodically until it is empty.
-    async fn sweep(self: Arc<Self>, number: usize) {
-        let requests = &self.requests;
-        let table = requests.table(number);
-        loop {
-            self.world.sleep(SWEEP_INTERVAL).await;
-            let left = {
-                let mut table = lock(table);
-                table.retain(|request| request.strong_count() > 0);
-                if table.is_empty() {
-                    return;
-                }
-                live_requests(&table)
-            };
-            for request in left {
-                request.check_deadline(self.now(), requests.is_stopping());
-            }
-        }
-    }
-
-    /// Stores hints for all replicas that have not replied yet, and waits for that for at most `timeout`.
-    pub(crate) async fn hint_late_writes(&self, timeout: Duration) {
-        let requests = &self.requests;
-        requests.is_stopping.store(true, Ordering::Release);
-        let ends = self.now().after(timeout);
-        loop {
-            let mut is_needed = false;
-            for table in &requests.tables {
-                let left = live_requests(&lock(table));
-                for request in left {
-                    is_needed |= request.check_deadline(self.now(), true);
-                }
-            }
-            if !is_needed || self.now() >= ends {
-                return;
-            }
-            self.world.sleep(Duration::from_millis(5)).await;
         }
     }
 }

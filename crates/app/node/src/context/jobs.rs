@@ -72,10 +72,31 @@ impl<W: World> Jobs<'_, W> {
         name: &'static str,
         job: impl Future<Output = ()> + Send + 'static,
     ) {
-        let job = critical(self.0.clone(), name, job);
+        let job = self.critical(name, job);
         self.0
             .world
             .spawn(panics(job, W::SURVIVES_PANICS).map(drop));
+    }
+
+    /// Wraps `job` so that its panic stops the node before it propagates.
+    pub(crate) fn critical<F: Future>(
+        &self,
+        name: &'static str,
+        job: F,
+    ) -> impl Future<Output = F::Output> + use<W, F> {
+        let context = self.0.clone();
+        AssertUnwindSafe(job).catch_unwind().map(move |ended| {
+            ended.unwrap_or_else(|panic| {
+                tracing::error!(
+                    job = name,
+                    "a critical background job panicked; the node stops"
+                );
+                let failure = &context.critical_failure;
+                failure.job.get_or_init(|| name);
+                failure.occurred.notify_waiters();
+                resume_unwind(panic)
+            })
+        })
     }
 
     /// Waits until a critical job has panicked, and returns a description for operators.
@@ -91,26 +112,6 @@ impl<W: World> Jobs<'_, W> {
             occurred.await;
         }
     }
-}
-
-/// Wraps `job` so that its panic stops the node before it propagates.
-pub(crate) fn critical<W: World, F: Future>(
-    context: Arc<NodeContext<W>>,
-    name: &'static str,
-    job: F,
-) -> impl Future<Output = F::Output> {
-    AssertUnwindSafe(job).catch_unwind().map(move |ended| {
-        ended.unwrap_or_else(|panic| {
-            tracing::error!(
-                job = name,
-                "a critical background job panicked; the node stops"
-            );
-            let failure = &context.critical_failure;
-            failure.job.get_or_init(|| name);
-            failure.occurred.notify_waiters();
-            resume_unwind(panic)
-        })
-    })
 }
 
 /// Runs `job` and returns whether it panicked. The panic propagates unless it `is_caught`.

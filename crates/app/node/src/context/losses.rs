@@ -1,6 +1,5 @@
 //! Stores the [`Losses`] that this node has detected, for `quorate admin verify`.
 
-use super::NodeContext;
 use super::world::BlobError;
 use crate::World;
 use quorate_cluster::{Level, Metadata, NodeState, ReplicaSet};
@@ -90,12 +89,14 @@ impl LossStore {
         }
         Ok(())
     }
-}
 
-impl<W: World> NodeContext<W> {
     /// Records the ranges that lose replicas if `next` completes the removal or replacement of dead nodes.
-    pub(crate) async fn record_removed_replicas(&self, next: &Metadata) -> Result<(), BlobError> {
-        let metadata = self.current_metadata();
+    pub(crate) async fn record_removed_replicas<W: World>(
+        &self,
+        world: &W,
+        metadata: &Metadata,
+        next: &Metadata,
+    ) -> Result<(), BlobError> {
         let removed: BTreeSet<HostId> = metadata
             .movement
             .iter()
@@ -116,14 +117,13 @@ impl<W: World> NodeContext<W> {
         {
             for (range, set) in metadata.ranges_of(table) {
                 if let Some(node) = member_of_lost_quorum(&set, &removed) {
-                    self.loss_store.record(&metadata, table.id, range, node);
+                    self.record(metadata, table.id, range, node);
                 } else if removed.iter().any(|host| set.is_natural(*host)) {
-                    self.loss_store
-                        .record_replica_loss(&metadata, table.id, &set);
+                    self.record_replica_loss(metadata, table.id, &set);
                 }
             }
         }
-        self.loss_store.persist(&self.world).await
+        self.persist(world).await
     }
 }
 

@@ -3,10 +3,13 @@
 //! Every call and reply carries the epoch and clock of its sender. A call also updates the liveness
 //! of the peer and the metrics for dropped messages.
 
-use super::NodeContext;
+use super::clocks::Clock;
+use super::cluster::ClusterView;
 use super::forks::mark_of;
+use super::liveness::Liveness;
+use super::silence::Silence;
 use crate::World;
-use crate::metrics::Dropped;
+use crate::metrics::{Dropped, Metrics};
 use bytes::Bytes;
 use quorate_cluster::{Ancestry, Metadata};
 use quorate_data::paxos_state::{Message, Reply};
@@ -15,10 +18,10 @@ use quorate_engine::EngineError;
 use quorate_internode::{
     Answered, CallError, Destination, MessageHeader, PeerReply, PeerRequest, RequestOwner,
 };
-use quorate_types::{Deadline, FailureReason, HostId};
+use quorate_types::{Deadline, Epoch, FailureReason, HostId};
 use std::fmt::Display;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 /// The failure of a request to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +36,7 @@ pub(crate) struct PeerFailure {
     pub(crate) is_stale: bool,
 }
 
-/// The outcome of [`NodeContext::ask_peer_then`]. Its callback already holds the context, so the call does not.
+/// The outcome of [`PeerCalls::ask_peer_then`]. Its callback already holds the context, so the call does not.
 #[must_use]
 pub(crate) struct FinishedCall {
     host: HostId,
@@ -47,7 +50,7 @@ impl FinishedCall {
     #[inline]
     pub(crate) fn check<W: World>(
         self,
-        context: &NodeContext<W>,
+        calls: &PeerCalls<W>,
     ) -> (Result<PeerReply, PeerFailure>, ReplyTrailer) {
         let Some(answered) = self.answered else {
             return (Err(not_found()), ReplyTrailer::NONE);
@@ -56,13 +59,61 @@ impl FinishedCall {
             .as_ref()
             .map_or(ReplyTrailer::NONE, |answered| answered.trailer);
         (
-            context.check_reply(self.host, self.is_answer, answered),
+            calls.check_reply(self.host, self.is_answer, answered),
             trailer,
         )
     }
 }
 
-impl<W: World> NodeContext<W> {
+/// Is notified when a message shows that a peer has newer metadata than this node.
+pub(crate) trait EpochListener: Send + Sync {
+    /// Starts fetching the entries up to `epoch` from the peer.
+    fn peer_is_ahead(self: Arc<Self>, peer: HostId, epoch: Epoch);
+}
+
+/// Sends requests to peers, and learns from their messages.
+pub(crate) struct PeerCalls<W: World> {
+    world: W,
+    cluster: Arc<ClusterView>,
+    clock: Arc<Clock<W>>,
+    liveness: Arc<Liveness>,
+    silence: Arc<Silence>,
+    metrics: Arc<Metrics>,
+    epoch_listener: OnceLock<Weak<dyn EpochListener>>,
+}
+
+impl<W: World> PeerCalls<W> {
+    pub(super) fn new(
+        world: &W,
+        cluster: &Arc<ClusterView>,
+        clock: &Arc<Clock<W>>,
+        liveness: &Arc<Liveness>,
+        silence: &Arc<Silence>,
+        metrics: &Arc<Metrics>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            world: world.clone(),
+            cluster: cluster.clone(),
+            clock: clock.clone(),
+            liveness: liveness.clone(),
+            silence: silence.clone(),
+            metrics: metrics.clone(),
+            epoch_listener: OnceLock::new(),
+        })
+    }
+
+    /// Registers the receiver of newer epochs. It holds the context, so the reference is weak.
+    pub(crate) fn set_epoch_listener(&self, listener: Weak<dyn EpochListener>) {
+        self.epoch_listener.get_or_init(|| listener);
+    }
+
+    #[cold]
+    fn report_newer_epoch(&self, peer: HostId, epoch: Epoch) {
+        if let Some(listener) = self.epoch_listener.get().and_then(Weak::upgrade) {
+            listener.peer_is_ahead(peer, epoch);
+        }
+    }
+
     /// Sends a request to a peer and waits for the reply. A refused connection marks the peer down briefly. A
     /// reply with a newer epoch makes this node fetch the missing metadata.
     pub(crate) fn ask_peer(
@@ -71,10 +122,10 @@ impl<W: World> NodeContext<W> {
         request: PeerRequest,
         deadline: Deadline,
     ) -> impl Future<Output = Result<PeerReply, PeerFailure>> + Send + 'static {
-        let (context, is_answer) = (self.clone(), request.answered_by());
+        let (calls, is_answer) = (self.clone(), request.answered_by());
         self.silence.note_call(host, &request);
         let call = self.cluster.route_to(host).map(|to| {
-            let remaining = deadline.remaining(self.now());
+            let remaining = deadline.remaining(self.world.monotonic());
             let to = Destination::clone(&to);
             self.world
                 .call(to, self.message_header(), remaining, request)
@@ -83,7 +134,7 @@ impl<W: World> NodeContext<W> {
             let Some(call) = call else {
                 return Err(not_found());
             };
-            context.check_reply(host, is_answer, call.await)
+            calls.check_reply(host, is_answer, call.await)
         }
     }
 
@@ -125,7 +176,7 @@ impl<W: World> NodeContext<W> {
             let Some(to) = to else {
                 return finish(None);
             };
-            let remaining = deadline.remaining(self.now());
+            let remaining = deadline.remaining(self.world.monotonic());
             self.world.call_then(
                 to,
                 self.message_header(),
@@ -135,6 +186,13 @@ impl<W: World> NodeContext<W> {
                 move |answered| finish(Some(answered)),
             );
         });
+    }
+
+    /// Sends a message that has no reply, if the peer's address is known.
+    pub(crate) fn send(&self, host: HostId, message: PeerRequest) {
+        if let Some(to) = self.cluster.destination_of(host) {
+            self.world.send(&to, self.message_header(), message);
+        }
     }
 
     /// Converts the outcome of a call to a result, and records what it reveals about the peer.
@@ -163,7 +221,7 @@ impl<W: World> NodeContext<W> {
     fn call_failed(&self, host: HostId, error: CallError) -> PeerFailure {
         let reason = match error {
             CallError::Unreachable => {
-                self.liveness.refused(host, self.now());
+                self.liveness.refused(host, self.world.monotonic());
                 FailureReason::NodeDown
             }
             CallError::Broken => FailureReason::NodeDown,

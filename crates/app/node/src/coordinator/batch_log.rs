@@ -328,6 +328,7 @@ impl<W: World> Writer<W> {
             return Ok(self.replica.apply_here(stored.clone()).await?);
         }
         self.context
+            .calls
             .ask_peer(host, PeerRequest::Mutate(stored.bytes().clone()), deadline)
             .await
             .map(drop)

@@ -394,7 +394,9 @@ impl<W: World> HintDispatcher<W> {
         let replicas = partition.and_then(|(table, _, token)| metadata.replicas_in(table, token));
         match replicas {
             _ if self.is_bypassed(target) => Ok(HintRoute::ToOthers),
-            _ if partition.is_some_and(|(table, ..)| self.context.is_rebuilding(target, table)) => {
+            _ if partition
+                .is_some_and(|(table, ..)| self.context.peers.is_rebuilding(target, table)) =>
+            {
                 Err(Undelivered::TableRebuilds)
             }
             Some(set) if set.gaining().chain(set.losing()).next().is_some() => {

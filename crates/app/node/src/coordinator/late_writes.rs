@@ -64,7 +64,7 @@ impl<W: World> Writer<W> {
             created_millis,
             epoch,
         };
-        let call = self.context.ask_peer(host, request, deadline);
+        let call = self.context.calls.ask_peer(host, request, deadline);
         Box::pin(async move { call.await.map(drop) })
     }
 

@@ -351,7 +351,7 @@ impl<W: World> Reader<W> {
         let hosts = replicas.natural.iter().map(|replica| replica.host_id);
         std::iter::once(self.context.me())
             .chain(hosts)
-            .filter(|host| self.context.serves_level_one(*host))
+            .filter(|host| self.context.fencing.serves_level_one(*host))
             .find_map(|host| {
                 // The plan has no spare replica, because fenced ones refuse digests and read repair.
                 ReadPlan::new(

@@ -14,7 +14,6 @@ pub(crate) use votes::ProposalVotes;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::write_liveness;
 use crate::context::in_progress::AttemptError;
 use crate::coordinator::change_entries;
 use crate::coordinator::hints::{
@@ -453,7 +452,7 @@ impl<W: World> Writer<W> {
                 return Err(error);
             }
         };
-        self.context.check_not_superseded()?;
+        self.context.fencing.check_not_superseded()?;
         self.hint_store.refuse_when_hints_overflow(&plan)?;
         let hint = PendingHint {
             mutation: mutation.bytes().clone(),
@@ -509,7 +508,7 @@ impl<W: World> Writer<W> {
         };
         let (strategy, is_up) = (
             &keyspace.replication,
-            write_liveness(&self.context, table.id),
+            self.context.peers.write_liveness(table.id),
         );
         if table.is_transactional() && needs_quorum_too(level) {
             if has_no_local_replica(level, strategy, datacenter) {
@@ -528,7 +527,7 @@ impl<W: World> Writer<W> {
             && matches!(level, ConsistencyLevel::One | ConsistencyLevel::LocalOne)
             && !table.is_counter()
         {
-            let serves = |host| self.context.serves_level_one(host);
+            let serves = |host| self.context.fencing.serves_level_one(host);
             plan = WritePlan::new(level, strategy, &replicas, datacenter, serves).or(plan);
         }
         plan

@@ -92,7 +92,7 @@ impl<W: World> DepartureTracker<W> {
             .get(&self.context.me())
             .is_some_and(|me| me.state.owns_ranges());
         let was_cut_off = self.track_departure();
-        if (self.context.is_serving() && !was_cut_off || !owned)
+        if (self.context.status.is_serving() && !was_cut_off || !owned)
             && has_handed_over(self.context.me(), before, after)
         {
             self.persist_stage(HANDED_OVER).await;

@@ -5,7 +5,7 @@ mod links;
 pub(crate) mod peer_progress;
 
 use crate::context::NodeContext;
-use crate::context::fence::{Cause, clones};
+use crate::context::fence::Cause;
 use crate::context::world::BlobError;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::{CommitError, MetadataService};
@@ -289,7 +289,7 @@ impl<W: World> Gossiper<W> {
                     // The host id is left open, because gossip discovers which node is at an address.
                     self.context.world.send(
                         &self.context.cluster.destination_at(to),
-                        self.context.message_header(),
+                        self.context.calls.message_header(),
                         request,
                     );
                 }
@@ -357,7 +357,7 @@ impl<W: World> Gossiper<W> {
         } else {
             tracing::warn!(peer, "peer is down");
         }
-        self.context.notify_change();
+        self.context.changes.notify();
     }
 
     fn on_peer_state_changed(&self, host: HostId, state: ApplicationState) {
@@ -373,7 +373,7 @@ impl<W: World> Gossiper<W> {
                     self.metadata_service.observe_epoch(host, Epoch(epoch));
                 }
             }
-            ApplicationState::Ready | ApplicationState::Draining => self.context.notify_change(),
+            ApplicationState::Ready | ApplicationState::Draining => self.context.changes.notify(),
             ApplicationState::Conditions => self.update_peer_liveness(host),
             ApplicationState::Unreached => links::receive(&self.context, host, &value),
             ApplicationState::Missed => {
@@ -403,7 +403,7 @@ impl<W: World> Gossiper<W> {
         if conditions.contains(&Condition::CorruptFile) {
             self.context.fence.work.notify_one();
         }
-        let details = self.context.condition_details();
+        let details = self.context.fencing.condition_details();
         let mut names: Vec<&str> = conditions.iter().copied().map(Condition::name).collect();
         let problems = names.join(" ");
         names.extend(details.iter().map(String::as_str));
@@ -434,7 +434,7 @@ impl<W: World> Gossiper<W> {
         }
         self.execute_gossip_effects(effects, None);
         self.context.health.refresh_impaired();
-        self.context.notify_change();
+        self.context.changes.notify();
     }
 
     /// Fences this node and notifies its peers.
@@ -477,10 +477,10 @@ impl<W: World> Gossiper<W> {
     /// It registers them again only after its recovery, so that two processes do not keep overwriting each other.
     fn restore_addresses(self: &Arc<Self>) {
         let context = &self.context;
-        if clones::is_registered(context) {
+        if context.fencing.is_registered() {
             context.fence.was_registered.store(true, Ordering::Release);
             self.must_register.store(false, Ordering::Relaxed);
-        } else if clones::is_displaced(context) {
+        } else if context.fencing.is_displaced() {
             if !context.fence.withholds_votes() {
                 let reason =
                     "another process has registered its addresses under this node's host id";

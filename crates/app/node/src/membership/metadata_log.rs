@@ -34,10 +34,10 @@ pub use renewal::{Renewal, RenewalError};
 pub(crate) use votes::VoteRecovery;
 
 use crate::World;
+use crate::context::NodeContext;
 use crate::context::events::EventStore;
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{EpochListener, PeerFailure};
 use crate::context::world::BlobError;
-use crate::context::{EpochListener, NodeContext};
 use crate::membership::departure::DepartureTracker;
 use crate::membership::patterns::PatternCompiler;
 use apply_cache::ApplyCache;
@@ -421,7 +421,7 @@ impl<W: World> MetadataService<W> {
             patterns: PatternCompiler::default(),
         });
         let weak: Weak<Self> = Arc::downgrade(&service);
-        context.set_epoch_listener(weak);
+        context.calls.set_epoch_listener(weak);
         service
     }
 
@@ -839,7 +839,7 @@ impl<W: World> MetadataService<W> {
         self.log.upcoming.store(None);
         self.log.moved.notify_waiters();
         self.context.cluster.clear_routes();
-        self.context.notify_change();
+        self.context.changes.notify();
     }
 
     async fn apply_schema_to_engine(&self, metadata: &Metadata) -> bool {

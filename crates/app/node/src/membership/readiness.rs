@@ -3,8 +3,9 @@
 //! Each node gossips the peers that it considers down or holds hints for. A started node is ready when no live peer
 //! lists it.
 
+use crate::context::NodeContext;
 use crate::context::fence::Cause;
-use crate::context::{NodeContext, STARTING};
+use crate::context::status::STARTING;
 use crate::membership::gossip::Gossiper;
 use crate::{Condition, World};
 use quorate_gossip::ApplicationState;
@@ -116,7 +117,7 @@ impl<W: World> ReadinessProbe<W> {
             .fence
             .cause()
             .filter(|(cause, _)| !matches!(cause, Cause::Table(..)));
-        let waits_for = context.waits_for.load_full();
+        let waits_for = context.status.waits_for.load_full();
         if let Some(reason) = waits_for.filter(|reason| **reason != STARTING || fence.is_none()) {
             return Err(NotReady::Waiting(reason));
         }
@@ -133,7 +134,7 @@ impl<W: World> ReadinessProbe<W> {
         let Some(since) = readiness
             .serves_since
             .get()
-            .filter(|_| context.is_serving())
+            .filter(|_| context.status.is_serving())
         else {
             return Err(NotReady::NotServing);
         };
@@ -180,7 +181,7 @@ impl<W: World> ReadinessProbe<W> {
             .gossip()
             .set(ApplicationState::Draining, "true".to_owned());
         self.gossiper.gossip_round();
-        self.context.notify_change();
+        self.context.changes.notify();
     }
 
     /// Returns whether this node has announced that it is about to stop.

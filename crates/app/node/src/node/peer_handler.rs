@@ -3,10 +3,8 @@
 use crate::World;
 use crate::admin::consistency::answer_samples;
 use crate::admin::reports::ReportService;
-use crate::context::fence::behind;
 use crate::context::history::History;
 use crate::context::peer_calls::PeerFailure;
-use crate::context::silence::wait_for_disk;
 use crate::context::{NodeContext, forwarding};
 use crate::coordinator::write_path::Writer;
 use crate::membership::gossip::Gossiper;
@@ -127,7 +125,7 @@ impl<W: World> PeerHandler<W> {
             self.metadata_service
                 .wait_for_plan_epoch(from, epoch, None)
                 .await?;
-            behind::check_for_peer(&self.context, from, (table, epoch))?;
+            self.context.fencing.check_for_peer(from, (table, epoch))?;
             self.replica
                 .state_of_range((table, epoch), range, command)
                 .await
@@ -161,7 +159,9 @@ impl<W: World> PeerHandler<W> {
         self.metadata_service
             .wait_for_plan_epoch(from, command.epoch, Some((command.table, Access::Read)))
             .await?;
-        behind::check(&self.context, (command.table, command.epoch))?;
+        self.context
+            .fencing
+            .check_not_behind((command.table, command.epoch))?;
         let read = || {
             self.replica
                 .read_with_lag(ReadOrigin::peer(from), command.clone())
@@ -203,7 +203,9 @@ impl<W: World> PeerHandler<W> {
             "OV1: a backup reads before this node has epoch {}",
             command.epoch
         );
-        behind::check_for_peer(&self.context, from, (command.table, command.epoch))?;
+        self.context
+            .fencing
+            .check_for_peer(from, (command.table, command.epoch))?;
         let mut reply = if is_long(&command) {
             let read = || {
                 self.replica
@@ -219,7 +221,9 @@ impl<W: World> PeerHandler<W> {
                 .read_for(ReadOrigin::peer(from), command.clone())
                 .await?
         };
-        behind::lower_for_recovery(&self.context, &command, &mut reply)?;
+        self.context
+            .fencing
+            .lower_for_recovery(&command, &mut reply)?;
         Ok((command, reply))
     }
 
@@ -476,13 +480,13 @@ impl<W: World> PeerHandler<W> {
                 ControlFlow::Break(reply) => return reply,
             };
         }
-        if self.context.observe_header(from, header) != Ancestry::Included
+        if self.context.calls.observe_header(from, header) != Ancestry::Included
             && let Err(refusal) =
                 Box::pin(self.metadata_service.check_ancestry(from, header, &request)).await
         {
             return refused(&request, refusal);
         }
-        if let Err(refusal) = self.context.check_fence(from, &request) {
+        if let Err(refusal) = self.context.fencing.check_fence(from, &request) {
             return refused(&request, refusal);
         }
         let always_check = matches!(request, PeerRequest::MutateChecked(_));
@@ -504,7 +508,7 @@ impl<W: World> PeerHandler<W> {
                 Err(failure) => failed(failure),
             },
             PeerRequest::ReadDigest(probe) if probe.is_empty() => {
-                Box::pin(wait_for_disk(&self.context)).await;
+                Box::pin(self.context.prober.wait_for_disk()).await;
                 PeerReply::Done
             }
             PeerRequest::ReadDigest(command) => match self.read_for(from, command, timeout).await {

@@ -15,7 +15,7 @@ use crate::admin::operations::Admin;
 use crate::context::NodeContext;
 use crate::context::fence::Fence;
 use crate::context::peer_calls::ping;
-use crate::context::silence::probe_rounds;
+use crate::context::probes::Prober;
 use crate::context::world::BlobError;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::hint_dispatcher::HintDispatcher;
@@ -269,7 +269,7 @@ impl<W: World> Startup<W> {
         let header = MessageHeader {
             epoch: Epoch::NONE,
             history: 0,
-            ..context.message_header()
+            ..context.calls.message_header()
         };
         match context
             .world
@@ -286,14 +286,14 @@ impl<W: World> Startup<W> {
         if self.context.fence.is_raised() {
             // Logins must be checked against the newest roles within reach.
             self.metadata_service.catch_up().await;
-            self.context.admit_operators();
+            self.context.status.admit_operators();
         }
-        let mut seen = self.context.last_change();
+        let mut seen = self.context.changes.last();
         while self.context.fence.is_raised()
             && !self.context.cluster.has_left(self.context.me())
-            && !self.context.serves_level_one(self.context.me())
+            && !self.context.fencing.serves_level_one(self.context.me())
         {
-            seen = self.context.change_after(seen).await;
+            seen = self.context.changes.after(seen).await;
         }
     }
 
@@ -310,7 +310,7 @@ impl<W: World> Startup<W> {
         context
             .jobs()
             .spawn_critical("gossip", self.gossiper.clone().gossip_rounds());
-        context.jobs().spawn("probes", context, probe_rounds);
+        context.jobs().spawn("probes", &context.prober, Prober::run);
         if context.epoch() == Epoch::NONE {
             self.find_cluster().await?;
         }
@@ -391,16 +391,16 @@ impl<W: World> Startup<W> {
         context
             .gossip()
             .set(ApplicationState::Ready, "true".to_owned());
-        context.set_serving(true);
+        context.status.set_serving(true);
         self.readiness_probe.record_serving();
-        context.waits_for.store(None);
+        context.status.waits_for.store(None);
         // Without authentication, startup need not wait for the role.
         context.jobs().spawn(
             "initial superuser",
             &self.access,
             AccessControl::create_initial_superuser,
         );
-        context.notify_change();
+        context.changes.notify();
         Ok(())
     }
 

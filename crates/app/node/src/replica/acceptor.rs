@@ -20,7 +20,6 @@ mod stored;
 use super::LocalReplica;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::behind;
 use crate::replica::admission::AdmittedPlan;
 use crate::replica::outboxes::has_ballot_timestamps;
 use bytes::Bytes;
@@ -555,7 +554,11 @@ fn admit<W: World>(
     if replica.context.fence.covers(instance.table) {
         return Err(Refusal::Failed("this replica is fenced".to_owned())); // FN1
     }
-    match behind::check(&replica.context, (instance.table, epoch)) {
+    match replica
+        .context
+        .fencing
+        .check_not_behind((instance.table, epoch))
+    {
         Err(failure) if failure.is_stale => return Err(Refusal::Stale(replica.context.me())),
         Err(failure) => return Err(Refusal::Failed(failure.message)),
         Ok(()) => {}

@@ -134,7 +134,11 @@ impl<W: World> MetadataListener for Arc<LocalReplica<W>> {
     ) -> BoxFuture<'a, Result<(), ListenerError>> {
         Box::pin(async move {
             self.clear_gained(metadata).await?;
-            self.context.record_removed_replicas(metadata).await?;
+            let (context, known) = (&self.context, self.context.current_metadata());
+            context
+                .loss_store
+                .record_removed_replicas(&context.world, &known, metadata)
+                .await?;
             self.catalog_log.log_changed_catalog(metadata).await;
             Ok(())
         })

@@ -66,6 +66,7 @@ impl<W: World> Journals<W> {
         }
         let deadline = Deadline(context.now().after(PAGE_TIMEOUT));
         match context
+            .calls
             .ask_peer(host, PeerRequest::Journal(epoch, Box::new(query)), deadline)
             .await
         {
@@ -73,7 +74,7 @@ impl<W: World> Journals<W> {
             Ok(_) => Err(PeerFailure::corrupt(
                 "the replica did not answer from its change journal",
             )),
-            Err(failure) => Err(context.name_peer_in(host, failure)),
+            Err(failure) => Err(context.calls.name_peer_in(host, failure)),
         }
     }
 

@@ -71,7 +71,7 @@ impl<W: World> Participation<W> {
             earlier_starts: generations
                 .filter_map(|generation| u32::try_from(generation.0).ok())
                 .collect(),
-            serving_since: self.context.has_served().then_some(started_secs),
+            serving_since: self.context.status.has_served().then_some(started_secs),
         }
     }
 }

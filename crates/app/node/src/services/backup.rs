@@ -37,7 +37,6 @@ pub use status::{JobStatus, SnapshotState, SnapshotStatus};
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::links::leads_jobs;
 use crate::membership::metadata_log::MetadataService;
 use crate::services::repair::session::RangeComparer;
 use futures_util::future::{Either, select};
@@ -144,14 +143,16 @@ impl<W: World> BackupService<W> {
         }
     }
 
-    /// Returns whether this node does the work that is not divided by range. See [`leads_jobs`].
+    /// Returns whether this node does the work that is not divided by range. See [`crate::context::peers::Peers::leads_jobs`].
     fn is_leader(&self) -> bool {
         let metadata = self.context.current_metadata();
         let owners = metadata
             .nodes
             .values()
             .filter(|node| node.state.owns_ranges());
-        leads_jobs(&self.context, &metadata, owners.map(|node| node.host_id))
+        self.context
+            .peers
+            .leads_jobs(&metadata, owners.map(|node| node.host_id))
     }
 
     fn now_secs(&self) -> u32 {
@@ -285,7 +286,7 @@ impl<W: World> Worker<W> {
         }
         if job.is_paused {
             // A node that joins during the pause must see that the cluster has restarted, and may be a copy.
-            if matches!(job.task, Task::Backup { .. }) && context.is_serving() {
+            if matches!(job.task, Task::Backup { .. }) && context.status.is_serving() {
                 self.service.begin_run().await?;
             }
             return Ok(());

@@ -147,6 +147,7 @@ impl<W: World> BarrierService<W> {
         // The peer waits for its writes for up to one write timeout.
         let deadline = Deadline(context.now().after(2 * context.config.write_timeout));
         match context
+            .calls
             .ask_peer(peer, PeerRequest::Lag(request.encode()), deadline)
             .await
         {

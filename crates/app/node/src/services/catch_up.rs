@@ -7,7 +7,6 @@ mod late_part;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::write_liveness;
 use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::MetadataService;
 use crate::services::repair::session::unseen::lower_in_own_ranges;
@@ -105,7 +104,7 @@ impl<W: World> CatchUpService<W> {
                 Ok(false) => {}
                 Err(PeerFailure { message, .. }) => {
                     let name = table.full_name();
-                    context.log_wait(
+                    context.status.log_wait(
                         last_logged,
                         format!("this node cannot catch up on table {name} yet: {message}"),
                     );
@@ -222,7 +221,7 @@ impl<W: World> CatchUpService<W> {
             let is_stranded = metadata.catch_up.is_stranded(table, &set);
             let (mut sources, missing): (Vec<HostId>, Vec<HostId>) = others.partition(|host| {
                 if is_stranded {
-                    write_liveness(context, table)(*host)
+                    context.peers.write_liveness(table)(*host)
                 } else {
                     context.liveness_for(table)(*host)
                 }

@@ -209,7 +209,7 @@ impl Counters {
     /// Notes that this node was out of contact and may have missed deletions (**CO4**).
     pub(crate) fn suspect_missed_deletions<W: World>(&self, context: &NodeContext<W>) {
         let now = context.clock.next_timestamp().micros();
-        if context.has_served() {
+        if context.status.has_served() {
             self.suspect_before.fetch_max(now, Ordering::AcqRel);
         } else {
             // The earlier value may come from a wall clock that is ahead, and would keep every shard suspect.
@@ -329,7 +329,12 @@ impl Counters {
             if attempt.is_none()
                 && context.silence.is_unprobed(leader.host_id)
                 && last_choice != Some(leader.host_id)
-                && Box::pin(context.turns_silent(leader.host_id, request.deadline)).await
+                && Box::pin(
+                    context
+                        .prober
+                        .turns_silent(leader.host_id, request.deadline),
+                )
+                .await
             {
                 continue;
             }
@@ -340,7 +345,9 @@ impl Counters {
                 wants_holders: request.wants_holders()
                     && request.metadata.level >= Level::CONSISTENCY,
             };
-            let asked = context.ask_peer(leader.host_id, message, request.deadline);
+            let asked = context
+                .calls
+                .ask_peer(leader.host_id, message, request.deadline);
             let reply = asked.await;
             record_leader(service, request, leader.host_id, reply.is_ok());
             let failure = match reply {

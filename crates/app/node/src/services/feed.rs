@@ -30,7 +30,6 @@ pub(crate) mod window;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::write_liveness;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::read_path::{Freshness, ReadRequest, Reader};
@@ -147,6 +146,7 @@ impl<W: World> FeedService<W> {
             }
             let message = PeerRequest::Feed(request.to_bytes());
             let reply = match context
+                .calls
                 .ask_peer(host, message, service.deadline(Setting::ReadTimeout))
                 .await?
             {
@@ -236,7 +236,7 @@ impl<W: World> FeedService<W> {
         };
         let mut replies = FuturesUnordered::new();
         for replica in replicas.all() {
-            if write_liveness(&self.context, mutation.table)(replica.host_id) {
+            if self.context.peers.write_liveness(mutation.table)(replica.host_id) {
                 replies.push(send(replica.host_id));
             }
         }

@@ -233,9 +233,9 @@ impl<W: World> MovementService<W> {
 
     /// Completes when this node has left the cluster. Drivers should then move to other nodes.
     pub async fn left(&self) {
-        let mut seen = self.context.last_change();
+        let mut seen = self.context.changes.last();
         while !self.context.cluster.has_left(self.context.me()) {
-            seen = self.context.change_after(seen).await;
+            seen = self.context.changes.after(seen).await;
         }
     }
 
@@ -243,11 +243,14 @@ impl<W: World> MovementService<W> {
     pub(crate) async fn retire(&self) {
         // Later writes would overtake the changes during the pauses. The last step repeats this until it succeeds.
         let _ = outboxes::hand_over(&self.feeds).await;
-        if self.context.is_serving() {
+        if self.context.status.is_serving() {
             self.context.world.sleep(RETIREMENT_PAUSE).await;
-            self.context.stop_serving();
+            self.context.status.stop_serving();
             // Requests in progress may still store hints, even after their client was answered.
-            self.context.wait_for_requests(RETIREMENT_PAUSE).await;
+            self.context
+                .requests
+                .wait_until_answered(&self.context.world, RETIREMENT_PAUSE)
+                .await;
             self.context.world.sleep(RETIREMENT_PAUSE).await;
         }
         let mut last_logged = None;
@@ -259,7 +262,7 @@ impl<W: World> MovementService<W> {
             let hints: u64 = hints.map(|backlog| backlog.hints).sum();
             match self.batch_replayer.has_stored_batches().await {
                 Ok(false) if hints == 0 => break,
-                Ok(_) => self.context.log_wait(
+                Ok(_) => self.context.status.log_wait(
                     &mut last_logged,
                     format!("this node has left the ring and is still delivering {hints} hints and any logged batches; do not stop it yet"),
                 ),
@@ -272,7 +275,7 @@ impl<W: World> MovementService<W> {
             let message = format!(
                 "this node has left the ring and is still handing over unpublished changes; do not stop it yet: {error}"
             );
-            self.context.log_wait(&mut last_logged, message);
+            self.context.status.log_wait(&mut last_logged, message);
             self.context.world.sleep(RETRY_PAUSE).await;
             // The replicas may have changed.
             self.metadata_service.catch_up().await;
@@ -282,7 +285,7 @@ impl<W: World> MovementService<W> {
             let message = format!(
                 "this node has left the ring and has yet to hand over its rows; do not stop it yet: {error}"
             );
-            self.context.log_wait(&mut last_logged, message);
+            self.context.status.log_wait(&mut last_logged, message);
             self.context.world.sleep(RETRY_PAUSE).await;
             self.metadata_service.catch_up().await;
         }

@@ -146,6 +146,7 @@ impl<W: World> Recovery<W> {
         let staging: Vec<TableId> = staging.iter().map(|table| table.id).collect();
         let tables = service
             .context
+            .cluster
             .tables("", "")
             .into_iter()
             .map(|table| table.id);
@@ -420,6 +421,7 @@ impl<W: World> Recovery<W> {
         let message = format!("this node is fenced and cannot repair itself yet: {reason}");
         self.service
             .context
+            .status
             .log_wait(&mut self.last_logged, message);
         self.service.context.world.sleep(RETRY_PAUSE).await;
     }

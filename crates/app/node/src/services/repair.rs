@@ -78,9 +78,9 @@ impl<W: World> RepairService<W> {
                     .live
                     .sleep_unless_changed(pause, Setting::RepairInterval, millis)
             };
-            let tables = self.context.tables("", "");
+            let tables = self.context.cluster.tables("", "");
             let mut due = replicated_ranges(&self.context.current_metadata(), &tables);
-            due.retain(|(table, range)| self.context.is_first_live_replica(table, *range));
+            due.retain(|(table, range)| self.context.peers.is_first_live_replica(table, *range));
             if due.is_empty() {
                 sleep(idle_pause(interval)).await;
                 continue;
@@ -98,7 +98,7 @@ impl<W: World> RepairService<W> {
                 if self.context.requests.is_stopping() {
                     return;
                 }
-                if self.context.is_first_live_replica(&table, range) {
+                if self.context.peers.is_first_live_replica(&table, range) {
                     let _task = self.context.tasks.begin(
                         "background_repair",
                         Some(&table),

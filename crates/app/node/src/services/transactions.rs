@@ -295,7 +295,7 @@ impl<W: World> Run<'_, W> {
             };
             members.len() > 1 && members.iter().any(is_draining)
         };
-        let mut seen = context.last_change();
+        let mut seen = context.changes.last();
         let metadata = loop {
             let (metadata, left) = (
                 context.current_metadata(),
@@ -308,11 +308,11 @@ impl<W: World> Run<'_, W> {
                 break metadata;
             }
             select(
-                pin!(context.change_after(seen)),
+                pin!(context.changes.after(seen)),
                 pin!(context.world.sleep(left)),
             )
             .await;
-            seen = context.last_change();
+            seen = context.changes.last();
         };
         for member in members {
             let table = metadata

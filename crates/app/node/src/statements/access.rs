@@ -250,7 +250,7 @@ impl<W: World> AccessControl<W> {
                 }
                 Err(error) => {
                     let what = format!("cannot create the initial superuser yet: {error}");
-                    self.context.log_wait(&mut last_logged, what);
+                    self.context.status.log_wait(&mut last_logged, what);
                 }
             }
             self.context.world.sleep(RETRY_PAUSE).await;

@@ -409,8 +409,8 @@ impl<W: World> Executor<W> {
 
     pub(crate) fn answers_operators(&self) -> bool {
         // Until a new cluster has its first role, a correct password would be reported as wrong.
-        self.context.waits_for.load().is_none()
-            || self.context.admits_operators()
+        self.context.status.waits_for.load().is_none()
+            || self.context.status.admits_operators()
                 && !(self.context.config.authentication && self.context.peek().roles.is_empty())
     }
 
@@ -434,7 +434,7 @@ impl<W: World> Executor<W> {
 
     pub(crate) fn is_ready(&self, host: HostId) -> bool {
         if host == self.context.me() {
-            return self.context.is_serving()
+            return self.context.status.is_serving()
                 && !self.readiness_probe.is_draining()
                 && !self.context.health.is_fenced(host);
         }

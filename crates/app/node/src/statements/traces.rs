@@ -243,6 +243,7 @@ impl<W: World> Tracer<W> {
     ) -> Option<Vec<PartitionData>> {
         match self
             .context
+            .calls
             .ask_peer(host, PeerRequest::Read(command.encode()), deadline)
             .await
         {

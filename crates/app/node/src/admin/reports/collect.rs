@@ -203,6 +203,7 @@ impl<W: World> ReportService<W> {
         } else if local.is_running(host) {
             match self
                 .context
+                .calls
                 .ask_peer(
                     host,
                     PeerRequest::Report(request),

@@ -3,7 +3,7 @@
 use super::cache::TIME_TO_LIVE;
 use super::collect::REPLY_TIMEOUT;
 use super::*;
-use crate::context::silence::probe_rounds;
+use crate::context::probes::Prober;
 use crate::metrics::catalogue::CATALOGUE;
 use crate::services::reports::PEER_TIMEOUT;
 use crate::services::reports::keys::describe_partition;
@@ -100,7 +100,7 @@ fn silent_node_delays_the_overview_by_one_timeout_and_is_marked() {
         cluster.set_up(4, false);
         let node = cluster.node(1);
         let jobs = node.context().jobs();
-        jobs.spawn("probes", node.context(), probe_rounds);
+        jobs.spawn("probes", &node.context().prober, Prober::run);
         jobs.spawn("watch", node.reports(), ReportService::watch_rounds);
         cluster.sleep(Duration::from_secs(4)).await;
         let started = cluster.node(1).now();

@@ -3,9 +3,8 @@
 //! With periodic sync, one power failure can fence every node, and one dead machine then blocks them all. That mode
 //! allows the loss of recent writes, so such nodes still serve level ONE. Quorums need the operator's consent.
 
-use super::{Fence, PARTIAL_FENCES};
+use super::{Fence, Fencing, PARTIAL_FENCES};
 use crate::World;
-use crate::context::NodeContext;
 use crate::context::world::BlobError;
 use quorate_engine::prelude::*;
 use quorate_gossip::{ApplicationState, EndpointState};
@@ -109,11 +108,11 @@ impl Fence {
     }
 }
 
-impl<W: World> NodeContext<W> {
+impl<W: World> Fencing<W> {
     /// Returns whether a node is fenced, but serves requests at level ONE that no other replica can.
     pub(crate) fn serves_level_one(&self, host: HostId) -> bool {
-        let gossip = self.gossip();
-        if host != self.me() {
+        let gossip = self.cluster.gossip();
+        if host != self.cluster.me() {
             return gossip.is_up(host)
                 && gossip
                     .endpoint(host)
@@ -125,17 +124,17 @@ impl<W: World> NodeContext<W> {
             && state.table.is_none()
             && !self.config.log_syncs_before_ack
             && !gossip.is_superseded()
-            && self.peek().level >= PARTIAL_FENCES
+            && self.cluster.peek().level >= PARTIAL_FENCES
     }
 
     /// Returns whether each of this node's ranges of a table has another replica that is not lost.
     fn has_other_replicas(&self, table: TableId, lost: &BTreeSet<HostId>) -> bool {
-        let metadata = self.current_metadata();
+        let metadata = self.cluster.current_metadata();
         metadata.table_by_id(table).is_none_or(|table| {
             metadata.ranges_of(table).iter().all(|(_, set)| {
-                !set.contains(self.me())
+                !set.contains(self.cluster.me())
                     || set.natural.iter().any(|replica| {
-                        replica.host_id != self.me() && !lost.contains(&replica.host_id)
+                        replica.host_id != self.cluster.me() && !lost.contains(&replica.host_id)
                     })
             })
         })
@@ -153,14 +152,14 @@ impl<W: World> NodeContext<W> {
                     "node {host} is not in the cluster"
                 )));
             }
-            if *host == self.me() || self.gossip().is_up(*host) {
+            if *host == self.cluster.me() || self.cluster.gossip().is_up(*host) {
                 return Err(RequestError::Invalid(format!(
                     "node {host} is up, so its data is not lost"
                 )));
             }
         }
         self.forks.peer_histories().give_up(lost);
-        let mut tables = self.engine().corrupt_tables();
+        let mut tables = self.world.engine().corrupt_tables();
         let can_rebuild = tables
             .iter()
             .any(|table| self.has_other_replicas(*table, lost));

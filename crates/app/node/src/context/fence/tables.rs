@@ -3,8 +3,7 @@
 //! A node names its corrupt and fenced tables among its gossiped conditions, as `corrupt:ID` and `rebuilding:ID`.
 
 use super::blocked::{ROWS_DELETED, SERVES_ONE, words_of};
-use super::{Cause, Fence, PARTIAL_FENCES, State};
-use crate::context::NodeContext;
+use super::{Cause, Fence, Fencing, PARTIAL_FENCES, State};
 use crate::context::cluster::ClusterView;
 use crate::{Condition, World};
 use quorate_data::{Mutation, ReadCommand};
@@ -134,7 +133,28 @@ impl Fence {
                 .is_some_and(|table| table_of(request) == Some(table))
     }
 
-    /// Updates the result of [`NodeContext::is_rebuilding`] from gossip.
+    /// Returns whether a node has fenced this table to rebuild it.
+    #[inline]
+    pub(crate) fn is_rebuilding(
+        &self,
+        cluster: &ClusterView,
+        host: HostId,
+        table: TableId,
+    ) -> bool {
+        self.has_table_fences() && self.fenced_table_of(cluster, host) == Some(table)
+    }
+
+    #[cold]
+    fn fenced_table_of(&self, cluster: &ClusterView, host: HostId) -> Option<TableId> {
+        let state = lock(&self.state);
+        if host == cluster.me() {
+            state.table
+        } else {
+            state.peer_tables.get(&host).copied()
+        }
+    }
+
+    /// Updates the result of [`Self::is_rebuilding`] from gossip.
     pub(crate) fn refresh_table_fences(&self, cluster: &ClusterView) {
         let gossip = cluster.gossip();
         let mut state = lock(&self.state);
@@ -153,46 +173,13 @@ impl Fence {
     }
 }
 
-/// Like [`NodeContext::liveness_for`], for writes, which a replica accepts even while it is behind.
-#[inline]
-pub(crate) fn write_liveness<W: World>(
-    context: &NodeContext<W>,
-    table: TableId,
-) -> impl Fn(HostId) -> bool {
-    let is_up = context.liveness_check();
-    move |host| is_up(host) && !context.is_rebuilding(host, table)
-}
-
-impl<W: World> NodeContext<W> {
-    /// Returns whether a node has fenced this table to rebuild it.
-    #[inline]
-    pub(crate) fn is_rebuilding(&self, host: HostId, table: TableId) -> bool {
-        self.fence.has_table_fences() && self.fenced_table_of(host) == Some(table)
-    }
-
-    #[cold]
-    fn fenced_table_of(&self, host: HostId) -> Option<TableId> {
-        let state = lock(&self.fence.state);
-        if host == self.me() {
-            state.table
-        } else {
-            state.peer_tables.get(&host).copied()
-        }
-    }
-
-    /// Like [`Self::liveness_check`], for the requests that read one table or vote on it.
-    #[inline]
-    pub(crate) fn liveness_for(&self, table: TableId) -> impl Fn(HostId) -> bool {
-        let is_up = write_liveness(self, table);
-        move |host| is_up(host) && !self.cluster.is_behind(host, table)
-    }
-
+impl<W: World> Fencing<W> {
     /// Returns whether a node may have a corrupt file in this table.
     pub(crate) fn is_corrupt(&self, host: HostId, table: TableId) -> bool {
-        if host == self.me() {
-            return self.engine().corrupt_tables().contains(&table);
+        if host == self.cluster.me() {
+            return self.world.engine().corrupt_tables().contains(&table);
         }
-        self.gossip().endpoint(host).is_some_and(|state| {
+        self.cluster.gossip().endpoint(host).is_some_and(|state| {
             let names_tables = words_of(state)
                 .any(|word| word.starts_with(CORRUPT) || word.starts_with(REBUILDING));
             Condition::CorruptFile.is_in(state) && !names_tables
@@ -204,10 +191,10 @@ impl<W: World> NodeContext<W> {
 
     /// Returns the words that this node gossips after the names of its conditions.
     pub(crate) fn condition_details(&self) -> Vec<String> {
-        if self.peek().level < PARTIAL_FENCES {
+        if self.cluster.peek().level < PARTIAL_FENCES {
             return Vec::new();
         }
-        let corrupt = self.engine().corrupt_tables();
+        let corrupt = self.world.engine().corrupt_tables();
         let mut words = if corrupt.len() > NAMED_TABLES_MAX {
             vec![format!("{CORRUPT}*")]
         } else {
@@ -222,7 +209,7 @@ impl<W: World> NodeContext<W> {
                 .map(|table| format!("{REBUILDING}{table}")),
         );
         words.extend(
-            self.serves_level_one(self.me())
+            self.serves_level_one(self.cluster.me())
                 .then(|| SERVES_ONE.to_owned()),
         );
         words

@@ -435,7 +435,7 @@ impl<W: World> InFlightRead<W> {
             .tracker
             .sent(asked, host);
         let on_reply = move |call: FinishedCall| {
-            let (answered, trailer) = call.check(&reader.context);
+            let (answered, trailer) = call.check(&reader.context.calls);
             let (now, running) = (reader.context.now(), running.upgrade());
             let (took, latencies) = (now.since(asked), &reader.context.latencies);
             match &answered {
@@ -483,9 +483,13 @@ impl<W: World> InFlightRead<W> {
             };
             running.on_reply(input, lag);
         };
-        self.reader
-            .context
-            .ask_peer_then(host, request, self.deadline, Some(owner), on_reply);
+        self.reader.context.calls.ask_peer_then(
+            host,
+            request,
+            self.deadline,
+            Some(owner),
+            on_reply,
+        );
     }
 
     /// Charges the rows of another node as they arrive, or drops them if other reads have exhausted the memory.

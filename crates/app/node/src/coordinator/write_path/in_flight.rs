@@ -5,7 +5,6 @@ mod forwarded;
 use super::{PlannedWrite, ProposalVotes, WriteRequest, Writer};
 use crate::World;
 use crate::context::in_progress::{AttemptError, InProgress};
-use crate::context::links::is_responsive;
 use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::hints::PendingHint;
 use crate::coordinator::sampling;
@@ -343,12 +342,13 @@ impl<W: World> InFlightWrite<W> {
     fn mutate(self: &Arc<Self>, host: HostId) {
         let running = Arc::clone(self);
         let on_reply = move |call: FinishedCall| {
-            let (answered, trailer) = call.check(&running.writer.context);
+            let (answered, trailer) = call.check(&running.writer.context.calls);
             running.on_peer_reply(host, answered, trailer);
         };
         let request = self.mode().request(self.hint.mutation.clone());
         self.writer
             .context
+            .calls
             .ask_peer_then(host, request, self.deadline, None, on_reply);
     }
 
@@ -368,7 +368,7 @@ impl<W: World> InFlightWrite<W> {
         let awaited: Vec<HostId> = self.lock().machine.awaited().collect();
         if awaited
             .iter()
-            .any(|host| *host == context.me() || is_responsive(context, *host))
+            .any(|host| *host == context.me() || context.peers.is_responsive(*host))
         {
             return;
         }

@@ -2,7 +2,6 @@
 
 use super::{InFlightWrite, WriteRequest, Writer};
 use crate::World;
-use crate::context::fence::write_liveness;
 use crate::context::in_progress::AttemptError;
 use crate::coordinator::recorder::{any_unsynced, unplanned_receipt};
 use quorate_cluster::{Access, Metadata, Replica, ReplicaSet};
@@ -113,7 +112,7 @@ impl<W: World> Writer<W> {
                 request.metadata.epoch,
                 request.level,
                 &replicas,
-                write_liveness(&self.context, partition.0),
+                self.context.peers.write_liveness(partition.0),
             )
         }
     }

@@ -3,7 +3,6 @@
 use super::MISSED_MAX;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::links::is_responsive;
 use crate::context::silence::ALWAYS_PROBED_MAX;
 use quorate_cluster::Level;
 use quorate_gossip::{ApplicationState, Effect};
@@ -14,14 +13,14 @@ use std::collections::BTreeSet;
 pub(super) fn publish<W: World>(context: &NodeContext<W>) -> Vec<Effect> {
     let (metadata, me) = (context.current_metadata(), context.me());
     // A starting node has not heard from its peers yet.
-    if metadata.level < Level::LINKS || !context.has_served() {
+    if metadata.level < Level::LINKS || !context.status.has_served() {
         return Vec::new();
     }
     let members: BTreeSet<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
     let unreached: BTreeSet<HostId> = members
         .iter()
         .copied()
-        .filter(|host| *host != me && !is_responsive(context, *host))
+        .filter(|host| *host != me && !context.peers.is_responsive(*host))
         .take(MISSED_MAX)
         .collect();
     let names: Vec<String> = unreached.iter().map(HostId::to_string).collect();

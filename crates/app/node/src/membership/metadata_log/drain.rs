@@ -207,7 +207,7 @@ async fn majorities_confirm<W: World>(
         .map(|node| node.host_id)
         .filter(|host| *host != context.me() && context.is_peer_up(*host))
         .map(|host| {
-            let verdict = context.ask_verdict(host, question, until);
+            let verdict = context.calls.ask_verdict(host, question, until);
             async move { (host, verdict.await.ok()) }
         })
         .collect();
@@ -329,7 +329,12 @@ async fn replies<W: World>(context: &Arc<NodeContext<W>>, host: HostId) -> bool 
         layout: Epoch::NONE,
     };
     let until = Deadline(context.now().after(ROUND));
-    host == context.me() || context.ask_verdict(host, &question, until).await.is_ok()
+    host == context.me()
+        || context
+            .calls
+            .ask_verdict(host, &question, until)
+            .await
+            .is_ok()
 }
 
 /// Cancels the drains whose owners have failed or restarted. Runs forever.
@@ -341,7 +346,7 @@ pub(crate) async fn cancel_abandoned_drains<W: World>(service: Arc<MetadataServi
         let drains = &metadata.transactions.drains;
         first_seen.retain(|id, _| drains.contains_key(id));
         if drains.is_empty() {
-            seen = context.change_after(seen).await;
+            seen = context.changes.after(seen).await;
             continue;
         }
         for (id, drain) in drains {

@@ -6,7 +6,6 @@
 use super::{MetadataService, ROUND_TIMEOUT};
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::links::is_responsive;
 use crate::context::peer_calls::{PeerFailure, ping};
 use bytes::Bytes;
 use futures_util::future::select;
@@ -96,7 +95,7 @@ pub(super) fn choose_source<W: World>(
     from: HostId,
     epoch: Epoch,
 ) -> HostId {
-    if is_responsive(context, from) {
+    if context.peers.is_responsive(from) {
         return from;
     }
     let mut peers: Vec<(HostId, Option<Epoch>)> = context
@@ -104,7 +103,7 @@ pub(super) fn choose_source<W: World>(
         .peers()
         .map(|(host, state, _)| (host, state.epoch()))
         .collect();
-    peers.retain(|(host, _)| is_responsive(context, *host));
+    peers.retain(|(host, _)| context.peers.is_responsive(*host));
     // Gossip can lag, so a peer that seems to be behind may have the epoch too.
     let any = || peers.get((context.world.random() as usize).checked_rem(peers.len())?);
     let source = peers.iter().find(|(_, known)| *known >= Some(epoch));
@@ -145,7 +144,7 @@ async fn fetch_entries<W: World>(
         let after = context.epoch();
         let request = PeerRequest::Metadata(Request::Fetch { after, count_max });
         let deadline = Deadline(context.now().after(timeout));
-        match context.ask_peer(from, request, deadline).await? {
+        match context.calls.ask_peer(from, request, deadline).await? {
             PeerReply::Metadata(Reply::Entries { entries, next }) => {
                 for (slot, value) in entries {
                     if service.learn(slot, value).await.is_err() {
@@ -178,6 +177,7 @@ async fn transfer_snapshot<W: World>(service: Arc<MetadataService<W>>, from: Hos
     };
     let deadline = Deadline(context.now().after(timeout.get()));
     let reply = context
+        .calls
         .ask_peer(from, PeerRequest::MetadataSnapshot, deadline)
         .await;
     timeout.record(is_timeout(&reply));

@@ -3,7 +3,6 @@
 use super::CommitError;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::links::is_responsive;
 use quorate_types::HostId;
 use std::collections::BTreeSet;
 
@@ -16,7 +15,7 @@ pub(super) fn no_majority<W: World>(
 ) -> CommitError {
     let hosts = replicas.iter().copied();
     let missing: Vec<HostId> = hosts
-        .filter(|host| *host != context.me() && !is_responsive(context, *host))
+        .filter(|host| *host != context.me() && !context.peers.is_responsive(*host))
         .collect();
     CommitError::NoMajority {
         answered: answered as u32,
@@ -52,7 +51,7 @@ pub(super) fn check_may_decide<W: World>(
         .filter(|host| is_known_down(context, **host))
         .count();
     let remaining = replicas.len() - down;
-    if !context.has_served() || down == 0 || remaining > replicas.len() / 2 {
+    if !context.status.has_served() || down == 0 || remaining > replicas.len() / 2 {
         return Ok(());
     }
     Err(no_majority(context, replicas, remaining, is_proposed))

@@ -12,7 +12,6 @@ use super::majority::{check_can_decide, check_may_decide, no_majority};
 use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::clones;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
@@ -50,7 +49,7 @@ fn broadcast_decision<W: World>(context: &NodeContext<W>, slot: Epoch, value: &B
             };
             context.world.send(
                 &to,
-                context.message_header(),
+                context.calls.message_header(),
                 PeerRequest::Metadata(request),
             );
         }
@@ -394,7 +393,7 @@ impl<W: World> MetadataService<W> {
             let state = self.log.state.lock().await.log.entry(epoch).cloned();
             let Some(value) = state else { return false };
             let request = PeerRequest::Metadata(Request::Learn { slot: epoch, value });
-            match self.context.ask_peer(host, request, deadline).await {
+            match self.context.calls.ask_peer(host, request, deadline).await {
                 Ok(PeerReply::Metadata(Reply::Behind { next })) => {
                     self.send_missing(host, next, deadline).await;
                 }
@@ -415,6 +414,7 @@ impl<W: World> MetadataService<W> {
             let request = PeerRequest::Metadata(Request::Learn { slot, value });
             if self
                 .context
+                .calls
                 .ask_peer(host, request, deadline)
                 .await
                 .is_err()
@@ -499,7 +499,7 @@ impl<W: World> MetadataService<W> {
         deadline: Deadline,
     ) -> Option<Reply> {
         if host == self.context.me() {
-            if !clones::may_vote(&self.context) {
+            if !self.context.fencing.may_vote() {
                 return None;
             }
             return self.answer_log(request).await.ok();
@@ -510,7 +510,8 @@ impl<W: World> MetadataService<W> {
         }
         for _ in 0..2 {
             let asked = PeerRequest::Metadata(request.clone());
-            let Ok(PeerReply::Metadata(reply)) = self.context.ask_peer(host, asked, deadline).await
+            let Ok(PeerReply::Metadata(reply)) =
+                self.context.calls.ask_peer(host, asked, deadline).await
             else {
                 return None;
             };

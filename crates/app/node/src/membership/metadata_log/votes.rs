@@ -6,7 +6,7 @@
 
 use super::{CommitError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
-use crate::context::sources::{MissingSources, source_of};
+use crate::context::conditions::sources::MissingSources;
 use futures_util::future::join_all;
 use quorate_coordinator::{Source, sources_suffice};
 use quorate_gossip::EndpointState;
@@ -68,7 +68,7 @@ impl<W: World> MetadataService<W> {
             .collect();
         let mut sources: Vec<Source> = others
             .iter()
-            .map(|host| source_of(context, *host))
+            .map(|host| context.health.source_of(*host))
             .collect();
         let require = |sources: &[Source]| {
             let missing = others
@@ -78,7 +78,10 @@ impl<W: World> MetadataService<W> {
             if sources_suffice(replicas.len(), replicas.len() / 2 + 1, sources) {
                 Ok(())
             } else {
-                Err(context.waiting_for_sources(missing.map(|(host, _)| *host)))
+                Err(MissingSources::new(
+                    &context.cluster,
+                    missing.map(|(host, _)| *host),
+                ))
             }
         };
         // A prepare preempts other proposers, so none is sent while it cannot succeed.
@@ -157,6 +160,7 @@ impl<W: World> MetadataService<W> {
         let ballot = Ballot::NONE;
         let probe = PeerRequest::Metadata(Request::Prepare { slot, ballot });
         let reply = context
+            .calls
             .ask_peer(host, probe, Deadline(context.now().after(ROUND_TIMEOUT)))
             .await;
         reply.is_err_and(|failure| failure.reason == FailureReason::Unknown)

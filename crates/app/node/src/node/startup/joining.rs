@@ -78,7 +78,7 @@ impl<W: World> Startup<W> {
             } else {
                 wait_for_cluster(founds, founder, &silent)
             };
-            self.context.log_wait(&mut last_logged, what);
+            self.context.status.log_wait(&mut last_logged, what);
             self.context.world.sleep(RETRY_PAUSE).await;
         }
     }
@@ -87,7 +87,7 @@ impl<W: World> Startup<W> {
     async fn seed_epoch(&self, seed: &Endpoint) -> Option<Epoch> {
         let call = self.context.world.call(
             self.context.cluster.destination_at(seed.clone()),
-            self.context.message_header(),
+            self.context.calls.message_header(),
             SEED_TIMEOUT,
             ping(),
         );
@@ -102,7 +102,7 @@ impl<W: World> Startup<W> {
         }
         let call = self.context.world.call(
             self.context.cluster.destination_at(seed.clone()),
-            self.context.message_header(),
+            self.context.calls.message_header(),
             self.snapshot_timeout.get(),
             PeerRequest::MetadataSnapshot,
         );
@@ -152,7 +152,7 @@ impl<W: World> Startup<W> {
                  check advertise_address, the firewall rules for that port and, with TLS, this node's \
                  certificate"
             );
-            self.context.log_wait(&mut last_logged, what);
+            self.context.status.log_wait(&mut last_logged, what);
         }
     }
 
@@ -160,7 +160,7 @@ impl<W: World> Startup<W> {
         let context = &self.context;
         tracing::info!(target: LOG_TARGET, cluster = context.config.cluster_name, "joining the cluster");
         self.wait_to_be_called().await;
-        context.admit_operators();
+        context.status.admit_operators();
         heartbeats.begun = context.now();
         let mut last_logged = None;
         loop {
@@ -183,7 +183,7 @@ impl<W: World> Startup<W> {
                     .wait_for_same_name_node(same_name_node, heartbeats)
                     .await
             {
-                context.log_wait(&mut last_logged, what);
+                context.status.log_wait(&mut last_logged, what);
                 context.world.sleep(RANGES_PAUSE).await;
                 continue;
             }
@@ -202,7 +202,7 @@ impl<W: World> Startup<W> {
                     let what = format!(
                         "node {dead} is leaving the cluster and cannot be replaced while that is in progress"
                     );
-                    context.log_wait(&mut last_logged, what);
+                    context.status.log_wait(&mut last_logged, what);
                     context.world.sleep(RANGES_PAUSE).await;
                     continue;
                 }
@@ -212,7 +212,7 @@ impl<W: World> Startup<W> {
                 {
                     let what =
                         format!("waiting about 30 seconds to confirm that node {dead} is down");
-                    context.log_wait(&mut last_logged, what);
+                    context.status.log_wait(&mut last_logged, what);
                     context.world.sleep(RANGES_PAUSE).await;
                     continue;
                 }
@@ -234,7 +234,7 @@ impl<W: World> Startup<W> {
                     | CommitError::Unconfirmed(_)
                     | CommitError::Disk(_)),
                 ) => {
-                    context.log_wait(
+                    context.status.log_wait(
                         &mut last_logged,
                         format!("this node cannot join the cluster yet: {error}"),
                     );
@@ -275,11 +275,11 @@ impl<W: World> Startup<W> {
                 }
                 (None, None) => "this node is about to start bootstrapping".to_owned(),
             };
-            context.log_wait(&mut last_logged, what);
+            context.status.log_wait(&mut last_logged, what);
             let pause = pin!(context.world.sleep(RANGES_PAUSE));
             let has_moved = select(moved, pause).await;
             // After a restart, gossip has now had time to bring the current roles.
-            context.admit_operators();
+            context.status.admit_operators();
             if matches!(has_moved, Either::Left(_)) || metadata.movement.is_some() {
                 continue;
             }

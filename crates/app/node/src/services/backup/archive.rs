@@ -238,7 +238,7 @@ impl<W: World> Archiver<'_, W> {
                 && !object.has_catalog()
                 && !is_due(&object, self.service.wall_secs());
             // A node learns whether it has lost writes before it serves clients.
-            if is_idle || self.service.is_owner() && !context.is_serving() {
+            if is_idle || self.service.is_owner() && !context.status.is_serving() {
                 context.world.sleep(POLL_INTERVAL).await;
                 continue;
             }

@@ -60,7 +60,7 @@ impl<W: World> BackupService<W> {
             context.world.sleep(POLL_INTERVAL).await;
             let metadata = context.current_metadata();
             let archive = match &metadata.backups.archive {
-                Some(archive) if self.is_leader() && context.is_serving() => archive,
+                Some(archive) if self.is_leader() && context.status.is_serving() => archive,
                 _ => {
                     lock(&self.archive).restorable_secs = None;
                     checked_events = None;

@@ -168,6 +168,7 @@ impl<W: World> BackupService<W> {
             if context.is_peer_up(host)
                 && (until_secs > 0 || !context.silence.is_hung(host))
                 && let Ok(PeerReply::BackupStatus(status)) = context
+                    .calls
                     .ask_peer(host, PeerRequest::BackupStatus(epoch, until_secs), deadline)
                     .await
             {

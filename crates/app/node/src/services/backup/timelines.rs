@@ -172,7 +172,7 @@ impl<W: World> BackupService<W> {
         loop {
             self.until(|now| now.level >= Level::TIMELINES && !repositories_in_use(now).is_empty())
                 .await;
-            while !self.context.is_serving() {
+            while !self.context.status.is_serving() {
                 self.context.world.sleep(RETRY_PAUSE / 5).await;
             }
             let metadata = self.context.current_metadata();

@@ -9,7 +9,6 @@ pub(super) use snapshot::JobSnapshot;
 use super::own_parts::OwnParts;
 use super::{BackupError, Worker, ranges_of};
 use crate::World;
-use crate::context::links::is_cut_off;
 use quorate_backup::{Header, Manifest, Part, TableBackup, TableVersion};
 use quorate_cluster::{Level, Metadata, ReplicaSet, SavedTable, Selection};
 use quorate_engine::prelude::*;
@@ -335,12 +334,12 @@ impl<W: World> Worker<W> {
         live.sort_by_key(|host| {
             let is_reached = |other| context.links.reaches(*host, other);
             let lacks_replicas = !replicas.intersects_local_quorums(task.datacenters, is_reached);
-            (lacks_replicas, is_cut_off(context, &metadata, *host))
+            (lacks_replicas, context.links.is_cut_off(&metadata, *host))
         });
         let intact: Vec<HostId> = live
             .iter()
             .copied()
-            .filter(|host| !context.is_corrupt(*host, table.id))
+            .filter(|host| !context.fencing.is_corrupt(*host, table.id))
             .collect();
         let answering = |hosts: &[HostId]| -> Vec<HostId> {
             let hosts = hosts.iter().copied();

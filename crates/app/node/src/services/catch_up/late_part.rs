@@ -5,7 +5,6 @@
 
 use super::waiting_for;
 use crate::World;
-use crate::context::fence::write_liveness;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::repair::session::RangeComparer;
 use crate::services::views::ViewService;
@@ -83,7 +82,7 @@ fn recipients<W: World>(
     }
     let hosts = set.all().map(|replica| replica.host_id);
     let (up, down): (Vec<HostId>, Vec<HostId>) =
-        hosts.partition(|host| write_liveness(context, table)(*host));
+        hosts.partition(|host| context.peers.write_liveness(table)(*host));
     if set.has_majority(|host| up.contains(&host)) {
         Ok(up)
     } else {

@@ -247,7 +247,11 @@ impl<W: World> CounterService<W> {
             );
         }
         let message = PeerRequest::PromiseIncrement { mutation, attempt };
-        let reply = self.context.ask_peer(host, message, request.deadline).await;
+        let reply = self
+            .context
+            .calls
+            .ask_peer(host, message, request.deadline)
+            .await;
         (host, reply.map(|reply| reply == PeerReply::Counted))
     }
 }

@@ -204,7 +204,9 @@ async fn run_batch<W: World>(
             let epoch = context.epoch();
             match count(service, partition, requests).await {
                 Ok(results) => return Ok(results),
-                Err(BatchError::Read(_)) if context.is_corrupt(context.me(), partition.0) => {
+                Err(BatchError::Read(_))
+                    if context.fencing.is_corrupt(context.me(), partition.0) =>
+                {
                     let refused = |_| IncrementResult::Refused(Refusal::Unreadable);
                     return Ok(requests.iter().map(refused).collect());
                 }

@@ -572,7 +572,7 @@ fn no_shard_is_cached_between_a_deletion_and_its_completion() {
         create_counters(cluster);
         let node = cluster.node(1);
         let service = node.counter_service();
-        let table = service.context.tables("ks", "n").remove(0);
+        let table = service.context.cluster.tables("ks", "n").remove(0);
         let era = || service.counters.known.era([0; 16], table.truncated);
         let mut mutation = Mutation::new(table.id, table.epoch, "k".into());
         let deletion = Some(quorate_data::Tombstone {
@@ -616,7 +616,7 @@ fn deletion_succeeds_beside_a_silent_replica_which_then_learns_that_it_missed_it
         cluster.sleep(Duration::from_secs(1)).await;
         let node = cluster.node(1);
         let context = node.context();
-        let probes = crate::context::silence::probe_rounds(context.clone());
+        let probes = context.prober.clone().run();
         context.world.spawn(probes);
         let third = cluster.node(3).me();
 

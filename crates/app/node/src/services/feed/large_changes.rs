@@ -82,7 +82,7 @@ async fn fetch_from<W: World>(
                     return Ok(change);
                 }
             }
-            Err(failure) => cause = context.name_peer_in(host, failure).message,
+            Err(failure) => cause = context.calls.name_peer_in(host, failure).message,
         }
     }
     Err(RequestError::Overloaded(format!(

@@ -129,10 +129,10 @@ impl<W: World> Sequencer<W> {
             last_logged: None,
         };
         while !context.requests.is_stopping() {
-            let last_change = context.last_change();
+            let last_change = context.changes.last();
             if sequencer.running.is_empty() && context.peek().feeds.by_table.is_empty() {
                 sequencer.streams.clear();
-                context.change_after(last_change).await;
+                context.changes.after(last_change).await;
                 continue;
             }
             let timer = pin!(context.world.sleep(sequencer.act()));
@@ -496,7 +496,7 @@ impl<W: World> Sequencer<W> {
                         outbox.stream,
                         log.base.full_name()
                     );
-                    context.log_wait(&mut self.last_logged, message);
+                    context.status.log_wait(&mut self.last_logged, message);
                 }
             }
         }

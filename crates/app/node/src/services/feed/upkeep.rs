@@ -26,9 +26,9 @@ const GENERATION_LEAD_MILLIS: u64 = 60_000;
 
 /// Waits until any table has had a feed.
 pub(super) async fn first_feed<W: World>(service: &FeedService<W>) {
-    let mut last_change = service.context.last_change();
+    let mut last_change = service.context.changes.last();
     while !service.context.peek().feeds.is_used {
-        last_change = service.context.change_after(last_change).await;
+        last_change = service.context.changes.after(last_change).await;
     }
 }
 
@@ -229,7 +229,7 @@ pub(crate) async fn remove_old_data<W: World>(service: Arc<FeedService<W>>) {
         context.world.sleep(CLEANUP_INTERVAL).await;
         let metadata = context.current_metadata();
         swept_at.retain(|log, _| metadata.table_by_id(*log).is_some());
-        for table in context.tables("", "") {
+        for table in context.cluster.tables("", "") {
             let mut result = outboxes::discard_obsolete(&service, table.id).await;
             if let (Some(feed), Some(options)) = (metadata.feed_of(table.id), table.options.cdc) {
                 let interval = Duration::from_secs(options.ttl_secs.into()) / 2;

@@ -7,7 +7,6 @@ use super::{
     datacenter_bytes, shortfall,
 };
 use crate::World;
-use crate::context::links::is_responsive;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
 use bytes::Bytes;
@@ -370,7 +369,7 @@ impl<'a, W: World> LwtCall<'a, W> {
     /// cannot, or that reaches no majority.
     fn may_follow_redirect(&self, leader: HostId) -> bool {
         let context = &self.lwt.context;
-        is_responsive(context, leader)
+        context.peers.is_responsive(leader)
             && context.liveness_for(self.request.instance.table)(leader)
             && !self.lacks_links(leader)
     }
@@ -432,7 +431,7 @@ impl<'a, W: World> LwtCall<'a, W> {
         let lwt = self.lwt;
         let until = Deadline(self.request.deadline.0.after(REPLY_MARGIN));
         let message = PeerRequest::Lwt(Message::Request(leader_request).encode());
-        let call = pin!(lwt.context.ask_peer(leader, message, until));
+        let call = pin!(lwt.context.calls.ask_peer(leader, message, until));
         let can_bypass = || {
             lwt.can_bypass(&self.request.instance, leader, &self.tried) || self.is_stranded(leader)
         };

@@ -42,7 +42,10 @@ impl<W: World> LwtService<W> {
         let message = Message::KeptResult(primary.clone(), id).encode();
         let mut calls = FuturesUnordered::new();
         for host in hosts.iter().copied() {
-            let reply = context.ask_peer(host, PeerRequest::Lwt(message.clone()), request.deadline);
+            let reply =
+                context
+                    .calls
+                    .ask_peer(host, PeerRequest::Lwt(message.clone()), request.deadline);
             calls.push(async move { (host, reply.await) });
         }
         loop {

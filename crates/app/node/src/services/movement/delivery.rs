@@ -108,6 +108,6 @@ async fn has_replayed<W: World>(
     }
     let until = Deadline(context.now().after(SCAN_TIMEOUT));
     let question = Message::HasReplayed { table, epoch };
-    let verdict = context.ask_verdict(host, &question, until).await;
+    let verdict = context.calls.ask_verdict(host, &question, until).await;
     verdict.map_err(|failure| failure.message)
 }

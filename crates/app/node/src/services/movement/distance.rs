@@ -91,7 +91,7 @@ impl<W: World> MovementService<W> {
             let sent_at = context.now();
             let call = context
                 .world
-                .call(to, context.message_header(), PING_TIMEOUT, ping());
+                .call(to, context.calls.message_header(), PING_TIMEOUT, ping());
             if call.await.is_err() {
                 break;
             }

@@ -69,7 +69,7 @@ async fn hand_over_range<W: World>(
             return Err(MovementError::HandoverInterrupted);
         }
         if let Err(error) = hand_over_first_part(service, &metadata, table, &mut left).await {
-            context.log_wait(
+            context.status.log_wait(
                 &mut last_logged,
                 format!("this node cannot hand over the ranges that moved while it was absent yet: {error}"),
             );

@@ -1,7 +1,6 @@
 //! Presents this node's failure detector to movement planning as a [`LivenessView`].
 
 use crate::context::NodeContext;
-use crate::context::links::is_cut_off;
 use crate::{Condition, World};
 use quorate_cluster::{Level, LivenessView};
 use quorate_gossip::EndpointState;
@@ -36,7 +35,7 @@ impl Stalls {
             // The heartbeats of a node that does not answer this one may still arrive through others.
             let is_hung = metadata.level >= Level::ABSENCES
                 && (context.silence.is_hung(host)
-                    || host != context.me() && is_cut_off(context, &metadata, host));
+                    || host != context.me() && context.links.is_cut_off(&metadata, host));
             let is_reported = context.health.has_condition(host, Condition::DiskStalled);
             let is_running = context.gossip().is_up(host);
             // The process cannot exit before its disk has taken the last flush.

@@ -300,7 +300,8 @@ impl<W: World> MovementService<W> {
             match read {
                 Ok(page) => return Ok(page),
                 Err(failure) => {
-                    failed = MovementError::Replica(context.name_peer_in(source.host_id, failure));
+                    failed =
+                        MovementError::Replica(context.calls.name_peer_in(source.host_id, failure));
                 }
             }
         }

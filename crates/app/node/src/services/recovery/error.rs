@@ -1,7 +1,7 @@
 //! The reasons why a fenced node cannot repair itself yet. All of them are logged and retried.
 
+use crate::context::conditions::sources::MissingSources;
 use crate::context::peer_calls::PeerFailure;
-use crate::context::sources::MissingSources;
 use crate::context::world::BlobError;
 use crate::replica::storage_error::StorageError;
 use quorate_engine::EngineError;

@@ -45,7 +45,7 @@ impl<W: World> Recovery<W> {
                 && service.context.fence.cause().is_none()
                 && let Err(reason) = self.rebuild(table).await
             {
-                service.context.log_wait(
+                service.context.status.log_wait(
                     &mut self.last_logged,
                     format!(
                         "cannot rebuild table {} yet: {reason}",

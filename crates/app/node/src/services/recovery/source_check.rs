@@ -72,7 +72,7 @@ impl<W: World> Recovery<W> {
         let mut session = self.session(table, metadata.epoch, sources.healthy());
         session
             .hosts
-            .retain(|host| *host != context.me() && !context.is_corrupt(*host, table));
+            .retain(|host| *host != context.me() && !context.fencing.is_corrupt(*host, table));
         // A repair of one replica reads nothing.
         if let [only] = session.hosts[..]
             && !can_read(&session, only, part).await?

@@ -3,7 +3,7 @@
 use super::error::RecoveryError;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::sources::{is_reachable, source_of};
+use crate::context::conditions::sources::MissingSources;
 use quorate_cluster::{Metadata, ReplicaSet};
 use quorate_coordinator::{Source, sources_cover_quorums, sources_suffice};
 use quorate_types::{HostId, TableId, TokenRange};
@@ -29,8 +29,10 @@ impl<'a, W: World> Sources<'a, W> {
     }
 
     fn classify(&self, host: HostId) -> Source {
-        match source_of(self.context, host) {
-            Source::Healthy if self.context.is_rebuilding(host, self.table) => Source::Incomplete,
+        match self.context.health.source_of(host) {
+            Source::Healthy if self.context.peers.is_rebuilding(host, self.table) => {
+                Source::Incomplete
+            }
             source => source,
         }
     }
@@ -55,12 +57,10 @@ impl<'a, W: World> Sources<'a, W> {
             Ok(having(Source::Healthy).collect())
         } else if self.satisfy(sources_suffice, known) {
             let fenced =
-                having(Source::Incomplete).filter(|host| is_reachable(self.context, *host));
+                having(Source::Incomplete).filter(|host| self.context.health.is_reachable(*host));
             Ok(having(Source::Healthy).chain(fenced).collect())
         } else {
-            let missing = self
-                .context
-                .waiting_for_sources(having(Source::Unreachable));
+            let missing = MissingSources::new(&self.context.cluster, having(Source::Unreachable));
             Err(RecoveryError::SourcesUnreachable(missing))
         }
     }
@@ -72,7 +72,7 @@ impl<'a, W: World> Sources<'a, W> {
         let may_skip_last_copy =
             context.fence.is_raised() || context.fence.accepts_loss_in(self.table);
         let classify = |host| {
-            if may_skip_last_copy && context.is_corrupt(host, self.table) {
+            if may_skip_last_copy && context.fencing.is_corrupt(host, self.table) {
                 Source::Incomplete
             } else {
                 self.classify(host)
@@ -96,7 +96,7 @@ impl<'a, W: World> Sources<'a, W> {
     /// Returns whether replicas that are healthy and whose table is intact hold every quorum write that has another copy.
     pub(super) fn allow_discarding(&self) -> bool {
         let classify = |host| {
-            if self.context.is_corrupt(host, self.table) {
+            if self.context.fencing.is_corrupt(host, self.table) {
                 Source::Unreachable
             } else {
                 self.classify(host)
@@ -122,16 +122,17 @@ impl<'a, W: World> Sources<'a, W> {
                 Source::Incomplete if is_recovering => {}
                 // The operator has given up the writes that only this replica has.
                 Source::Incomplete
-                    if context.fence.accepts_loss_of(host) && !is_reachable(context, host) => {}
+                    if context.fence.accepts_loss_of(host)
+                        && !context.health.is_reachable(host) => {}
                 Source::Incomplete | Source::Unreachable => return None,
             }
-            if !is_reachable(context, host) {
+            if !context.health.is_reachable(host) {
                 continue;
             }
             // Two replicas that gave their rows to each other must not both discard them, so the lower id goes first.
             // A peer that is not fenced waits for this recovery.
             let goes_first = host < context.me()
-                && context.is_corrupt(host, self.table)
+                && context.fencing.is_corrupt(host, self.table)
                 && (!is_recovering || self.classify(host) == Source::Incomplete);
             if goes_first || context.health.is_full(host) {
                 return None;

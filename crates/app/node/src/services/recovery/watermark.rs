@@ -159,7 +159,7 @@ async fn send_recent_writes<W: World>(
             .buffer_unordered(WRITES_AT_ONCE)
             .try_collect::<()>()
             .await;
-        sent.map_err(|failure| comparer.context.name_peer_in(keeper, failure))?;
+        sent.map_err(|failure| comparer.context.calls.name_peer_in(keeper, failure))?;
         command.after = page.stopped_at;
         if command.after.is_none() {
             break;

@@ -22,7 +22,6 @@ mod watermarks;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::behind;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::row_parts::first_part;
 use crate::replica::LocalReplica;
@@ -110,7 +109,7 @@ impl<W: World> RepairSession<'_, W> {
         let me = self.comparer.context.me();
         if self.trigger != RepairTrigger::Requested
             && self.hosts.contains(&me)
-            && self.comparer.context.is_rebuilding(me, self.table)
+            && self.comparer.context.peers.is_rebuilding(me, self.table)
         {
             // Peers refuse in the same way. An emptied table must not count as a copy of the range.
             return Err(PeerFailure::new(
@@ -123,10 +122,10 @@ impl<W: World> RepairSession<'_, W> {
             match self.trigger {
                 RepairTrigger::Requested | RepairTrigger::CatchUp => {}
                 RepairTrigger::PostStreaming => {
-                    behind::check_for_movement(&self.comparer.context, planned)?;
+                    self.comparer.context.fencing.check_for_movement(planned)?;
                 }
                 RepairTrigger::Background | RepairTrigger::Restore | RepairTrigger::Handover => {
-                    behind::check(&self.comparer.context, planned)?;
+                    self.comparer.context.fencing.check_not_behind(planned)?;
                 }
             }
         }
@@ -255,7 +254,7 @@ impl<W: World> RepairSession<'_, W> {
             .replica()
             .read_from(host, command, self.deadline())
             .await;
-        let mut page = read.map_err(|failure| context.name_peer_in(host, failure))?;
+        let mut page = read.map_err(|failure| context.calls.name_peer_in(host, failure))?;
         if host == context.me()
             && matches!(
                 self.trigger,
@@ -263,7 +262,7 @@ impl<W: World> RepairSession<'_, W> {
             )
         {
             // This node may be behind while it recovers from a fence, or while a movement needs it.
-            behind::lower_for_recovery(context, command, &mut page)?;
+            context.fencing.lower_for_recovery(command, &mut page)?;
         }
         Ok(page)
     }
@@ -274,8 +273,8 @@ impl<W: World> RepairSession<'_, W> {
         request: PeerRequest,
     ) -> Result<PeerReply, PeerFailure> {
         let context = &self.comparer.context;
-        let asked = context.ask_peer(host, request, self.deadline()).await;
-        asked.map_err(|failure| context.name_peer_in(host, failure))
+        let asked = context.calls.ask_peer(host, request, self.deadline()).await;
+        asked.map_err(|failure| context.calls.name_peer_in(host, failure))
     }
 
     /// Reads a page from every replica.
@@ -474,7 +473,7 @@ impl<W: World> RepairSession<'_, W> {
             .replica()
             .send_repair(host, repair, read_at, self.deadline());
         sent.await
-            .map_err(|failure| self.comparer.context.name_peer_in(host, failure))
+            .map_err(|failure| self.comparer.context.calls.name_peer_in(host, failure))
     }
 
     /// Reads the Paxos state of the next partitions of a range from all replicas.

@@ -129,7 +129,7 @@ impl<W: World> LocalReporter<W> {
             sampled
                 .first_seen
                 .retain(|table, _| metadata.table_by_id(*table).is_some());
-            for table in self.context.tables("", "") {
+            for table in self.context.cluster.tables("", "") {
                 sampled.first_seen.entry(table.id).or_insert(now);
             }
         }

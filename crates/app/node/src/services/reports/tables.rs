@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 impl<W: World> LocalReporter<W> {
     fn selected_tables(&self, query: &ReportQuery) -> Vec<Arc<TableSchema>> {
-        let mut tables = self.context.tables("", "");
+        let mut tables = self.context.cluster.tables("", "");
         tables.retain(|table| query.selects(&table.keyspace, &table.name));
         tables
     }

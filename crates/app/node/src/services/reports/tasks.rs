@@ -33,7 +33,7 @@ impl<W: World> LocalReporter<W> {
     pub(super) fn own_tasks(&self) -> Vec<Task> {
         let context = &self.context;
         let mut tasks = context.tasks.list();
-        for table in context.tables("", "") {
+        for table in context.cluster.tables("", "") {
             for index in &table.indexes {
                 if let Some(fraction) = context.engine().index_state(table.id, index.id).building {
                     tasks.push(Task {

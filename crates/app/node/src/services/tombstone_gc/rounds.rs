@@ -80,7 +80,7 @@ impl<W: World> Rounds<W> {
     async fn round(&mut self, next_round: Monotonic) {
         let context = self.service.context.clone();
         let mut turns: VecDeque<Turn> = [
-            context.tables("", ""),
+            context.cluster.tables("", ""),
             system_tables(&context.current_metadata()),
         ]
         .concat()

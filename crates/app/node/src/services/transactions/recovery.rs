@@ -54,7 +54,7 @@ impl<W: World> TransactionService<W> {
         let context = &self.context;
         let mut seen = 0;
         while !context.peek().transactions.is_used {
-            seen = context.change_after(seen).await;
+            seen = context.changes.after(seen).await;
         }
         let mut has_lost_writes = self.has_lost_writes;
         loop {
@@ -113,7 +113,7 @@ impl<W: World> TransactionService<W> {
             let range = TokenRange::only(Token::of_key(&marker.key));
             metadata
                 .table_by_id(marker.table)
-                .is_some_and(|table| context.is_first_live_replica(table, range))
+                .is_some_and(|table| context.peers.is_first_live_replica(table, range))
         };
         age >= FOLLOWER_AGE
             || age >= INTERVAL && is_first()
@@ -230,6 +230,7 @@ impl<W: World> TransactionService<W> {
         let question = Message::IsRunning(held.attempt);
         let until = Deadline(context.now().after(COORDINATOR_TIMEOUT));
         context
+            .calls
             .ask_verdict(held.coordinator, &question, until)
             .await
             == Ok(true)

@@ -105,8 +105,8 @@ impl<W: World> Verifier<W> {
             for table in chunk {
                 let mut corrupt = members(metadata);
                 corrupt.retain(|host| {
-                    self.context.is_corrupt(*host, table.id)
-                        || self.context.is_rebuilding(*host, table.id)
+                    self.context.fencing.is_corrupt(*host, table.id)
+                        || self.context.peers.is_rebuilding(*host, table.id)
                         || metadata.catch_up.is_behind(table.id, *host)
                 });
                 let ranges = metadata.ranges_of(table).into_iter().map(|(range, set)| {

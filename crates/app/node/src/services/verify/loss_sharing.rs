@@ -23,7 +23,7 @@ pub(crate) async fn share_losses<W: World>(context: Arc<NodeContext<W>>) {
     let mut shared = Losses::default();
     let mut informed = BTreeSet::new();
     loop {
-        let last_change = context.last_change();
+        let last_change = context.changes.last();
         let current = {
             let mut losses = context.loss_store.current();
             let metadata = context.current_metadata();
@@ -51,7 +51,7 @@ pub(crate) async fn share_losses<W: World>(context: Arc<NodeContext<W>>) {
                 continue;
             }
         }
-        context.change_after(last_change).await;
+        context.changes.after(last_change).await;
     }
 }
 
@@ -69,6 +69,7 @@ async fn send<W: World>(
         });
         let deadline = Deadline(context.now().after(context.config.write_timeout));
         context
+            .calls
             .ask_peer(host, PeerRequest::Verify(request), deadline)
             .await?;
     }
@@ -105,7 +106,7 @@ pub(super) async fn delete<W: World>(
     let _sending = context.loss_store.sending.lock().await;
     context.loss_store.current().remove(tables);
     // `share_losses` must see the deletion, or it would take an equal new record for one that it has sent.
-    context.notify_change();
+    context.changes.notify();
     persist(context).await
 }
 

@@ -5,7 +5,6 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::history::History;
 use crate::context::peer_calls::PeerFailure;
-use crate::context::silence::unless_hung;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_cluster::Metadata;
@@ -105,8 +104,8 @@ impl<W: World> Verifier<W> {
             return reply_to(context, &self.history, request).await.ok();
         }
         let request = PeerRequest::Verify(encode(request));
-        let call = context.ask_peer(host, request, self.call_deadline());
-        match unless_hung(context, host, call).await? {
+        let call = context.calls.ask_peer(host, request, self.call_deadline());
+        match context.prober.unless_hung(host, call).await? {
             Ok(PeerReply::Verify(reply)) => decode(&reply).ok(),
             _ => None,
         }

@@ -213,7 +213,7 @@ fn loss_record_reaches_a_node_that_was_down_and_outlasts_its_origin() {
         origin.world.spawn(share_losses(origin.clone()));
         cluster.sleep(Duration::from_secs(2)).await;
         cluster.set_up(2, true);
-        origin.notify_change();
+        origin.changes.notify();
         cluster.sleep(Duration::from_secs(2)).await;
         for number in [1, 3] {
             cluster

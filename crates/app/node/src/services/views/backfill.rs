@@ -247,7 +247,7 @@ impl<W: World> ViewService<W> {
     pub(super) fn describe(&self, error: PageError) -> RequestError {
         match error {
             PageError::Replica(host, failure) => {
-                RequestError::Server(self.context.name_peer_in(host, failure).message)
+                RequestError::Server(self.context.calls.name_peer_in(host, failure).message)
             }
             PageError::Other(error) => error,
         }

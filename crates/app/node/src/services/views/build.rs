@@ -13,7 +13,6 @@ use super::ViewService;
 use super::backfill::{Cursor, replicas_of};
 use super::read::dropped;
 use crate::World;
-use crate::context::links::leads_jobs;
 use futures_util::future::select;
 use quorate_cluster::{
     BehindReason, Level, Metadata, NodeState, TableSchema, Transformation, ViewChange,
@@ -48,7 +47,7 @@ impl<W: World> ViewService<W> {
         let mut progress = None;
         let (mut last_state, mut advanced) = (Vec::new(), self.context.now());
         while !self.context.requests.is_stopping() {
-            let seen = self.context.last_change();
+            let seen = self.context.changes.last();
             let metadata = self.context.current_metadata();
             let unbuilt = metadata.views().filter(|(_, of)| of.unbuilt().is_some());
             let (unbuilt, state): (Vec<_>, Vec<_>) = unbuilt
@@ -58,7 +57,7 @@ impl<W: World> ViewService<W> {
                 (last_state, advanced) = (state, self.context.now());
             }
             if unbuilt.is_empty() {
-                self.context.change_after(seen).await;
+                self.context.changes.after(seen).await;
                 continue;
             }
             let stalled_for = self.context.now().since(advanced);
@@ -76,7 +75,7 @@ impl<W: World> ViewService<W> {
                 }
             }
             let pause = pin!(self.context.world.sleep(RETRY_PAUSE));
-            select(pin!(self.context.change_after(seen)), pause).await;
+            select(pin!(self.context.changes.after(seen)), pause).await;
         }
     }
 
@@ -88,7 +87,7 @@ impl<W: World> ViewService<W> {
             let nodes = nodes.filter(|one| one.state == NodeState::Normal);
             nodes.map(|one| one.host_id)
         };
-        leads_jobs(context, metadata, normal())
+        context.peers.leads_jobs(metadata, normal())
             || normal()
                 .filter(|host| context.is_peer_up(*host) && !context.silence.is_hung(*host))
                 .take(builders as usize)

@@ -131,7 +131,7 @@ impl<W: World> ViewService<W> {
             let views: Vec<_> = metadata.views().map(|(table, _)| table).collect();
             for table in views {
                 for range in due_ranges.iter().copied() {
-                    if self.context.is_first_live_replica(table, range)
+                    if self.context.peers.is_first_live_replica(table, range)
                         && let Err(error) = self.clean_range(table.id, range).await
                     {
                         let view = table.full_name();

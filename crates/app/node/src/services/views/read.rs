@@ -100,7 +100,7 @@ impl<W: World> ViewService<W> {
         let timeout = request.deadline.remaining(self.context.now()) / 2;
         let until = self.context.now().after(timeout);
         loop {
-            let seen = self.context.last_change();
+            let seen = self.context.changes.last();
             let metadata = self.context.current_metadata();
             let mapping = ViewMapping::of(&metadata, request.table.id).ok_or_else(dropped)?;
             let Some(left) = mapping.view().unbuilt() else {
@@ -121,7 +121,7 @@ impl<W: World> ViewService<W> {
                 )));
             }
             let late = pin!(self.context.world.sleep(until.since(self.context.now())));
-            select(pin!(self.context.change_after(seen)), late).await;
+            select(pin!(self.context.changes.after(seen)), late).await;
         }
     }
 

@@ -56,7 +56,7 @@ impl Drop for RequestGuard<'_> {
 
 impl<W: World> Executor<W> {
     pub(super) fn check_serving(&self) -> Result<(), RequestError> {
-        if self.context.is_serving() {
+        if self.context.status.is_serving() {
             return Ok(());
         }
         if self.context.fence.is_raised() {

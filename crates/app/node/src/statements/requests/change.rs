@@ -144,9 +144,9 @@ impl<W: World> Executor<W> {
                     .is_some_and(|current| current.id == movement)
         };
         let ended = async {
-            let mut seen = self.context.last_change();
+            let mut seen = self.context.changes.last();
             while is_running(&self.context.current_metadata()) {
-                seen = self.context.change_after(seen).await;
+                seen = self.context.changes.after(seen).await;
             }
         };
         select(pin!(ended), pin!(self.context.world.sleep(timeout))).await;

@@ -42,8 +42,11 @@ impl<W: World> Executor<W> {
         let mut time_uuids = || name.unwrap_or_else(|| self.context.clock.time_uuid());
         let open = || {
             let deadline = request.deadline(self.context.live.duration(timeout));
-            self.context
-                .evaluation_account(share, deadline, timeout_error(request, timeout))
+            self.context.accounts.evaluation_account(
+                share,
+                deadline,
+                timeout_error(request, timeout),
+            )
         };
         let budget = Budget::new(&open);
         let result = act(&mut Context {

@@ -69,7 +69,7 @@ pub(super) async fn wait_for_generation<W: World>(
     deadline: Deadline,
 ) -> Result<Arc<Metadata>, RequestError> {
     loop {
-        let last_change = context.last_change();
+        let last_change = context.changes.last();
         let metadata = context.current_metadata();
         let remaining = deadline.remaining(context.now());
         if metadata.feeds.generation_millis.is_some() {
@@ -81,7 +81,7 @@ pub(super) async fn wait_for_generation<W: World>(
             ));
         }
         select(
-            pin!(context.change_after(last_change)),
+            pin!(context.changes.after(last_change)),
             pin!(context.world.sleep(remaining)),
         )
         .await;

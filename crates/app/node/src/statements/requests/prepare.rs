@@ -86,8 +86,11 @@ impl<W: World> Executor<W> {
         let error = RequestError::Invalid(format!(
             "Planning the statement timed out after {PLANNING_TIMEOUT:?}"
         ));
-        self.context
-            .evaluation_account(share, Deadline(started.after(PLANNING_TIMEOUT)), error)
+        self.context.accounts.evaluation_account(
+            share,
+            Deadline(started.after(PLANNING_TIMEOUT)),
+            error,
+        )
     }
 
     /// Returns the plan of a statement, and takes its text.

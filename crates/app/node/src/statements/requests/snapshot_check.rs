@@ -85,6 +85,7 @@ impl<W: World> Executor<W> {
         let deadline = Deadline(self.context.now().after(TIMEOUT));
         match self
             .context
+            .calls
             .ask_peer(host, PeerRequest::BackupStatus(epoch, 0), deadline)
             .await
         {

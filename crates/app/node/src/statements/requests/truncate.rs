@@ -3,7 +3,6 @@
 use super::Executor;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::links::is_responsive;
 use crate::coordinator::recorder::Recorder;
 use crate::membership::metadata_log::CommitError;
 use crate::services::feed::drain;
@@ -53,7 +52,7 @@ pub(super) fn explain_failure<W: World>(
     for (_, replicas) in context.current_metadata().ranges_of(table) {
         hosts.extend(replicas.all().map(|replica| replica.host_id));
     }
-    hosts.retain(|host| !is_responsive(context, *host));
+    hosts.retain(|host| !context.peers.is_responsive(*host));
     let nodes = if hosts.is_empty() {
         "the nodes that `quorate admin doctor` reports".to_owned()
     } else {
@@ -183,7 +182,7 @@ impl<W: World> Executor<W> {
             let truncating = self.context.current_metadata().truncating.clone();
             deadlines.retain(|(table, prepared), _| truncating.get(table) == Some(prepared));
             if truncating.is_empty() {
-                seen = self.context.change_after(seen).await;
+                seen = self.context.changes.after(seen).await;
                 continue;
             }
             for (table, prepared) in truncating {
@@ -256,7 +255,7 @@ impl<W: World> Executor<W> {
             peers.filter(|host| *host != self.context.me() && self.context.is_peer_up(*host));
         let mut replies: FuturesUnordered<_> = peers
             .map(|host| {
-                let reply = self.context.ask_peer(host, probe.clone(), deadline);
+                let reply = self.context.calls.ask_peer(host, probe.clone(), deadline);
                 async move { reply.await.ok().map(|_| host) }
             })
             .collect();

@@ -86,12 +86,13 @@ impl<W: World> ForwardedWrite<W> {
         let (forwarded, write) = (Arc::clone(self), &self.write);
         let request = Forward::request(self.ticket, step, mutation);
         let on_reply = move |call: FinishedCall| {
-            let (reply, trailer) = call.check(&forwarded.write.writer.context);
+            let (reply, trailer) = call.check(&forwarded.write.writer.context.calls);
             forwarded.on_reply(host, reply, trailer);
         };
         write
             .writer
             .context
+            .calls
             .ask_peer_then(host, request, write.deadline, None, on_reply);
     }
 

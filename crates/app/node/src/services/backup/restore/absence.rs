@@ -1,7 +1,6 @@
 //! Finds the nodes that are down, cut off or without progress in a restore, and proposes to leave them out.
 
 use crate::World;
-use crate::context::links::is_cut_off;
 use crate::services::backup::{BackupError, Worker};
 use quorate_cluster::{
     BackupChange, Change, Level, Metadata, RestoreSource, RestoreState, RestoreStep,
@@ -103,7 +102,7 @@ pub(super) async fn leave_out_failed<W: World>(
     }
     let hosts = metadata.present_nodes().map(|node| node.host_id);
     let cut_off: BTreeSet<HostId> = hosts
-        .filter(|host| is_cut_off(context, metadata, *host))
+        .filter(|host| context.links.is_cut_off(metadata, *host))
         .collect();
     stalled.extend(lock(&worker.stalls).observe_cuts(&cut_off, context.now()));
     // A node loads a backup by itself, but the replicas of a snapshot must reach one another.

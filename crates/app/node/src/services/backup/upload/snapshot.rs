@@ -4,7 +4,6 @@
 use super::BackupTask;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::links::is_cut_off;
 use crate::services::backup::status::NodeReports;
 use crate::services::backup::{BackupError, Worker};
 use quorate_cluster::{Metadata, ReplicaSet, SavedTable, SnapshotCopy};
@@ -83,7 +82,7 @@ impl JobSnapshot {
                 ready.sort_by_key(|host| {
                     let is_reached = |other| context.links.reaches(*host, other);
                     let lacks_replicas = !replicas.intersects_global_quorums(is_reached);
-                    (lacks_replicas, is_cut_off(context, &metadata, *host))
+                    (lacks_replicas, context.links.is_cut_off(&metadata, *host))
                 });
                 return Ok(ready);
             }

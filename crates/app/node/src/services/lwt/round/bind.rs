@@ -186,7 +186,7 @@ impl<W: World> Rounds<W> {
                 write_type: WriteType::Simple,
             };
             let values = queued.statements.iter().flat_map(|(_, values)| values);
-            lwt.context.leader_account(
+            lwt.context.accounts.leader_account(
                 values.map(value_bytes).sum(),
                 *deadline.get_or_init(|| Deadline(lwt.context.now().after(timeout))),
                 error,

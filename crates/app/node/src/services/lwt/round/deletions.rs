@@ -28,6 +28,7 @@ impl<W: World> Rounds<W> {
         let until = Deadline(context.now().after(context.live.longer_write_timeout()));
         let ask = |host: HostId| {
             context
+                .calls
                 .ask_peer(host, PeerRequest::Lwt(message.clone()), until)
                 .map(move |reply| {
                     let newest = match reply {

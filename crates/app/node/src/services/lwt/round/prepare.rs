@@ -59,6 +59,7 @@ impl<W: World> Rounds<W> {
         let call = |host: HostId| {
             let asked = lwt
                 .context
+                .calls
                 .ask_peer(host, PeerRequest::Lwt(message.clone()), until);
             async move { (host, event_of(host, asked.await)) }
         };
@@ -163,7 +164,7 @@ impl<W: World> Rounds<W> {
                     applied.err().map(|error| error.to_string())
                 } else {
                     let request = PeerRequest::Mutate(piece.encode());
-                    let call = pin!(lwt.context.ask_peer(host, request, until));
+                    let call = pin!(lwt.context.calls.ask_peer(host, request, until));
                     // The partition's later requests are queued behind this round.
                     match lwt
                         .context

@@ -262,7 +262,7 @@ impl<W: World> Rounds<W> {
             let votes = Arc::clone(&votes);
             let context = Arc::clone(&self.lwt.context);
             let on_reply = move |call: FinishedCall| {
-                let vote = match call.check(&context).0 {
+                let vote = match call.check(&context.calls).0 {
                     Ok(PeerReply::Lwt(reply)) => {
                         Reply::decode(&reply).ok().as_ref().and_then(vote_in)
                     }
@@ -274,6 +274,7 @@ impl<W: World> Rounds<W> {
             let request = PeerRequest::Lwt(message.clone());
             self.lwt
                 .context
+                .calls
                 .ask_peer_then(host, request, until, None, on_reply);
         }
         votes

@@ -73,7 +73,7 @@ impl<W: World> Rounds<W> {
             command: command.encode(),
         };
         let request = PeerRequest::Lwt(message.encode());
-        let call = pin!(lwt.context.ask_peer(host, request, until));
+        let call = pin!(lwt.context.calls.ask_peer(host, request, until));
         let can_bypass = || lwt.can_bypass(&self.instance, host, &[]);
         let reply = match lwt.context.silence.unless(call, can_bypass).await {
             Some(Ok(PeerReply::Lwt(reply))) => Reply::decode(&reply).ok(),

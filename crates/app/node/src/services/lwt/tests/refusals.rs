@@ -3,7 +3,6 @@
 use super::continuations::{credit, is_continuation, message_in, open_accounts};
 use super::*;
 use crate::World;
-use crate::context::silence;
 use crate::replica::acceptor::Prepare;
 use crate::testing::CallFault;
 use futures_util::future::join;
@@ -36,7 +35,7 @@ fn assert_completes(
             }
             refuse(cluster, keys[0]).await;
             cluster.sleep(Duration::from_millis(100)).await;
-            silence::publish(cluster.node(3).context(), vec![host(1)]);
+            cluster.node(3).context().silence.publish(vec![host(1)]);
         };
         let started = cluster.node(3).now();
         join(credit(cluster, 3, &keys[..partitions], Quorum), interfere).await;
@@ -64,7 +63,7 @@ fn assert_survives_broken_call(partitions: usize, is_phase: fn(&PeerRequest) -> 
         });
         let find_silent = async {
             cluster.sleep(Duration::from_millis(100)).await;
-            silence::publish(cluster.node(3).context(), vec![host(1)]);
+            cluster.node(3).context().silence.publish(vec![host(1)]);
         };
         let started = cluster.node(3).now();
         join(credit(cluster, 3, &keys[..partitions], Quorum), find_silent).await;
@@ -156,7 +155,7 @@ fn failed_calls_to_a_silent_replica_do_not_end_rounds() {
     for breaks in [false, true] {
         with_nodes(3, async |cluster| {
             let keys = open_accounts(cluster, 3, 3).await;
-            silence::publish(cluster.node(3).context(), vec![host(1)]);
+            cluster.node(3).context().silence.publish(vec![host(1)]);
             // The leader also asks node 1 for a promise, because that of node 2 is late.
             cluster.set_call_faults(move |_, to, _| {
                 Some(match (to == host(1), breaks) {
@@ -174,7 +173,7 @@ fn failed_calls_to_a_silent_replica_do_not_end_rounds() {
 fn silent_replica_is_awaited_if_the_other_keeps_failing() {
     with_nodes(3, async |cluster| {
         let keys = open_accounts(cluster, 3, 3).await;
-        silence::publish(cluster.node(3).context(), vec![host(1)]);
+        cluster.node(3).context().silence.publish(vec![host(1)]);
         cluster.set_call_faults(|_, to, request| {
             if to == host(1) {
                 Some(CallFault::Delay(Duration::from_millis(100)))

@@ -16,8 +16,9 @@ impl<W: World> RepairSession<'_, W> {
         may_skip: impl Fn(HostId) -> bool,
     ) -> Result<(), PeerFailure> {
         let mut corrupt = self.hosts.clone();
-        corrupt
-            .retain(|host| may_skip(*host) && self.comparer.context.is_corrupt(*host, self.table));
+        corrupt.retain(|host| {
+            may_skip(*host) && self.comparer.context.fencing.is_corrupt(*host, self.table)
+        });
         let Some(range) = left.filter(|_| !corrupt.is_empty()) else {
             return self.repair(left, None).await.map(drop);
         };

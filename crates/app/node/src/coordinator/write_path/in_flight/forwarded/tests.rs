@@ -2,7 +2,6 @@
 
 use crate::World;
 use crate::context::fence::Cause;
-use crate::context::silence::probe_rounds;
 use crate::testing::{CallFault, Faults, TestCluster, host, with_datacenters};
 use quorate_internode::{ForwardStep, Handler, PeerReply, PeerRequest};
 use quorate_types::ConsistencyLevel::{self, All, EachQuorum};
@@ -65,7 +64,7 @@ async fn find_route(cluster: &TestCluster) -> [u32; 2] {
 async fn probe_from(cluster: &TestCluster, probers: &[u32]) {
     for number in probers {
         let context = cluster.node(*number).context().clone();
-        context.world.spawn(probe_rounds(context.clone()));
+        context.world.spawn(context.prober.clone().run());
     }
     cluster.sleep(Duration::from_secs(2)).await;
 }
@@ -280,7 +279,7 @@ fn late_copy_is_not_applied_and_its_claim_is_checked_against_a_truncation() {
     with_forwarding(async |cluster| {
         cluster.take_calls();
         cluster.execute(1, INSERT, All).await.unwrap();
-        let header = cluster.node(1).context().message_header();
+        let header = cluster.node(1).context().calls.message_header();
         let mut replies = Vec::new();
         // In reverse order, the copies precede the claims.
         for (from, to, request) in cluster.take_calls().into_iter().rev() {
