@@ -3,7 +3,7 @@
 //! [`NodeContext`] holds the `World`, the settings, and one part for each kind of shared state. A part owns its state and
 //! names the parts that it reads. No part holds the context.
 
-mod changes;
+pub(crate) mod changes;
 pub(crate) mod clocks;
 pub(crate) mod cluster;
 pub(crate) mod condition;

@@ -3,13 +3,14 @@
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
+use crate::metrics::Metrics;
 use crate::services::verify::Verifier;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_cluster::Level;
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_predict::{SampleQuery, SamplesByTable, decode_samples, encode_samples};
-use quorate_types::{Deadline, HostId, RequestError, TableId, Token, TokenRange};
+use quorate_types::{Deadline, HostId, Monotonic, RequestError, TableId, Token, TokenRange};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -109,7 +110,7 @@ impl<W: World> ConsistencyAdmin<W> {
     async fn samples_of(&self, host: HostId, query: &SampleQuery) -> Option<SamplesByTable> {
         let context = &self.context;
         if host == context.me() {
-            return Some(local_samples(context, query));
+            return Some(local_samples(&context.metrics, context.now(), query));
         }
         if !context.is_peer_up(host) {
             return None;
@@ -126,22 +127,19 @@ impl<W: World> ConsistencyAdmin<W> {
     }
 }
 
-fn local_samples<W: World>(context: &Arc<NodeContext<W>>, query: &SampleQuery) -> SamplesByTable {
-    context
-        .metrics
-        .sampler()
-        .store()
-        .query(query, context.now())
+fn local_samples(metrics: &Metrics, now: Monotonic, query: &SampleQuery) -> SamplesByTable {
+    metrics.sampler().store().query(query, now)
 }
 
 /// Answers a peer's request for the samples of this node.
-pub(crate) fn answer_samples<W: World>(
-    context: &Arc<NodeContext<W>>,
+pub(crate) fn answer_samples(
+    metrics: &Metrics,
+    now: Monotonic,
     request: &Bytes,
 ) -> Result<PeerReply, PeerFailure> {
     let query = SampleQuery::decode(request).map_err(PeerFailure::corrupt)?;
     Ok(PeerReply::Samples(encode_samples(&local_samples(
-        context, &query,
+        metrics, now, &query,
     ))))
 }
 

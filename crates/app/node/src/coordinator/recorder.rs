@@ -12,7 +12,7 @@
 //!   hint file or a batch log.
 
 use crate::World;
-use crate::context::NodeContext;
+use crate::context::conditions::Health;
 use quorate_cluster::ReplicaSet;
 use quorate_coordinator::{Receipt, ReplicaReceipt};
 use quorate_data::{ReplyTrailer, ScanCounts};
@@ -369,10 +369,8 @@ pub(crate) fn unplanned_receipt(
 }
 
 /// Returns whether any of these replicas may acknowledge a write before it has synced it.
-pub(crate) fn any_unsynced<W: World>(context: &NodeContext<W>, holders: &[HostId]) -> bool {
-    !holders
-        .iter()
-        .all(|host| context.health.syncs_before_ack(*host))
+pub(crate) fn any_unsynced<W: World>(health: &Health<W>, holders: &[HostId]) -> bool {
+    !holders.iter().all(|host| health.syncs_before_ack(*host))
 }
 
 #[cfg(test)]

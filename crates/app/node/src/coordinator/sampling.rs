@@ -1,8 +1,6 @@
 //! Records the reply times of sampled reads and writes, for `admin staleness` and `admin whatif`.
 
-use crate::World;
-use crate::context::NodeContext;
-use crate::metrics::SampleTicket;
+use crate::metrics::{Metrics, SampleTicket};
 use quorate_coordinator::BlockFor;
 use quorate_coordinator::write::Write;
 use quorate_data::{EncodedMutation, ReadCommand, ReadTarget};
@@ -15,13 +13,13 @@ const MISSED_VISIBILITY: Duration = Duration::from_mins(1);
 
 /// Decides whether a write that is about to be sent is sampled.
 #[inline]
-pub(super) fn select_write<W: World>(
-    context: &NodeContext<W>,
+pub(super) fn select_write(
+    metrics: &Metrics,
     started: Monotonic,
     mutation: &EncodedMutation,
 ) -> Option<SampleTicket> {
     let table = mutation.table;
-    let weight = context.metrics.sampler().writes.select(table, started)?;
+    let weight = metrics.sampler().writes.select(table, started)?;
     Some(SampleTicket {
         table,
         token: mutation.token(),
@@ -32,22 +30,17 @@ pub(super) fn select_write<W: World>(
 
 /// Records a selected write, once every replica has acknowledged it or has been left to hinted handoff.
 #[cold]
-pub(super) fn record_write<W: World>(
-    context: &NodeContext<W>,
-    ticket: SampleTicket,
-    write: &Write,
-) {
+pub(super) fn record_write(metrics: &Metrics, me: HostId, ticket: SampleTicket, write: &Write) {
     let replies = || {
         write
             .reply_times()
             .filter(|(_, time)| time.is_some() || !ProtocolBug::SamplesOmitHinted.is_injected())
     };
-    let metrics = &context.metrics;
     let slowest = replies()
         .map(|(_, time)| time.unwrap_or(MISSED_VISIBILITY))
         .max();
     metrics.write_visible(ticket.table, slowest.unwrap_or_default());
-    let sample = sample(context.me(), ticket, write.block_for().level(), replies());
+    let sample = sample(me, ticket, write.block_for().level(), replies());
     metrics
         .sampler()
         .store()
@@ -56,14 +49,15 @@ pub(super) fn record_write<W: World>(
 
 /// Records a successful read of one partition, if it is selected.
 #[inline]
-pub(super) fn record_read<W: World>(
-    context: &NodeContext<W>,
+pub(super) fn record_read(
+    metrics: &Metrics,
+    me: HostId,
     started: Monotonic,
     command: &ReadCommand,
     block_for: &BlockFor,
     replies: impl Iterator<Item = (HostId, Option<Duration>)>,
 ) {
-    let (sampler, table) = (context.metrics.sampler(), command.table);
+    let (sampler, table) = (metrics.sampler(), command.table);
     if let ReadTarget::Partition(key) = &command.target
         && let Some(weight) = sampler.reads.select(table, started)
     {
@@ -73,7 +67,7 @@ pub(super) fn record_read<W: World>(
             started,
             weight,
         };
-        let sample = sample(context.me(), ticket, block_for.level(), replies);
+        let sample = sample(me, ticket, block_for.level(), replies);
         sampler.store().add_read(table, started, sample);
     }
 }

@@ -296,7 +296,7 @@ impl<W: World> Gossiper<W> {
                 Effect::Up(host) | Effect::Down(host) => self.update_peer_liveness(host),
                 Effect::Restarted(host) => {
                     tracing::debug!(%host, "a peer has restarted");
-                    links::receive(&self.context, host, "");
+                    links::receive(&self.context.peers, host, "");
                 }
                 Effect::StateChanged(host, state) => self.on_peer_state_changed(host, state),
                 Effect::Impostor { from, generation } => {
@@ -375,7 +375,7 @@ impl<W: World> Gossiper<W> {
             }
             ApplicationState::Ready | ApplicationState::Draining => self.context.changes.notify(),
             ApplicationState::Conditions => self.update_peer_liveness(host),
-            ApplicationState::Unreached => links::receive(&self.context, host, &value),
+            ApplicationState::Unreached => links::receive(&self.context.peers, host, &value),
             ApplicationState::Missed => {
                 if value.contains(&self.context.me().to_string()) {
                     self.listener.may_have_missed_writes(&self.context);

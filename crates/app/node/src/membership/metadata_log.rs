@@ -681,7 +681,8 @@ impl<W: World> MetadataService<W> {
         }
         let service = self.clone();
         self.context.world.spawn(async move {
-            let source = fetch::choose_source(&service.context, from, epoch);
+            let source =
+                fetch::choose_source(&service.context.peers, &service.context.world, from, epoch);
             service.catch_up_with(source).await;
             let is_behind = service.context.epoch() < epoch;
             if is_behind {

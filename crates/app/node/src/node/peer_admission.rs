@@ -1,7 +1,8 @@
 //! Decides whether a connecting node is admitted as a peer, by its cluster, its certificate and the node that it expects.
 
-use crate::World;
 use crate::context::NodeContext;
+use crate::context::peers::Peers;
+use crate::{NodeConfig, World};
 use quorate_internode::{AdmissionError, Certificate, Introduction};
 use quorate_types::ClusterId;
 
@@ -27,7 +28,7 @@ pub(super) fn admit<W: World>(
         });
     }
     if let Some(certificate) = certificate {
-        verify_certificate(context, caller, certificate)?;
+        verify_certificate(&context.peers, &context.config, caller, certificate)?;
     }
     if my_cluster == ClusterId::NONE && caller.cluster != ClusterId::NONE {
         context
@@ -43,20 +44,21 @@ pub(super) fn admit<W: World>(
 
 /// Checks that a certificate belongs to the node that presents it. The CA may also issue certificates to others.
 fn verify_certificate<W: World>(
-    context: &NodeContext<W>,
+    peers: &Peers<W>,
+    config: &NodeConfig,
     caller: &Introduction,
     certificate: &Certificate,
 ) -> Result<(), AdmissionError> {
     if !certificate.is_for_servers {
         return Err(AdmissionError::ClientCertificate);
     }
-    let name = context.config.node_certificate_name.as_ref();
+    let name = config.node_certificate_name.as_ref();
     if let Some(name) = name.filter(|name| !certificate.is_valid_for(name)) {
         return Err(AdmissionError::CertificateName { name: name.clone() });
     }
     // A node that is down may come back elsewhere, with another certificate.
-    let known = Some(caller.from).filter(|from| context.is_peer_up(*from));
-    let known = known.and_then(|from| context.cluster.address_of(from));
+    let known = Some(caller.from).filter(|from| peers.is_peer_up(*from));
+    let known = known.and_then(|from| peers.cluster.address_of(from));
     for address in known.iter().chain([&caller.address]) {
         if !certificate.is_valid_for(&address.host) {
             return Err(AdmissionError::CertificateAddress {

@@ -389,7 +389,8 @@ impl<W: World> PeerHandler<W> {
                 .await
                 .unwrap_or_else(failed),
             PeerRequest::Samples(request) => {
-                answer_samples(&self.context, &request).unwrap_or_else(failed)
+                answer_samples(&self.context.metrics, self.context.now(), &request)
+                    .unwrap_or_else(failed)
             }
             PeerRequest::Increment {
                 mutation,

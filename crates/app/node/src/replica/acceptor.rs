@@ -19,7 +19,7 @@ mod stored;
 
 use super::LocalReplica;
 use crate::World;
-use crate::context::NodeContext;
+use crate::context::clocks::Clock;
 use crate::replica::admission::AdmittedPlan;
 use crate::replica::outboxes::has_ballot_timestamps;
 use bytes::Bytes;
@@ -249,7 +249,9 @@ impl Acceptor {
         let last_id = begun.saturating_add(ID_AHEAD_MAX_MICROS);
         let before = self.promise_bound.at_start().min(last_id);
         // A node that gained the range while its clock was wrong has no watermark that would reveal purged state.
-        let last_micros = last_micros.max(OutcomeCache::oldest_kept(unix_micros(&replica.context)));
+        let last_micros = last_micros.max(OutcomeCache::oldest_kept(unix_micros(
+            &replica.context.clock,
+        )));
         let moved_earlier = self.promise_bound.moved_at_start().min(last_id);
         let moved = self.moved.load(Ordering::Acquire).max(moved_earlier);
         // The promise bound is ahead of the clock, and alone would rule out the keys of new requests too.
@@ -267,13 +269,13 @@ impl Acceptor {
     /// Records the outcomes of requests.
     pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, outcomes: LwtOutcomes) {
         let mut known = lock(&self.outcomes);
-        known.note(outcomes, unix_micros(&replica.context));
+        known.note(outcomes, unix_micros(&replica.context.clock));
     }
 
     /// Records the results of committed transactions.
     pub(crate) fn note_results<W: World>(&self, replica: &LocalReplica<W>, results: &[KeptResult]) {
         if !results.is_empty() {
-            lock(&self.results).note(results, unix_micros(&replica.context));
+            lock(&self.results).note(results, unix_micros(&replica.context.clock));
         }
     }
 
@@ -316,7 +318,7 @@ impl Acceptor {
         &self,
         replica: &Arc<LocalReplica<W>>,
     ) -> Result<(), PromiseBoundError> {
-        let now = unix_micros(&replica.context);
+        let now = unix_micros(&replica.context.clock);
         self.moved_at
             .store(replica.context.now().0, Ordering::Release);
         let moved = now.saturating_add(ID_AHEAD_MAX_MICROS);
@@ -336,7 +338,7 @@ impl Acceptor {
     ) -> Result<(), PromiseBoundError> {
         {
             let mut promise_table = self.lock();
-            promise_table.floor = promise_table.floor.max(unix_micros(&replica.context));
+            promise_table.floor = promise_table.floor.max(unix_micros(&replica.context.clock));
         }
         self.ranges_have_moved(replica).await?;
         self.ranges_are_moving(replica, &replica.context.current_metadata())
@@ -364,7 +366,7 @@ impl Acceptor {
             let silence = self.delay_until.since(context.now());
             context.world.sleep(silence).await;
         }
-        let promise_lock = self.of(&instance, unix_micros(&replica.context));
+        let promise_lock = self.of(&instance, unix_micros(&replica.context.clock));
         let mut partition = promise_lock.lock().await;
         let promised = &mut partition.promised;
         let moved = self.moved.load(Ordering::Acquire);
@@ -436,7 +438,7 @@ impl Acceptor {
         // The ballot is far in the future, so store the promise in the partition's Paxos state, where it affects no
         // other partition. The request ids are not far in the future, and the promise bound must cover them so that a
         // restarted node knows that it may have forgotten their outcomes.
-        let now = cluster_micros(&replica.context);
+        let now = cluster_micros(&replica.context.clock);
         let newest_id = newest_id.clamp(now, now.saturating_add(ID_AHEAD_MAX_MICROS));
         let covered = self.promise_bound.cover(replica, newest_id).await;
         covered.map_err(failed)?;
@@ -457,7 +459,7 @@ impl Acceptor {
         ballot: Ballot,
         mutation: EncodedMutation,
     ) -> Result<(), Refusal> {
-        let promise_lock = self.of(&instance, unix_micros(&replica.context));
+        let promise_lock = self.of(&instance, unix_micros(&replica.context.clock));
         let mut partition = promise_lock.lock_owned().await;
         let promised = &mut partition.promised;
         let admitted = admit(replica, &instance, mutation.epoch)?;
@@ -535,14 +537,14 @@ impl PromiseTable {
 }
 
 /// Returns the cluster time in microseconds since 1970.
-pub(crate) fn unix_micros<W: World>(context: &NodeContext<W>) -> u64 {
-    u64::try_from(context.clock.unix_micros()).unwrap_or(0)
+pub(crate) fn unix_micros<W: World>(clock: &Clock<W>) -> u64 {
+    u64::try_from(clock.unix_micros()).unwrap_or(0)
 }
 
 /// Like [`unix_micros`], but returns the earlier time of a dispute. A promise bound that
 /// followed a wrong clock would give future timestamps to the LWTs of all partitions after a restart.
-pub(crate) fn cluster_micros<W: World>(context: &NodeContext<W>) -> u64 {
-    u64::try_from(context.clock.expiry_micros()).unwrap_or(0)
+pub(crate) fn cluster_micros<W: World>(clock: &Clock<W>) -> u64 {
+    u64::try_from(clock.expiry_micros()).unwrap_or(0)
 }
 
 /// Checks that this node is neither fenced nor behind, and that the round's plan is valid under the current layout.

@@ -154,7 +154,7 @@ impl MarkerUpdate {
         let mut markers = context.markers.lock();
         markers.open(self.partition.clone(), &self.proposal, now, || {
             context.markers.added.notify_one();
-            new_group(context)
+            new_group(&context.world)
         })
     }
 
@@ -218,8 +218,8 @@ impl MarkerUpdate {
     }
 }
 
-fn new_group<W: World>(context: &NodeContext<W>) -> Uuid {
-    Uuid::from_bytes(random_bytes(&context.world))
+fn new_group<W: World>(world: &W) -> Uuid {
+    Uuid::from_bytes(random_bytes(world))
 }
 
 /// Returns the mutation that stores a marker. Its value is the partition's table ID and key.
@@ -283,7 +283,10 @@ impl<W: World> MarkerStore<'_, W> {
             context.markers.set_complete(false);
             self.set_incomplete(true).await?; // MK2
             engine.discard(markers_table_id()).await?;
-            context.markers.lock().forget_durability(new_group(context));
+            context
+                .markers
+                .lock()
+                .forget_durability(new_group(&context.world));
         }
         let mut groups = BTreeMap::new();
         let mut pages = Pages::new(markers_table_id(), ReadTarget::Range(TokenRange::FULL));
@@ -408,7 +411,7 @@ impl<W: World> MarkerStore<'_, W> {
                     || metadata.replicas_in(partition.table, Token::of_key(&partition.key));
                 !marker.is_open() || !replicas().is_some_and(|replicas| replicas.contains(me))
             };
-            markers.begin_cleanup(is_obsolete, || new_group(context))
+            markers.begin_cleanup(is_obsolete, || new_group(&context.world))
         };
         self.delete(&cleanup.unused).await?;
         for page in cleanup.moving.chunks(PAGE_ROWS as usize) {

@@ -7,6 +7,8 @@ mod late_part;
 
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::cluster::ClusterView;
+use crate::context::losses::LossStore;
 use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::MetadataService;
 use crate::services::repair::session::unseen::lower_in_own_ranges;
@@ -232,16 +234,24 @@ impl<W: World> CatchUpService<W> {
             if is_stranded {
                 // CU5
                 if !missing.is_empty() {
-                    return Err(waiting_for(context, &missing));
+                    return Err(waiting_for(&context.cluster, &missing));
                 }
                 let is_behind = |host: &HostId| metadata.catch_up.is_behind(table, *host);
                 if sources.iter().all(is_behind) {
-                    record_loss(context, &metadata, table, part).await?;
+                    record_loss(
+                        &context.loss_store,
+                        &context.world,
+                        context.me(),
+                        &metadata,
+                        table,
+                        part,
+                    )
+                    .await?;
                 }
             } else if behind.can_catch_up(&set, me, &responsive) {
                 sources = responsive;
             } else if !behind.can_catch_up(&set, me, &sources) {
-                return Err(waiting_for(context, &missing));
+                return Err(waiting_for(&context.cluster, &missing));
             }
             sources.push(me);
             let session = RepairSession {
@@ -287,14 +297,15 @@ impl<W: World> CatchUpService<W> {
 
 /// Records for `quorate admin verify` that a range has lost all replicas that were up to date.
 async fn record_loss<W: World>(
-    context: &NodeContext<W>,
+    store: &LossStore,
+    world: &W,
+    me: HostId,
     metadata: &Metadata,
     table: TableId,
     range: TokenRange,
 ) -> Result<(), PeerFailure> {
-    let store = &context.loss_store;
     let before = store.current().clone();
-    store.record(metadata, table, range, context.me());
+    store.record(metadata, table, range, me);
     if *store.current() != before
         && let Some(table) = metadata.table_by_id(table)
     {
@@ -304,15 +315,15 @@ async fn record_loss<W: World>(
             "all replicas that were up to date have been removed; rows that the remaining ones lack are lost"
         );
     }
-    let persisted = store.persist(&context.world).await;
+    let persisted = store.persist(world).await;
     persisted.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))
 }
 
 /// Returns the failure of a step that needs some of these replicas.
-fn waiting_for<W: World>(context: &NodeContext<W>, hosts: &[HostId]) -> PeerFailure {
+fn waiting_for(cluster: &ClusterView, hosts: &[HostId]) -> PeerFailure {
     let message = format!(
         "too few replicas are up and up to date; waiting for {}",
-        context.cluster.list_nodes(hosts)
+        cluster.list_nodes(hosts)
     );
     PeerFailure::new(FailureReason::NodeDown, &message)
 }

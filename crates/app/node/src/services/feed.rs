@@ -121,7 +121,7 @@ impl<W: World> FeedService<W> {
     }
 
     fn now_micros(&self) -> u64 {
-        unix_micros(&self.context)
+        unix_micros(&self.context.clock)
     }
 
     fn deadline(&self, timeout: Setting) -> Deadline {

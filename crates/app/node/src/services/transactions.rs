@@ -195,7 +195,7 @@ impl<W: World> TransactionService<W> {
 
     /// Returns the time after which a ballot is far in the future, if such partitions can take part in transactions.
     fn horizon(&self, metadata: &Metadata) -> Option<u64> {
-        (metadata.level >= Level::OWN_TIMESTAMPS).then(|| horizon(unix_micros(&self.context)))
+        (metadata.level >= Level::OWN_TIMESTAMPS).then(|| horizon(unix_micros(&self.context.clock)))
     }
 
     /// Sends steps that no client waits for.

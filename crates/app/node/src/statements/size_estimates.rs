@@ -30,7 +30,7 @@ pub(crate) async fn size_estimates<W: World>(
         } else {
             primary / replicated
         };
-        let estimate = sample(context, &table, ranges).await;
+        let estimate = sample(context.engine(), &table, ranges).await;
         sizes.push(SizeEstimate {
             keyspace: table.keyspace.clone(),
             table: table.name.clone(),
@@ -52,12 +52,12 @@ pub(super) fn replicated_ranges(
 }
 
 /// Reports a table that cannot be read as empty, so that it does not hide the other tables.
-pub(super) async fn sample<W: World>(
-    context: &NodeContext<W>,
+pub(super) async fn sample(
+    engine: &impl Engine,
     table: &TableSchema,
     ranges: Vec<TokenRange>,
 ) -> PartitionEstimate {
-    let estimate = context.engine().estimate_partitions(table.id, ranges).await;
+    let estimate = engine.estimate_partitions(table.id, ranges).await;
     estimate.unwrap_or_else(|error| {
         tracing::warn!(
             table = %table.full_name(),

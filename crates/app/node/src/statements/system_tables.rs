@@ -284,7 +284,9 @@ impl<W: World> SystemTables<W> {
     /// Estimates how many partitions of a table this node replicates.
     pub(crate) async fn estimate_partitions(&self, table: &TableSchema) -> u64 {
         let ranges = replicated_ranges(&self.context.current_metadata(), table, self.context.me());
-        sample(&self.context, table, ranges).await.partitions
+        sample(self.context.engine(), table, ranges)
+            .await
+            .partitions
     }
 }
 

@@ -236,7 +236,13 @@ impl<W: World> InFlightRead<W> {
                 receipt.guarantees = if progress.uses_fenced {
                     Guarantees::eventual()
                 } else {
-                    receipt::guarantees(&self.reader.context, request, replicas, &progress.machine)
+                    receipt::guarantees(
+                        &self.reader.context.fence,
+                        self.reader.context.me(),
+                        request,
+                        replicas,
+                        &progress.machine,
+                    )
                 };
                 Ok((reply, Some(receipt)))
             }
@@ -370,7 +376,8 @@ impl<W: World> InFlightRead<W> {
                         let metrics = &self.reader.context.metrics;
                         metrics.read(machine.coverage(), machine.verdict());
                         sampling::record_read(
-                            &self.reader.context,
+                            &self.reader.context.metrics,
+                            self.reader.context.me(),
                             self.started,
                             machine.command(),
                             machine.block_for(),

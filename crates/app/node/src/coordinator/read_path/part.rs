@@ -6,7 +6,7 @@
 use super::in_flight::{InFlightRead, LocalRead, poll_local};
 use super::{ReadAnswer, ReadAttemptError, ReadRequest, Reader};
 use crate::World;
-use crate::context::NodeContext;
+use crate::context::peers::Peers;
 use crate::coordinator::sampling;
 use quorate_cluster::{Keyspace, ReadRepair, ReplicaSet};
 use quorate_coordinator::read::{Input, Read, ReadPlan, Requirement};
@@ -30,7 +30,7 @@ struct PlannedRead {
 /// Returns the error for a read at `ALL` that could miss a write which only a former replica has (**AB3**).
 #[cold]
 fn awaits_handover<W: World>(
-    context: &NodeContext<W>,
+    peers: &Peers<W>,
     request: &ReadRequest,
     replicas: &ReplicaSet,
     debtor: HostId,
@@ -38,9 +38,9 @@ fn awaits_handover<W: World>(
     request.recorder.explain(&format!(
         "Node {} has yet to hand over this range, which moved while it was absent. Start the node, remove it with \
          `quorate admin remove {debtor}`, or read at a lower level.",
-        context.cluster.named(debtor)
+        peers.cluster.named(debtor)
     ));
-    let is_up = context.liveness_check();
+    let is_up = peers.liveness_check();
     let alive = replicas
         .natural
         .iter()
@@ -60,7 +60,12 @@ impl<W: World> Reader<W> {
         if request.level == ConsistencyLevel::All && metadata.absences.is_owed(table.id) {
             for (_, replicas) in metadata.ranges_of(table) {
                 if let Some(debtor) = replicas.outside_debtor() {
-                    return Err(awaits_handover(&self.context, request, &replicas, debtor));
+                    return Err(awaits_handover(
+                        &self.context.peers,
+                        request,
+                        &replicas,
+                        debtor,
+                    ));
                 }
             }
         }
@@ -127,7 +132,12 @@ impl<W: World> Reader<W> {
         if level == ConsistencyLevel::All
             && let Some(debtor) = replicas.outside_debtor()
         {
-            return Err(awaits_handover(&self.context, request, replicas, debtor));
+            return Err(awaits_handover(
+                &self.context.peers,
+                request,
+                replicas,
+                debtor,
+            ));
         }
         let is_up = self.context.liveness_for(command.table);
         let mut uses_fenced = false;
@@ -192,7 +202,8 @@ impl<W: World> Reader<W> {
         request.recorder.add_scanned(reply.scanned_or_estimate());
         context.metrics.read(coverage, DigestVerdict::SingleReplica);
         sampling::record_read(
-            context,
+            &context.metrics,
+            context.me(),
             request.started,
             command,
             &plan.block_for,

@@ -1,8 +1,7 @@
 //! Builds the receipt of a read from the replicas that really replied.
 
 use super::ReadRequest;
-use crate::World;
-use crate::context::NodeContext;
+use crate::context::fence::Fence;
 use quorate_cluster::{Access, Replica, ReplicaSet};
 use quorate_coordinator::read::Read;
 use quorate_coordinator::{Guarantee, Guarantees, Receipt, Step};
@@ -38,8 +37,9 @@ pub(super) fn describe(
 }
 
 /// Returns the guarantees of an answered read.
-pub(super) fn guarantees<W: World>(
-    node: &NodeContext<W>,
+pub(super) fn guarantees(
+    fence: &Fence,
+    me: HostId,
     request: &ReadRequest,
     replicas: &ReplicaSet,
     read: &Read,
@@ -47,8 +47,7 @@ pub(super) fn guarantees<W: World>(
     let holders = read.holders();
     let of = |included: &[HostId]| {
         // A replica that may have been restored from an old copy cannot stand for the others.
-        let is_doubtful =
-            included == [node.me()] && replicas.natural.len() > 1 && node.fence.may_be_outdated();
+        let is_doubtful = included == [me] && replicas.natural.len() > 1 && fence.may_be_outdated();
         Guarantees::of_read(
             &request.metadata,
             request.table.id,

@@ -94,7 +94,9 @@ impl<W: World> InFlightWrite<W> {
         request.recorder.may_take_effect(); // OC1
         let sample = match planned.kind {
             WriteKind::Late => None,
-            _ => sampling::select_write::<W>(&writer.context, request.started, &planned.mutation),
+            _ => {
+                sampling::select_write(&writer.context.metrics, request.started, &planned.mutation)
+            }
         };
         let can_forward = writer.context.forwarding.is_enabled();
         let routes = can_forward.then(|| forwarded::plan_routes(&writer.context, &planned));
@@ -181,7 +183,7 @@ impl<W: World> InFlightWrite<W> {
             self.keep_replies(&mut progress);
         }
         if is_over && let Some(ticket) = progress.sample.take() {
-            sampling::record_write::<W>(context, ticket, &progress.machine);
+            sampling::record_write(&context.metrics, context.me(), ticket, &progress.machine);
         }
         // Wake the waiting task whenever its condition may hold. If the condition does not hold, the task waits again.
         let is_news =

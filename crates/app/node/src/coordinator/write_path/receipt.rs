@@ -165,7 +165,7 @@ impl<W: World> Writer<W> {
             // CW2: without an acknowledgement, only a stored hint makes a write succeed.
             receipt.guarantees.add(Guarantee::Hinted);
         }
-        receipt.flags.unsynced = any_unsynced::<W>(&self.context, &holders);
+        receipt.flags.unsynced = any_unsynced(&self.context.health, &holders);
     }
 }
 

@@ -3,6 +3,7 @@
 use super::MISSED_MAX;
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::peers::Peers;
 use crate::context::silence::ALWAYS_PROBED_MAX;
 use quorate_cluster::Level;
 use quorate_gossip::{ApplicationState, Effect};
@@ -49,9 +50,7 @@ pub(super) fn publish<W: World>(context: &NodeContext<W>) -> Vec<Effect> {
 }
 
 /// Stores the list that a peer has published.
-pub(super) fn receive<W: World>(context: &NodeContext<W>, host: HostId, value: &str) {
-    let peers = value.split(' ').filter_map(|id| id.parse().ok());
-    let peers = peers.map(HostId).collect();
-    context.links.update(|table| table.set(host, peers));
-    context.silence.note_changed_links();
+pub(super) fn receive<W: World>(peers: &Peers<W>, host: HostId, value: &str) {
+    let hosts = value.split(' ').filter_map(|id| id.parse().ok());
+    peers.set_unreached(host, hosts.map(HostId).collect());
 }

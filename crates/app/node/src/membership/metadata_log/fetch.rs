@@ -5,8 +5,8 @@
 
 use super::{MetadataService, ROUND_TIMEOUT};
 use crate::World;
-use crate::context::NodeContext;
 use crate::context::peer_calls::{PeerFailure, ping};
+use crate::context::peers::Peers;
 use bytes::Bytes;
 use futures_util::future::select;
 use quorate_internode::{Answered, CallError, PeerReply, PeerRequest};
@@ -91,21 +91,23 @@ fn is_timeout<T>(result: &Result<T, PeerFailure>) -> bool {
 /// Returns the peer from which to fetch an epoch that `from` has. Its gossip and its messages can arrive although it
 /// gets none of this node's, and a fetch that waits for it would hold up the others.
 pub(super) fn choose_source<W: World>(
-    context: &NodeContext<W>,
+    nodes: &Peers<W>,
+    world: &W,
     from: HostId,
     epoch: Epoch,
 ) -> HostId {
-    if context.peers.is_responsive(from) {
+    if nodes.is_responsive(from) {
         return from;
     }
-    let mut peers: Vec<(HostId, Option<Epoch>)> = context
+    let mut peers: Vec<(HostId, Option<Epoch>)> = nodes
+        .cluster
         .gossip()
         .peers()
         .map(|(host, state, _)| (host, state.epoch()))
         .collect();
-    peers.retain(|(host, _)| context.peers.is_responsive(*host));
+    peers.retain(|(host, _)| nodes.is_responsive(*host));
     // Gossip can lag, so a peer that seems to be behind may have the epoch too.
-    let any = || peers.get((context.world.random() as usize).checked_rem(peers.len())?);
+    let any = || peers.get((world.random() as usize).checked_rem(peers.len())?);
     let source = peers.iter().find(|(_, known)| *known >= Some(epoch));
     source.or_else(any).map_or(from, |(host, _)| *host)
 }

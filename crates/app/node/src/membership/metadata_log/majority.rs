@@ -3,40 +3,42 @@
 use super::CommitError;
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::peers::Peers;
 use quorate_types::HostId;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Returns the error for a set of `replicas` of which only `answered` have replied.
 pub(super) fn no_majority<W: World>(
-    context: &NodeContext<W>,
+    peers: &Peers<W>,
     replicas: &BTreeSet<HostId>,
     answered: usize,
     is_proposed: bool,
 ) -> CommitError {
     let hosts = replicas.iter().copied();
     let missing: Vec<HostId> = hosts
-        .filter(|host| *host != context.me() && !context.peers.is_responsive(*host))
+        .filter(|host| *host != peers.cluster.me() && !peers.is_responsive(*host))
         .collect();
     CommitError::NoMajority {
         answered: answered as u32,
         needed: replicas.len() as u32 / 2 + 1,
-        missing: context.cluster.list_nodes(&missing),
+        missing: peers.cluster.list_nodes(&missing),
         is_proposed,
     }
 }
 
 /// Fails unless a majority of `replicas` is up. Handing the log to them would otherwise block the next entry.
 pub(super) fn check_can_decide<W: World>(
-    context: &NodeContext<W>,
+    peers: &Peers<W>,
     replicas: &BTreeSet<HostId>,
     is_proposed: bool,
 ) -> Result<(), CommitError> {
-    let is_up = context.liveness_check();
+    let is_up = peers.liveness_check();
     let up = replicas.iter().filter(|host| is_up(**host)).count();
     if up > replicas.len() / 2 {
         return Ok(());
     }
-    Err(no_majority(context, replicas, up, is_proposed))
+    Err(no_majority(peers, replicas, up, is_proposed))
 }
 
 /// Fails if so many of `replicas` are known to be down that a Paxos round would be in vain. A node that is starting
@@ -48,22 +50,26 @@ pub(super) fn check_may_decide<W: World>(
 ) -> Result<(), CommitError> {
     let down = replicas
         .iter()
-        .filter(|host| is_known_down(context, **host))
+        .filter(|host| is_known_down(&context.peers, context.config.metadata_timeout, **host))
         .count();
     let remaining = replicas.len() - down;
     if !context.status.has_served() || down == 0 || remaining > replicas.len() / 2 {
         return Ok(());
     }
-    Err(no_majority(context, replicas, remaining, is_proposed))
+    Err(no_majority(
+        &context.peers,
+        replicas,
+        remaining,
+        is_proposed,
+    ))
 }
 
 /// A fenced peer takes no requests for rows but may vote, so gossip must agree.
-fn is_known_down<W: World>(context: &NodeContext<W>, host: HostId) -> bool {
-    if host == context.me() || context.is_peer_up(host) {
+fn is_known_down<W: World>(peers: &Peers<W>, timeout: Duration, host: HostId) -> bool {
+    if host == peers.cluster.me() || peers.is_peer_up(host) {
         return false;
     }
-    let is_overdue =
-        context.liveness.down_for(host, context.now()) >= context.config.metadata_timeout;
-    let gossip = context.gossip();
+    let is_overdue = peers.down_for(host) >= timeout;
+    let gossip = peers.cluster.gossip();
     !gossip.is_up(host) && (is_overdue || gossip.endpoint(host).is_some())
 }

@@ -11,7 +11,8 @@ use super::drain::{commit_after_drain, has_confirmed_drain};
 use super::majority::{check_can_decide, check_may_decide, no_majority};
 use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
-use crate::context::NodeContext;
+use crate::context::cluster::ClusterView;
+use crate::context::peer_calls::PeerCalls;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
@@ -36,23 +37,22 @@ const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// marked up, and it paces callers that retry.
 const MAJORITY_PAUSE: Duration = Duration::from_millis(500);
 
-fn broadcast_decision<W: World>(context: &NodeContext<W>, slot: Epoch, value: &Bytes) {
-    let metadata = context.current_metadata();
+fn broadcast_decision<W: World>(
+    calls: &PeerCalls<W>,
+    cluster: &ClusterView,
+    slot: Epoch,
+    value: &Bytes,
+) {
+    let metadata = cluster.current_metadata();
     for node in metadata
         .present_nodes()
-        .filter(|node| node.host_id != context.me())
+        .filter(|node| node.host_id != cluster.me())
     {
-        if let Some(to) = context.cluster.destination_of(node.host_id) {
-            let request = Request::Learn {
-                slot,
-                value: value.clone(),
-            };
-            context.world.send(
-                &to,
-                context.calls.message_header(),
-                PeerRequest::Metadata(request),
-            );
-        }
+        let request = Request::Learn {
+            slot,
+            value: value.clone(),
+        };
+        calls.send(node.host_id, PeerRequest::Metadata(request));
     }
 }
 
@@ -125,7 +125,7 @@ impl<W: World> MetadataService<W> {
                 Err(CommitError::Unconfirmed(_)) => {
                     // Without a majority the wait never ends, so the operator needs the advice of that error.
                     let replicas = &context.current_metadata().metadata_replicas;
-                    check_can_decide(context, replicas, attempts.is_proposed)?;
+                    check_can_decide(&context.peers, replicas, attempts.is_proposed)?;
                     return outcome;
                 }
                 Err(CommitError::NoMajority {
@@ -222,7 +222,7 @@ impl<W: World> MetadataService<W> {
                 return Err(match outcome {
                     Proposed::Decided | Proposed::Preempted => CommitError::Overtaken,
                     Proposed::TooFew { answered } => no_majority(
-                        &self.context,
+                        &self.context.peers,
                         &metadata.metadata_replicas,
                         answered,
                         attempts.is_proposed,
@@ -251,7 +251,7 @@ impl<W: World> MetadataService<W> {
         }
         confirmed?;
         if next.metadata_replicas != metadata.metadata_replicas {
-            check_can_decide(&self.context, &next.metadata_replicas, is_proposed)?;
+            check_can_decide(&self.context.peers, &next.metadata_replicas, is_proposed)?;
         }
         Ok(())
     }
@@ -320,7 +320,7 @@ impl<W: World> MetadataService<W> {
                 Action::Chosen { value, .. } => {
                     attempts.seen = proposer.ballot_max();
                     // Applying an entry can take seconds, so let all nodes do it at the same time.
-                    broadcast_decision(&self.context, slot, &value);
+                    broadcast_decision(&self.context.calls, &self.context.cluster, slot, &value);
                     self.learn(slot, value).await?;
                     return Ok(Proposed::Decided);
                 }

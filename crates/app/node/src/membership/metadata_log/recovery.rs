@@ -67,7 +67,7 @@ impl<W: World> MetadataService<W> {
         let epoch = Epoch(least + context.world.random() % EPOCH_JUMP_JITTER);
         let recovered = metadata.recovered(lost, epoch);
         let deciders = recovered.metadata_replicas.clone();
-        super::majority::check_can_decide(context, &deciders, false)?;
+        super::majority::check_can_decide(&context.peers, &deciders, false)?;
         tracing::warn!(
             epoch = recovered.epoch.0,
             lost = super::describe::list(lost),

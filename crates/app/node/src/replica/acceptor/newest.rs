@@ -31,7 +31,7 @@ pub(crate) async fn newest_in<W: World>(
     let context = &replica.context;
     let admitted = admit(replica, instance, epoch)?;
     let bound = u64::try_from(context.engine().timestamp_bound(instance.table)).unwrap_or(0);
-    if bound <= unix_micros(context).saturating_add(BOUND_LEAD_MAX_MICROS) {
+    if bound <= unix_micros(&context.clock).saturating_add(BOUND_LEAD_MAX_MICROS) {
         return Ok(bound);
     }
     let deadline = Deadline(context.now().after(context.live.longer_write_timeout()));

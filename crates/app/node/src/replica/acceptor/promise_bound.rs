@@ -99,7 +99,8 @@ impl PromiseBound {
 
     pub(super) fn can_cover<W: World>(&self, replica: &LocalReplica<W>, micros: u64) -> bool {
         micros <= self.durable()
-            || micros <= cluster_micros(&replica.context).saturating_add(Self::AHEAD_MICROS_MAX)
+            || micros
+                <= cluster_micros(&replica.context.clock).saturating_add(Self::AHEAD_MICROS_MAX)
     }
 
     /// Completes when the durable bound is at least `micros`. Usually it already is, because it is raised in the
@@ -115,7 +116,7 @@ impl PromiseBound {
         if micros > self.durable() {
             return self.raise(replica, micros, micros).await;
         }
-        let wanted = cluster_micros(&replica.context)
+        let wanted = cluster_micros(&replica.context.clock)
             .saturating_add(AHEAD_MICROS / 2)
             .max(micros.saturating_add(PAST_BALLOT_MICROS / 2));
         if wanted > self.durable() && self.write_lock.try_lock().is_ok() {
@@ -142,7 +143,7 @@ impl PromiseBound {
         if wanted <= self.durable() {
             return Ok(());
         }
-        let next = cluster_micros(&replica.context)
+        let next = cluster_micros(&replica.context.clock)
             .saturating_add(AHEAD_MICROS)
             .max(micros.saturating_add(PAST_BALLOT_MICROS))
             // The bound must not fall, even if the clock has been set back meanwhile.

@@ -21,7 +21,7 @@ impl Acceptor {
         ballot: Ballot,
         command: ReadCommand,
     ) -> Result<DataReply, Refusal> {
-        let promise_lock = self.of(instance, unix_micros(&replica.context));
+        let promise_lock = self.of(instance, unix_micros(&replica.context.clock));
         let partition = promise_lock.lock().await;
         // A later round may decide an old proposal, whose rows the leader would not recognize by their timestamps.
         if partition.promised.0 > ballot {

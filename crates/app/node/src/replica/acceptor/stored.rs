@@ -53,7 +53,7 @@ pub(super) async fn read_state<W: World>(
         .watermarks
         .paxos_floor_micros(instance.table, Token::of_key(&instance.key));
     // A floor in the future comes from a wrong clock, and would give future timestamps to all LWTs.
-    if floor_micros < unix_micros(&replica.context) {
+    if floor_micros < unix_micros(&replica.context.clock) {
         state.promised = state.promised.max(last_of(floor_micros));
     }
     Ok(StoredState {

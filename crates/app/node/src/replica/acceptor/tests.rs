@@ -32,7 +32,7 @@ fn asked(instance: &PaxosInstance, ballot: Ballot) -> Prepare {
 
 fn ballot(node: &Node<TestWorld>, later: i64) -> Ballot {
     Ballot {
-        micros: unix_micros(node.context()).saturating_add_signed(later),
+        micros: unix_micros(&node.context().clock).saturating_add_signed(later),
         proposer: host(1),
     }
 }
@@ -168,7 +168,7 @@ fn promise_bound_stays_within_two_seconds_of_the_clock() {
                     .unwrap();
                 cluster.sleep(Duration::from_millis(1)).await;
                 let bound = PromiseBound::open(node.world()).unwrap().at_start();
-                let lead = bound - unix_micros(node.context());
+                let lead = bound - unix_micros(&node.context().clock);
                 assert!(bound >= ballot.micros);
                 assert!(
                     (900_000..=2_000_000).contains(&lead),
@@ -241,7 +241,7 @@ fn number_of_promises_in_memory_is_bounded() {
     with_nodes(1, async |cluster| {
         let table = cluster.create_table(1, DAY).id;
         let node = cluster.node(1);
-        let now = unix_micros(node.context());
+        let now = unix_micros(&node.context().clock);
         let mut promise_table = PromiseTable {
             promises: HashMap::new(),
             floor: 0,
@@ -334,7 +334,7 @@ fn promise_outlasts_the_eviction_of_a_later_ballot_that_was_not_stored() {
             acceptor.of(&instance, 0).lock().await.promised.0 = ballot(&node, 1_000_000_000);
             cluster.sleep(age).await;
             acceptor.lock().evict(
-                unix_micros(node.context()),
+                unix_micros(&node.context().clock),
                 acceptor.promise_bound.durable(),
             );
             assert_eq!(acceptor.lock().promises.is_empty(), !age.is_zero());
@@ -373,7 +373,7 @@ fn restart_during_a_movement_counts_as_its_end() {
             .await
             .unwrap();
         cluster.sleep(Duration::from_mins(1)).await;
-        let change = unix_micros(node.context());
+        let change = unix_micros(&node.context().clock);
         let again = Acceptor::open(node.world()).unwrap();
         let since = again.remembers_since(node.replica(), &OutcomeCache::default(), change, false);
         assert_eq!(since, change);

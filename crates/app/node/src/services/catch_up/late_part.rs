@@ -86,7 +86,7 @@ fn recipients<W: World>(
     if set.has_majority(|host| up.contains(&host)) {
         Ok(up)
     } else {
-        Err(waiting_for(context, &down))
+        Err(waiting_for(&context.cluster, &down))
     }
 }
 

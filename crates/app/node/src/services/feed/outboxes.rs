@@ -3,6 +3,7 @@
 use super::FeedService;
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::cluster::ClusterView;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
@@ -101,7 +102,8 @@ pub(super) async fn answer<W: World>(
         }
         if !pull.release.is_empty() {
             releases.push(release(
-                context,
+                context.engine(),
+                &context.cluster,
                 pull.table,
                 Entry::of_release(pull.outbox, &pull.release),
             ));
@@ -142,13 +144,14 @@ pub(super) async fn answer<W: World>(
 }
 
 /// Removes changes through the commit log, so that a replay does not bring them back after their IDs have been deleted.
-async fn release<W: World>(
-    context: &NodeContext<W>,
+async fn release(
+    engine: &impl Engine,
+    cluster: &ClusterView,
     table: TableId,
     entry: Entry,
 ) -> Result<(), EngineError> {
-    let mutation = Mutation::of_outbox_entries(table, context.epoch(), Bytes::new(), vec![entry]);
-    context.engine().apply(mutation.into()).await
+    let mutation = Mutation::of_outbox_entries(table, cluster.epoch(), Bytes::new(), vec![entry]);
+    engine.apply(mutation.into()).await
 }
 
 /// Reads one outbox, unless the reply has enough `bytes`.
@@ -260,9 +263,14 @@ pub(crate) async fn hand_over<W: World>(service: &FeedService<W>) -> Result<(), 
                         .await
                 });
                 try_join_all(sent).await?;
-                release(context, *table, Entry::of_release(outbox, &ids))
-                    .await
-                    .map_err(failed)?;
+                release(
+                    context.engine(),
+                    &context.cluster,
+                    *table,
+                    Entry::of_release(outbox, &ids),
+                )
+                .await
+                .map_err(failed)?;
             }
         }
     }
@@ -286,7 +294,14 @@ pub(super) async fn discard_obsolete<W: World>(
         {
             continue;
         }
-        discard_before(&service.context, table, outbox, u64::MAX).await?;
+        discard_before(
+            service.context.engine(),
+            &service.context.cluster,
+            table,
+            outbox,
+            u64::MAX,
+        )
+        .await?;
     }
     Ok(())
 }
@@ -300,17 +315,26 @@ pub(crate) async fn discard_published<W: World>(
     let metadata = context.current_metadata();
     for (table, feed) in &metadata.feeds.by_table {
         // A watermark in the future comes from a wrong clock, and would cover new changes.
-        if tables.contains(table) && (1..=unix_micros(context)).contains(&feed.id_watermark) {
+        if tables.contains(table) && (1..=unix_micros(&context.clock)).contains(&feed.id_watermark)
+        {
             for summary in context.engine().outboxes(*table) {
-                discard_before(context, *table, summary.outbox, feed.id_watermark).await?;
+                discard_before(
+                    context.engine(),
+                    &context.cluster,
+                    *table,
+                    summary.outbox,
+                    feed.id_watermark,
+                )
+                .await?;
             }
         }
     }
     Ok(())
 }
 
-async fn discard_before<W: World>(
-    context: &NodeContext<W>,
+async fn discard_before(
+    engine: &impl Engine,
+    cluster: &ClusterView,
     table: TableId,
     outbox: OutboxId,
     horizon: u64,
@@ -320,11 +344,11 @@ async fn discard_before<W: World>(
         ..OutboxQuery::any(HANDOVER_BYTES)
     };
     loop {
-        let page = context.engine().read_outbox(table, outbox, query).await?;
+        let page = engine.read_outbox(table, outbox, query).await?;
         let ids: Vec<ChangeId> = page.changes.iter().map(|(id, _)| *id).collect();
         if ids.is_empty() {
             return Ok(());
         }
-        release(context, table, Entry::of_release(outbox, &ids)).await?;
+        release(engine, cluster, table, Entry::of_release(outbox, &ids)).await?;
     }
 }

@@ -119,7 +119,7 @@ impl<W: World> LwtService<W> {
         if let Err(disputed) = self.context.clock.check_time_is_known() {
             return Answer::Failed(disputed.to_string());
         }
-        let now = cluster_micros(&self.context);
+        let now = cluster_micros(&self.context.clock);
         if request.id.micros > now.saturating_add(ID_AHEAD_MAX_MICROS) {
             // The request id is in the future, so the request's ballots and write timestamps would be too. If the cause
             // is that this node's clock is behind, another leader may accept the request.

@@ -3,8 +3,9 @@
 
 use super::{MovementService, RETRY_PAUSE, liveness};
 use crate::World;
-use crate::context::NodeContext;
+use crate::context::cluster::ClusterView;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
+use crate::context::peers::Peers;
 use quorate_cluster::{
     AbsenceWatch, Level, Metadata, MovementChange, MovementStep, QueueBackoff, ReplicaSet,
     Transformation,
@@ -52,7 +53,7 @@ impl<W: World> MovementService<W> {
             // be lost. It waits first, in case it keeps failing.
             let is_declared_dead = metadata.is_declared_dead(self.context.me());
             let is_urgent = is_declared_dead && movement.step == MovementStep::Settling;
-            if !is_declared_dead && !is_harmed_by_movement(&self.context, &metadata) {
+            if !is_declared_dead && !is_harmed_by_movement(&self.context.peers, &metadata) {
                 harmed_since = None;
                 continue;
             }
@@ -120,40 +121,38 @@ async fn excuse_absent_node<W: World>(
 
 /// Returns whether the movement makes writes unavailable that would otherwise succeed, or cannot finish
 /// because nodes have been down for long.
-pub(super) fn is_harmed_by_movement<W: World>(
-    context: &NodeContext<W>,
-    metadata: &Metadata,
-) -> bool {
-    let is_up = context.liveness_check();
+pub(super) fn is_harmed_by_movement<W: World>(peers: &Peers<W>, metadata: &Metadata) -> bool {
+    let is_up = peers.liveness_check();
     if metadata.present_nodes().all(|node| is_up(node.host_id)) {
         return false;
     }
-    let is_gone = |host: HostId| {
-        let liveness = &context.liveness;
-        !is_up(host) && liveness.down_for(host, context.now()) > DOWN_NODE_TIMEOUT
-    };
-    is_stuck(metadata, is_gone) || blocks_writes(context, metadata, &is_up)
+    let is_gone = |host: HostId| !is_up(host) && peers.down_for(host) > DOWN_NODE_TIMEOUT;
+    is_stuck(metadata, is_gone) || blocks_writes(&peers.cluster, metadata, &is_up)
 }
 
 /// Returns whether the movement makes writes unavailable on some live node because of its broken links. That node
 /// would abort the movement.
-pub(super) fn is_harmed_by_links<W: World>(context: &NodeContext<W>, metadata: &Metadata) -> bool {
-    let (links, is_up) = (&context.links, context.liveness_check());
+pub(super) fn is_harmed_by_links<W: World>(peers: &Peers<W>, metadata: &Metadata) -> bool {
+    let (links, is_up) = (&peers.links, peers.liveness_check());
     let hosts = || metadata.present_nodes().map(|node| node.host_id);
     links.has_faults()
         && hosts()
             .filter(|from| is_up(*from))
             .filter(|from| hosts().any(|to| is_up(to) && !links.reaches(*from, to)))
-            .any(|from| blocks_writes(context, metadata, |to| is_up(to) && links.reaches(from, to)))
+            .any(|from| {
+                blocks_writes(&peers.cluster, metadata, |to| {
+                    is_up(to) && links.reaches(from, to)
+                })
+            })
 }
 
 /// Returns whether writes fail that would succeed without the movement, if only the nodes that satisfy `is_up` answer.
-fn blocks_writes<W: World>(
-    context: &NodeContext<W>,
+fn blocks_writes(
+    cluster: &ClusterView,
     metadata: &Metadata,
     is_up: impl Fn(HostId) -> bool,
 ) -> bool {
-    let here = &context.identity().datacenter;
+    let here = &cluster.identity().datacenter;
     let mut keyspaces = metadata.keyspaces.values();
     keyspaces.any(|keyspace| {
         metadata.moving_sets(keyspace).into_iter().any(|set| {

@@ -24,7 +24,10 @@ pub(crate) fn queue_obstacle<W: World>(
     match metadata.plan_queued(change, context.liveness_check()) {
         Err(error) => Some(error),
         Ok(next) if next.movement.is_none() => None,
-        Ok(next) if is_harmed_by_movement(context, &next) || is_harmed_by_links(context, &next) => {
+        Ok(next)
+            if is_harmed_by_movement(&context.peers, &next)
+                || is_harmed_by_links(&context.peers, &next) =>
+        {
             Some(PlanError::ReducesAvailability)
         }
         Ok(next) => estimate(context, &next).err(),

@@ -101,7 +101,7 @@ impl<W: World> MovementService<W> {
     fn copy_command(&self, table: TableId, epoch: Epoch, range: TokenRange) -> ReadCommand {
         let now = self.context.clock.expiry_time();
         ReadCommand {
-            cells: first_part(&self.context),
+            cells: first_part(&self.context.cluster, &self.context.config),
             ..ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, 0)
         }
     }

@@ -214,7 +214,7 @@ fn abandoning_a_datacenter_does_not_count_as_harm() {
         )));
         cluster.set_up(3, false);
         assert!(!is_harmed_by_movement(
-            &cluster.node(1).movements().context,
+            &cluster.node(1).movements().context.peers,
             &with_factors(cluster, "'dc1': 3")
         ));
     });
@@ -226,11 +226,11 @@ fn movement_that_needs_a_broken_link_is_harmful_on_every_node() {
         cluster.create_table(1, DAY);
         let node = cluster.node(1);
         let (context, raised) = (node.context(), with_replicas(cluster, 2));
-        assert!(!is_harmed_by_links(context, &raised));
+        assert!(!is_harmed_by_links(&context.peers, &raised));
         let unreached = [host(1), host(2)].into();
         context.links.update(|table| table.set(host(3), unreached));
-        assert!(!is_harmed_by_movement(context, &raised));
-        assert!(is_harmed_by_links(context, &raised));
+        assert!(!is_harmed_by_movement(&context.peers, &raised));
+        assert!(is_harmed_by_links(&context.peers, &raised));
     });
 }
 
@@ -243,11 +243,20 @@ fn enabling_a_mode_is_given_up_for_an_absent_node_only_before_level_6() {
         let mut enabling = cluster.changed("ALTER TABLE ks.t WITH transactional_mode = 'full'");
         let node = cluster.node(1);
         cluster.set_up(4, false);
-        assert!(!is_harmed_by_movement(&node.movements().context, &enabling));
+        assert!(!is_harmed_by_movement(
+            &node.movements().context.peers,
+            &enabling
+        ));
         cluster.sleep(2 * DOWN_NODE_TIMEOUT).await;
-        assert!(!is_harmed_by_movement(&node.movements().context, &enabling));
+        assert!(!is_harmed_by_movement(
+            &node.movements().context.peers,
+            &enabling
+        ));
         enabling.level = quorate_cluster::Level(5);
-        assert!(is_harmed_by_movement(&node.movements().context, &enabling));
+        assert!(is_harmed_by_movement(
+            &node.movements().context.peers,
+            &enabling
+        ));
     });
 }
 
@@ -295,7 +304,10 @@ fn large_row_is_streamed_in_parts() {
         let now = node.context().clock.expiry_time();
         let whole = ReadCommand::all_of((table, metadata.epoch), ReadTarget::Copy(range), now, 1);
         let in_parts = ReadCommand {
-            cells: crate::context::row_parts::first_part(node.context()),
+            cells: crate::context::row_parts::first_part(
+                &node.context().cluster,
+                &node.context().config,
+            ),
             ..whole.clone()
         };
         let lanes = lanes::Lanes::default();

@@ -5,7 +5,7 @@ use super::handover::send_readable_parts;
 use super::sources::Sources;
 use super::{RANGES_AT_ONCE, RETRY_PAUSE, Recovery};
 use crate::World;
-use crate::context::NodeContext;
+use crate::context::cluster::ClusterView;
 use crate::context::fence::{Cause, PARTIAL_FENCES};
 use quorate_engine::equal_parts;
 use quorate_engine::prelude::*;
@@ -49,7 +49,7 @@ impl<W: World> Recovery<W> {
                     &mut self.last_logged,
                     format!(
                         "cannot rebuild table {} yet: {reason}",
-                        name_of(&service.context, table)
+                        name_of(&service.context.cluster, table)
                     ),
                 );
                 let pause = service.context.now().since(started_at) * POSTPONE_FACTOR;
@@ -114,7 +114,10 @@ impl<W: World> Recovery<W> {
             // The table was truncated or dropped meanwhile.
             return Ok(());
         }
-        let reason = format!("table {} has a corrupt file", name_of(context, table));
+        let reason = format!(
+            "table {} has a corrupt file",
+            name_of(&context.cluster, table)
+        );
         let cause = if context.peek().level >= PARTIAL_FENCES {
             Cause::Table(table, reason)
         } else {
@@ -181,7 +184,7 @@ impl<W: World> Recovery<W> {
         self.service.replica.watermarks.remove(&ranges).await?;
         let fraction: f64 = damaged.iter().map(|range| range.fraction()).sum();
         tracing::info!(
-            table = name_of(context, table),
+            table = name_of(&context.cluster, table),
             ranges = damaged.len(),
             ring_percent = (fraction * 1e6).round() / 1e4,
             "discarding the damaged ranges of a table to fetch them again"
@@ -241,8 +244,8 @@ impl<W: World> Recovery<W> {
     }
 }
 
-fn name_of<W: World>(context: &NodeContext<W>, table: TableId) -> String {
-    context
+fn name_of(cluster: &ClusterView, table: TableId) -> String {
+    cluster
         .peek()
         .table_by_id(table)
         .map_or_else(|| table.to_string(), |table| table.full_name())

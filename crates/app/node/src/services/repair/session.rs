@@ -419,7 +419,10 @@ impl<W: World> RepairSession<'_, W> {
         digests: &[PageDigest],
     ) -> Result<(u64, Option<Position>), PeerFailure> {
         let mut command = command.clone();
-        command.cells = first_part(&self.comparer.context);
+        command.cells = first_part(
+            &self.comparer.context.cluster,
+            &self.comparer.context.config,
+        );
         let replies = self.read_unknown(&command, digests).await?;
         if replies.iter().any(|reply| reply.is_partial) {
             return Box::pin(self.repair_in_parts(&command, replies)).await;

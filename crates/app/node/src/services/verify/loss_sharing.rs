@@ -3,7 +3,10 @@
 use super::members;
 use crate::World;
 use crate::context::NodeContext;
+use crate::context::changes::Changes;
+use crate::context::losses::LossStore;
 use crate::context::peer_calls::PeerFailure;
+use quorate_cluster::Metadata;
 use quorate_internode::PeerRequest;
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, TableId};
 use quorate_verify::Losses;
@@ -78,42 +81,43 @@ async fn send<W: World>(
 
 /// Durably adds the records that a peer had at `epoch`.
 pub(super) async fn store<W: World>(
-    context: &NodeContext<W>,
+    loss_store: &LossStore,
+    world: &W,
+    metadata: &Metadata,
     epoch: Epoch,
     losses: &Losses,
 ) -> Result<(), PeerFailure> {
-    let metadata = context.current_metadata();
     if metadata.epoch < epoch {
         let message = "this node's metadata is older than the records of data loss";
         return Err(PeerFailure::new(FailureReason::IncompatibleSchema, message));
     }
     for id in losses.tables() {
         if let Some(table) = metadata.table_by_id(TableId(id)) {
-            context
-                .loss_store
+            loss_store
                 .current()
                 .merge(losses, table.id, table.truncated);
         }
     }
-    persist(context).await
+    persist(loss_store, world).await
 }
 
 /// Durably deletes the records of these tables.
 pub(super) async fn delete<W: World>(
-    context: &NodeContext<W>,
+    loss_store: &LossStore,
+    world: &W,
+    changes: &Changes,
     tables: &[Uuid],
 ) -> Result<(), PeerFailure> {
-    let _sending = context.loss_store.sending.lock().await;
-    context.loss_store.current().remove(tables);
+    let _sending = loss_store.sending.lock().await;
+    loss_store.current().remove(tables);
     // `share_losses` must see the deletion, or it would take an equal new record for one that it has sent.
-    context.changes.notify();
-    persist(context).await
+    changes.notify();
+    persist(loss_store, world).await
 }
 
-async fn persist<W: World>(context: &NodeContext<W>) -> Result<(), PeerFailure> {
-    context
-        .loss_store
-        .persist(&context.world)
+async fn persist<W: World>(loss_store: &LossStore, world: &W) -> Result<(), PeerFailure> {
+    loss_store
+        .persist(world)
         .await
         .map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))
 }

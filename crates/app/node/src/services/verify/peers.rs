@@ -4,6 +4,7 @@ use super::{Verifier, loss_sharing};
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::history::History;
+use crate::context::lag::Lag;
 use crate::context::peer_calls::PeerFailure;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -51,7 +52,7 @@ async fn reply_to<W: World>(
                 layout: metadata.layout.changed.0,
                 tables: tables
                     .iter()
-                    .map(|id| gaps(context, &metadata, TableId(*id)))
+                    .map(|id| gaps(&context.lag, context.me(), &metadata, TableId(*id)))
                     .collect(),
             }
         }
@@ -61,12 +62,25 @@ async fn reply_to<W: World>(
         }
         Request::Losses { tables, accept } => {
             if *accept {
-                loss_sharing::delete(context, tables).await?;
+                loss_sharing::delete(
+                    &context.loss_store,
+                    &context.world,
+                    &context.changes,
+                    tables,
+                )
+                .await?;
             }
             Reply::Losses(context.loss_store.current().of_tables(tables))
         }
         Request::StoreLosses { epoch, losses } => {
-            loss_sharing::store(context, Epoch(*epoch), losses).await?;
+            loss_sharing::store(
+                &context.loss_store,
+                &context.world,
+                &context.current_metadata(),
+                Epoch(*epoch),
+                losses,
+            )
+            .await?;
             Reply::StoreLosses
         }
     })
@@ -74,7 +88,8 @@ async fn reply_to<W: World>(
 
 /// Returns the last tokens of this node's ranges of a table that have a gap.
 fn gaps<W: World>(
-    context: &NodeContext<W>,
+    lag: &Lag<W>,
+    me: HostId,
     metadata: &Metadata,
     table: TableId,
 ) -> Vec<(i64, Cause)> {
@@ -82,9 +97,9 @@ fn gaps<W: World>(
         .table_by_id(table)
         .into_iter()
         .flat_map(|table| metadata.ranges_of(table));
-    let own = ranges.filter(|(_, set)| set.natural.iter().any(|it| it.host_id == context.me()));
+    let own = ranges.filter(|(_, set)| set.natural.iter().any(|it| it.host_id == me));
     own.filter_map(|(range, _)| {
-        let cause = match context.lag.gap_in(table, range)? {
+        let cause = match lag.gap_in(table, range)? {
             GapCause::Fenced => Cause::LogCorrupt,
             _ => Cause::GapOpen,
         };

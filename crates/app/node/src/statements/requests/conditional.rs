@@ -121,7 +121,7 @@ impl<W: World> Executor<W> {
         let refused_by = match &decided {
             Decided::Applied(written_at) => {
                 request.recorder.note_applied();
-                let ahead = written_at.saturating_sub(unix_micros(&self.context)) / 1_000_000;
+                let ahead = written_at.saturating_sub(unix_micros(&self.context.clock)) / 1_000_000;
                 if ahead > 0 {
                     warnings.push(format!(
                         "The partition contains timestamps in the future, so this LWT was given a \

@@ -33,7 +33,7 @@ impl<W: World> Rounds<W> {
         let Some(fence) = transactions.fences.get(&table.id) else {
             return TransactionGate::default();
         };
-        let now_micros = unix_micros(&self.lwt.context);
+        let now_micros = unix_micros(&self.lwt.context.clock);
         TransactionGate {
             is_transactional: table.is_transactional(),
             is_draining: transactions.drain_step(table.id).is_some(),

@@ -57,7 +57,7 @@ async fn first_reply(cluster: &TestCluster, reads: Vec<RoundRead>) -> DataReply 
         instance: instance(cluster),
         epoch: node.context().epoch(),
         ballot: Ballot {
-            micros: unix_micros(node.context()) + 500_000,
+            micros: unix_micros(&node.context().clock) + 500_000,
             proposer: host(1),
         },
         knows: Ballot::NONE,
@@ -121,7 +121,7 @@ fn probe_finds_a_future_timestamp_in_anything_that_could_hide_the_write() {
             assert_eq!(result_of(cluster, 1, update).await, "true");
             let probe = prepared_reads(cluster).pop().unwrap();
             assert_eq!(probe.selection, Selection::Timestamp);
-            let future = unix_micros(cluster.node(1).context()) + 3_600_000_000;
+            let future = unix_micros(&cluster.node(1).context().clock) + 3_600_000_000;
             run(cluster, &format!("{start} USING TIMESTAMP {future} {end}")).await;
             let reply = first_reply(cluster, vec![probe]).await;
             let newest = ExtractSummary::of(&reply).unwrap().newest;
@@ -185,7 +185,7 @@ fn lwt_supersedes_a_future_timestamp_in_a_column_that_it_does_not_read() {
         with_nodes(3, async |cluster| {
             let table = "(k int, c int, s int STATIC, n int, t text, PRIMARY KEY (k, c))";
             create(cluster, 3, table);
-            let future = unix_micros(cluster.node(1).context()) + 3_600_000_000;
+            let future = unix_micros(&cluster.node(1).context().clock) + 3_600_000_000;
             let large = "x".repeat(5_000);
             let row = "WHERE k = 1 AND c = 1";
             let update = format!("UPDATE ks.x USING TIMESTAMP {future} SET t = '{large}' {row}");

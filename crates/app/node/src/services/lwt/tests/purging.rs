@@ -138,7 +138,7 @@ fn replica_that_has_not_purged_resurrects_no_row() {
 fn watermark_bounds_ballots_and_remembered_outcomes() {
     with_table(3, async |cluster| {
         let node = cluster.node(1);
-        let (replica, old) = (node.replica(), unix_micros(node.context()));
+        let (replica, old) = (node.replica(), unix_micros(&node.context().clock));
         cluster.sleep(TWO_DAYS).await;
         repair(cluster).await;
         replica.acceptor().ranges_have_moved(replica).await.unwrap();
@@ -163,7 +163,7 @@ fn watermark_bounds_ballots_and_remembered_outcomes() {
             )
         };
         assert!(matches!(prepare(old).await, Err(Refusal::Preempted(_))));
-        let now = unix_micros(node.context());
+        let now = unix_micros(&node.context().clock);
         assert!((old..now).contains(&prepare(now).await.unwrap().remembers_since));
 
         // With a short grace period, state is purged while the outcome cache would still have its outcomes.
