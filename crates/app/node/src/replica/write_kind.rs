@@ -42,13 +42,21 @@ mod tests {
     use super::*;
     use crate::testing::{host, with_nodes};
     use bytes::Bytes;
+    use quorate_data::field::Trailing;
     use quorate_data::key::header_suffix;
-    use quorate_data::paxos_state::write_promise;
+    use quorate_data::paxos_state::{Accepted, RequestId, TransactionState, write_promise};
     use quorate_data::{Row, Tombstone};
     use quorate_types::{Ballot, Epoch, TableId};
+    use uuid::Uuid;
 
     fn write(table: TableId) -> Mutation {
-        Mutation::new(table, Epoch(1), Bytes::from_static(b"key"))
+        with_row(table, &Row::default())
+    }
+
+    fn with_row(table: TableId, row: &Row) -> Mutation {
+        let mut mutation = Mutation::new(table, Epoch(1), Bytes::from_static(b"key"));
+        mutation.insert(header_suffix(), row);
+        mutation
     }
 
     fn deletion(table: TableId) -> Mutation {
@@ -59,17 +67,42 @@ mod tests {
             }),
             ..Row::default()
         };
-        let mut mutation = write(table);
-        mutation.insert(header_suffix(), &row);
-        mutation
+        with_row(table, &row)
+    }
+
+    fn ballot() -> Ballot {
+        Ballot {
+            micros: 1,
+            proposer: host(1),
+        }
     }
 
     fn with_promise(mut mutation: Mutation) -> Mutation {
-        let ballot = Ballot {
-            micros: 1,
-            proposer: host(1),
+        write_promise(&mut mutation, None, ballot());
+        mutation
+    }
+
+    /// Adds a proposal that would update a marker.
+    fn with_proposal(mut mutation: Mutation) -> Mutation {
+        let state = TransactionState {
+            version: 1,
+            abort_bound: RequestId {
+                micros: 0,
+                unique: Uuid::nil(),
+            },
+            lock: None,
+            records: Vec::new(),
+            results: Trailing(Vec::new()),
         };
-        write_promise(&mut mutation, None, ballot);
+        let proposal = Accepted {
+            ballot: ballot(),
+            is_decided: true,
+            evaluated: Vec::new(),
+            reproposed: Vec::new(),
+            entries: Vec::new(),
+            transactions: Some(Box::new(state)),
+        };
+        proposal.write(&mut mutation, None);
         mutation
     }
 
@@ -87,10 +120,12 @@ mod tests {
     fn kind_follows_from_the_table_and_the_entries() {
         with_nodes(1, async |cluster| {
             let plain = cluster.create_table(1, 86_400).id;
-            let metadata = cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)");
+            let mut metadata = cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)");
             let counters = metadata.base_tables().find(|table| table.is_counter());
             let counters = counters.unwrap().id;
-            let (unknown, batches) = (TableId(uuid::Uuid::max()), batches_table_id());
+            let (unknown, batches) = (TableId(Uuid::max()), batches_table_id());
+            let marked = TableId(Uuid::from_u128(7));
+            metadata.transactions.periods.insert(marked, Vec::new());
             let cases = [
                 (write(plain), "plain"),
                 (deletion(plain), "plain"),
@@ -103,6 +138,9 @@ mod tests {
                 (with_promise(write(plain)), "Paxos state"),
                 (with_promise(deletion(plain)), "Paxos state"),
                 (with_promise(deletion(unknown)), "Paxos state"),
+                (with_proposal(write(plain)), "Paxos state"),
+                (with_promise(write(marked)), "Paxos state"),
+                (with_proposal(write(marked)), "marker"),
             ];
             for (number, (mutation, expected)) in cases.into_iter().enumerate() {
                 let kind = WriteKind::of(&mutation, &metadata);
