@@ -1,9 +1,9 @@
 //! The replica layer: reads and writes of this node's own data.
 //!
-//! [`LocalReplica`] serves local coordinators and peers alike. It checks that the plan of a request is
-//! still valid (`admission.rs`), holds the Paxos acceptor for LWTs (`acceptor.rs`) and the repair
-//! watermarks (`watermarks.rs`), detects superseded writes (`superseded.rs`), and deletes ranges that
-//! move (`cleanup.rs`).
+//! [`LocalReplica`] serves local coordinators and peers alike. It checks that the plan of a request is still
+//! valid (`admission.rs`), classifies each write (`write_kind.rs`), holds the Paxos acceptor for LWTs
+//! (`acceptor.rs`) and the repair watermarks (`watermarks.rs`), detects superseded writes (`superseded.rs`),
+//! and deletes ranges that move (`cleanup.rs`).
 
 pub(crate) mod acceptor;
 mod admission;

@@ -1,5 +1,4 @@
-//! Stores repair watermarks and exchanges them with other replicas. Tombstones older than a range's watermark may be
-//! purged.
+//! Stores repair watermarks. Tombstones older than a range's watermark may be purged.
 //!
 //! [`RepairWatermarks`] has the rules, and `services/repair/session.rs` compares the replicas.
 
