@@ -1,9 +1,9 @@
 //! The replica layer: reads and writes of this node's own data.
 //!
-//! [`LocalReplica`] serves local coordinators and peers alike. It checks that the plan of a request is
-//! still valid (`admission.rs`), holds the Paxos acceptor for LWTs (`acceptor.rs`) and the repair
-//! watermarks (`watermarks.rs`), detects superseded writes (`superseded.rs`), and deletes ranges that
-//! move (`cleanup.rs`).
+//! [`LocalReplica`] serves local coordinators and peers alike. It checks that the plan of a request is still
+//! valid (`admission.rs`), classifies each write (`write_kind.rs`), holds the Paxos acceptor for LWTs
+//! (`acceptor.rs`) and the repair watermarks (`watermarks.rs`), detects superseded writes (`superseded.rs`),
+//! and deletes ranges that move (`cleanup.rs`).
 
 pub(crate) mod acceptor;
 mod admission;
@@ -19,37 +19,36 @@ pub(crate) mod markers;
 pub(crate) mod open_batches;
 pub(crate) mod outboxes;
 mod participation;
-pub(crate) mod proposal_cutoff;
 pub(crate) mod queue_shares;
+mod range_commands;
 mod snapshot_copies;
 pub(crate) mod storage_error;
 mod superseded;
 mod trailer;
 pub(crate) mod urgent_sweeps;
 pub(crate) mod watermarks;
+mod write_kind;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::behind;
 use crate::context::peer_calls::PeerFailure;
 use crate::metrics::Dropped;
 use acceptor::Acceptor;
+use diversion::Diversion;
 use markers::MarkerUpdate;
 use queue_shares::{BUSY_PAUSE, is_busy};
-use quorate_cluster::{Access, batches_table_id};
-use quorate_data::counter::may_delete;
+use quorate_cluster::Access;
 use quorate_data::paxos_state::outcomes_in;
 use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand, ReadPurpose, ReadTarget};
 use quorate_engine::prelude::*;
 use quorate_engine::{DiskAdmission, EngineError, ReadOrigin};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_types::{Deadline, FailureReason, HostId, NowInSeconds, TokenRange};
-use quorate_verify::RateLimit;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use tokio::sync::oneshot;
-use watermarks::RepairState;
+use watermarks::{RepairState, Watermarks};
+use write_kind::WriteKind;
 
 /// A mutation that has been applied, if the engine may hold newer data for one of its rows.
 type Suspect = Option<Box<EncodedMutation>>;
@@ -70,23 +69,19 @@ pub(crate) trait CounterListener<W: World>: Send + Sync {
 pub(crate) struct LocalReplica<W: World> {
     context: Arc<NodeContext<W>>,
     acceptor: Acceptor,
-    repair_state: RepairState,
+    pub(crate) watermarks: Arc<Watermarks<W>>,
+    pub(crate) participation: participation::Participation<W>,
     pub(crate) journals: journal::Journals<W>,
     pub(crate) snapshot_copies: snapshot_copies::SnapshotCopies<W>,
     counter_listener: Arc<dyn CounterListener<W>>,
-    is_batch_log_closed: AtomicBool,
-    pub(crate) open_batches: open_batches::OpenBatches,
+    pub(crate) open_batches: Arc<open_batches::OpenBatches>,
     pub(crate) outboxes: outboxes::OutboxState,
-    diversion: diversion::Diversion,
+    diversion: Diversion,
     pub(crate) queue_shares: queue_shares::QueueShares,
     pub(crate) urgent_sweeps: urgent_sweeps::UrgentSweeps,
-    /// Whether a schema change is missing from the commit log, so that the archive has a gap.
-    lacks_catalog: AtomicBool,
-    /// Whether a backup holds the tombstones. This is set before its start is logged, and so before the metadata shows it.
-    pub(crate) holds_tombstones: AtomicBool,
-    /// Counts the requests from which `load.rs` takes its sample.
-    client_requests: AtomicU32,
-    suspect_checks: RateLimit<{ superseded::CHECKS_PER_SECOND }>,
+    pub(crate) catalog_log: catalog_log::CatalogLog<W>,
+    load: load::LoadSampler<W>,
+    superseded_check: Arc<superseded::SupersededCheck<W>>,
 }
 
 impl<W: World> LocalReplica<W> {
@@ -99,31 +94,25 @@ impl<W: World> LocalReplica<W> {
         Arc::new(Self {
             context: context.clone(),
             acceptor,
-            repair_state,
+            watermarks: Watermarks::new(context, repair_state),
+            participation: participation::Participation::new(context),
             journals: journal::Journals::new(context),
             snapshot_copies: snapshot_copies::SnapshotCopies::new(context),
             counter_listener,
-            is_batch_log_closed: AtomicBool::new(false),
-            open_batches: open_batches::OpenBatches::default(),
+            open_batches: Arc::default(),
             outboxes: outboxes::OutboxState::default(),
-            diversion: diversion::Diversion::default(),
+            diversion: Diversion::default(),
             queue_shares: queue_shares::QueueShares::default(),
             urgent_sweeps: urgent_sweeps::UrgentSweeps::default(),
-            lacks_catalog: AtomicBool::new(false),
-            holds_tombstones: AtomicBool::new(false),
-            client_requests: AtomicU32::new(0),
-            suspect_checks: RateLimit::default(),
+            catalog_log: catalog_log::CatalogLog::new(context),
+            load: load::LoadSampler::new(context),
+            superseded_check: superseded::SupersededCheck::new(context),
         })
     }
 
     /// Returns the Paxos acceptor for LWTs.
     pub(crate) fn acceptor(&self) -> &Acceptor {
         &self.acceptor
-    }
-
-    /// Makes the batch log reject new batches, or accept them again.
-    pub(crate) fn set_batch_log_closed(&self, is_closed: bool) {
-        self.is_batch_log_closed.store(is_closed, Ordering::SeqCst);
     }
 
     /// Sends a replica, which may be this node, the data that a read found it to lack.
@@ -144,6 +133,7 @@ impl<W: World> LocalReplica<W> {
                     let mutation = piece.bytes().clone();
                     let request = PeerRequest::Repair { mutation, read_at };
                     self.context
+                        .calls
                         .ask_peer(host, request, deadline)
                         .await
                         .map(drop)
@@ -228,20 +218,20 @@ impl<W: World> LocalReplica<W> {
             let admitted = admitted.ok_or_else(PeerFailure::stale)?;
             let is_for_client = command.purpose == ReadPurpose::Client;
             if is_for_client {
-                behind::check(&self.context, plan)?;
+                self.context.fencing.check_not_behind(plan)?;
             }
             let sample = match command.target {
-                ReadTarget::Partition(_) => self.begin_load_sample(),
+                ReadTarget::Partition(_) => self.load.begin_sample(),
                 _ => None,
             };
             let is_measurement = matches!(command.target, ReadTarget::Growth(..));
             let reply = self
                 .context
                 .engine()
-                .read_for(origin, self.limit_purge_cutoff(command))
+                .read_for(origin, self.watermarks.limit_purge_cutoff(command))
                 .await
                 .map_err(PeerFailure::of_read)?;
-            self.end_load_sample(sample);
+            self.load.end_sample(sample);
             if is_measurement {
                 let limit = self.context.config.row_bytes_max;
                 self.urgent_sweeps.on_measured(plan.0, &reply, limit);
@@ -265,24 +255,6 @@ impl<W: World> LocalReplica<W> {
         }
     }
 
-    /// Lowers the purge cutoff of a read, so that it omits only tombstones that all replicas are known to
-    /// have.
-    pub(crate) fn limit_purge_cutoff(&self, mut command: ReadCommand) -> ReadCommand {
-        if command.purge_before_secs > 0 {
-            let range = command.target.tokens();
-            let cutoff = match command.target {
-                ReadTarget::PaxosStates(_) => self.paxos_purge_before(command.table, range),
-                _ => self.context.cluster.with_metadata(|metadata| {
-                    metadata
-                        .table_by_id(command.table)
-                        .map_or(0, |table| self.purge_before(metadata, table, range))
-                }),
-            };
-            command.purge_before_secs = command.purge_before_secs.min(cutoff);
-        }
-        command
-    }
-
     /// Reads from a replica, which may be this node.
     pub(crate) async fn read_from(
         &self,
@@ -294,7 +266,7 @@ impl<W: World> LocalReplica<W> {
             return self.read_for(ReadOrigin::Node, command.clone()).await;
         }
         let request = PeerRequest::Read(command.encode());
-        match self.context.ask_peer(host, request, deadline).await? {
+        match self.context.calls.ask_peer(host, request, deadline).await? {
             PeerReply::Data(rows) => DataReply::decode(rows).map_err(PeerFailure::corrupt),
             _ => Err(PeerFailure::corrupt("the replica's reply contains no data")),
         }
@@ -304,16 +276,18 @@ impl<W: World> LocalReplica<W> {
     fn check_disk_space(
         &self,
         mutation: &Mutation,
+        kind: &WriteKind,
         wanted: DiskAdmission,
     ) -> Result<(), EngineError> {
+        let wanted = match kind {
+            WriteKind::PaxosState(Some(marker)) => marker.admission(&self.context, wanted),
+            _ => wanted,
+        };
         let admission = self.context.engine().disk_admission();
         let wanted = if admission < wanted && mutation.only_deletes() {
             DiskAdmission::Deletions
-        } else if mutation.table.is_feed_log() {
-            // Publishing empties the outboxes.
-            wanted.min(DiskAdmission::Repairs)
         } else {
-            wanted
+            outboxes::disk_admission(mutation.table, wanted)
         };
         admission
             .check(wanted)
@@ -350,76 +324,67 @@ impl<W: World> LocalReplica<W> {
         admission: DiskAdmission,
         on_complete: impl FnOnce(Result<(), EngineError>, Suspect) + Send + 'static,
     ) {
-        let has_paxos_state = mutation.has_paxos_state();
-        let marker = if has_paxos_state {
-            MarkerUpdate::of(&self.context, &mutation)
-        } else {
-            None
-        };
-        let space = marker.as_ref().map_or(admission, |marker| {
-            marker.admission(&self.context, admission)
-        });
-        if let Err(full) = self.check_disk_space(&mutation, space) {
+        let context = &self.context;
+        let kind = context
+            .cluster
+            .with_metadata(|metadata| WriteKind::of(&mutation, metadata));
+        if let Err(full) = self.check_disk_space(&mutation, &kind, admission) {
             return on_complete(Err(full), None);
         }
         if admission == DiskAdmission::Everything
-            && let Some(guard) = self.diversion.admit(&mutation)
+            && let Some(guard) = self.diversion.admit(&mutation, &kind)
         {
-            return self.divert(
-                &mutation,
-                guard,
-                Box::new(|stored| on_complete(stored, None)),
-            );
+            let on_stored = Box::new(|stored| on_complete(stored, None));
+            return Diversion::store(context, &mutation, guard, on_stored);
         }
-        if has_paxos_state {
-            let (replica, outcomes) = (
-                self.clone(),
-                outcomes_in(&mutation, &self.context.identity().datacenter),
-            );
-            let results = marker
-                .as_ref()
-                .map(|marker| marker.results())
-                .unwrap_or_default();
-            let on_applied = move |applied: Result<(), EngineError>| {
-                if applied.is_ok() {
-                    replica.acceptor.note_results(&replica, &results);
-                    replica.acceptor.note(&replica, outcomes);
-                }
-                on_complete(applied, None);
-            };
-            return match marker {
-                Some(marker) => marker.apply(self, mutation, Box::new(on_applied)),
-                None => self
-                    .context
+        match kind {
+            WriteKind::Plain => context.world.apply_with_callback(mutation, on_complete),
+            WriteKind::CounterDeletion => {
+                let replica = self.clone();
+                self.counter_listener.begin_deletion();
+                context
                     .world
-                    .apply_with_callback(mutation, |applied, _| on_applied(applied)),
-            };
+                    .apply_with_callback(mutation, move |applied, _| {
+                        replica.counter_listener.end_deletion();
+                        on_complete(applied, None);
+                    });
+            }
+            WriteKind::PaxosState(marker) => {
+                self.apply_paxos_state(mutation, marker, |applied| on_complete(applied, None));
+            }
+            WriteKind::BatchRecord => {
+                let on_stored = Box::new(|stored| on_complete(stored, None));
+                self.open_batches.submit(context, mutation, on_stored);
+            }
         }
-        let has_no_counters = self.context.cluster.with_metadata(|metadata| {
-            metadata
-                .table_by_id(mutation.table)
-                .is_some_and(|table| !table.is_counter())
-        });
-        if mutation.table == batches_table_id() {
-            return open_batches::submit(
-                self,
-                mutation,
-                Box::new(|stored| on_complete(stored, None)),
-            );
-        }
-        if has_no_counters || !may_delete(&mutation) {
-            return self
+    }
+
+    /// Applies a mutation with Paxos state, and tells the acceptor of the outcomes in it.
+    fn apply_paxos_state(
+        self: &Arc<Self>,
+        mutation: EncodedMutation,
+        marker: Option<Box<MarkerUpdate>>,
+        on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+    ) {
+        let replica = self.clone();
+        let outcomes = outcomes_in(&mutation, &self.context.identity().datacenter);
+        let results = marker
+            .as_ref()
+            .map(|marker| marker.results())
+            .unwrap_or_default();
+        let on_applied = move |applied: Result<(), EngineError>| {
+            if applied.is_ok() {
+                replica.acceptor.note_results(&replica, &results);
+                replica.acceptor.note(&replica, outcomes);
+            }
+            on_complete(applied);
+        };
+        match marker {
+            Some(marker) => marker.apply(self, mutation, Box::new(on_applied)),
+            None => self
                 .context
                 .world
-                .apply_with_callback(mutation, on_complete);
+                .apply_with_callback(mutation, |applied, _| on_applied(applied)),
         }
-        let replica = self.clone();
-        self.counter_listener.begin_deletion();
-        self.context
-            .world
-            .apply_with_callback(mutation, move |applied, _| {
-                replica.counter_listener.end_deletion();
-                on_complete(applied, None);
-            });
     }
 }

@@ -4,7 +4,7 @@ mod forks;
 mod links;
 pub(crate) mod peer_progress;
 
-use crate::context::fence::{Cause, clones};
+use crate::context::fence::Cause;
 use crate::context::world::BlobError;
 use crate::context::{NodeContext, state_files};
 use crate::membership::departure::DepartureTracker;
@@ -287,14 +287,14 @@ impl<W: World> Gossiper<W> {
                     // The host id is left open, because gossip discovers which node is at an address.
                     self.context.world.send(
                         &self.context.cluster.destination_at(to),
-                        self.context.message_header(),
+                        self.context.calls.message_header(),
                         request,
                     );
                 }
                 Effect::Up(host) | Effect::Down(host) => self.update_peer_liveness(host),
                 Effect::Restarted(host) => {
                     tracing::debug!(%host, "a peer has restarted");
-                    links::receive(&self.context, host, "");
+                    links::receive(&self.context.peers, host, "");
                 }
                 Effect::StateChanged(host, state) => self.on_peer_state_changed(host, state),
                 Effect::Impostor { from, generation } => {
@@ -355,7 +355,7 @@ impl<W: World> Gossiper<W> {
         } else {
             tracing::warn!(peer, "peer is down");
         }
-        self.context.notify_change();
+        self.context.changes.notify();
     }
 
     fn on_peer_state_changed(&self, host: HostId, state: ApplicationState) {
@@ -371,9 +371,9 @@ impl<W: World> Gossiper<W> {
                     self.metadata_service.observe_epoch(host, Epoch(epoch));
                 }
             }
-            ApplicationState::Ready | ApplicationState::Draining => self.context.notify_change(),
+            ApplicationState::Ready | ApplicationState::Draining => self.context.changes.notify(),
             ApplicationState::Conditions => self.update_peer_liveness(host),
-            ApplicationState::Unreached => links::receive(&self.context, host, &value),
+            ApplicationState::Unreached => links::receive(&self.context.peers, host, &value),
             ApplicationState::Missed => {
                 if value.contains(&self.context.me().to_string()) {
                     self.listener.may_have_missed_writes(&self.context);
@@ -401,7 +401,7 @@ impl<W: World> Gossiper<W> {
         if conditions.contains(&Condition::CorruptFile) {
             self.context.fence.work.notify_one();
         }
-        let details = self.context.condition_details();
+        let details = self.context.fencing.condition_details();
         let mut names: Vec<&str> = conditions.iter().copied().map(Condition::name).collect();
         let problems = names.join(" ");
         names.extend(details.iter().map(String::as_str));
@@ -432,7 +432,7 @@ impl<W: World> Gossiper<W> {
         }
         self.execute_gossip_effects(effects, None);
         self.context.health.refresh_impaired();
-        self.context.notify_change();
+        self.context.changes.notify();
     }
 
     /// Fences this node and notifies its peers.
@@ -475,10 +475,10 @@ impl<W: World> Gossiper<W> {
     /// It registers them again only after its recovery, so that two processes do not keep overwriting each other.
     fn restore_addresses(self: &Arc<Self>) {
         let context = &self.context;
-        if clones::is_registered(context) {
+        if context.fencing.is_registered() {
             context.fence.was_registered.store(true, Ordering::Release);
             self.must_register.store(false, Ordering::Relaxed);
-        } else if clones::is_displaced(context) {
+        } else if context.fencing.is_displaced() {
             if !context.fence.withholds_votes() {
                 let reason =
                     "another process has registered its addresses under this node's host id";

@@ -236,7 +236,13 @@ impl<W: World> InFlightRead<W> {
                 receipt.guarantees = if progress.uses_fenced {
                     Guarantees::eventual()
                 } else {
-                    receipt::guarantees(&self.reader.context, request, replicas, &progress.machine)
+                    receipt::guarantees(
+                        &self.reader.context.fence,
+                        self.reader.context.me(),
+                        request,
+                        replicas,
+                        &progress.machine,
+                    )
                 };
                 Ok((reply, Some(receipt)))
             }
@@ -370,7 +376,8 @@ impl<W: World> InFlightRead<W> {
                         let metrics = &self.reader.context.metrics;
                         metrics.read(machine.coverage(), machine.verdict());
                         sampling::record_read(
-                            &self.reader.context,
+                            &self.reader.context.metrics,
+                            self.reader.context.me(),
                             self.started,
                             machine.command(),
                             machine.block_for(),
@@ -435,7 +442,7 @@ impl<W: World> InFlightRead<W> {
             .tracker
             .sent(asked, host);
         let on_reply = move |call: FinishedCall| {
-            let (answered, trailer) = call.check(&reader.context);
+            let (answered, trailer) = call.check(&reader.context.calls);
             let (now, running) = (reader.context.now(), running.upgrade());
             let (took, latencies) = (now.since(asked), &reader.context.latencies);
             match &answered {
@@ -483,9 +490,13 @@ impl<W: World> InFlightRead<W> {
             };
             running.on_reply(input, lag);
         };
-        self.reader
-            .context
-            .ask_peer_then(host, request, self.deadline, Some(owner), on_reply);
+        self.reader.context.calls.ask_peer_then(
+            host,
+            request,
+            self.deadline,
+            Some(owner),
+            on_reply,
+        );
     }
 
     /// Charges the rows of another node as they arrive, or drops them if other reads have exhausted the memory.

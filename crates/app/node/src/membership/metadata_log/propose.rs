@@ -11,8 +11,8 @@ use super::drain::{commit_after_drain, has_confirmed_drain};
 use super::majority::{check_can_decide, check_may_decide, no_majority};
 use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
-use crate::context::NodeContext;
-use crate::context::fence::clones;
+use crate::context::cluster::ClusterView;
+use crate::context::peer_calls::PeerCalls;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
@@ -37,23 +37,22 @@ const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// marked up, and it paces callers that retry.
 const MAJORITY_PAUSE: Duration = Duration::from_millis(500);
 
-fn broadcast_decision<W: World>(context: &NodeContext<W>, slot: Epoch, value: &Bytes) {
-    let metadata = context.current_metadata();
+fn broadcast_decision<W: World>(
+    calls: &PeerCalls<W>,
+    cluster: &ClusterView,
+    slot: Epoch,
+    value: &Bytes,
+) {
+    let metadata = cluster.current_metadata();
     for node in metadata
         .present_nodes()
-        .filter(|node| node.host_id != context.me())
+        .filter(|node| node.host_id != cluster.me())
     {
-        if let Some(to) = context.cluster.destination_of(node.host_id) {
-            let request = Request::Learn {
-                slot,
-                value: value.clone(),
-            };
-            context.world.send(
-                &to,
-                context.message_header(),
-                PeerRequest::Metadata(request),
-            );
-        }
+        let request = Request::Learn {
+            slot,
+            value: value.clone(),
+        };
+        calls.send(node.host_id, PeerRequest::Metadata(request));
     }
 }
 
@@ -126,7 +125,7 @@ impl<W: World> MetadataService<W> {
                 Err(CommitError::Unconfirmed(_)) => {
                     // Without a majority the wait never ends, so the operator needs the advice of that error.
                     let replicas = &context.current_metadata().metadata_replicas;
-                    check_can_decide(context, replicas, attempts.is_proposed)?;
+                    check_can_decide(&context.peers, replicas, attempts.is_proposed)?;
                     return outcome;
                 }
                 Err(CommitError::NoMajority {
@@ -223,7 +222,7 @@ impl<W: World> MetadataService<W> {
                 return Err(match outcome {
                     Proposed::Decided | Proposed::Preempted => CommitError::Overtaken,
                     Proposed::TooFew { answered } => no_majority(
-                        &self.context,
+                        &self.context.peers,
                         &metadata.metadata_replicas,
                         answered,
                         attempts.is_proposed,
@@ -252,7 +251,7 @@ impl<W: World> MetadataService<W> {
         }
         confirmed?;
         if next.metadata_replicas != metadata.metadata_replicas {
-            check_can_decide(&self.context, &next.metadata_replicas, is_proposed)?;
+            check_can_decide(&self.context.peers, &next.metadata_replicas, is_proposed)?;
         }
         Ok(())
     }
@@ -321,7 +320,7 @@ impl<W: World> MetadataService<W> {
                 Action::Chosen { value, .. } => {
                     attempts.seen = proposer.ballot_max();
                     // Applying an entry can take seconds, so let all nodes do it at the same time.
-                    broadcast_decision(&self.context, slot, &value);
+                    broadcast_decision(&self.context.calls, &self.context.cluster, slot, &value);
                     self.learn(slot, value).await?;
                     return Ok(Proposed::Decided);
                 }
@@ -394,7 +393,7 @@ impl<W: World> MetadataService<W> {
             let state = self.log.state.lock().await.log.entry(epoch).cloned();
             let Some(value) = state else { return false };
             let request = PeerRequest::Metadata(Request::Learn { slot: epoch, value });
-            match self.context.ask_peer(host, request, deadline).await {
+            match self.context.calls.ask_peer(host, request, deadline).await {
                 Ok(PeerReply::Metadata(Reply::Behind { next })) => {
                     self.send_missing(host, next, deadline).await;
                 }
@@ -415,6 +414,7 @@ impl<W: World> MetadataService<W> {
             let request = PeerRequest::Metadata(Request::Learn { slot, value });
             if self
                 .context
+                .calls
                 .ask_peer(host, request, deadline)
                 .await
                 .is_err()
@@ -499,7 +499,7 @@ impl<W: World> MetadataService<W> {
         deadline: Deadline,
     ) -> Option<Reply> {
         if host == self.context.me() {
-            if !clones::may_vote(&self.context) {
+            if !self.context.fencing.may_vote() {
                 return None;
             }
             return self.answer_log(request).await.ok();
@@ -510,7 +510,8 @@ impl<W: World> MetadataService<W> {
         }
         for _ in 0..2 {
             let asked = PeerRequest::Metadata(request.clone());
-            let Ok(PeerReply::Metadata(reply)) = self.context.ask_peer(host, asked, deadline).await
+            let Ok(PeerReply::Metadata(reply)) =
+                self.context.calls.ask_peer(host, asked, deadline).await
             else {
                 return None;
             };

@@ -5,7 +5,7 @@ use super::handover::send_readable_parts;
 use super::sources::Sources;
 use super::{RANGES_AT_ONCE, RETRY_PAUSE, Recovery};
 use crate::World;
-use crate::context::NodeContext;
+use crate::context::cluster::ClusterView;
 use crate::context::fence::{Cause, PARTIAL_FENCES};
 use quorate_engine::equal_parts;
 use quorate_engine::prelude::*;
@@ -45,11 +45,11 @@ impl<W: World> Recovery<W> {
                 && service.context.fence.cause().is_none()
                 && let Err(reason) = self.rebuild(table).await
             {
-                service.context.log_wait(
+                service.context.status.log_wait(
                     &mut self.last_logged,
                     format!(
                         "cannot rebuild table {} yet: {reason}",
-                        name_of(&service.context, table)
+                        name_of(&service.context.cluster, table)
                     ),
                 );
                 let pause = service.context.now().since(started_at) * POSTPONE_FACTOR;
@@ -114,7 +114,10 @@ impl<W: World> Recovery<W> {
             // The table was truncated or dropped meanwhile.
             return Ok(());
         }
-        let reason = format!("table {} has a corrupt file", name_of(context, table));
+        let reason = format!(
+            "table {} has a corrupt file",
+            name_of(&context.cluster, table)
+        );
         let cause = if context.peek().level >= PARTIAL_FENCES {
             Cause::Table(table, reason)
         } else {
@@ -178,10 +181,10 @@ impl<W: World> Recovery<W> {
         context.fence.add_damaged_ranges(table, &damaged);
         context.fence.prepare_to_delete_rows(&context.world).await?;
         let ranges = BTreeMap::from([(table, damaged.clone())]);
-        self.service.replica.remove_watermarks(&ranges).await?;
+        self.service.replica.watermarks.remove(&ranges).await?;
         let fraction: f64 = damaged.iter().map(|range| range.fraction()).sum();
         tracing::info!(
-            table = name_of(context, table),
+            table = name_of(&context.cluster, table),
             ranges = damaged.len(),
             ring_percent = (fraction * 1e6).round() / 1e4,
             "discarding the damaged ranges of a table to fetch them again"
@@ -241,8 +244,8 @@ impl<W: World> Recovery<W> {
     }
 }
 
-fn name_of<W: World>(context: &NodeContext<W>, table: TableId) -> String {
-    context
+fn name_of(cluster: &ClusterView, table: TableId) -> String {
+    cluster
         .peek()
         .table_by_id(table)
         .map_or_else(|| table.to_string(), |table| table.full_name())

@@ -78,7 +78,7 @@ impl<W: World> Rounds<W> {
     async fn round(&mut self, next_round: Monotonic) {
         let context = self.service.context.clone();
         let mut turns: VecDeque<Turn> = [
-            context.tables("", ""),
+            context.cluster.tables("", ""),
             system_tables(&context.current_metadata()),
         ]
         .concat()
@@ -200,6 +200,7 @@ impl<W: World> Rounds<W> {
                 purge_before_secs,
                 paxos_before_secs: service
                     .replica
+                    .watermarks
                     .paxos_purge_before(turn.table.id, tokens)
                     .min(purge_before_secs),
             })

@@ -49,7 +49,7 @@ impl<W: World> ViewService<W> {
         view_entry: &ViewEntry,
         closed: Option<i64>,
     ) -> Option<ViewEntry> {
-        let grace = Duration::from_secs(self.replica.grace_secs(mapping.base()).into());
+        let grace = Duration::from_secs(self.replica.watermarks.grace_secs(mapping.base()).into());
         // While ranges move, the effective `gc_grace_seconds` is at least the hint window.
         let age = grace + self.context.config.hints.window + AGE_MARGIN;
         let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
@@ -151,7 +151,7 @@ impl<W: World> ViewService<W> {
             let views: Vec<_> = metadata.views().map(|(table, _)| table).collect();
             for table in views {
                 for range in due_ranges.iter().copied() {
-                    if self.context.is_first_live_replica(table, range)
+                    if self.context.peers.is_first_live_replica(table, range)
                         && let Err(error) = self.clean_range(table.id, range).await
                     {
                         let view = table.full_name();

@@ -67,7 +67,7 @@ impl<W: World> RequestAdmission<W> {
     }
 
     pub(super) fn check_serving(&self) -> Result<(), RequestError> {
-        if self.context.is_serving() {
+        if self.context.status.is_serving() {
             return Ok(());
         }
         if self.context.fence.is_raised() {

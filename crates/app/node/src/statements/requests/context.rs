@@ -44,7 +44,7 @@ impl Request<'_> {
         let mut time_uuids = || name.unwrap_or_else(|| node.clock.time_uuid());
         let open = || {
             let deadline = self.deadline(node.live.duration(timeout));
-            node.evaluation_account(share, deadline, timeout_error(self, timeout))
+            node.accounts.evaluation_account(share, deadline, timeout_error(self, timeout))
         };
         let budget = Budget::new(&open);
         let result = act(&mut Context {

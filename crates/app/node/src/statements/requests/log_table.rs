@@ -80,7 +80,7 @@ impl<W: World> LogTables<W> {
         deadline: Deadline,
     ) -> Result<Arc<Metadata>, RequestError> {
         loop {
-            let last_change = self.context.last_change();
+            let last_change = self.context.changes.last();
             let metadata = self.context.current_metadata();
             let remaining = deadline.remaining(self.context.now());
             if metadata.feeds.generation_millis.is_some() {
@@ -92,7 +92,7 @@ impl<W: World> LogTables<W> {
             ));
             }
             select(
-                pin!(self.context.change_after(last_change)),
+                pin!(self.context.changes.after(last_change)),
                 pin!(self.context.world.sleep(remaining)),
             )
             .await;

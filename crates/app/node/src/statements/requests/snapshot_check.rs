@@ -98,6 +98,7 @@ impl<W: World> SnapshotCheck<W> {
         let deadline = Deadline(self.context.now().after(TIMEOUT));
         match self
             .context
+            .calls
             .ask_peer(host, PeerRequest::BackupStatus(epoch, 0), deadline)
             .await
         {
