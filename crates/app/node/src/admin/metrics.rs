@@ -159,7 +159,7 @@ impl<W: World> MetricsReader<W> {
     fn read_backups(&self, samples: &mut Samples) {
         let backups = &self.context.current_metadata().backups;
         samples.put(&catalogue::JOBS, &[], backups.jobs.len() as f64);
-        let archive = self.backups.archive_state();
+        let archive = self.backups.archive.archive_state();
         let lag = archive.pending_since_secs.map_or(0, |since| {
             self.context.clock.now_in_seconds().0.saturating_sub(since)
         });

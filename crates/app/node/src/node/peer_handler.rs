@@ -271,7 +271,7 @@ impl<W: World> PeerHandler<W> {
             .await;
         match known {
             Ok(()) => PeerReply::BackupStatus(Box::new(
-                self.backups.local_status(archive_until_secs).await,
+                self.backups.status.local_status(archive_until_secs).await,
             )),
             Err(failure) => failed(failure),
         }

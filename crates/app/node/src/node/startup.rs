@@ -27,7 +27,7 @@ use crate::membership::metadata_log::{CommitError, LoadError, MetadataService, T
 use crate::membership::readiness::ReadinessProbe;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
-use crate::services::backup::BackupService;
+use crate::services::backup::{ArchiveService, BackupService};
 use crate::services::barriers::BarrierService;
 use crate::services::catch_up::CatchUpService;
 use crate::services::counters::{CounterService, Counters};
@@ -322,9 +322,11 @@ impl<W: World> Startup<W> {
         context
             .jobs()
             .spawn_critical("recovery", Recovery::run(self.recovery.clone()));
-        context
-            .jobs()
-            .spawn("log archive", &self.backups, BackupService::archive_log);
+        context.jobs().spawn(
+            "log archive",
+            &self.backups.archive,
+            ArchiveService::archive_log,
+        );
         let (jobs, transactions) = (context.jobs(), &self.transactions);
         jobs.spawn(
             "overdue locks",

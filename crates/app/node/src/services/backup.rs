@@ -5,6 +5,8 @@
 //! `maintenance.rs` for verification, pruning and deletion. A job therefore outlives its client and the node that started it.
 //! `archive.rs` uploads the commit log, `archive_monitor.rs` closes its gaps, and `point_in_time.rs` plans its replay.
 //! `timelines.rs` keeps the cluster apart from its copies.
+//!
+//! [`BackupService`] builds these parts. Each owns its state, and holds only the parts that precede it in the service.
 
 mod archive;
 mod archive_cursor;
@@ -14,12 +16,14 @@ mod commands;
 mod coverage;
 mod disk_identity;
 mod error;
+mod job_log;
 mod later_catalogs;
 mod maintenance;
 mod own_parts;
 mod point_in_time;
 mod progress;
 mod proposals;
+mod repositories;
 mod restore;
 mod scheduler;
 mod sources;
@@ -27,6 +31,7 @@ mod status;
 mod timelines;
 mod upload;
 
+pub(crate) use archive::ArchiveService;
 pub use archive_reader::ArchiveReader;
 pub use commands::{BackupOptions, RestoreFrom, RestorePreview, RestoreRequest};
 pub use error::BackupError;
@@ -37,22 +42,24 @@ pub use status::{JobStatus, SnapshotState, SnapshotStatus};
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::links::leads_jobs;
 use crate::membership::metadata_log::MetadataService;
 use crate::services::repair::session::RangeComparer;
+use coverage::CoverageAlert;
 use futures_util::future::{Either, select};
+use job_log::JobLog;
+use point_in_time::PointInTime;
 use progress::Progress;
-use quorate_cluster::{
-    BackupChange, Change, Job, JobOutcome, Metadata, ReplicaSet, Task, Transformation,
-};
+use quorate_cluster::{Job, JobOutcome, Metadata, ReplicaSet, Task};
 use quorate_engine::EngineError;
-use quorate_repository::{ReadAhead, Repository};
-use quorate_types::sync::lock;
-use quorate_types::{Epoch, HostId, Monotonic, TokenRange};
-use std::collections::BTreeMap;
+use quorate_repository::Repository;
+use quorate_types::{Epoch, HostId, TokenRange};
+use repositories::Repositories;
+use scheduler::Scheduler;
+use status::StatusService;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use timelines::Timelines;
 
 /// The pause after a failure that may pass.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -67,14 +74,16 @@ pub struct BackupService<W: World> {
     context: Arc<NodeContext<W>>,
     metadata_service: Arc<MetadataService<W>>,
     comparer: Arc<RangeComparer<W>>,
-    /// The jobs for which a task is running.
-    running: Mutex<BTreeMap<Epoch, Arc<Progress>>>,
-    /// The times at which this node learned of the snapshots that have no creation time yet.
-    undated: Mutex<BTreeMap<Epoch, Monotonic>>,
+    log: Arc<JobLog<W>>,
+    timelines: Arc<Timelines<W>>,
+    repositories: Arc<Repositories<W>>,
+    pub(crate) archive: Arc<ArchiveService<W>>,
+    pub(crate) status: Arc<StatusService<W>>,
+    point_in_time: PointInTime<W>,
+    coverage: CoverageAlert<W>,
+    scheduler: Arc<Scheduler<W>>,
     /// Keeps a cancelled restore from writing its checkpoint over that of the next one.
     restore_lock: tokio::sync::Mutex<()>,
-    archive: Mutex<archive::ArchiveState>,
-    timelines: Mutex<timelines::TimelineState>,
 }
 
 /// This node's task for one job.
@@ -92,14 +101,30 @@ impl<W: World> BackupService<W> {
         metadata_service: &Arc<MetadataService<W>>,
         comparer: &Arc<RangeComparer<W>>,
     ) -> Arc<Self> {
+        let log = JobLog::new(context, metadata_service);
+        let timelines = Timelines::new(context, &log);
+        let repositories = Repositories::new(context, &log, &timelines);
+        let archive = ArchiveService::new(
+            context,
+            metadata_service,
+            comparer,
+            &log,
+            &timelines,
+            &repositories,
+        );
+        let status = StatusService::new(context, comparer, &log, &archive);
         Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             comparer: comparer.clone(),
-            running: Mutex::default(),
-            undated: Mutex::default(),
-            archive: Mutex::default(),
-            timelines: Mutex::default(),
+            point_in_time: PointInTime::new(context, &log, &repositories, &status),
+            coverage: CoverageAlert::new(context, &log, &timelines, &repositories),
+            scheduler: Scheduler::new(context, &log, &repositories, &archive, &status),
+            log,
+            timelines,
+            repositories,
+            archive,
+            status,
             restore_lock: tokio::sync::Mutex::default(),
         })
     }
@@ -109,115 +134,75 @@ impl<W: World> BackupService<W> {
         let (context, mut has_scheduler) = (&self.context, false);
         loop {
             let metadata = context.current_metadata();
-            self.note_undated_snapshots(&metadata);
+            self.status.note_undated_snapshots(&metadata);
             for id in metadata.backups.jobs.keys().copied() {
-                lock(&self.running).entry(id).or_insert_with(|| {
-                    let progress = Arc::new(Progress::new(id, context.now()));
+                self.status.track_job(id, |progress| {
                     let worker = Worker {
                         service: self.clone(),
                         id,
-                        progress: progress.clone(),
+                        progress,
                         stalls: Arc::default(),
                     };
                     context.jobs().spawn("backup job", &worker, Worker::run);
-                    progress
                 });
             }
             if !has_scheduler && scheduler::has_work(&metadata) {
                 has_scheduler = true;
                 context
                     .jobs()
-                    .spawn("backup schedule", &self, Self::run_scheduler);
+                    .spawn("backup schedule", &self.scheduler, Scheduler::run);
             }
-            self.until(|now| now.epoch > metadata.epoch).await;
+            self.log.until(|now| now.epoch > metadata.epoch).await;
         }
-    }
-
-    /// Waits until the metadata satisfies a condition.
-    async fn until(&self, is_met: impl Fn(&Metadata) -> bool) {
-        loop {
-            let moved = self.metadata_service.log().moved.notified();
-            if is_met(&self.context.current_metadata()) {
-                return;
-            }
-            moved.await;
-        }
-    }
-
-    /// Returns whether this node does the work that is not divided by range. See [`leads_jobs`].
-    fn is_leader(&self) -> bool {
-        let metadata = self.context.current_metadata();
-        let owners = metadata
-            .nodes
-            .values()
-            .filter(|node| node.state.owns_ranges());
-        leads_jobs(&self.context, &metadata, owners.map(|node| node.host_id))
-    }
-
-    fn now_secs(&self) -> u32 {
-        let context = &self.context;
-        context
-            .clock
-            .cluster_time()
-            .unwrap_or_else(|| context.clock.now_in_seconds())
-            .0
-    }
-
-    async fn commit(&self, change: BackupChange) -> Result<Change, BackupError> {
-        let committed = self.metadata_service.commit(Transformation::Backup(change));
-        Ok(committed.await?.0)
-    }
-
-    async fn finish_job(
-        &self,
-        job: Epoch,
-        outcome: JobOutcome,
-        message: String,
-    ) -> Result<Change, BackupError> {
-        let now_secs = self.now_secs();
-        self.commit(BackupChange::FinishJob {
-            job,
-            outcome,
-            message,
-            now_secs,
-        })
-        .await
-    }
-
-    fn access(&self, name: &str) -> Result<quorate_repository::RepositoryAccess, BackupError> {
-        let access = self.context.world.repository(name);
-        Ok(access.ok_or_else(|| BackupError::UnknownRepository(name.to_owned()))??)
     }
 
     /// Opens a repository for reading. `NAME@TIMELINE` shows it as another copy of the cluster sees it.
     pub async fn open(&self, name: &str) -> Result<Repository, BackupError> {
-        self.open_reading(name, &[]).await
+        self.repositories.open(name).await
     }
 
-    /// Like [`Self::open`], but also starts the caller's first reads.
-    async fn open_reading(
+    /// Returns all snapshots, oldest first. The nodes in `without` count as having left the cluster.
+    pub async fn snapshots(&self, without: &[HostId]) -> Result<Vec<SnapshotStatus>, BackupError> {
+        self.status.snapshots(without).await
+    }
+
+    /// Returns a warning if a finished restore has replaced tables, and too few replicas have their snapshot.
+    pub async fn replace_warning(&self, metadata: &Metadata, job: Epoch) -> Option<String> {
+        self.status.replace_warning(metadata, job).await
+    }
+
+    /// Returns the progress of the jobs that are running in `metadata`.
+    pub async fn running_jobs(&self, metadata: &Metadata) -> Vec<JobStatus> {
+        self.status.running_jobs(metadata).await
+    }
+
+    /// Turns the archive on, or changes its retention. Waits briefly for the first upload of each node.
+    pub async fn start_archive(
         &self,
-        name: &str,
-        reads: &[ReadAhead<'_>],
-    ) -> Result<Repository, BackupError> {
-        let (name, timeline) = name
-            .split_once('@')
-            .map_or((name, None), |(name, timeline)| (name, Some(timeline)));
-        let repository = Repository::open(self.access(name)?.reading_ahead(reads))
-            .await?
-            .following(self.branch());
-        Ok(match timeline {
-            Some(timeline) => repository.on_timeline(timeline).await?,
-            None => repository,
-        })
+        repository: &str,
+        keep_secs: Option<u32>,
+    ) -> Result<(), BackupError> {
+        self.point_in_time
+            .start_archive(repository, keep_secs)
+            .await
     }
 
-    /// Opens a repository that this cluster may write to.
-    async fn open_owned(&self, name: &str) -> Result<Repository, BackupError> {
-        let repository = Repository::open(self.access(name)?).await?;
-        repository.check_owner(self.context.current_metadata().cluster_id)?;
-        self.announce(name, &repository).await?;
-        Ok(repository.following(self.branch()))
+    /// Turns the archive off, after a last upload. Returns the nodes on which that has not finished.
+    pub async fn stop_archive(&self, repository: &str) -> Result<Vec<NodeArchive>, BackupError> {
+        self.point_in_time.stop_archive(repository).await
+    }
+
+    /// Returns the retention of the archive and its state on each node, or `None` if this repository has none.
+    pub async fn archive_status(
+        &self,
+        repository: &str,
+    ) -> Result<Option<(u32, Vec<NodeArchive>)>, BackupError> {
+        self.point_in_time.archive_status(repository).await
+    }
+
+    /// Returns the earliest time that pruning must leave restorable, if the repository has the archive.
+    pub fn window_start_secs(&self, repository: &str) -> Option<u32> {
+        self.point_in_time.window_start_secs(repository)
     }
 }
 
@@ -250,7 +235,7 @@ impl<W: World> Worker<W> {
             let metadata = context.current_metadata();
             let job = metadata.backups.jobs.get(&self.id);
             let Some(job) = job.filter(|_| !context.requests.is_stopping()) else {
-                lock(&self.service.running).remove(&self.id);
+                self.service.status.forget_job(self.id);
                 let replica = self.service.comparer.replica();
                 replica.snapshot_copies.remove(self.id);
                 return;
@@ -262,12 +247,12 @@ impl<W: World> Worker<W> {
                     self.progress.clear_obstacle();
                 }
                 Err(error) => {
-                    self.service.note_failure(&job.task, &error).await;
+                    self.service.coverage.note_failure(&job.task, &error).await;
                     self.handle_error(&error).await;
                 }
             }
             let pause = (context.now().since(begun) / 20).clamp(IDLE_PAUSE_MIN, IDLE_PAUSE_MAX);
-            let changed = self.service.until(|now| now.epoch > metadata.epoch);
+            let changed = self.service.log.until(|now| now.epoch > metadata.epoch);
             select(pin!(changed), pin!(context.world.sleep(pause))).await;
         }
     }
@@ -286,7 +271,7 @@ impl<W: World> Worker<W> {
         if job.is_paused {
             // A node that joins during the pause must see that the cluster has restarted, and may be a copy.
             if matches!(job.task, Task::Backup { .. }) && context.is_serving() {
-                self.service.begin_run().await?;
+                self.service.timelines.begin_run().await?;
             }
             return Ok(());
         }
@@ -313,7 +298,7 @@ impl<W: World> Worker<W> {
                     .await?
             }
             Task::Verify { .. } | Task::Prune { .. } | Task::Delete { .. }
-                if !self.service.is_leader() =>
+                if !self.service.log.is_leader() =>
             {
                 None
             }
@@ -335,8 +320,9 @@ impl<W: World> Worker<W> {
             ),
         };
         if let Some(summary) = summary {
-            self.service.note_success(&job.task).await;
+            self.service.coverage.note_success(&job.task).await;
             self.service
+                .log
                 .finish_job(self.id, JobOutcome::Succeeded, summary)
                 .await?;
         }
@@ -354,6 +340,7 @@ impl<W: World> Worker<W> {
             let message = format!("node {}: {error}", context.identity().internode);
             if let Err(error) = self
                 .service
+                .log
                 .finish_job(self.id, JobOutcome::Failed, message)
                 .await
             {
@@ -370,7 +357,7 @@ impl<W: World> Worker<W> {
         attempt: Option<Epoch>,
         work: impl Future<Output = Result<T, BackupError>>,
     ) -> Result<T, BackupError> {
-        let interrupted = self.service.until(|now| {
+        let interrupted = self.service.log.until(|now| {
             now.backups
                 .jobs
                 .get(&self.id)

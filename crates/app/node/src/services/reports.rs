@@ -136,6 +136,7 @@ impl<W: World> LocalReporter<W> {
         }
         let metadata = self.context.current_metadata();
         self.backups
+            .status
             .running_jobs_within(&metadata, PEER_TIMEOUT)
             .await
     }

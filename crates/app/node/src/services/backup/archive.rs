@@ -6,10 +6,15 @@
 //!   the archive continues from the current end of the log, which leaves a visible gap.
 
 use super::archive_cursor::Cursor;
+use super::job_log::JobLog;
 use super::progress::LOG_INTERVAL;
-use super::{BackupError, BackupService, RETRY_PAUSE};
+use super::repositories::Repositories;
+use super::timelines::Timelines;
+use super::{BackupError, RETRY_PAUSE};
 use crate::World;
 use crate::context::NodeContext;
+use crate::membership::metadata_log::MetadataService;
+use crate::services::repair::session::RangeComparer;
 use bytes::Bytes;
 use futures_util::future::select;
 use quorate_backup::{LogBuilder, LogName, LogPoint, REPLAY_MARGIN_SECS};
@@ -23,7 +28,7 @@ use quorate_types::{Epoch, Monotonic, TableId};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 /// An object is uploaded when it spans this much time or this much of the log.
@@ -67,7 +72,7 @@ impl ArchiveState {
 struct Gap(&'static str);
 
 struct Archiver<'a, W: World> {
-    service: &'a BackupService<W>,
+    service: &'a ArchiveService<W>,
     archive: &'a Archive,
     /// The losses of writes that precede the current object.
     losses: u64,
@@ -77,7 +82,37 @@ struct Archiver<'a, W: World> {
     access: Option<RepositoryAccess>,
 }
 
-impl<W: World> BackupService<W> {
+/// Archives this node's commit log.
+pub(crate) struct ArchiveService<W: World> {
+    context: Arc<NodeContext<W>>,
+    metadata_service: Arc<MetadataService<W>>,
+    comparer: Arc<RangeComparer<W>>,
+    log: Arc<JobLog<W>>,
+    timelines: Arc<Timelines<W>>,
+    repositories: Arc<Repositories<W>>,
+    state: Mutex<ArchiveState>,
+}
+
+impl<W: World> ArchiveService<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        metadata_service: &Arc<MetadataService<W>>,
+        comparer: &Arc<RangeComparer<W>>,
+        log: &Arc<JobLog<W>>,
+        timelines: &Arc<Timelines<W>>,
+        repositories: &Arc<Repositories<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            comparer: comparer.clone(),
+            log: log.clone(),
+            timelines: timelines.clone(),
+            repositories: repositories.clone(),
+            state: Mutex::default(),
+        })
+    }
+
     /// Runs until the node stops.
     pub(crate) async fn archive_log(self: Arc<Self>) {
         let since = |metadata: &Metadata| {
@@ -89,7 +124,7 @@ impl<W: World> BackupService<W> {
         };
         loop {
             let metadata = self.context.current_metadata();
-            let changed = self.until(|now| since(now) != since(&metadata));
+            let changed = self.log.until(|now| since(now) != since(&metadata));
             if let Some(archive) = &metadata.backups.archive {
                 let archiver = Archiver {
                     service: &self,
@@ -101,13 +136,13 @@ impl<W: World> BackupService<W> {
                 };
                 select(pin!(changed), Box::pin(archiver.run())).await;
                 let gaps = self.archive_state().gaps;
-                *lock(&self.archive) = ArchiveState {
+                *lock(&self.state) = ArchiveState {
                     gaps,
                     ..ArchiveState::default()
                 };
                 // No later object will show that this run's last ones are not from another copy of the cluster.
-                self.end_run();
-                if let Err(error) = self.begin_run().await {
+                self.timelines.end_run();
+                if let Err(error) = self.timelines.begin_run().await {
                     tracing::warn!(%error, "failed to record the end of this node's commit log archive; will retry");
                 }
             } else {
@@ -118,27 +153,14 @@ impl<W: World> BackupService<W> {
     }
 
     pub(crate) fn archive_state(&self) -> ArchiveState {
-        lock(&self.archive).clone()
-    }
-
-    /// Reads the wall clock, by which the commit log dates its records. [`Archiver::check_clock`] notices a wrong one.
-    pub(super) fn wall_secs(&self) -> u32 {
-        (self.context.world.unix_micros() / 1_000_000) as u32
-    }
-
-    pub(super) fn is_owner(&self) -> bool {
-        let metadata = self.context.current_metadata();
-        metadata
-            .nodes
-            .get(&self.context.me())
-            .is_some_and(|node| node.state.owns_ranges())
+        lock(&self.state).clone()
     }
 
     /// Returns whether another node has begun a run since the last upload. The next upload then shows that this node
     /// is still part of the same copy of the cluster.
     fn is_on_old_timeline(&self) -> bool {
         let timeline = self.context.current_metadata().lineage.last_run();
-        lock(&self.archive).timeline != timeline
+        lock(&self.state).timeline != timeline
     }
 
     /// Has the log uploaded up to a time, and waits for that for at most [`FLUSH_TIMEOUT`].
@@ -148,9 +170,23 @@ impl<W: World> BackupService<W> {
             && (self.archive_state().archived_secs < Some(until_secs) || self.is_on_old_timeline())
             && context.now().since(begun) < FLUSH_TIMEOUT
         {
-            lock(&self.archive).wanted_secs = until_secs;
+            lock(&self.state).wanted_secs = until_secs;
             context.world.sleep(POLL_INTERVAL / 5).await;
         }
+    }
+
+    pub(super) fn count_gap(&self) {
+        lock(&self.state).gaps += 1;
+    }
+
+    /// Records the latest time that can be restored, or `None` if this node does not monitor the archive.
+    pub(super) fn set_restorable_secs(&self, secs: Option<u32>) {
+        lock(&self.state).restorable_secs = secs;
+    }
+
+    /// Records that time, unless one is known.
+    pub(super) fn assume_restorable_secs(&self, secs: u32) {
+        lock(&self.state).restorable_secs.get_or_insert(secs);
     }
 }
 
@@ -165,15 +201,15 @@ impl<W: World> Archiver<'_, W> {
         } else {
             None
         };
-        lock(&self.service.archive).pending_since_secs =
-            Some(saved.map_or(self.service.wall_secs(), |saved| saved.secs));
+        lock(&self.service.state).pending_since_secs =
+            Some(saved.map_or(self.service.log.wall_secs(), |saved| saved.secs));
         loop {
             match self.begin(saved).await {
                 Ok(from) => {
                     let Err(Gap(reason)) = self.follow(from).await;
                     tracing::warn!(reason, "this node's commit log archive has a gap");
-                    lock(&self.service.archive).gaps += 1;
-                    self.service.end_run();
+                    self.service.count_gap();
+                    self.service.timelines.end_run();
                     saved = None;
                 }
                 Err(error) => self.wait(&error).await,
@@ -204,12 +240,13 @@ impl<W: World> Archiver<'_, W> {
                     .engine()
                     .log_catalog(context.current_metadata().archive_catalog().encode())
                     .await?,
-                self.service.is_owner(),
+                self.service.log.is_owner(),
             )
         };
         // A new node has missed nothing, even if its bootstrap ends within this second.
         let secs = self
             .service
+            .log
             .wall_secs()
             .saturating_sub(u32::from(!is_owner));
         let from = saved.unwrap_or(LogPoint { secs, position });
@@ -219,7 +256,7 @@ impl<W: World> Archiver<'_, W> {
 
     /// Reads and uploads the log until there is a gap.
     async fn follow(&mut self, from: LogPoint) -> Result<Infallible, Gap> {
-        let (context, state) = (&self.service.context, &self.service.archive);
+        let (context, state) = (&self.service.context, &self.service.state);
         let (mut object, mut bytes, mut read_at) = (LogBuilder::new(context.me(), from), 0, None);
         let service = self.service;
         let mut last_catalog = Epoch::NONE;
@@ -237,9 +274,9 @@ impl<W: World> Archiver<'_, W> {
             let progress = Some((context.engine().log_position(), context.epoch()));
             let is_idle = read_at == progress
                 && !object.has_catalog()
-                && !is_due(&object, self.service.wall_secs());
+                && !is_due(&object, self.service.log.wall_secs());
             // A node learns whether it has lost writes before it serves clients.
-            if is_idle || self.service.is_owner() && !context.is_serving() {
+            if is_idle || self.service.log.is_owner() && !context.is_serving() {
                 context.world.sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -295,7 +332,12 @@ impl<W: World> Archiver<'_, W> {
         match record {
             LogRecord::Clock(secs)
                 if secs < object.name().to.secs.saturating_sub(REPLAY_MARGIN_SECS)
-                    || secs > self.service.wall_secs().saturating_add(REPLAY_MARGIN_SECS) =>
+                    || secs
+                        > self
+                            .service
+                            .log
+                            .wall_secs()
+                            .saturating_add(REPLAY_MARGIN_SECS) =>
             {
                 return Err(Gap("this node's clock has jumped"));
             }
@@ -305,7 +347,7 @@ impl<W: World> Archiver<'_, W> {
                     .map_err(|_| Gap("a schema in the commit log is corrupt"))?;
                 object.set_catalog(bytes, &catalog);
                 // If this node has just left the cluster, it will soon be stopped.
-                lock(&self.service.archive).wanted_secs = object.name().to.secs.saturating_add(1);
+                lock(&self.service.state).wanted_secs = object.name().to.secs.saturating_add(1);
             }
             LogRecord::Mutation(bytes) => {
                 let (id, key, _) = Mutation::peek(&bytes)
@@ -351,7 +393,7 @@ impl<W: World> Archiver<'_, W> {
     /// A clock that is behind would date a harmful write before the time to restore.
     fn check_clock(&self, last_secs: u32) -> Result<(), Gap> {
         if self.context().clock.is_within(REPLAY_MARGIN_SECS) == Some(false)
-            || last_secs.saturating_sub(self.service.wall_secs()) > REPLAY_MARGIN_SECS
+            || last_secs.saturating_sub(self.service.log.wall_secs()) > REPLAY_MARGIN_SECS
         {
             return Err(Gap(
                 "this node's clock has jumped, or differs from the others by more than a minute",
@@ -365,22 +407,22 @@ impl<W: World> Archiver<'_, W> {
         self.check(object)?;
         let (name, content) = object.finish();
         let upload = Arc::new(());
-        lock(&self.service.archive).upload = Arc::downgrade(&upload);
+        lock(&self.service.state).upload = Arc::downgrade(&upload);
         while let Err(error) = self.store(&name, content.clone()).await {
-            lock(&self.service.archive).upload = Weak::new();
+            lock(&self.service.state).upload = Weak::new();
             self.wait(&error).await;
         }
-        let mut state = lock(&self.service.archive);
+        let mut state = lock(&self.service.state);
         state.archived_secs = Some(name.to.secs);
         state.obstacle.clear();
         Ok(())
     }
 
     async fn store(&mut self, name: &LogName, content: Bytes) -> Result<(), BackupError> {
-        let access = self
-            .access
-            .take()
-            .map_or_else(|| self.service.access(&self.archive.repository), Ok)?;
+        let access = self.access.take().map_or_else(
+            || self.service.repositories.access(&self.archive.repository),
+            Ok,
+        )?;
         // Opening notices a directory that is no longer mounted, and a repository that another cluster has adopted.
         let (repository, cluster) = (
             Repository::open(access.clone()).await?,
@@ -389,13 +431,14 @@ impl<W: World> Archiver<'_, W> {
         repository.check_owner(cluster)?;
         let origin = self
             .service
+            .repositories
             .announce(&self.archive.repository, &repository)
             .await?;
         repository
             .write_log(cluster, &LogName { origin, ..*name }, content)
             .await?;
         self.cursor.uploaded = Some(name.to);
-        lock(&self.service.archive).timeline = origin.map(|origin| origin.timeline);
+        lock(&self.service.state).timeline = origin.map(|origin| origin.timeline);
         self.access = Some(access);
         self.save_cursor(name.to).await
     }
@@ -406,13 +449,13 @@ impl<W: World> Archiver<'_, W> {
         self.cursor.next = Some(point);
         self.cursor.persist(&self.context().world).await?;
         self.context().engine().hold_log(Some(point.position));
-        lock(&self.service.archive).pending_since_secs = Some(point.secs);
+        lock(&self.service.state).pending_since_secs = Some(point.secs);
         Ok(())
     }
 
     async fn wait(&mut self, error: &BackupError) {
         let context = &self.service.context;
-        lock(&self.service.archive).obstacle = error.to_string();
+        lock(&self.service.state).obstacle = error.to_string();
         if self
             .last_logged
             .is_none_or(|last| context.now().since(last) >= LOG_INTERVAL)
@@ -469,14 +512,14 @@ mod tests {
                 restored: [].into(),
             };
             let archiver = Archiver {
-                service: node.backups().as_ref(),
+                service: node.backups().archive.as_ref(),
                 archive: &archive,
                 losses: node.context().fence.losses(),
                 last_logged: None,
                 cursor: Cursor::default(),
                 access: None,
             };
-            let secs = node.backups().wall_secs();
+            let secs = node.backups().log.wall_secs();
             let object = LogBuilder::new(node.me(), LogPoint { secs, position: 0 });
             let gap = || archiver.check(&object).err().map(|Gap(reason)| reason);
             assert_eq!(gap(), None);

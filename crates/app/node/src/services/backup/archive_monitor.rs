@@ -1,14 +1,18 @@
 //! Measures the latest time that can be restored, and starts a backup when the commit log archive no longer continues
 //! the last one. Only the first live node acts.
 
+use super::BackupError;
+use super::archive::ArchiveService;
 use super::archive_reader::{ArchiveReader, Limit, catalog_of};
-use super::{BackupError, BackupService};
+use super::job_log::JobLog;
+use super::repositories::Repositories;
+use super::status::StatusService;
 use crate::World;
+use crate::context::NodeContext;
 use quorate_backup::{Manifest, Summary, is_covered};
 use quorate_cluster::{Archive, BackupChange, Change, Level, Metadata, Selection};
 use quorate_repository::Repository;
 use quorate_types::Monotonic;
-use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +34,12 @@ struct Lapse {
     precedes_archive: bool,
 }
 
-struct Monitor<'a, W: World> {
-    service: &'a BackupService<W>,
+pub(super) struct Monitor<'a, W: World> {
+    context: &'a NodeContext<W>,
+    log: &'a JobLog<W>,
+    repositories: &'a Repositories<W>,
+    archive: &'a ArchiveService<W>,
+    status: &'a StatusService<W>,
     /// The scope of each backup that has been read, or `None` if another cluster took it or it lacks a datacenter.
     scopes: BTreeMap<String, Option<Selection>>,
     /// The backups whose scope no later one covers, without their parts.
@@ -41,28 +49,41 @@ struct Monitor<'a, W: World> {
     backoff: Duration,
 }
 
-impl<W: World> BackupService<W> {
-    /// Runs until the node stops.
-    pub(super) async fn monitor_archive(&self) {
-        let context = &self.context;
-        let mut monitor = Monitor {
-            service: self,
+impl<'a, W: World> Monitor<'a, W> {
+    pub(super) fn new(
+        context: &'a NodeContext<W>,
+        log: &'a JobLog<W>,
+        repositories: &'a Repositories<W>,
+        archive: &'a ArchiveService<W>,
+        status: &'a StatusService<W>,
+    ) -> Self {
+        Self {
+            context,
+            log,
+            repositories,
+            archive,
+            status,
             scopes: BTreeMap::new(),
             bases: BTreeMap::new(),
             lapsed_at: None,
             retry_at: context.now(),
             backoff: BACKOFF_MIN,
-        };
+        }
+    }
+
+    /// Runs until the node stops.
+    pub(super) async fn run(mut self) {
+        let context = self.context;
         let mut checked_events = None;
         let mut check_at = context.now();
         loop {
-            self.until(|now| now.backups.archive.is_some()).await;
+            self.log.until(|now| now.backups.archive.is_some()).await;
             context.world.sleep(POLL_INTERVAL).await;
             let metadata = context.current_metadata();
             let archive = match &metadata.backups.archive {
-                Some(archive) if self.is_leader() && context.is_serving() => archive,
+                Some(archive) if self.log.is_leader() && context.is_serving() => archive,
                 _ => {
-                    lock(&self.archive).restorable_secs = None;
+                    self.archive.set_restorable_secs(None);
                     checked_events = None;
                     continue;
                 }
@@ -74,26 +95,23 @@ impl<W: World> BackupService<W> {
             }
             checked_events = events;
             // The metric must grow even if there is no backup, or if no check ever succeeds.
-            let now_secs = self.now_secs();
-            lock(&self.archive).restorable_secs.get_or_insert(now_secs);
-            check_at = monitor.check(&metadata, archive).await.unwrap_or_else(|error| {
+            let now_secs = self.log.now_secs();
+            self.archive.assume_restorable_secs(now_secs);
+            check_at = self.check(&metadata, archive).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "failed to check that the commit log archive can be restored; will retry");
                 context.now().after(CHECK_INTERVAL / 10)
             });
         }
     }
-}
 
-impl<W: World> Monitor<'_, W> {
     /// Returns the time of the next check.
     async fn check(
         &mut self,
         metadata: &Metadata,
         archive: &Archive,
     ) -> Result<Monotonic, BackupError> {
-        let service = self.service;
         let lapse = self.measure(metadata, archive).await?;
-        let now = service.context.now();
+        let now = self.context.now();
         let Some(lapse) = lapse else {
             self.lapsed_at = None;
             self.retry_at = now;
@@ -116,16 +134,20 @@ impl<W: World> Monitor<'_, W> {
         }
         if metadata.level >= Level::TIMELINES && metadata.backups.jobs.is_empty() {
             // A backup may have closed the gap during this check.
-            if service.context.current_metadata().lineage.head() != metadata.lineage.head() {
+            if self.context.current_metadata().lineage.head() != metadata.lineage.head() {
                 return Ok(now);
             }
-            let (backup, task) = service.new_backup(&archive.repository, lapse.scope);
-            service.begin_backup(&archive.repository, &backup).await?;
-            let job = Arc::new(service.new_job(task));
-            if service.commit(BackupChange::CloseGap { job }).await? != Change::None {
+            let (backup, task) = self
+                .repositories
+                .new_backup(&archive.repository, lapse.scope);
+            self.repositories
+                .begin_backup(&archive.repository, &backup)
+                .await?;
+            let job = Arc::new(self.log.new_job(task));
+            if self.log.commit(BackupChange::CloseGap { job }).await? != Change::None {
                 tracing::warn!(backup, reason = %lapse.limit, "started a backup, because recent times cannot be restored");
                 if matches!(lapse.limit, Limit::Gap(_)) && !lapse.precedes_archive {
-                    lock(&service.archive).gaps += 1;
+                    self.archive.count_gap();
                 }
                 self.retry_at = now.after(self.backoff);
                 self.backoff = BACKOFF_MAX.min(self.backoff * 4);
@@ -140,11 +162,10 @@ impl<W: World> Monitor<'_, W> {
         metadata: &Metadata,
         archive: &Archive,
     ) -> Result<Option<Lapse>, BackupError> {
-        let service = self.service;
-        service
-            .flush_nodes(&archive.repository, service.now_secs().saturating_add(1))
+        self.status
+            .flush_nodes(&archive.repository, self.log.now_secs().saturating_add(1))
             .await;
-        let repository = service.republish(&archive.repository).await?;
+        let repository = self.repositories.republish(&archive.repository).await?;
         let damaged = self.find_bases(metadata, &repository).await?;
         let mut reader = ArchiveReader::new(&repository);
         let mut times = Vec::new();
@@ -174,7 +195,7 @@ impl<W: World> Monitor<'_, W> {
             });
         }
         if let Some(secs) = times.into_iter().min() {
-            lock(&service.archive).restorable_secs = Some(secs);
+            self.archive.set_restorable_secs(Some(secs));
         }
         Ok(lapse)
     }

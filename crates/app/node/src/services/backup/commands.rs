@@ -1,7 +1,6 @@
 //! The operator's commands. Each validates its request and commits one metadata entry. Those that start a job return
 //! its ID without waiting for it.
 
-use super::archive_reader::time;
 use super::sources::{Planner, Provenance, ResolvedSource, partial_warning, unreplaced_warning};
 use super::{BackupError, BackupService};
 use crate::World;
@@ -9,14 +8,13 @@ use crate::context::NodeContext;
 use crate::context::world::random_bytes;
 use quorate_backup::Retention;
 use quorate_cluster::{
-    BackupChange, Change, Job, JobOutcome, Level, Metadata, RestoreOptions, RestorePlan,
-    RestoreSource, RestoreState, Schedule, Selection, StagingTable, Task, Transformation,
+    BackupChange, Change, JobOutcome, Level, Metadata, RestoreOptions, RestorePlan, RestoreSource,
+    RestoreState, Schedule, Selection, StagingTable, Task, Transformation,
 };
 use quorate_gossip::ApplicationState;
 use quorate_repository::{ReadAhead, Repository};
 use quorate_types::{Epoch, HostId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use uuid::Uuid;
 
 /// The options of a backup that an operator starts.
@@ -93,21 +91,23 @@ impl<W: World> BackupService<W> {
         selection: Selection,
         ttl_secs: Option<u32>,
     ) -> Result<(), BackupError> {
-        let now_secs = self.now_secs();
-        self.commit(BackupChange::CreateSnapshot {
-            name,
-            selection,
-            now_secs,
-            ttl_secs,
-        })
-        .await
-        .map(drop)
+        let now_secs = self.log.now_secs();
+        self.log
+            .commit(BackupChange::CreateSnapshot {
+                name,
+                selection,
+                now_secs,
+                ttl_secs,
+            })
+            .await
+            .map(drop)
     }
 
     /// Deletes a snapshot on all nodes.
     pub async fn drop_snapshot(&self, name: &str) -> Result<(), BackupError> {
-        let epochs = [snapshot_named(&*self.latest_metadata().await, name)?].into();
-        self.commit(BackupChange::DropSnapshots { epochs })
+        let epochs = [snapshot_named(&*self.log.latest_metadata().await, name)?].into();
+        self.log
+            .commit(BackupChange::DropSnapshots { epochs })
             .await
             .map(drop)
     }
@@ -121,7 +121,7 @@ impl<W: World> BackupService<W> {
         adopts: bool,
     ) -> Result<Repository, BackupError> {
         let cluster = self.context.current_metadata().cluster_id;
-        Ok(Repository::init(self.access(name)?, cluster, encrypts, adopts).await?)
+        Ok(Repository::init(self.repositories.access(name)?, cluster, encrypts, adopts).await?)
     }
 
     /// Starts a backup. Returns the IDs of the job and of the backup.
@@ -141,15 +141,15 @@ impl<W: World> BackupService<W> {
         selection: Selection,
         options: BackupOptions,
     ) -> Result<(Epoch, String), BackupError> {
-        let (backup, mut task) = self.new_backup(repository, selection);
+        let (backup, mut task) = self.repositories.new_backup(repository, selection);
         if let Task::Backup { datacenters, .. } = &mut task {
             *datacenters = options.datacenters;
             datacenters.sort();
             datacenters.dedup();
         }
-        let change = self.start_of(task);
+        let change = self.log.start_of(task);
         // Check first, so that a refused backup leaves nothing in the repository.
-        let metadata = self.latest_metadata().await;
+        let metadata = self.log.latest_metadata().await;
         let (started, _) = metadata.preview(&Transformation::Backup(change.clone()))?;
         if options.requires_replicas {
             check_sources_are_up(&self.context, &started)?;
@@ -163,11 +163,11 @@ impl<W: World> BackupService<W> {
                     metadata.level
                 )));
             }
-            let opened = self.open_owned(repository).await?;
+            let opened = self.repositories.open_owned(repository).await?;
             opened.require_full(&backup).await?;
         }
-        self.begin_backup(repository, &backup).await?;
-        Ok((self.start(change).await?, backup))
+        self.repositories.begin_backup(repository, &backup).await?;
+        Ok((self.log.start(change).await?, backup))
     }
 
     /// Starts the verification of a backup, or of the newest backup of each table.
@@ -178,6 +178,7 @@ impl<W: World> BackupService<W> {
         is_deep: bool,
     ) -> Result<Epoch, BackupError> {
         let opened = self
+            .repositories
             .open_reading(repository, &[ReadAhead::Backups, ReadAhead::Damage])
             .await?;
         let mut ids = candidate_ids(&opened, repository, backup).await?;
@@ -191,12 +192,13 @@ impl<W: World> BackupService<W> {
             Some(id) if !needs_several => id,
             _ => Task::NEWEST.to_owned(),
         };
-        self.start(self.start_of(Task::Verify {
-            repository: repository.to_owned(),
-            backup,
-            is_deep,
-        }))
-        .await
+        self.log
+            .start(self.log.start_of(Task::Verify {
+                repository: repository.to_owned(),
+                backup,
+                is_deep,
+            }))
+            .await
     }
 
     /// Starts to delete the backups that a retention policy does not keep.
@@ -205,26 +207,27 @@ impl<W: World> BackupService<W> {
         repository: &str,
         keep: &Retention,
     ) -> Result<Epoch, BackupError> {
-        self.open_owned(repository).await?;
-        self.start(self.start_of(Task::Prune {
-            repository: repository.to_owned(),
-            keep: keep.to_string(),
-        }))
-        .await
+        self.repositories.open_owned(repository).await?;
+        self.log
+            .start(self.log.start_of(Task::Prune {
+                repository: repository.to_owned(),
+                keep: keep.to_string(),
+            }))
+            .await
     }
 
     /// Starts to delete one backup, even if its manifest is unreadable.
     pub async fn start_delete(&self, repository: &str, backup: &str) -> Result<Epoch, BackupError> {
-        let change = self.start_of(Task::Delete {
+        let change = self.log.start_of(Task::Delete {
             repository: repository.to_owned(),
             backup: backup.to_owned(),
         });
         // Nodes of release 0.5.0 must never receive this entry.
-        let metadata = self.latest_metadata().await;
+        let metadata = self.log.latest_metadata().await;
         metadata.preview(&Transformation::Backup(change.clone()))?;
-        let opened = self.open_owned(repository).await?;
+        let opened = self.repositories.open_owned(repository).await?;
         opened.check_deletable(backup).await?;
-        self.start(change).await
+        self.log.start(change).await
     }
 
     /// Sets or removes the schedule of a repository. [`Schedule::since_secs`] is filled in here.
@@ -235,28 +238,31 @@ impl<W: World> BackupService<W> {
     ) -> Result<(), BackupError> {
         if let Some(schedule) = &mut schedule {
             schedule.keep.as_deref().map(parse_retention).transpose()?;
-            schedule.since_secs = self.now_secs();
-            self.open_owned(repository).await?;
+            schedule.since_secs = self.log.now_secs();
+            self.repositories.open_owned(repository).await?;
         } else if !self
+            .log
             .latest_metadata()
             .await
             .backups
             .repositories
             .contains_key(repository)
         {
-            self.access(repository)?;
+            self.repositories.access(repository)?;
         }
-        self.commit(BackupChange::SetSchedule {
-            repository: repository.to_owned(),
-            schedule,
-        })
-        .await
-        .map(drop)
+        self.log
+            .commit(BackupChange::SetSchedule {
+                repository: repository.to_owned(),
+                schedule,
+            })
+            .await
+            .map(drop)
     }
 
     /// Pauses or resumes a job.
     pub async fn pause_job(&self, job: Epoch, is_paused: bool) -> Result<(), BackupError> {
-        self.commit(BackupChange::PauseJob { job, is_paused })
+        self.log
+            .commit(BackupChange::PauseJob { job, is_paused })
             .await
             .map(drop)
     }
@@ -264,6 +270,7 @@ impl<W: World> BackupService<W> {
     /// Cancels a job. A restore's staging tables are deleted.
     pub async fn cancel_job(&self, job: Epoch) -> Result<(), BackupError> {
         match self
+            .log
             .finish_job(job, JobOutcome::Cancelled, String::new())
             .await?
         {
@@ -274,7 +281,7 @@ impl<W: World> BackupService<W> {
 
     /// Checks a restore, and starts it unless it is a dry run.
     pub async fn restore(&self, request: RestoreRequest) -> Result<RestorePreview, BackupError> {
-        let (metadata, options) = (self.latest_metadata().await, &request.options);
+        let (metadata, options) = (self.log.latest_metadata().await, &request.options);
         let mut found = self.resolve(&metadata, request.from, options).await?;
         let plan = RestorePlan {
             source: found.source.clone(),
@@ -290,7 +297,7 @@ impl<W: World> BackupService<W> {
             replaces: options.replaces,
             adds_roles: options.adds_roles,
         };
-        let change = self.start_of(Task::Restore {
+        let change = self.log.start_of(Task::Restore {
             plan,
             state: RestoreState::default(),
         });
@@ -304,7 +311,7 @@ impl<W: World> BackupService<W> {
             allows_partial,
         } = found.source
         {
-            let reports = self.ask_nodes(&metadata).await;
+            let reports = self.status.ask_nodes(&metadata).await;
             let has =
                 |table: &StagingTable, host| reports.has(host, epoch, table.source).unwrap_or(true);
             let is_absent = |table| !reports.0.keys().any(|host| has(table, *host));
@@ -353,7 +360,7 @@ impl<W: World> BackupService<W> {
         let job = if request.is_dry_run {
             None
         } else {
-            Some(self.start(change).await?)
+            Some(self.log.start(change).await?)
         };
         Ok(RestorePreview {
             job,
@@ -420,7 +427,7 @@ impl<W: World> BackupService<W> {
                 if at_secs.is_none() {
                     reads.push(ReadAhead::Log(metadata.cluster_id));
                 }
-                let opened = self.open_reading(&repository, &reads).await?;
+                let opened = self.repositories.open_reading(&repository, &reads).await?;
                 let ids = candidate_ids(&opened, &repository, backup).await?;
                 let planner = Planner {
                     service: self,
@@ -438,67 +445,22 @@ impl<W: World> BackupService<W> {
         }
     }
 
-    async fn latest_metadata(&self) -> Arc<Metadata> {
-        self.metadata_service.catch_up().await;
-        self.context.current_metadata()
-    }
-
-    /// Returns the ID and the task of a new backup. IDs sort by their start time.
-    pub(super) fn new_backup(&self, repository: &str, selection: Selection) -> (String, Task) {
-        let context = &self.context;
-        let time = time(self.now_secs());
-        // The epoch orders the backups that start within one second, and the random part keeps them distinct.
-        let (epoch, random) = (context.epoch().0 as u16, context.world.random() as u16);
-        let timeline = self
-            .new_timeline_id()
-            .map(|id| format!("-{id}"))
-            .unwrap_or_default();
-        let backup = format!(
-            "{}-{epoch:04x}{random:04x}{timeline}",
-            time.strftime("%Y%m%dT%H%M%SZ")
-        );
-        (
-            backup.clone(),
-            Task::Backup {
-                repository: repository.to_owned(),
-                backup,
-                selection,
-                tables: Vec::new(),
-                datacenters: Vec::new(),
-            },
-        )
-    }
-
-    /// Writes the marker by which the other nodes check that they see the same repository.
-    pub(super) async fn begin_backup(
+    /// Deletes the backups and the log of another copy of the cluster, and returns the IDs of those backups.
+    pub async fn drop_timeline(
         &self,
         repository: &str,
-        backup: &str,
-    ) -> Result<(), BackupError> {
-        Ok(self.open_owned(repository).await?.begin(backup).await?)
-    }
-
-    pub(super) fn new_job(&self, task: Task) -> Job {
-        Job {
-            task,
-            started_secs: self.now_secs(),
-            is_scheduled: false,
-            is_paused: false,
-        }
-    }
-
-    fn start_of(&self, task: Task) -> BackupChange {
-        BackupChange::StartJob {
-            job: Arc::new(self.new_job(task)),
-            failure: None,
-        }
-    }
-
-    async fn start(&self, change: BackupChange) -> Result<Epoch, BackupError> {
-        match self.commit(change).await? {
-            Change::JobStarted(job) => Ok(job),
-            _ => Err(BackupError::Interrupted),
-        }
+        timeline: &str,
+    ) -> Result<Vec<String>, BackupError> {
+        self.log.catch_up().await;
+        self.status
+            .flush_nodes(repository, self.log.now_secs())
+            .await;
+        Ok(self
+            .repositories
+            .open_owned(repository)
+            .await?
+            .drop_branch(timeline)
+            .await?)
     }
 }
 

@@ -1,10 +1,15 @@
 //! Raises an alert while the newest backup of a table is damaged or omits it. The alert follows the contents of the
 //! repository, so the success of an unrelated job cannot clear it.
 
-use super::{BackupError, BackupService};
+use super::BackupError;
+use super::job_log::JobLog;
+use super::repositories::Repositories;
+use super::timelines::Timelines;
 use crate::World;
+use crate::context::NodeContext;
 use quorate_cluster::{BackupChange, Level, Metadata, RepositoryState, Selection, Task};
 use quorate_repository::ReadAhead;
+use std::sync::Arc;
 
 fn is_alerting(metadata: &Metadata, repository: &str) -> bool {
     metadata
@@ -14,12 +19,34 @@ fn is_alerting(metadata: &Metadata, repository: &str) -> bool {
         .is_some_and(|state| state.failed.contains(RepositoryState::COVERAGE))
 }
 
-impl<W: World> BackupService<W> {
+/// Raises and clears the alert of each repository.
+pub(super) struct CoverageAlert<W: World> {
+    context: Arc<NodeContext<W>>,
+    log: Arc<JobLog<W>>,
+    timelines: Arc<Timelines<W>>,
+    repositories: Arc<Repositories<W>>,
+}
+
+impl<W: World> CoverageAlert<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        log: &Arc<JobLog<W>>,
+        timelines: &Arc<Timelines<W>>,
+        repositories: &Arc<Repositories<W>>,
+    ) -> Self {
+        Self {
+            context: context.clone(),
+            log: log.clone(),
+            timelines: timelines.clone(),
+            repositories: repositories.clone(),
+        }
+    }
+
     /// Records the damage that has made a job fail.
     pub(super) async fn note_failure(&self, task: &Task, error: &BackupError) {
         if let (Some(name), BackupError::Repository(error)) = (task.repository(), error)
             && error.is_bad_object()
-            && let Ok(repository) = self.open(name).await
+            && let Ok(repository) = self.repositories.open(name).await
         {
             repository.record_damage(error).await;
             self.check_coverage(name, true).await;
@@ -58,9 +85,10 @@ impl<W: World> BackupService<W> {
         let was_lacking = is_alerting(&metadata, name);
         // This view includes the backup whose job is about to succeed.
         let repository = self
+            .repositories
             .open_reading(name, &[ReadAhead::Damage])
             .await?
-            .following(self.committed_branch());
+            .following(self.timelines.committed_branch());
         if !has_news && !was_lacking && repository.damage().await?.0.is_empty() {
             return Ok(());
         }
@@ -75,11 +103,12 @@ impl<W: World> BackupService<W> {
             }),
         };
         if is_lacking != was_lacking {
-            self.commit(BackupChange::SetCoverage {
-                repository: name.to_owned(),
-                is_lacking,
-            })
-            .await?;
+            self.log
+                .commit(BackupChange::SetCoverage {
+                    repository: name.to_owned(),
+                    is_lacking,
+                })
+                .await?;
         }
         Ok(())
     }

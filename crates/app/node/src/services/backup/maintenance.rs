@@ -19,7 +19,7 @@ impl<W: World> Worker<W> {
         // A verification that only checks sizes takes a few round trips, so each further one counts.
         let (summary, ()) = join(
             self.verify_backups(name, backup, is_deep),
-            self.service.check_coverage(name, false),
+            self.service.coverage.check_coverage(name, false),
         )
         .await;
         summary
@@ -36,7 +36,7 @@ impl<W: World> Worker<W> {
         } else {
             vec![ReadAhead::Manifest(backup)]
         };
-        let repository = self.service.open_reading(name, &reads).await?;
+        let repository = self.service.repositories.open_reading(name, &reads).await?;
         let mut summaries = Vec::new();
         for target in repository
             .verify_targets((backup != Task::NEWEST).then_some(backup))
@@ -65,8 +65,13 @@ impl<W: World> Worker<W> {
             self.progress.advance(bytes, bytes);
         });
         // Both run to their end, so that all damage is marked.
-        let (rows, archive) =
-            join(rows, self.service.verify_archive(name, &manifest, is_deep)).await;
+        let (rows, archive) = join(
+            rows,
+            self.service
+                .point_in_time
+                .verify_archive(name, &manifest, is_deep),
+        )
+        .await;
         rows?;
         let archive = archive?;
         let summary = if is_deep {
@@ -82,9 +87,9 @@ impl<W: World> Worker<W> {
     }
 
     pub(super) async fn delete(&self, name: &str, backup: &str) -> Result<String, BackupError> {
-        let repository = self.service.open_owned(name).await?;
+        let repository = self.service.repositories.open_owned(name).await?;
         repository
-            .delete_backup(backup, self.service.now_secs())
+            .delete_backup(backup, self.service.log.now_secs())
             .await?;
         Ok(format!(
             "deleted backup {backup}; to free its space, prune the repository twice, at least 24 hours apart"
@@ -93,10 +98,10 @@ impl<W: World> Worker<W> {
 
     pub(super) async fn prune(&self, name: &str, keep: &str) -> Result<String, BackupError> {
         let (window_start, now_secs) = (
-            self.service.window_start_secs(name),
-            self.service.now_secs(),
+            self.service.point_in_time.window_start_secs(name),
+            self.service.log.now_secs(),
         );
-        let repository = self.service.open_owned(name).await?;
+        let repository = self.service.repositories.open_owned(name).await?;
         let report = repository
             .prune(&parse_retention(keep)?, window_start, now_secs, false)
             .await?;
@@ -104,6 +109,7 @@ impl<W: World> Worker<W> {
         // This may be a new copy with a shorter window than its original, which has not shown itself yet.
         if self
             .service
+            .timelines
             .committed_branch()
             .lineage
             .last_restart(None)

@@ -2,11 +2,15 @@
 //! point-in-time restore.
 
 use super::archive_reader::{catalog_of, time};
-use super::{ArchiveReader, BackupError, BackupService};
+use super::job_log::JobLog;
+use super::repositories::Repositories;
+use super::status::StatusService;
+use super::{ArchiveReader, BackupError};
 use crate::World;
+use crate::context::NodeContext;
 use quorate_backup::{Manifest, TransactionCut};
 use quorate_cluster::{BackupChange, LogReplay, Metadata, Selection};
-use quorate_types::ProtocolBug;
+use std::sync::Arc;
 
 /// The default of `Archive::keep_secs`, which also applies after the archive has been turned off.
 pub(super) const KEEP_SECS_DEFAULT: u32 = 7 * 24 * 60 * 60;
@@ -31,54 +35,83 @@ pub(super) struct PlannedReplay {
     pub(super) rounded_tables: Vec<String>,
 }
 
-impl<W: World> BackupService<W> {
+/// Controls the archive of the whole cluster, and plans its replay.
+pub(super) struct PointInTime<W: World> {
+    context: Arc<NodeContext<W>>,
+    log: Arc<JobLog<W>>,
+    repositories: Arc<Repositories<W>>,
+    status: Arc<StatusService<W>>,
+}
+
+impl<W: World> PointInTime<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        log: &Arc<JobLog<W>>,
+        repositories: &Arc<Repositories<W>>,
+        status: &Arc<StatusService<W>>,
+    ) -> Self {
+        Self {
+            context: context.clone(),
+            log: log.clone(),
+            repositories: repositories.clone(),
+            status: status.clone(),
+        }
+    }
+
     /// Turns the archive on, or changes its retention. Waits briefly for the first upload of each node.
-    pub async fn start_archive(
+    pub(super) async fn start_archive(
         &self,
         repository: &str,
         keep_secs: Option<u32>,
     ) -> Result<(), BackupError> {
-        self.open_owned(repository).await?;
+        self.repositories.open_owned(repository).await?;
         let keep_secs = keep_secs
             .or(self.keep_secs(repository))
             .or(Some(KEEP_SECS_DEFAULT));
-        self.commit(BackupChange::SetArchive {
-            repository: repository.to_owned(),
-            keep_secs,
-        })
-        .await?;
-        self.ask_nodes_to_archive(
-            &self.context.current_metadata(),
-            self.now_secs().saturating_add(2),
-        )
-        .await;
+        self.log
+            .commit(BackupChange::SetArchive {
+                repository: repository.to_owned(),
+                keep_secs,
+            })
+            .await?;
+        self.status
+            .ask_nodes_to_archive(
+                &self.context.current_metadata(),
+                self.log.now_secs().saturating_add(2),
+            )
+            .await;
         Ok(())
     }
 
     /// Turns the archive off, after a last upload. Returns the nodes on which that has not finished.
-    pub async fn stop_archive(&self, repository: &str) -> Result<Vec<NodeArchive>, BackupError> {
-        let until_secs = self.now_secs().saturating_add(1);
-        self.flush_nodes(repository, until_secs).await;
+    pub(super) async fn stop_archive(
+        &self,
+        repository: &str,
+    ) -> Result<Vec<NodeArchive>, BackupError> {
+        let until_secs = self.log.now_secs().saturating_add(1);
+        self.status.flush_nodes(repository, until_secs).await;
         let (_, mut nodes) = self.archive_status(repository).await?.unwrap_or_default();
         nodes.retain(|node| node.archived_secs < Some(until_secs));
-        self.commit(BackupChange::SetArchive {
-            repository: repository.to_owned(),
-            keep_secs: None,
-        })
-        .await?;
+        self.log
+            .commit(BackupChange::SetArchive {
+                repository: repository.to_owned(),
+                keep_secs: None,
+            })
+            .await?;
         Ok(nodes)
     }
 
     /// Returns the retention of the archive and its state on each node, or `None` if this repository has none.
-    pub async fn archive_status(
+    pub(super) async fn archive_status(
         &self,
         repository: &str,
     ) -> Result<Option<(u32, Vec<NodeArchive>)>, BackupError> {
         let metadata = self.context.current_metadata();
         let Some(archive) = metadata.backups.archive_in(repository) else {
-            return self.access(repository).map(|_| None);
+            return self.repositories.access(repository).map(|_| None);
         };
         let nodes = self
+            .status
             .ask_nodes(&metadata)
             .await
             .0
@@ -105,8 +138,12 @@ impl<W: World> BackupService<W> {
     }
 
     /// Returns the earliest time that pruning must leave restorable, if the repository has the archive.
-    pub fn window_start_secs(&self, repository: &str) -> Option<u32> {
-        Some(self.now_secs().saturating_sub(self.keep_secs(repository)?))
+    pub(super) fn window_start_secs(&self, repository: &str) -> Option<u32> {
+        Some(
+            self.log
+                .now_secs()
+                .saturating_sub(self.keep_secs(repository)?),
+        )
     }
 
     /// Checks the archive since a backup, and returns a clause for the summary.
@@ -117,25 +154,12 @@ impl<W: World> BackupService<W> {
         is_deep: bool,
     ) -> Result<String, BackupError> {
         // The loss of a node's last object shows only when the next one arrives.
-        self.flush_nodes(name, self.now_secs().saturating_add(1))
+        self.status
+            .flush_nodes(name, self.log.now_secs().saturating_add(1))
             .await;
-        ArchiveReader::new(&self.open(name).await?)
+        ArchiveReader::new(&self.repositories.open(name).await?)
             .verify(manifest, is_deep)
             .await
-    }
-
-    pub(super) async fn flush_nodes(&self, repository: &str, until_secs: u32) {
-        let metadata = self.context.current_metadata();
-        if metadata.backups.archive_in(repository).is_some() {
-            self.ask_nodes_to_archive(&metadata, until_secs).await;
-            // If a restarted node has begun its run meanwhile, the others must confirm their uploads on that timeline.
-            let later = self.context.current_metadata();
-            if later.lineage.last_run() != metadata.lineage.last_run()
-                && !ProtocolBug::FlushArchiveOnce.is_injected()
-            {
-                self.ask_nodes_to_archive(&later, until_secs).await;
-            }
-        }
     }
 
     /// Returns the schema at a time and the log to replay, or the reason why that time cannot be restored.
@@ -147,7 +171,7 @@ impl<W: World> BackupService<W> {
         at_secs: u32,
         datacenters: &[String],
     ) -> Result<PlannedReplay, BackupError> {
-        if at_secs > self.now_secs().saturating_add(1) {
+        if at_secs > self.log.now_secs().saturating_add(1) {
             return Err(BackupError::invalid(format!(
                 "{} is in the future",
                 time(at_secs)
@@ -160,7 +184,7 @@ impl<W: World> BackupService<W> {
                 manifest.header.datacenters.join(", ")
             )));
         }
-        self.flush_nodes(name, at_secs).await;
+        self.status.flush_nodes(name, at_secs).await;
         let scope = Selection::of_text(&manifest.header.scope);
         let selection = if scope.covers(selection) {
             selection
@@ -168,7 +192,7 @@ impl<W: World> BackupService<W> {
             &scope
         };
         // The uploads may have begun timelines that an earlier handle does not know.
-        let repository = self.open(name).await?;
+        let repository = self.repositories.open(name).await?;
         let found = ArchiveReader::new(&repository)
             .in_datacenters(datacenters)
             .continuation(manifest, selection, at_secs)

@@ -71,6 +71,7 @@ impl<W: World> Worker<W> {
             // RS2
             return self
                 .service
+                .log
                 .commit(BackupChange::RestartRestore { attempt })
                 .await
                 .map(drop);
@@ -100,9 +101,10 @@ impl<W: World> Worker<W> {
             host: me,
             missing: step.checkpoint.missing,
             expired_cells: step.checkpoint.expired_cells,
-            now_secs: self.service.now_secs(),
+            now_secs: self.service.log.now_secs(),
         };
         self.service
+            .log
             .commit(BackupChange::ReportRestore { report })
             .await
             .map(drop)

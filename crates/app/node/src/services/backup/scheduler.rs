@@ -1,12 +1,15 @@
 //! Starts scheduled backups, and dates and expires snapshots. Only the first live node acts.
 
-use super::{BackupError, BackupService};
+use super::BackupError;
+use super::archive::ArchiveService;
+use super::archive_monitor::Monitor;
+use super::job_log::JobLog;
+use super::repositories::Repositories;
+use super::status::StatusService;
 use crate::World;
+use crate::context::NodeContext;
 use futures_util::future::{join_all, join4};
 use quorate_cluster::{BackupChange, Job, Metadata, Schedule};
-use quorate_types::Epoch;
-use quorate_types::sync::lock;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,9 +31,34 @@ pub(super) fn has_work(metadata: &Metadata) -> bool {
         || metadata.backups.archive.is_some()
 }
 
-impl<W: World> BackupService<W> {
+/// Runs the periodic work of snapshots and backups.
+pub(super) struct Scheduler<W: World> {
+    context: Arc<NodeContext<W>>,
+    log: Arc<JobLog<W>>,
+    repositories: Arc<Repositories<W>>,
+    archive: Arc<ArchiveService<W>>,
+    status: Arc<StatusService<W>>,
+}
+
+impl<W: World> Scheduler<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        log: &Arc<JobLog<W>>,
+        repositories: &Arc<Repositories<W>>,
+        archive: &Arc<ArchiveService<W>>,
+        status: &Arc<StatusService<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            log: log.clone(),
+            repositories: repositories.clone(),
+            archive: archive.clone(),
+            status: status.clone(),
+        })
+    }
+
     /// Runs until the node stops. A store that hangs must not delay the expiry of snapshots.
-    pub(super) async fn run_scheduler(self: Arc<Self>) {
+    pub(super) async fn run(self: Arc<Self>) {
         let world = &self.context.world;
         let snapshots = async {
             loop {
@@ -46,57 +74,46 @@ impl<W: World> BackupService<W> {
                 world.sleep(SCHEDULE_INTERVAL).await;
             }
         };
+        let monitor = Monitor::new(
+            &self.context,
+            &self.log,
+            &self.repositories,
+            &self.archive,
+            &self.status,
+        );
         join4(
             snapshots,
             schedules,
-            Box::pin(self.publish_timelines()),
-            Box::pin(self.monitor_archive()),
+            Box::pin(self.repositories.publish_timelines()),
+            Box::pin(monitor.run()),
         )
         .await;
-    }
-
-    pub(super) fn note_undated_snapshots(&self, metadata: &Metadata) {
-        let mut undated = lock(&self.undated);
-        let snapshots = metadata.backups.snapshots.iter();
-        let epochs = snapshots.filter(|(_, snapshot)| snapshot.created_secs.is_none());
-        let seen = |epoch| {
-            undated
-                .get(epoch)
-                .copied()
-                .unwrap_or_else(|| self.context.now())
-        };
-        *undated = epochs.map(|(epoch, _)| (*epoch, seen(epoch))).collect();
-    }
-
-    /// Returns the times at which this node learned of the snapshots that have no creation time yet.
-    pub(super) fn provisional_dates(&self) -> BTreeMap<Epoch, u32> {
-        let (now, now_secs) = (self.context.now(), self.now_secs());
-        let undated = lock(&self.undated);
-        let dated = undated.iter().map(|(epoch, seen)| {
-            (
-                *epoch,
-                now_secs.saturating_sub(now.since(*seen).as_secs() as u32),
-            )
-        });
-        dated.collect()
     }
 
     async fn maintain_snapshots(&self) -> Result<(), BackupError> {
         let context = &self.context;
         // A wrong clock must neither expire a snapshot nor give it a date that has already expired.
-        let Some(now) = context.clock.cluster_time().filter(|_| self.is_leader()) else {
+        let Some(now) = context
+            .clock
+            .cluster_time()
+            .filter(|_| self.log.is_leader())
+        else {
             return Ok(());
         };
-        let times = self.provisional_dates();
+        let times = self.status.provisional_dates();
         if !times.is_empty() {
             self.drop_skipped_snapshots().await?;
-            self.commit(BackupChange::DateSnapshots { times }).await?;
+            self.log
+                .commit(BackupChange::DateSnapshots { times })
+                .await?;
         }
         let metadata = context.current_metadata();
         let mut epochs = metadata.backups.expired_snapshots(now.0);
         epochs.retain(|epoch| !metadata.catch_up.needs_snapshot(*epoch));
         if !epochs.is_empty() {
-            self.commit(BackupChange::DropSnapshots { epochs }).await?;
+            self.log
+                .commit(BackupChange::DropSnapshots { epochs })
+                .await?;
         }
         Ok(())
     }
@@ -106,10 +123,12 @@ impl<W: World> BackupService<W> {
             return Ok(());
         }
         let metadata = self.context.current_metadata();
-        let reports = self.ask_nodes(&metadata).await;
-        let epochs = self.skipped_snapshots(&metadata, &reports);
+        let reports = self.status.ask_nodes(&metadata).await;
+        let epochs = self.status.skipped_snapshots(&metadata, &reports);
         if !epochs.is_empty() {
-            self.commit(BackupChange::DropSnapshots { epochs }).await?;
+            self.log
+                .commit(BackupChange::DropSnapshots { epochs })
+                .await?;
         }
         Ok(())
     }
@@ -119,7 +138,7 @@ impl<W: World> BackupService<W> {
         let level = metadata.level;
         let started = metadata.backups.repositories.iter().map(|(repository, state)| async move {
             for attempt in 1..=DRAIN_ATTEMPTS {
-                let is_due = state.is_due(self.now_secs(), level) && self.is_leader();
+                let is_due = state.is_due(self.log.now_secs(), level) && self.log.is_leader();
                 let Some(schedule) = state.schedule.as_ref().filter(|_| is_due) else {
                     return;
                 };
@@ -144,7 +163,9 @@ impl<W: World> BackupService<W> {
         is_last_attempt: bool,
     ) -> Result<(), BackupError> {
         let metadata = self.context.current_metadata();
-        let (backup, task) = self.new_backup(repository, schedule.selection.clone());
+        let (backup, task) = self
+            .repositories
+            .new_backup(repository, schedule.selection.clone());
         // Let the previous run finish its verification and pruning, which would otherwise never run.
         let is_busy = metadata
             .backups
@@ -154,17 +175,17 @@ impl<W: World> BackupService<W> {
         if is_busy || metadata.backups.conflicting_job(&task).is_some() {
             return Ok(());
         }
-        let failure = match self.begin_backup(repository, &backup).await {
+        let failure = match self.repositories.begin_backup(repository, &backup).await {
             Err(error) if error.is_transient() => return Err(error),
             begun => begun.err().map(|error| error.to_string()),
         };
         let job = Arc::new(Job {
             is_scheduled: true,
-            ..self.new_job(task)
+            ..self.log.new_job(task)
         });
         let start = |failure| {
             let job = job.clone();
-            self.commit(BackupChange::StartJob { job, failure })
+            self.log.commit(BackupChange::StartJob { job, failure })
         };
         match start(failure).await {
             Err(error) if error.is_not_drained() && is_last_attempt => {

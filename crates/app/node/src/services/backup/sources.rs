@@ -284,6 +284,7 @@ impl<W: World> Planner<'_, W> {
             let manifest = self.repository.manifest(&backup.id).await?;
             let planned = match self
                 .service
+                .point_in_time
                 .plan_replay(
                     self.name,
                     &manifest,
@@ -385,7 +386,7 @@ impl<W: World> Planner<'_, W> {
             .find_losses(&manifest, self.allows_partial)
             .await?;
         if let Some(error) = &findings.first_error {
-            self.service.check_coverage(self.name, true).await;
+            self.service.coverage.check_coverage(self.name, true).await;
             let problem = format!("backup {} is damaged: {error}", backup.id);
             if !self.allows_partial {
                 return Err(self.refusal(&format!("{problem}; use --allow-partial to restore the rows that remain, or choose another backup")));
@@ -406,6 +407,7 @@ impl<W: World> Planner<'_, W> {
         }
         let age = self
             .service
+            .log
             .now_secs()
             .saturating_sub(self.at_secs.unwrap_or(backup.started_secs));
         draft.sources.push(BackupSource {

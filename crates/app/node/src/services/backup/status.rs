@@ -1,16 +1,20 @@
 //! Collects the state of snapshots and jobs from all nodes, for the admin API.
 
-use super::archive::FLUSH_TIMEOUT;
-use super::{BackupError, BackupService};
+use super::BackupError;
+use super::archive::{ArchiveService, FLUSH_TIMEOUT};
+use super::job_log::JobLog;
+use super::progress::Progress;
 use crate::World;
+use crate::context::NodeContext;
+use crate::services::repair::session::RangeComparer;
 use futures_util::future::join_all;
 use quorate_cluster::{Job, Level, Metadata, RestoreStep, Snapshot, SnapshotCause, Task};
 use quorate_engine::prelude::*;
 use quorate_internode::{BackupStatus, PeerReply, PeerRequest};
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, Epoch, HostId, TableId};
+use quorate_types::{Deadline, Epoch, HostId, Monotonic, ProtocolBug, TableId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The timeout for a peer's status.
@@ -100,11 +104,78 @@ impl NodeReports {
     }
 }
 
-impl<W: World> BackupService<W> {
+/// Reports this node's snapshots, jobs and archive, and collects the reports of the other nodes.
+pub(crate) struct StatusService<W: World> {
+    context: Arc<NodeContext<W>>,
+    comparer: Arc<RangeComparer<W>>,
+    log: Arc<JobLog<W>>,
+    archive: Arc<ArchiveService<W>>,
+    /// The jobs for which a task is running.
+    running: Mutex<BTreeMap<Epoch, Arc<Progress>>>,
+    /// The times at which this node learned of the snapshots that have no creation time yet.
+    undated: Mutex<BTreeMap<Epoch, Monotonic>>,
+}
+
+impl<W: World> StatusService<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        comparer: &Arc<RangeComparer<W>>,
+        log: &Arc<JobLog<W>>,
+        archive: &Arc<ArchiveService<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            comparer: comparer.clone(),
+            log: log.clone(),
+            archive: archive.clone(),
+            running: Mutex::default(),
+            undated: Mutex::default(),
+        })
+    }
+
+    /// Calls `start` with the progress of a job, unless the job is tracked already.
+    pub(super) fn track_job(&self, id: Epoch, start: impl FnOnce(Arc<Progress>)) {
+        lock(&self.running).entry(id).or_insert_with(|| {
+            let progress = Arc::new(Progress::new(id, self.context.now()));
+            start(progress.clone());
+            progress
+        });
+    }
+
+    pub(super) fn forget_job(&self, id: Epoch) {
+        lock(&self.running).remove(&id);
+    }
+
+    pub(super) fn note_undated_snapshots(&self, metadata: &Metadata) {
+        let mut undated = lock(&self.undated);
+        let snapshots = metadata.backups.snapshots.iter();
+        let epochs = snapshots.filter(|(_, snapshot)| snapshot.created_secs.is_none());
+        let seen = |epoch| {
+            undated
+                .get(epoch)
+                .copied()
+                .unwrap_or_else(|| self.context.now())
+        };
+        *undated = epochs.map(|(epoch, _)| (*epoch, seen(epoch))).collect();
+    }
+
+    /// Returns the times at which this node learned of the snapshots that have no creation time yet.
+    pub(super) fn provisional_dates(&self) -> BTreeMap<Epoch, u32> {
+        let (now, now_secs) = (self.context.now(), self.log.now_secs());
+        let undated = lock(&self.undated);
+        let dated = undated.iter().map(|(epoch, seen)| {
+            (
+                *epoch,
+                now_secs.saturating_sub(now.since(*seen).as_secs() as u32),
+            )
+        });
+        dated.collect()
+    }
+
     /// Returns the state of this node, after it has tried to archive its log up to a time.
     pub(crate) async fn local_status(&self, archive_until_secs: u32) -> BackupStatus {
-        self.flush_archive(archive_until_secs).await;
-        let archive = self.archive_state();
+        self.archive.flush_archive(archive_until_secs).await;
+        let archive = self.archive.archive_state();
         let stored = self.context.engine().stored_snapshots().into_iter();
         let mut snapshots = stored
             .map(|snapshot| (snapshot.epoch, snapshot.tables))
@@ -179,7 +250,10 @@ impl<W: World> BackupService<W> {
     }
 
     /// Returns all snapshots, oldest first. The nodes in `without` count as having left the cluster.
-    pub async fn snapshots(&self, without: &[HostId]) -> Result<Vec<SnapshotStatus>, BackupError> {
+    pub(super) async fn snapshots(
+        &self,
+        without: &[HostId],
+    ) -> Result<Vec<SnapshotStatus>, BackupError> {
         let metadata = self.context.current_metadata();
         // Below format level 4 there are none, and the peers may not know the request.
         if metadata.backups.snapshots.is_empty() {
@@ -200,7 +274,7 @@ impl<W: World> BackupService<W> {
                     created_secs: snapshot
                         .created_secs
                         .or(dates.get(epoch).copied())
-                        .unwrap_or_else(|| self.now_secs()),
+                        .unwrap_or_else(|| self.log.now_secs()),
                     bytes: snapshot
                         .tables
                         .iter()
@@ -213,7 +287,7 @@ impl<W: World> BackupService<W> {
     }
 
     /// Returns a warning if a finished restore has replaced tables, and too few replicas have their snapshot.
-    pub async fn replace_warning(&self, metadata: &Metadata, job: Epoch) -> Option<String> {
+    pub(super) async fn replace_warning(&self, metadata: &Metadata, job: Epoch) -> Option<String> {
         let backups = &metadata.backups;
         let (&epoch, snapshot) = backups
             .snapshots
@@ -261,7 +335,7 @@ impl<W: World> BackupService<W> {
     }
 
     /// Returns the progress of the jobs that are running in `metadata`.
-    pub async fn running_jobs(&self, metadata: &Metadata) -> Vec<JobStatus> {
+    pub(super) async fn running_jobs(&self, metadata: &Metadata) -> Vec<JobStatus> {
         self.running_jobs_within(metadata, STATUS_TIMEOUT).await
     }
 
@@ -345,5 +419,20 @@ impl<W: World> BackupService<W> {
             }
         }
         status
+    }
+
+    /// Has all nodes upload their log up to a time, if the repository has the archive.
+    pub(super) async fn flush_nodes(&self, repository: &str, until_secs: u32) {
+        let metadata = self.context.current_metadata();
+        if metadata.backups.archive_in(repository).is_some() {
+            self.ask_nodes_to_archive(&metadata, until_secs).await;
+            // If a restarted node has begun its run meanwhile, the others must confirm their uploads on that timeline.
+            let later = self.context.current_metadata();
+            if later.lineage.last_run() != metadata.lineage.last_run()
+                && !ProtocolBug::FlushArchiveOnce.is_injected()
+            {
+                self.ask_nodes_to_archive(&later, until_secs).await;
+            }
+        }
     }
 }

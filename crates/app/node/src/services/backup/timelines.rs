@@ -1,55 +1,41 @@
-//! Begins this node's timelines, and stores the cluster's lineage in its repositories.
-//!
-//! # Invariants
-//!
-//! * **TML1** A process writes no backup or log object until it has begun a timeline and stored that in the repository.
+//! Begins this node's timelines, which keep the cluster apart from its copies.
 
+use super::BackupError;
 use super::archive_cursor::Cursor;
-use super::disk_identity::{disk_identity, remember_volume};
-use super::{BackupError, BackupService, RETRY_PAUSE};
+use super::disk_identity::disk_identity;
+use super::job_log::JobLog;
 use crate::World;
-use futures_util::future::select;
-use quorate_backup::{Branch, LogOrigin};
-use quorate_cluster::{
-    BackupChange, Level, Lineage, Metadata, Task, Timeline, TimelineCause, TimelineId,
-};
+use crate::context::NodeContext;
+use quorate_backup::Branch;
+use quorate_cluster::{BackupChange, Level, Lineage, Task, Timeline, TimelineCause, TimelineId};
 use quorate_repository::Repository;
 use quorate_types::sync::lock;
-use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
 
-const RETRY_PAUSE_MAX: Duration = Duration::from_mins(5);
-/// The interval at which an idle cluster looks for its copies. Their pruning waits a day for a sign of it.
-const COPY_CHECK_INTERVAL: Duration = Duration::from_hours(1);
-
-/// This process's part in the cluster's timelines.
 #[derive(Default)]
-pub(super) struct TimelineState {
+struct TimelineState {
     /// The start of the current run, which may not be committed yet.
     run: Option<Timeline>,
     /// Whether an earlier run of this process was committed.
     has_earlier_run: bool,
-    /// The last timeline that this process stored in each repository.
-    published: BTreeMap<String, Option<TimelineId>>,
 }
 
-fn repositories_in_use(metadata: &Metadata) -> BTreeSet<String> {
-    let archive = metadata
-        .backups
-        .archive
-        .as_ref()
-        .map(|archive| &archive.repository);
-    metadata
-        .backups
-        .repositories
-        .keys()
-        .chain(archive)
-        .cloned()
-        .collect()
+/// This process's part in the cluster's timelines.
+pub(super) struct Timelines<W: World> {
+    context: Arc<NodeContext<W>>,
+    log: Arc<JobLog<W>>,
+    state: Mutex<TimelineState>,
 }
 
-impl<W: World> BackupService<W> {
+impl<W: World> Timelines<W> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>, log: &Arc<JobLog<W>>) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            log: log.clone(),
+            state: Mutex::default(),
+        })
+    }
+
     /// Returns a new timeline ID, or `None` below the format level of timelines.
     pub(super) fn new_timeline_id(&self) -> Option<TimelineId> {
         let metadata = self.context.current_metadata();
@@ -58,11 +44,11 @@ impl<W: World> BackupService<W> {
     }
 
     fn current_run(&self) -> Option<Timeline> {
-        let mut state = lock(&self.timelines);
+        let mut state = lock(&self.state);
         if state.run.is_none() {
             state.run = Some(Timeline {
                 id: self.new_timeline_id()?,
-                began_secs: self.wall_secs(),
+                began_secs: self.log.wall_secs(),
                 cause: TimelineCause::Run {
                     host: self.context.me(),
                     uploaded: Cursor::load(&self.context.world)
@@ -70,7 +56,7 @@ impl<W: World> BackupService<W> {
                         .map(|end| (end.secs, end.position)),
                     is_restart: self.context.fence.is_restart
                         && !state.has_earlier_run
-                        && self.is_owner(),
+                        && self.log.is_owner(),
                     disk: disk_identity(&self.context.world),
                 },
             });
@@ -117,7 +103,8 @@ impl<W: World> BackupService<W> {
             return Ok(None);
         };
         if self.committed_branch().lineage.get(timeline.id).is_none() {
-            self.commit(BackupChange::BeginTimeline { timeline })
+            self.log
+                .commit(BackupChange::BeginTimeline { timeline })
                 .await?;
         }
         Ok(Some(timeline.id))
@@ -126,7 +113,7 @@ impl<W: World> BackupService<W> {
     /// Ends this node's run, so that the next one records its last upload.
     pub(super) fn end_run(&self) {
         let lineage = self.committed_branch().lineage;
-        let mut state = lock(&self.timelines);
+        let mut state = lock(&self.state);
         if state
             .run
             .take_if(|run| lineage.get(run.id).is_some())
@@ -136,100 +123,15 @@ impl<W: World> BackupService<W> {
         }
     }
 
-    /// Prepares for a write to a repository (**TML1**), and returns the origin of new log objects.
-    pub(super) async fn announce(
-        &self,
-        name: &str,
-        repository: &Repository,
-    ) -> Result<Option<LogOrigin>, BackupError> {
-        let Some(run) = self.begin_run().await? else {
-            return Ok(None);
-        };
-        let branch = self.committed_branch();
-        let head = branch.lineage.head();
-        if lock(&self.timelines).published.get(name) != Some(&head) {
-            repository.publish(&branch).await?;
-            lock(&self.timelines)
-                .published
-                .insert(name.to_owned(), head);
-        }
-        Ok(Some(LogOrigin {
-            run,
-            timeline: branch.lineage.last_run().unwrap_or(run),
-        }))
-    }
-
-    /// Stores the lineage again, in case its object was lost.
-    pub(super) async fn republish(&self, name: &str) -> Result<Repository, BackupError> {
-        lock(&self.timelines).published.remove(name);
-        self.open_owned(name).await
-    }
-
-    /// Keeps the stored lineage current until the node stops, so that the pruning of a copy sees an idle cluster too.
-    pub(super) async fn publish_timelines(&self) {
-        let version = |metadata: &Metadata| (metadata.level, metadata.lineage.head());
-        let mut pause = RETRY_PAUSE;
-        loop {
-            self.until(|now| now.level >= Level::TIMELINES && !repositories_in_use(now).is_empty())
-                .await;
-            while !self.context.is_serving() {
-                self.context.world.sleep(RETRY_PAUSE / 5).await;
-            }
-            let metadata = self.context.current_metadata();
-            if metadata.level >= Level::VOLUME_UUIDS {
-                remember_volume(&self.context.world).await;
-            }
-            let mut must_retry = self.begin_run().await.is_err();
-            if self.is_leader() {
-                for name in repositories_in_use(&metadata) {
-                    // The next job or upload reports the error.
-                    must_retry |= self.show_to_copies(&name).await.is_err();
-                }
-            }
-            let wait = if must_retry {
-                pause
-            } else {
-                COPY_CHECK_INTERVAL
-            };
-            pause = if must_retry {
-                RETRY_PAUSE_MAX.min(pause * 2)
-            } else {
-                RETRY_PAUSE
-            };
-            // A repository that keeps failing must not delay the others.
-            let changed = self.until(|now| version(now) != version(&metadata));
-            select(pin!(changed), pin!(self.context.world.sleep(wait))).await;
-        }
-    }
-
-    /// Stores the lineage. Begins a timeline if a copy has all of it, and so takes this cluster for its own past.
-    async fn show_to_copies(&self, name: &str) -> Result<(), BackupError> {
-        let repository = self.open_owned(name).await?;
-        let others = repository.lineages_beside(&self.committed_branch()).await?;
-        let is_overtaken = || {
-            let own = self.committed_branch().lineage.head();
-            others.iter().any(|other| {
-                other.head() != own && own.is_some_and(|head| other.get(head).is_some())
-            })
-        };
-        if is_overtaken() {
-            // This node may merely be behind.
-            self.metadata_service.catch_up().await;
-            if is_overtaken() {
-                self.commit_mark().await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn commit_mark(&self) -> Result<(), BackupError> {
+    pub(super) async fn commit_mark(&self) -> Result<(), BackupError> {
         if let Some(id) = self.new_timeline_id() {
             let timeline = Timeline {
                 id,
-                began_secs: self.now_secs(),
+                began_secs: self.log.now_secs(),
                 cause: TimelineCause::Mark,
             };
-            self.commit(BackupChange::BeginTimeline { timeline })
+            self.log
+                .commit(BackupChange::BeginTimeline { timeline })
                 .await?;
         }
         Ok(())
@@ -261,20 +163,5 @@ impl<W: World> BackupService<W> {
             ));
         }
         Ok(())
-    }
-
-    /// Deletes the backups and the log of another copy of the cluster, and returns the IDs of those backups.
-    pub async fn drop_timeline(
-        &self,
-        repository: &str,
-        timeline: &str,
-    ) -> Result<Vec<String>, BackupError> {
-        self.metadata_service.catch_up().await;
-        self.flush_nodes(repository, self.now_secs()).await;
-        Ok(self
-            .open_owned(repository)
-            .await?
-            .drop_branch(timeline)
-            .await?)
     }
 }

@@ -135,6 +135,7 @@ impl<W: World> Worker<W> {
         }
         let Some(manifest) = self
             .service
+            .log
             .is_leader()
             .then(|| self.manifest(&metadata, task, &upload.finished.parts))
             .flatten()
@@ -142,6 +143,7 @@ impl<W: World> Worker<W> {
             return Ok(None);
         };
         self.service
+            .timelines
             .check_sole_writer(&upload.repository, task.backup)
             .await?;
         // Another job may have found damage in an object after this one reused it.
@@ -176,7 +178,7 @@ impl<W: World> Worker<W> {
             ..
         } = upload;
         own.follow_restarts(&metadata, repository, parts).await?;
-        if self.service.is_leader() || metadata.level < Level::PACKED_BACKUPS {
+        if self.service.log.is_leader() || metadata.level < Level::PACKED_BACKUPS {
             return Ok(repository.refresh_parts(&own.directory, parts).await?);
         }
         let (work, _) = self.assigned_ranges(&metadata, task, parts);
@@ -189,10 +191,15 @@ impl<W: World> Worker<W> {
     }
 
     async fn open_upload(&self, task: &BackupTask<'_>) -> Result<Upload, BackupError> {
-        let repository = self.service.open_owned(task.repository).await?;
+        let repository = self
+            .service
+            .repositories
+            .open_owned(task.repository)
+            .await?;
         if !repository.has_begun(task.backup).await? {
             // A copy that has finished the backup may have pruned the marker.
             self.service
+                .timelines
                 .check_sole_writer(&repository, task.backup)
                 .await?;
             return Err(BackupError::NotShared(task.repository.to_owned()));
@@ -286,7 +293,7 @@ impl<W: World> Worker<W> {
                             work.entry(group).or_default().push((table, range));
                         }
                     }
-                    Err(error) if !missing.is_empty() && self.service.is_leader() => {
+                    Err(error) if !missing.is_empty() && self.service.log.is_leader() => {
                         obstacle = Some(error);
                     }
                     Ok(_) | Err(_) => {}
@@ -420,7 +427,7 @@ impl<W: World> Worker<W> {
             scope: task.selection.to_string(),
             started_secs: task.started_secs,
             started_epoch: (metadata.level >= Level::TRANSACTIONS).then_some(self.id.0),
-            ended_secs: self.service.now_secs(),
+            ended_secs: self.service.log.now_secs(),
             omitted,
             replaced,
             datacenters: task.datacenters.to_vec(),

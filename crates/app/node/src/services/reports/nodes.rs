@@ -100,7 +100,7 @@ impl<W: World> LocalReporter<W> {
             bytes: backlog.bytes,
             oldest_millis: backlog.oldest_millis,
         });
-        let unarchived = self.backups.archive_state().pending_since_secs;
+        let unarchived = self.backups.archive.archive_state().pending_since_secs;
         let mut stats = NodeStats {
             epoch: metadata.epoch.0,
             not_ready: self

@@ -84,7 +84,7 @@ pub(super) async fn leave_out_failed<W: World>(
     let mut stalled = BTreeSet::new();
     let is_due = lock(&worker.stalls).begin_poll((state.attempt, state.step), context.now());
     if is_due {
-        let reports = worker.service.ask_nodes(metadata).await;
+        let reports = worker.service.status.ask_nodes(metadata).await;
         for host in state.waits_for.iter().filter(|host| **host != context.me()) {
             let mut jobs = reports
                 .0
@@ -119,9 +119,9 @@ pub(super) async fn leave_out_failed<W: World>(
     let change = BackupChange::LeaveOut {
         attempt: state.attempt,
         absent,
-        now_secs: worker.service.now_secs(),
+        now_secs: worker.service.log.now_secs(),
     };
-    Ok(worker.service.commit(change).await? != Change::None)
+    Ok(worker.service.log.commit(change).await? != Change::None)
 }
 
 #[cfg(test)]

@@ -68,6 +68,7 @@ impl<W: World> Step<'_, W> {
         let repository = self
             .worker
             .service
+            .repositories
             .open_reading(repository, &[ReadAhead::Manifest(backup)])
             .await?
             .with_pack_cache();

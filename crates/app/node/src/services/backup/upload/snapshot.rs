@@ -43,8 +43,8 @@ impl JobSnapshot {
         Ok(Some(Self {
             catalog: metadata.snapshot_catalog(worker.id)?,
             copies: copies.into_iter().map(|copy| (copy.source, copy)).collect(),
-            reports: service.ask_nodes(metadata).await,
-            now_secs: service.now_secs(),
+            reports: service.status.ask_nodes(metadata).await,
+            now_secs: service.log.now_secs(),
         }))
     }
 
