@@ -164,8 +164,8 @@ fn admit<W: World>(node: &Node<W>, login: &Login, client: IpAddr) -> Result<(), 
         node.current_metadata(),
         node.config().monitor_role.as_deref(),
     );
-    if metadata.is_superuser(&login.role)
-        || monitors.is_some_and(|role| metadata.is_member(&login.role, role))
+    if metadata.roles.is_superuser(&login.role)
+        || monitors.is_some_and(|role| metadata.roles.is_member(&login.role, role))
     {
         return Ok(());
     }

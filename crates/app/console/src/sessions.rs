@@ -20,7 +20,7 @@ impl Session {
     /// Returns whether the role could still log in with the same password.
     pub(crate) fn is_valid(&self, metadata: &Metadata) -> bool {
         let role = metadata.roles.get(&*self.login.role);
-        metadata.has_role_of(&self.login)
+        metadata.roles.has_role_of(&self.login)
             && role.is_some_and(|role| role.can_login && role.salted_hash == self.password)
     }
 }

@@ -175,10 +175,11 @@ impl LogIndex {
         let has_rounds = |table: &TableSchema| catalog.transactions.periods.contains_key(&table.id);
         // The commit record of a write to a selected table can be in any other transactional table.
         let needs_records = catalog
+            .keyspaces
             .base_tables()
             .any(|table| is_selected(table) && has_rounds(table));
         let mut one_per_quorum = BTreeMap::new();
-        for table in catalog.base_tables() {
+        for table in catalog.keyspaces.base_tables() {
             let needs = Needs {
                 local_quorums: is_selected(table),
                 global_quorums: needs_records && has_rounds(table),
@@ -239,6 +240,7 @@ impl LogIndex {
         let archive = catalog.backups.archive.as_ref();
         let saved: BTreeSet<_> = manifest.tables.iter().map(|table| table.version).collect();
         for table in catalog
+            .keyspaces
             .base_tables()
             .filter(|table| selection.includes(&table.keyspace, &table.name))
         {

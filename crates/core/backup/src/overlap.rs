@@ -58,7 +58,7 @@ impl Overlap {
             // A transactional table is read from a snapshot, which precedes the start. Its cut chooses the writes.
             if let Some(schema) = catalog.table_by_id(id)
                 && !replay.without_base.contains(&id)
-                && !catalog.was_transactional(id, started)
+                && !catalog.transactions.was_transactional(id, started)
             {
                 let grace_secs = schema.options.gc_grace_secs().max(REPLAY_MARGIN_SECS);
                 let cutoff_secs = manifest.header.started_secs.saturating_sub(grace_secs);

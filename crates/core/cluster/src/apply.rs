@@ -163,15 +163,20 @@ impl Metadata {
             Transformation::Movement(change) => self.change_movement(change),
             Transformation::View(change) => self.change_views(change),
             Transformation::Backup(change) => self.change_backups(change),
-            Transformation::Feed(change) => self.change_feeds(change),
-            Transformation::Drain(change) => self.change_drains(change),
-            Transformation::CaughtUp { host, tables } => Ok(self.note_caught_up(*host, tables)),
+            Transformation::Feed(change) => self.feeds.change_feeds(self.level, self.epoch, change),
+            Transformation::Drain(change) => self
+                .transactions
+                .change_drains(self.level, self.epoch, change),
+            Transformation::CaughtUp { host, tables } => {
+                Ok(self.catch_up.note_caught_up(*host, tables))
+            }
             Transformation::ChangeSetting { name, value } => {
-                self.change_setting(name, value.as_ref())
+                self.settings
+                    .change_setting(self.level, name, value.as_ref())
             }
-            Transformation::CreateFirstSuperuser { name, salted_hash } => {
-                self.create_first_superuser(name, salted_hash)
-            }
+            Transformation::CreateFirstSuperuser { name, salted_hash } => self
+                .roles
+                .create_first_superuser(self.level, self.epoch, name, salted_hash),
             Transformation::Authored { author, asked } => self.apply_authored(author, asked),
             Transformation::Dated { undated, .. } => self.change(&undated.0),
         }
@@ -241,24 +246,34 @@ impl Metadata {
                 table,
                 if_exists,
             } => self
+                .keyspaces
                 .check_is_not_log(keyspace, table)
                 .and_then(|()| self.drop_table(keyspace, table, *if_exists)),
             SchemaChange::CreateIndex {
                 definition,
                 if_not_exists,
-            } => self.create_index(definition, *if_not_exists),
+            } => self
+                .keyspaces
+                .create_index(self.level, self.epoch, definition, *if_not_exists),
             SchemaChange::DropIndex {
                 keyspace,
                 table,
                 name,
                 if_exists,
-            } => self.drop_index((keyspace, table.as_deref()), name, *if_exists),
+            } => self.keyspaces.drop_index(
+                self.epoch,
+                (keyspace, table.as_deref()),
+                name,
+                *if_exists,
+            ),
             SchemaChange::CreateType {
                 keyspace,
                 name,
                 fields,
                 if_not_exists,
-            } => self.create_type(keyspace, name, fields, *if_not_exists),
+            } => self
+                .keyspaces
+                .create_type(self.level, keyspace, name, fields, *if_not_exists),
             SchemaChange::AlterType {
                 keyspace,
                 name,

@@ -7,7 +7,7 @@
 //! * **Z2** Grants on all keyspaces do not cover the system keyspaces.
 //! * **Z3** Only superusers read `system_auth`.
 
-use crate::{Login, Metadata, Resource, Role};
+use crate::{Login, Resource, Role, Roles};
 use quorate_types::Permission;
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ pub enum Denied {
     },
 }
 
-impl Metadata {
+impl Roles {
     /// Checks that `role` has `permission` on `resource`.
     pub fn authorize(
         &self,
@@ -60,7 +60,7 @@ impl Metadata {
 
     /// Returns the login for a client that has authenticated as `role`, or `None` if the role may not log in.
     pub fn login(&self, role: &str) -> Option<Login> {
-        let role = self.roles.get(role).filter(|role| role.can_login)?;
+        let role = self.get(role).filter(|role| role.can_login)?;
         Some(Login {
             role: role.name.as_str().into(),
             created: role.created,
@@ -69,13 +69,13 @@ impl Metadata {
 
     /// Whether the role that the client logged in as is still there.
     pub fn has_role_of(&self, login: &Login) -> bool {
-        let role = self.roles.get(&*login.role);
+        let role = self.get(&*login.role);
         role.is_some_and(|role| role.created == login.created)
     }
 
     /// Whether the role exists and may log in.
     pub fn may_log_in(&self, role: &str) -> bool {
-        self.roles.get(role).is_some_and(|role| role.can_login)
+        self.get(role).is_some_and(|role| role.can_login)
     }
 
     /// Whether the role, or one that it is a member of, is a superuser.
@@ -94,7 +94,7 @@ impl Metadata {
         let mut visited = BTreeSet::new();
         let mut next = vec![role];
         while let Some(name) = next.pop() {
-            if let Some(role) = self.roles.get(name).filter(|_| visited.insert(name)) {
+            if let Some(role) = self.get(name).filter(|_| visited.insert(name)) {
                 found.push(role);
                 next.extend(role.member_of.iter().map(String::as_str));
             }

@@ -1,6 +1,6 @@
 //! The backups from which a restore takes its rows.
 
-use crate::{Level, LogReplay, Metadata, Refused, RestoreSource};
+use crate::{Level, LogReplay, Refused, RestoreSource};
 use quorate_types::TableId;
 use std::collections::BTreeMap;
 
@@ -35,10 +35,10 @@ impl LostRange {
     };
 }
 
-impl Metadata {
+impl Level {
     /// Returns the source of a restore from these backups, in a form that the cluster's format level can store.
     pub fn restore_source(
-        &self,
+        self,
         repository: String,
         sources: Vec<BackupSource>,
     ) -> Result<RestoreSource, Refused> {

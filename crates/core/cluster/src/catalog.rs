@@ -4,8 +4,8 @@ mod merge;
 mod protection;
 
 use crate::{
-    BackupState, Keyspace, Metadata, Refused, ReplicationStrategy, Resource, Routine, SavedTable,
-    Selection, TableSchema,
+    BackupState, Keyspace, Keyspaces, Metadata, Refused, ReplicationStrategy, Resource, Routine,
+    SavedTable, Selection, TableSchema,
 };
 use quorate_types::Token;
 use quorate_value::UserType;
@@ -127,51 +127,6 @@ impl Metadata {
         });
     }
 
-    /// Returns the user tables other than views and the logs of change feeds.
-    pub fn base_tables(&self) -> impl Iterator<Item = &Arc<TableSchema>> {
-        let tables = self
-            .keyspaces
-            .values()
-            .flat_map(|keyspace| keyspace.tables.values());
-        tables.filter(|table| table.view.is_none() && table.feed_base_name().is_none())
-    }
-
-    pub(crate) fn saved_tables(&self, selection: &Selection) -> Vec<SavedTable> {
-        let tables = self
-            .base_tables()
-            .filter(|table| selection.includes(&table.keyspace, &table.name));
-        let saved = tables.map(|table| SavedTable {
-            id: table.id,
-            truncated: table.truncated,
-            keyspace: table.keyspace.clone(),
-            name: table.name.clone(),
-        });
-        saved.collect()
-    }
-
-    /// Checks that the selected keyspace or table exists. `place` names this state in the error.
-    pub fn check_selection(&self, selection: &Selection, place: &str) -> Result<(), Refused> {
-        let Selection { keyspace, table } = selection;
-        let message = match self.table(keyspace, table).map(|table| &table.view) {
-            Ok(None)
-                if self
-                    .table(keyspace, table)
-                    .is_ok_and(|table| table.feed_base_name().is_some()) =>
-            {
-                format!("{selection} is the log of a change feed, which snapshots and backups omit")
-            }
-            Ok(None) => return Ok(()),
-            Ok(Some(view)) => format!(
-                "{selection} is a materialized view; select its base table {}, which includes it",
-                view.base_name
-            ),
-            Err(_) if !table.is_empty() => format!("{place} has no table {selection}"),
-            Err(_) if keyspace.is_empty() || self.keyspaces.contains_key(keyspace) => return Ok(()),
-            Err(_) => format!("{place} has no keyspace {keyspace}"),
-        };
-        Err(Refused::Invalid(message))
-    }
-
     /// Returns the catalog for a [`RestorePlan`](crate::RestorePlan): the selected objects of `source` under their new
     /// names. `place` names the source in errors. Each deviation from the source adds to `warnings`.
     pub fn restore_catalog(
@@ -181,7 +136,9 @@ impl Metadata {
         options: &RestoreOptions,
         warnings: &mut Vec<String>,
     ) -> Result<Self, Refused> {
-        source.check_selection(&options.selection, place)?;
+        source
+            .keyspaces
+            .check_selection(&options.selection, place)?;
         let mut catalog = source.catalog(&options.selection, |_| true);
         catalog.nodes.clear();
         if !options.adds_roles {
@@ -300,6 +257,50 @@ impl Metadata {
                 .collect();
         }
         self.resolve_routine_types().map_err(unknown)
+    }
+}
+
+impl Keyspaces {
+    /// Returns the user tables other than views and the logs of change feeds.
+    pub fn base_tables(&self) -> impl Iterator<Item = &Arc<TableSchema>> {
+        let tables = self.values().flat_map(|keyspace| keyspace.tables.values());
+        tables.filter(|table| table.view.is_none() && table.feed_base_name().is_none())
+    }
+
+    pub(crate) fn saved_tables(&self, selection: &Selection) -> Vec<SavedTable> {
+        let tables = self
+            .base_tables()
+            .filter(|table| selection.includes(&table.keyspace, &table.name));
+        let saved = tables.map(|table| SavedTable {
+            id: table.id,
+            truncated: table.truncated,
+            keyspace: table.keyspace.clone(),
+            name: table.name.clone(),
+        });
+        saved.collect()
+    }
+
+    /// Checks that the selected keyspace or table exists. `place` names this state in the error.
+    pub fn check_selection(&self, selection: &Selection, place: &str) -> Result<(), Refused> {
+        let Selection { keyspace, table } = selection;
+        let message = match self.table(keyspace, table).map(|table| &table.view) {
+            Ok(None)
+                if self
+                    .table(keyspace, table)
+                    .is_ok_and(|table| table.feed_base_name().is_some()) =>
+            {
+                format!("{selection} is the log of a change feed, which snapshots and backups omit")
+            }
+            Ok(None) => return Ok(()),
+            Ok(Some(view)) => format!(
+                "{selection} is a materialized view; select its base table {}, which includes it",
+                view.base_name
+            ),
+            Err(_) if !table.is_empty() => format!("{place} has no table {selection}"),
+            Err(_) if keyspace.is_empty() || self.contains_key(keyspace) => return Ok(()),
+            Err(_) => format!("{place} has no keyspace {keyspace}"),
+        };
+        Err(Refused::Invalid(message))
     }
 }
 

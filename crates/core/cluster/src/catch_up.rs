@@ -23,7 +23,7 @@
 //! * **CU5** A replica of a [stranded](CatchUp::is_stranded) range serves it only after every current replica has its
 //!   rows, and it has theirs. No transaction can run there before, so no future timestamp has to be lowered.
 
-use crate::{Access, Change, Level, Metadata, NodeState, Refused, ReplicaSet};
+use crate::{Access, Change, Level, Metadata, NodeState, Nodes, Refused, ReplicaSet};
 use quorate_types::{Epoch, HostId, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -245,9 +245,10 @@ impl Metadata {
         if absent.is_empty() {
             return Ok(());
         }
-        self.require_level(Level::CATCH_UP, "Continuing without a node")?;
+        self.level
+            .require_level(Level::CATCH_UP, "Continuing without a node")?;
         if let Err(needed) = self.check_majority(table, absent) {
-            return Err(self.lacks_majority(reason, &needed));
+            return Err(self.nodes.lacks_majority(reason, &needed));
         }
         let ranges = self.ranges_by_id(table);
         let is_replica = |host: &&HostId| ranges.iter().any(|(_, set)| set.contains(**host));
@@ -264,45 +265,6 @@ impl Metadata {
             && self.ranges_by_id(table).iter().any(|(_, set)| {
                 hosts.iter().all(|host| set.is_natural(*host)) && catch_up.is_stranded(table, set)
             })
-    }
-
-    /// Returns the error for work that cannot finish without some of the `needed` nodes.
-    pub fn lacks_majority(&self, reason: BehindReason, needed: &BTreeSet<HostId>) -> Refused {
-        Refused::Invalid(format!(
-            "the {} needs a majority of the replicas of every token range, but these nodes are down or still catching up: {}; \
-             start them, or replace or remove those that are lost, and try again",
-            reason.name(),
-            self.addresses_of(needed)
-        ))
-    }
-
-    /// Lists the addresses and IDs of nodes for a message.
-    pub(crate) fn addresses_of(&self, hosts: &BTreeSet<HostId>) -> String {
-        let name = |host: &HostId| match self.nodes.get(host) {
-            Some(node) => format!("{} ({host})", node.internode),
-            None => host.to_string(),
-        };
-        hosts.iter().map(name).collect::<Vec<_>>().join(", ")
-    }
-
-    /// Removes the records of a node that still have the given epochs (**CU2**).
-    pub(crate) fn note_caught_up(
-        &mut self,
-        host: HostId,
-        tables: &BTreeMap<TableId, Epoch>,
-    ) -> Change {
-        let done: BTreeSet<TableId> = self
-            .catch_up
-            .of_node(host)
-            .filter(|(table, behind)| tables.get(table) == Some(&behind.epoch))
-            .map(|(table, _)| table)
-            .collect();
-        if done.is_empty() {
-            return Change::None;
-        }
-        self.catch_up
-            .retain(|table, other| other != host || !done.contains(&table));
-        Change::CaughtUp
     }
 
     /// Removes the records of dropped tables and of nodes that have left (**CU3**), and the parts that nobody may load.
@@ -331,6 +293,47 @@ impl Metadata {
                     .get(table)
                     .is_some_and(|epoch| *epoch <= part.published)
         });
+    }
+}
+
+impl Nodes {
+    /// Returns the error for work that cannot finish without some of the `needed` nodes.
+    pub fn lacks_majority(&self, reason: BehindReason, needed: &BTreeSet<HostId>) -> Refused {
+        Refused::Invalid(format!(
+            "the {} needs a majority of the replicas of every token range, but these nodes are down or still catching up: {}; \
+             start them, or replace or remove those that are lost, and try again",
+            reason.name(),
+            self.addresses_of(needed)
+        ))
+    }
+
+    /// Lists the addresses and IDs of nodes for a message.
+    pub(crate) fn addresses_of(&self, hosts: &BTreeSet<HostId>) -> String {
+        let name = |host: &HostId| match self.get(host) {
+            Some(node) => format!("{} ({host})", node.internode),
+            None => host.to_string(),
+        };
+        hosts.iter().map(name).collect::<Vec<_>>().join(", ")
+    }
+}
+
+impl CatchUp {
+    /// Removes the records of a node that still have the given epochs (**CU2**).
+    pub(crate) fn note_caught_up(
+        &mut self,
+        host: HostId,
+        tables: &BTreeMap<TableId, Epoch>,
+    ) -> Change {
+        let done: BTreeSet<TableId> = self
+            .of_node(host)
+            .filter(|(table, behind)| tables.get(table) == Some(&behind.epoch))
+            .map(|(table, _)| table)
+            .collect();
+        if done.is_empty() {
+            return Change::None;
+        }
+        self.retain(|table, other| other != host || !done.contains(&table));
+        Change::CaughtUp
     }
 }
 

@@ -127,10 +127,10 @@ impl Metadata {
         metadata.schema_epoch.0 = Coded::read(reader)?;
         metadata.cluster_id = Coded::read(reader)?;
         metadata.cluster_name = Coded::read(reader)?;
-        metadata.nodes = wire::read_keyed(reader, |node: &Node| node.host_id)?;
-        metadata.keyspaces = wire::read_keyed(reader, schema::name_of)?;
+        metadata.nodes = wire::read_keyed(reader, |node: &Node| node.host_id)?.into();
+        metadata.keyspaces = wire::read_keyed(reader, schema::name_of)?.into();
         metadata.metadata_replicas = Coded::read(reader)?;
-        metadata.roles = wire::read_keyed(reader, roles::name_of)?;
+        metadata.roles = wire::read_keyed(reader, roles::name_of)?.into();
         metadata.movement = Coded::read(reader)?;
         metadata.waiting = Coded::read(reader)?;
         metadata.layout = Coded::read(reader)?;
@@ -296,7 +296,7 @@ fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
             }
         }
     }
-    if metadata.level < Level::RATE_LIMITS && metadata.has_rate_limits() {
+    if metadata.level < Level::RATE_LIMITS && metadata.keyspaces.has_rate_limits() {
         return corrupt(format!("a rate limit at format level {}", metadata.level));
     }
     feeds::check(metadata)?;

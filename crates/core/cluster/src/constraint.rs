@@ -1,6 +1,6 @@
 //! Column constraints: their definitions, and the rules for a valid set of them. `quorate_query` enforces them.
 
-use crate::{Column, ColumnKind, Level, Metadata, Refused, TableSchema};
+use crate::{Column, ColumnKind, Level, Refused, TableSchema};
 use bytes::Bytes;
 use quorate_value::text::parse_text;
 use quorate_value::{CqlType, Scalar};
@@ -175,9 +175,9 @@ impl Constraint {
     }
 }
 
-impl Metadata {
+impl Level {
     /// Validates the constraints of a new or changed table.
-    pub(crate) fn check_constraints(&self, table: &TableSchema) -> Result<(), Refused> {
+    pub(crate) fn check_constraints(self, table: &TableSchema) -> Result<(), Refused> {
         for column in table.constrained_columns() {
             self.require_level(Level::CONSTRAINTS, "A CHECK or NOT NULL constraint")?;
             check_column(table, column)?;
@@ -266,7 +266,7 @@ fn check_satisfiable(column: &Column) -> Result<(), Refused> {
 mod tests {
     use super::*;
     use crate::testing::definition;
-    use crate::{SchemaChange, TableChange, Transformation};
+    use crate::{Metadata, SchemaChange, TableChange, Transformation};
     use quorate_types::Epoch;
 
     #[test]
@@ -285,13 +285,14 @@ mod tests {
         metadata.level = Level(4);
         assert!(
             metadata
+                .level
                 .check_constraints(&table)
                 .unwrap_err()
                 .to_string()
                 .contains("requires format level 5")
         );
         metadata.level = Level(5);
-        metadata.check_constraints(&table).unwrap();
+        metadata.level.check_constraints(&table).unwrap();
         let change = TableChange::ConstrainColumn {
             name: "v".to_owned(),
             constraints,

@@ -6,7 +6,7 @@ mod retention;
 
 pub use retention::{EarlierTtl, Retention};
 
-use crate::{Level, Metadata, TableSchema};
+use crate::{Keyspaces, Level, Metadata, TableSchema};
 use quorate_data::change::FeedId;
 use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,7 +104,7 @@ impl Metadata {
     /// Returns the change feed of a table.
     #[inline]
     pub fn feed_of(&self, table: TableId) -> Option<&Feed> {
-        self.feeds.by_table.get(&table)
+        self.feeds.feed_of(table)
     }
 
     /// Returns whether the entry that led here from `before` enables a feed or changes its `ttl`, and must therefore be
@@ -115,26 +115,6 @@ impl Metadata {
                 let options = |metadata: &Self| metadata.table_by_id(*table)?.options.cdc;
                 feed.id.epoch > before.epoch || options(self) != options(before)
             })
-    }
-
-    /// Returns whether a hint or a logged batch is older than the ID watermark of its table's feed. It then comes from an
-    /// old copy of a disk, and its change has been published.
-    pub fn precedes_id_watermark(
-        &self,
-        table: TableId,
-        created_millis: u64,
-        now_millis: u64,
-    ) -> bool {
-        self.feed_of(table).is_some_and(|feed| {
-            // A watermark in the future comes from a wrong clock, and would cover new writes.
-            let watermark_millis = feed.id_watermark / 1_000;
-            created_millis < watermark_millis && watermark_millis <= now_millis
-        })
-    }
-
-    /// Returns the base table of a change feed's log.
-    pub fn base_of_log(&self, log: &TableSchema) -> Option<&Arc<TableSchema>> {
-        self.table(&log.keyspace, log.feed_base_name()?).ok()
     }
 
     /// Returns whether the nodes that satisfy `has` are a read quorum throughout a range of a table, in each datacenter in
@@ -169,5 +149,35 @@ impl Metadata {
     pub fn may_discard_changes(&self, table: TableId, epoch: Epoch) -> bool {
         (self.truncating.contains_key(&table) || self.is_outdated(table, epoch))
             && self.feed_of(table).is_some()
+    }
+}
+
+impl FeedMetadata {
+    /// Returns the change feed of a table.
+    #[inline]
+    pub fn feed_of(&self, table: TableId) -> Option<&Feed> {
+        self.by_table.get(&table)
+    }
+
+    /// Returns whether a hint or a logged batch is older than the ID watermark of its table's feed. It then comes from an
+    /// old copy of a disk, and its change has been published.
+    pub fn precedes_id_watermark(
+        &self,
+        table: TableId,
+        created_millis: u64,
+        now_millis: u64,
+    ) -> bool {
+        self.feed_of(table).is_some_and(|feed| {
+            // A watermark in the future comes from a wrong clock, and would cover new writes.
+            let watermark_millis = feed.id_watermark / 1_000;
+            created_millis < watermark_millis && watermark_millis <= now_millis
+        })
+    }
+}
+
+impl Keyspaces {
+    /// Returns the base table of a change feed's log.
+    pub fn base_of_log(&self, log: &TableSchema) -> Option<&Arc<TableSchema>> {
+        self.table(&log.keyspace, log.feed_base_name()?).ok()
     }
 }

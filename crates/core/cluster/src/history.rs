@@ -10,7 +10,7 @@ mod tests;
 
 pub use peers::{PeerClaim, PeerHistories, RESTART_HOLD};
 
-use crate::{Level, Metadata, TableSchema};
+use crate::{Keyspaces, Level, Metadata, TableSchema};
 use quorate_types::{Epoch, murmur3_h1};
 use std::sync::Arc;
 
@@ -81,7 +81,7 @@ impl Metadata {
         }
         let mut input = match self.history.head() {
             // The chain cannot cover the entries of earlier levels, but it can cover their effect on stored cells.
-            0 => self.column_identities(),
+            0 => self.keyspaces.column_identities(),
             parent => parent.to_be_bytes().to_vec(),
         };
         input.extend(self.epoch.0.to_be_bytes());
@@ -93,18 +93,6 @@ impl Metadata {
         let marks = &self.history.0;
         let (_, kept) = marks.split_at(marks.len().saturating_sub(MARKS_MAX - 1));
         self.history = History([kept, &[mark]].concat().into());
-    }
-
-    fn column_identities(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        for table in self.base_tables() {
-            out.extend(table.id.0.as_bytes());
-            for column in table.columns() {
-                out.extend(column.id.0.to_be_bytes());
-                out.extend(column.name.as_bytes());
-            }
-        }
-        out
     }
 
     /// Compares another node's mark with this history.
@@ -169,5 +157,19 @@ impl Metadata {
                 .any(|other| other.id == dropped.id)
         });
         has_same_columns && has_same_drops
+    }
+}
+
+impl Keyspaces {
+    fn column_identities(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        for table in self.base_tables() {
+            out.extend(table.id.0.as_bytes());
+            for column in table.columns() {
+                out.extend(column.id.0.to_be_bytes());
+                out.extend(column.name.as_bytes());
+            }
+        }
+        out
     }
 }

@@ -187,27 +187,29 @@ impl Metadata {
         self.level = level;
         Ok(Change::Nodes)
     }
+}
 
+impl Level {
     /// Rejects the use of a feature before the cluster has reached its format level.
-    pub fn require_level(&self, level: Level, feature: &str) -> Result<(), Refused> {
-        if self.level >= level {
+    pub fn require_level(self, level: Level, feature: &str) -> Result<(), Refused> {
+        if self >= level {
             return Ok(());
         }
         Err(Refused::Invalid(format!(
             "{feature} requires format level {level}, but the cluster is at level {}: \
              upgrade all nodes, then run `quorate admin finalize`",
-            self.level
+            self
         )))
     }
 
     /// Rejects a build that is older than the cluster's format level (**LV2**).
-    pub(crate) fn check_build(&self, build: &str) -> Result<(), Refused> {
-        if Level::of_build(build) >= self.level {
+    pub(crate) fn check_build(self, build: &str) -> Result<(), Refused> {
+        if Level::of_build(build) >= self {
             return Ok(());
         }
         Err(Refused::Node(format!(
             "the cluster is at format level {}, which version {build} cannot read: upgrade this node",
-            self.level
+            self
         )))
     }
 }

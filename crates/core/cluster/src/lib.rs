@@ -7,6 +7,9 @@
 //! transport, rows and failure detection are handled elsewhere; the crate uses no clock or randomness.
 //! The [`Planner`] turns an operator's request into the transformation that starts a range movement.
 //!
+//! [`Metadata`] consists of parts, such as [`Nodes`], [`Keyspaces`], [`Roles`] and [`BackupState`]. A rule that needs only
+//! one part is a method of that part, and takes the format level and the epoch as parameters if it needs them.
+//!
 //! Start with [`Metadata`], then [`Transformation`], then [`TableSchema`] and [`ReplicaSet`].
 
 mod allocation;
@@ -27,6 +30,7 @@ mod index;
 mod legacy;
 mod level;
 mod majority_loss;
+mod map_part;
 mod metadata;
 mod movement;
 mod node;
@@ -83,7 +87,7 @@ pub use movement::{
     NodePlan, NodePosition, PendingJoin, PlanError, PlannedChange, Planner, PolicyShortfall,
     QueueBackoff, QueuedChange, SILENCE, Takeovers,
 };
-pub use node::{Node, NodeState};
+pub use node::{Node, NodeState, Nodes};
 pub use options::{
     FeedOptions, Property, RateLimit, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy,
     TableConsistency, TableOptions, TransactionalMode, check_staleness_bound, staleness_bound,
@@ -91,10 +95,10 @@ pub use options::{
 pub use quorate_ring::ReplicationStrategy;
 pub use quorum::QuorumPolicy;
 pub use ring::{PendingReplicas, Replica, ReplicaSet, TokenRing};
-pub use role::{Login, Resource, Role, SaltedHash, ShaCrypt};
+pub use role::{Login, Resource, Role, Roles, SaltedHash, ShaCrypt};
 pub use routine::{Routine, RoutineBody, RoutineKind, RoutineName, Routines};
 pub use schema::{
-    Column, ColumnKind, DroppedColumn, Keyspace, Mask, SYSTEM_KEYSPACES, TableSchema,
+    Column, ColumnKind, DroppedColumn, Keyspace, Keyspaces, Mask, SYSTEM_KEYSPACES, TableSchema,
     is_replicated_system_keyspace, is_system_keyspace,
 };
 pub use schema_diff::changed_tables;

@@ -1,6 +1,6 @@
 //! Decides whether stopping or decommissioning a node would take away a majority that other failures have left.
 
-use crate::{Access, Metadata};
+use crate::{Access, Metadata, Nodes};
 use quorate_types::HostId;
 use std::collections::BTreeSet;
 
@@ -67,7 +67,11 @@ impl Metadata {
                         ];
                         if quorums.iter().any(|quorum| is_lost(&replicas, *quorum)) {
                             let subject = format!("keyspace {}", keyspace.name);
-                            return Err(self.majority_loss(subject, &replicas, &is_available));
+                            return Err(self.nodes.majority_loss(
+                                subject,
+                                &replicas,
+                                &is_available,
+                            ));
                         }
                     }
                 }
@@ -75,7 +79,11 @@ impl Metadata {
         }
         let replicas: Vec<HostId> = self.metadata_replicas.iter().copied().collect();
         if is_lost(&replicas, replicas.len() / 2 + 1) {
-            return Err(self.majority_loss(METADATA_LOG.to_owned(), &replicas, &is_available));
+            return Err(self.nodes.majority_loss(
+                METADATA_LOG.to_owned(),
+                &replicas,
+                &is_available,
+            ));
         }
         Ok(())
     }
@@ -92,11 +100,15 @@ impl Metadata {
             .collect();
         let up = replicas.iter().filter(|host| is_up(**host)).count();
         if up < replicas.len() && up <= replicas.len() / 2 {
-            return Err(self.majority_loss(METADATA_LOG.to_owned(), &replicas, &is_up));
+            return Err(self
+                .nodes
+                .majority_loss(METADATA_LOG.to_owned(), &replicas, &is_up));
         }
         Ok(())
     }
+}
 
+impl Nodes {
     fn majority_loss(
         &self,
         subject: String,
@@ -104,7 +116,7 @@ impl Metadata {
         is_available: &impl Fn(HostId) -> bool,
     ) -> MajorityLoss {
         let hosts = replicas.iter().filter(|host| !is_available(**host));
-        let nodes = hosts.filter_map(|host| self.nodes.get(host));
+        let nodes = hosts.filter_map(|host| self.get(host));
         MajorityLoss {
             subject,
             unavailable: nodes.map(|node| node.internode.to_string()).collect(),

@@ -12,9 +12,9 @@ mod table_directory;
 
 use crate::placement::{Placement, RingMembers};
 use crate::{
-    BackupState, ClusterSettings, History, Keyspace, LayoutEpochs, Level, Movement, MovementStep,
-    Node, NodeState, PendingJoin, Replica, ReplicaSet, ReplicationStrategy, Role, Routines,
-    TableSchema, TokenRing, View,
+    BackupState, ClusterSettings, History, Keyspace, Keyspaces, LayoutEpochs, Level, Movement,
+    MovementStep, Node, NodeState, Nodes, PendingJoin, Replica, ReplicaSet, ReplicationStrategy,
+    Roles, Routines, TableSchema, TokenRing, View,
 };
 use quorate_types::{ClusterId, Epoch, HostId, TableId, Token, TokenRange, murmur3_h1};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,13 +34,13 @@ pub struct Metadata {
     /// The cluster's name.
     pub cluster_name: String,
     /// Every node, those that left included.
-    pub nodes: BTreeMap<HostId, Node>,
+    pub nodes: Nodes,
     /// The users' keyspaces.
-    pub keyspaces: BTreeMap<String, Arc<Keyspace>>,
+    pub keyspaces: Keyspaces,
     /// The nodes that decide the next entry of the metadata log.
     pub metadata_replicas: BTreeSet<HostId>,
     /// The roles and their permissions, by name.
-    pub roles: BTreeMap<String, Arc<Role>>,
+    pub roles: Roles,
     /// The range movement in progress.
     pub movement: Option<Movement>,
     /// The nodes that will join with the next movement.
@@ -151,15 +151,15 @@ impl Metadata {
             schema_epoch: Epoch::NONE,
             cluster_id: ClusterId::NONE,
             cluster_name: cluster_name.into(),
-            nodes: BTreeMap::new(),
-            keyspaces: BTreeMap::new(),
+            nodes: Nodes::default(),
+            keyspaces: Keyspaces::default(),
             metadata_replicas: BTreeSet::new(),
-            roles: BTreeMap::new(),
+            roles: Roles::default(),
             movement: None,
             waiting: BTreeMap::new(),
             layout: LayoutEpochs::default(),
             level: Level::FIRST,
-            routines: Routines::new(),
+            routines: Routines::default(),
             truncating: BTreeMap::new(),
             backups: BackupState::default(),
             settings: ClusterSettings::default(),
@@ -348,17 +348,12 @@ impl Metadata {
     /// The keyspace with this name.
     #[inline]
     pub fn keyspace(&self, name: &str) -> Result<&Arc<Keyspace>, Missing> {
-        self.keyspaces
-            .get(name)
-            .ok_or_else(|| Missing::Keyspace(name.to_owned()))
+        self.keyspaces.keyspace(name)
     }
 
     /// The table with this name.
     pub fn table(&self, keyspace: &str, name: &str) -> Result<&Arc<TableSchema>, Missing> {
-        self.keyspace(keyspace)?
-            .tables
-            .get(name)
-            .ok_or_else(|| Missing::Table(name.to_owned()))
+        self.keyspaces.table(keyspace, name)
     }
 
     /// The table with this id; `None` when it was dropped or is not known yet.
@@ -414,9 +409,7 @@ impl Metadata {
 
     /// Returns all nodes that have not left, including those that are joining or leaving.
     pub fn present_nodes(&self) -> impl Iterator<Item = &Node> {
-        self.nodes
-            .values()
-            .filter(|node| node.state != NodeState::Left)
+        self.nodes.present_nodes()
     }
 
     /// The datacenters of the present nodes.
@@ -477,6 +470,30 @@ impl Metadata {
             *byte = hashed;
         }
         uuid::Builder::from_md5_bytes(bytes).into_uuid()
+    }
+}
+
+impl Keyspaces {
+    /// The keyspace with this name.
+    #[inline]
+    pub fn keyspace(&self, name: &str) -> Result<&Arc<Keyspace>, Missing> {
+        self.get(name)
+            .ok_or_else(|| Missing::Keyspace(name.to_owned()))
+    }
+
+    /// The table with this name.
+    pub fn table(&self, keyspace: &str, name: &str) -> Result<&Arc<TableSchema>, Missing> {
+        self.keyspace(keyspace)?
+            .tables
+            .get(name)
+            .ok_or_else(|| Missing::Table(name.to_owned()))
+    }
+}
+
+impl Nodes {
+    /// Returns all nodes that have not left, including those that are joining or leaving.
+    pub fn present_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.values().filter(|node| node.state != NodeState::Left)
     }
 }
 

@@ -48,8 +48,8 @@ pub use queue::{MovementQueue, QueueBackoff, QueuedChange};
 pub use takeover::{Assignment, Takeovers};
 
 use crate::{
-    Keyspace, Metadata, Node, NodeState, PendingReplicas, Replica, ReplicaSet, ReplicationStrategy,
-    TableConsistency,
+    Keyspace, Metadata, NodeState, Nodes, PendingReplicas, Replica, ReplicaSet,
+    ReplicationStrategy, TableConsistency,
 };
 use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -263,7 +263,7 @@ impl Metadata {
     }
 
     /// Returns the nodes as they will be when the current movement completes.
-    pub(crate) fn pending_nodes(&self) -> BTreeMap<HostId, Node> {
+    pub(crate) fn pending_nodes(&self) -> Nodes {
         let mut nodes = self.nodes.clone();
         for node in nodes.values_mut() {
             match node.state {

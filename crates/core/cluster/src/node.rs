@@ -1,9 +1,16 @@
 //! A node as recorded in the metadata log: its identity, addresses, location and tokens. Liveness is tracked by
 //! gossip.
 
+use crate::map_part::impl_map_part;
 use quorate_types::{Endpoint, HostId, Token};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+
+/// All nodes of a cluster, including those that have left.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Nodes(BTreeMap<HostId, Node>);
+
+impl_map_part!(Nodes, HostId, Node);
 
 /// One node of the cluster. The host id is its identity; the addresses are attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]

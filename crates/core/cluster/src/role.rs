@@ -2,6 +2,7 @@
 //! changes roles.
 
 use crate::RoutineName;
+use crate::map_part::impl_map_part;
 use quorate_types::{Epoch, Permission};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,6 +13,12 @@ use std::sync::Arc;
 const HASH_COST_MAX: u8 = 14;
 /// Characters of a bcrypt hash: prefix, cost, salt and digest.
 const HASH_CHARS: usize = 60;
+
+/// All roles, by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Roles(BTreeMap<String, Arc<Role>>);
+
+impl_map_part!(Roles, String, Arc<Role>);
 
 /// A user that may log in, or a set of permissions to be granted to other roles.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

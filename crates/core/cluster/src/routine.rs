@@ -1,8 +1,9 @@
 //! Routines: user-defined functions and aggregates. These are plain data; `apply` validates them, and nothing here
 //! inspects a WebAssembly module.
 
+use crate::map_part::impl_map_part;
 use crate::user_types::resolve;
-use crate::{Metadata, UserTypes, quoted_text};
+use crate::{UserTypes, quoted_text};
 use bytes::Bytes;
 use quorate_value::text::format_literal;
 use quorate_value::{CqlType, quoted_name};
@@ -11,7 +12,10 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The routines of all keyspaces.
-pub type Routines = BTreeMap<RoutineName, Arc<Routine>>;
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Routines(BTreeMap<RoutineName, Arc<Routine>>);
+
+impl_map_part!(Routines, RoutineName, Arc<Routine>);
 
 /// The unique name of a routine: its keyspace, name and argument types.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -254,10 +258,10 @@ impl Routine {
     }
 }
 
-impl Metadata {
+impl Routines {
     /// The routines of a keyspace, by name.
     pub fn routines_in<'a>(&'a self, keyspace: &'a str) -> impl Iterator<Item = &'a Arc<Routine>> {
-        let from = self.routines.range(RoutineName::new(keyspace, "", [])..);
+        let from = self.range(RoutineName::new(keyspace, "", [])..);
         from.map(|(_, routine)| routine)
             .take_while(move |routine| routine.keyspace == keyspace)
     }
@@ -268,7 +272,7 @@ impl Metadata {
         keyspace: &'a str,
         name: &'a str,
     ) -> impl Iterator<Item = &'a Arc<Routine>> {
-        let from = self.routines.range(RoutineName::new(keyspace, name, [])..);
+        let from = self.range(RoutineName::new(keyspace, name, [])..);
         from.map(|(_, routine)| routine)
             .take_while(move |routine| routine.keyspace == keyspace && routine.name == name)
     }

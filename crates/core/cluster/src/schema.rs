@@ -9,6 +9,7 @@
 //!   regulars by name.
 //! * **S2** A [`ColumnId`] is never given to two columns of one table, dropped ones included.
 
+use crate::map_part::impl_map_part;
 use crate::{
     Constraint, DroppedColumns, IndexSchema, ReplicationStrategy, TableOptions, UserTypes, View,
 };
@@ -41,6 +42,12 @@ pub fn is_system_keyspace(name: &str) -> bool {
 pub fn is_replicated_system_keyspace(name: &str) -> bool {
     matches!(name, "system_auth" | "system_distributed" | "system_traces")
 }
+
+/// The users' keyspaces, by name.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Keyspaces(BTreeMap<String, Arc<Keyspace>>);
+
+impl_map_part!(Keyspaces, String, Arc<Keyspace>);
 
 /// A namespace of tables that are replicated alike.
 #[derive(Debug, Clone, PartialEq)]

@@ -14,7 +14,7 @@ pub use catalogue::Setting;
 pub use guardrail::{Guardrail, Violation};
 pub use kind::level_bit;
 
-use crate::{Change, Level, Metadata, Refused};
+use crate::{Change, Level, Refused};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -52,26 +52,25 @@ impl ClusterSettings {
     }
 }
 
-impl Metadata {
+impl ClusterSettings {
     /// Stores the cluster's value of a setting, or removes it.
     pub(crate) fn change_setting(
         &mut self,
+        level: Level,
         name: &str,
         new: Option<&ClusterValue>,
     ) -> Result<Change, Refused> {
-        self.require_level(Level::LIVE_SETTINGS, "Changing a setting")?;
-        let settings = &mut self.settings;
-        if settings.values.get(name).map(|old| old.value) == new.map(|new| new.value) {
+        level.require_level(Level::LIVE_SETTINGS, "Changing a setting")?;
+        if self.values.get(name).map(|old| old.value) == new.map(|new| new.value) {
             return Ok(Change::None);
         }
         if let Some(new) = new {
             if name == Setting::WriteTimeout.name() {
-                settings.longest_write_timeout_ms =
-                    settings.longest_write_timeout_ms.max(new.value);
+                self.longest_write_timeout_ms = self.longest_write_timeout_ms.max(new.value);
             }
-            settings.values.insert(name.to_owned(), new.clone());
+            self.values.insert(name.to_owned(), new.clone());
         } else {
-            settings.values.remove(name);
+            self.values.remove(name);
         }
         Ok(Change::Settings)
     }

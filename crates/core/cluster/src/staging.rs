@@ -1,7 +1,9 @@
 //! The placement of staging tables, and the replicas from which a snapshot or backup takes each range.
 
 use crate::placement::RingMembers;
-use crate::{Metadata, ReplicaSet, StagingTable, TableSchema, TransactionalMode, batches_table};
+use crate::{
+    BackupState, Metadata, ReplicaSet, StagingTable, TableSchema, TransactionalMode, batches_table,
+};
 use quorate_types::{HostId, TableId, TokenRange};
 use std::sync::Arc;
 
@@ -43,33 +45,6 @@ impl ReplicaSet {
 }
 
 impl Metadata {
-    /// Returns the schemas with which the engine stores the staging tables. Their columns are placeholders, because
-    /// the engine interprets columns only for indexes.
-    pub fn staging_schemas(&self) -> Vec<Arc<TableSchema>> {
-        let Some((.., state)) = self.backups.restore() else {
-            return Vec::new();
-        };
-        let schemas = state.tables.iter().map(|table| {
-            let mut schema = Arc::unwrap_or_clone(batches_table());
-            schema.id = table.id;
-            schema.keyspace.clone_from(&table.keyspace);
-            schema.name.clone_from(&table.name);
-            schema.options = table.options.clone();
-            schema.truncated = state.attempt;
-            Arc::new(schema)
-        });
-        schemas.collect()
-    }
-
-    /// Returns whether a staging table with this ID will be transactional.
-    pub fn is_staging_transactional(&self, id: TableId) -> bool {
-        let restore = self.backups.restore();
-        let mut tables = restore.iter().flat_map(|(.., state)| &state.tables);
-        tables.any(|table| {
-            table.id == id && table.options.transactional_mode != TransactionalMode::Off
-        })
-    }
-
     /// Returns whether a user table, a view or a staging table has this ID.
     pub fn stores_table(&self, id: TableId) -> bool {
         self.table_by_id(id).is_some()
@@ -104,5 +79,34 @@ impl Metadata {
         ranges
             .iter()
             .all(|(_, replicas)| replicas.intersects_every_quorum(has))
+    }
+}
+
+impl BackupState {
+    /// Returns the schemas with which the engine stores the staging tables. Their columns are placeholders, because
+    /// the engine interprets columns only for indexes.
+    pub fn staging_schemas(&self) -> Vec<Arc<TableSchema>> {
+        let Some((.., state)) = self.restore() else {
+            return Vec::new();
+        };
+        let schemas = state.tables.iter().map(|table| {
+            let mut schema = Arc::unwrap_or_clone(batches_table());
+            schema.id = table.id;
+            schema.keyspace.clone_from(&table.keyspace);
+            schema.name.clone_from(&table.name);
+            schema.options = table.options.clone();
+            schema.truncated = state.attempt;
+            Arc::new(schema)
+        });
+        schemas.collect()
+    }
+
+    /// Returns whether a staging table with this ID will be transactional.
+    pub fn is_staging_transactional(&self, id: TableId) -> bool {
+        let restore = self.restore();
+        let mut tables = restore.iter().flat_map(|(.., state)| &state.tables);
+        tables.any(|table| {
+            table.id == id && table.options.transactional_mode != TransactionalMode::Off
+        })
     }
 }

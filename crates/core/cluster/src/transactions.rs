@@ -136,11 +136,6 @@ impl TableSchema {
 }
 
 impl Metadata {
-    /// Returns the mode of a table if it is not yet fully enabled.
-    pub fn pending_mode(&self, table: TableId) -> Option<TransactionalMode> {
-        self.transactions.enabling.get(&table).copied()
-    }
-
     /// Returns the table whose mode the current movement enables. That movement needs or excuses every node, because any
     /// node may hold hints or logged batches for the table.
     pub fn table_gaining_mode(&self) -> Option<&TableSchema> {
@@ -171,10 +166,17 @@ impl Metadata {
             })
             .find(|(required, having)| having < required)
     }
+}
+
+impl TransactionMetadata {
+    /// Returns the mode of a table if it is not yet fully enabled.
+    pub fn pending_mode(&self, table: TableId) -> Option<TransactionalMode> {
+        self.enabling.get(&table).copied()
+    }
 
     /// Returns whether a table was transactional at an epoch.
     pub fn was_transactional(&self, table: TableId, epoch: Epoch) -> bool {
-        let mut periods = self.transactions.periods.get(&table).into_iter().flatten();
+        let mut periods = self.periods.get(&table).into_iter().flatten();
         periods.any(|period| period.from <= epoch && period.until.is_none_or(|until| epoch < until))
     }
 }

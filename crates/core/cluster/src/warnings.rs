@@ -1,6 +1,6 @@
 //! Client warnings for schema changes that succeeded.
 
-use crate::{Change, Metadata, ReplicationStrategy};
+use crate::{Change, Metadata, Nodes, ReplicationStrategy};
 
 const QUEUED: &str = "is queued, because its range movement cannot run now. It starts automatically, and takes effect \
     when that movement finishes (see `quorate admin movement`)";
@@ -25,7 +25,7 @@ impl Metadata {
             )];
         }
         if let Change::TableAltered { keyspace, name, id } = change
-            && self.pending_mode(*id).is_some()
+            && self.transactions.pending_mode(*id).is_some()
             && self.has_policy_movement(*id)
         {
             return vec![format!(
@@ -49,7 +49,7 @@ impl Metadata {
         else {
             return Vec::new();
         };
-        let mut warnings = self.too_few_nodes(name, latest);
+        let mut warnings = self.nodes.too_few_nodes(name, latest);
         let is_queued = self.queue.replication.contains_key(name);
         let losses = lost_replicas(&keyspace.replication, latest);
         if !losses.is_empty() {
@@ -78,7 +78,9 @@ impl Metadata {
         }
         warnings
     }
+}
 
+impl Nodes {
     fn too_few_nodes(&self, name: &str, replication: &ReplicationStrategy) -> Vec<String> {
         match replication {
             ReplicationStrategy::Simple { factor } => {

@@ -21,6 +21,7 @@ pub(crate) fn require(
     resource: &Resource,
 ) -> Result<(), RequestError> {
     metadata
+        .roles
         .authorize(actor, permission, resource)
         .map_err(|denied| RequestError::Unauthorized(denied.to_string()))
 }

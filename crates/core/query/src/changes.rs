@@ -130,6 +130,7 @@ impl<'t> ChangeDecoder<'t> {
     pub fn new(metadata: &Metadata, table: &'t TableSchema, actor: Option<&str>) -> Self {
         let hides_values = actor.is_some_and(|actor| {
             metadata
+                .roles
                 .authorize(actor, Permission::Unmask, &of_table(table))
                 .is_err()
         });

@@ -201,7 +201,7 @@ pub fn prepare_load(
         keyspace: Some(keyspace.to_owned()),
         name: table.to_owned(),
     })?;
-    if table.is_transactional() || metadata.pending_mode(table.id).is_some() {
+    if table.is_transactional() || metadata.transactions.pending_mode(table.id).is_some() {
         return Err(invalid(format!(
             "Cannot load rows into the transactional table {}: load them while its transactional_mode is 'off', or use INSERT",
             table.full_name()

@@ -145,7 +145,12 @@ impl SelectPlan {
     ) -> Result<(), RequestError> {
         let columns = &self.shape.masked_conditions;
         let (table, resource) = (self.table(), of_table(self.table()));
-        let may = |permission| metadata.authorize(actor, permission, &resource).is_ok();
+        let may = |permission| {
+            metadata
+                .roles
+                .authorize(actor, permission, &resource)
+                .is_ok()
+        };
         if columns.is_empty() || may(Permission::Unmask) || may(Permission::SelectMasked) {
             return Ok(());
         }
@@ -197,6 +202,7 @@ impl Shape {
         let (table, is_masked) = (of_table(&self.table), !self.masks.is_empty());
         let may_see = |actor| {
             metadata
+                .roles
                 .authorize(actor, Permission::Unmask, &table)
                 .is_ok()
         };

@@ -76,8 +76,8 @@ impl<F: Frontend> AdminGuard<F> {
             return Ok(());
         };
         let metadata = self.frontend.metadata();
-        if metadata.is_superuser(&login.role)
-            || other_role.is_some_and(|role| metadata.is_member(&login.role, role))
+        if metadata.roles.is_superuser(&login.role)
+            || other_role.is_some_and(|role| metadata.roles.is_member(&login.role, role))
         {
             return Ok(());
         }

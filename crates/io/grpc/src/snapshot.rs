@@ -69,6 +69,7 @@ fn of_table(metadata: &Metadata, table: &TableSchema) -> proto::cluster_snapshot
         // Drivers must stop repeating writes before the mode takes effect.
         transactional: table.is_transactional()
             || metadata
+                .transactions
                 .pending_mode(table.id)
                 .is_some_and(|mode| mode != TransactionalMode::Off),
     }

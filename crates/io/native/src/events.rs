@@ -61,7 +61,7 @@ impl View {
         let placements = placements.filter(|node| nodes.contains_key(&node.host_id));
         let placements =
             placements.map(|node| (node.host_id, (node.rack.clone(), node.tokens.clone())));
-        let mut keyspaces = metadata.keyspaces.clone();
+        let mut keyspaces = BTreeMap::clone(&metadata.keyspaces);
         // The first change feed adds system tables.
         for keyspace in system_keyspaces(&metadata) {
             keyspaces.insert(keyspace.name.clone(), Arc::clone(keyspace));
@@ -258,7 +258,7 @@ mod tests {
                 .collect(),
             placements: BTreeMap::new(),
             keyspaces: BTreeMap::from([("shop".to_owned(), Arc::new(keyspace))]),
-            routines: Routines::new(),
+            routines: Routines::default(),
         }
     }
 
@@ -360,7 +360,7 @@ mod tests {
                 },
             };
             View {
-                routines: Routines::from([(routine.full_name(), routine.into())]),
+                routines: Routines::from_iter([(routine.full_name(), routine.into())]),
                 ..view(&[], &[])
             }
         };

@@ -82,8 +82,10 @@ impl<W: World> LiveSettings<W> {
         let has_guardrails = Guardrail::ALL
             .into_iter()
             .any(|guardrail| self.is_configured(guardrail));
-        self.has_guardrails
-            .store(has_guardrails || metadata.has_rate_limits(), Relaxed);
+        self.has_guardrails.store(
+            has_guardrails || metadata.keyspaces.has_rate_limits(),
+            Relaxed,
+        );
         if has_changed {
             self.changed.notify_waiters();
         }

@@ -32,7 +32,7 @@ impl LossStore {
         let current = stored.clone().unwrap_or_else(|| {
             tracing::warn!("failed to read the record of data losses; `quorate admin verify` will report every table");
             let mut losses = Losses::default();
-            for table in metadata.base_tables() {
+            for table in metadata.keyspaces.base_tables() {
                 losses.record(table.id, table.truncated, TokenRange::FULL, me);
             }
             losses

@@ -45,7 +45,11 @@ pub(super) fn update_late(
     now_millis: u64,
 ) -> EncodedMutation {
     match metadata.feed_of(late.table) {
-        Some(_) if metadata.precedes_id_watermark(late.table, created_millis, now_millis) => {
+        Some(_)
+            if metadata
+                .feeds
+                .precedes_id_watermark(late.table, created_millis, now_millis) =>
+        {
             let mut mutation = Mutation::clone(&late);
             mutation.remove_changes();
             mutation.into()

@@ -233,7 +233,7 @@ pub fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
         .flat_map(|keyspace| keyspace.tables.values().cloned());
     users
         .chain(system_tables(metadata))
-        .chain(metadata.staging_schemas())
+        .chain(metadata.backups.staging_schemas())
         .chain(metadata.snapshot_copy_schemas())
         .collect()
 }

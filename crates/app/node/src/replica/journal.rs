@@ -178,6 +178,7 @@ impl<W: World> Journals<W> {
             return Ok(BTreeMap::new());
         }
         let copies: BTreeMap<TableId, TableId> = metadata
+            .backups
             .snapshot_copies(job)
             .into_iter()
             .map(|copy| (copy.source, copy.id))

@@ -142,7 +142,7 @@ impl<W: World> Recovery<W> {
         service.context.fence.set_blocked_by(None);
         // Only now is the metadata known to be current.
         service.context.live.outlast_live_write_timeout().await;
-        let staging = service.context.current_metadata().staging_schemas();
+        let staging = service.context.current_metadata().backups.staging_schemas();
         let staging: Vec<TableId> = staging.iter().map(|table| table.id).collect();
         let tables = service
             .context

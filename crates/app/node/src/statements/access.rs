@@ -99,8 +99,8 @@ impl<W: World> AccessControl<W> {
         prepared: &Prepared,
     ) -> Result<(), RequestError> {
         if let Some(login) = &options.login
-            && metadata.has_role_of(login)
-            && metadata.may_log_in(&login.role)
+            && metadata.roles.has_role_of(login)
+            && metadata.roles.may_log_in(&login.role)
         {
             return Ok(());
         }
@@ -141,7 +141,9 @@ impl<W: World> AccessControl<W> {
         prepared: &Prepared,
     ) -> Result<(), RequestError> {
         match login {
-            Some(login) if metadata.has_role_of(login) => prepared.authorize(metadata, &login.role),
+            Some(login) if metadata.roles.has_role_of(login) => {
+                prepared.authorize(metadata, &login.role)
+            }
             None if !self.context.config.authentication => Ok(()),
             Some(login) => Err(RequestError::Unauthorized(format!(
                 "The role {} that you logged in as has been dropped",
@@ -178,6 +180,7 @@ impl<W: World> AccessControl<W> {
         let login = if is_right {
             // Use the metadata that the hash came from. The next request sees any later change.
             metadata
+                .roles
                 .login(&name)
                 .ok_or_else(|| format!("{name} is not permitted to log in"))
         } else {

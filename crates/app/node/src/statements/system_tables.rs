@@ -157,7 +157,7 @@ impl<W: World> SystemTables<W> {
         let (keyspace, name) = (table.keyspace.as_str(), table.name.as_str());
         Snapshot {
             metadata,
-            for_superuser: login.is_some_and(|login| metadata.is_superuser(&login.role)),
+            for_superuser: login.is_some_and(|login| metadata.roles.is_superuser(&login.role)),
             local: LocalNode {
                 host_id: self.context.me(),
                 generation,

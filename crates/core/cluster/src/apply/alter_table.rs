@@ -29,7 +29,7 @@ impl Metadata {
         let Some((within, old)) = found else {
             return missing_table(keyspace, table, if_exists);
         };
-        self.check_is_not_log(keyspace, table)?;
+        self.keyspaces.check_is_not_log(keyspace, table)?;
         if old.view.is_some() {
             return invalid(
                 "Cannot use ALTER TABLE on a materialized view; use ALTER MATERIALIZED VIEW instead",
@@ -63,8 +63,8 @@ impl Metadata {
                 editor.rename(renames, *if_exists)?;
             }
             TableChange::SetOptions(properties) => {
-                self.check_rate_limit(properties)?;
-                self.check_feed_option(properties)?;
+                self.level.check_rate_limit(properties)?;
+                self.level.check_feed_option(properties)?;
                 editor.set_options(properties)?;
             }
             TableChange::ConstrainColumn {
@@ -87,7 +87,7 @@ impl Metadata {
             },
         }
         let mut altered = TableSchema::new(editor.head, editor.columns.into_values().collect());
-        self.check_constraints(&altered)?;
+        self.level.check_constraints(&altered)?;
         let old_queue = self.queue.clone();
         let pending = if let TableChange::SetOptions(properties) = change {
             self.defer_options(&old, &mut altered, properties)?
@@ -105,7 +105,7 @@ impl Metadata {
             id: altered.id,
         };
         self.alter_views_of(&altered, change)?;
-        self.put_table(altered);
+        self.keyspaces.put_table(altered);
         if let Some(pending) = pending {
             self.move_ranges(Movement {
                 consistency: BTreeMap::from([(old.id, pending)]),
@@ -139,7 +139,7 @@ impl Metadata {
                 "Set transactional_mode and consistency in separate statements, because each needs its own repair",
             );
         }
-        if self.pending_mode(old.id).is_some() && (sets_mode || !self.must_queue()?) {
+        if self.transactions.pending_mode(old.id).is_some() && (sets_mode || !self.must_queue()?) {
             self.check_no_movement()?;
             return invalid(old.aborted_mode_message());
         }
@@ -352,7 +352,7 @@ fn check_compatible(
     }
     if dropped.cql_type != new_type {
         // Older builds refuse this log entry, and all nodes must decide alike (LV1).
-        metadata.require_level(
+        metadata.level.require_level(
             Level::COMPATIBLE_TYPES,
             "Adding a dropped column again with another type",
         )?;

@@ -19,7 +19,8 @@ impl Metadata {
         if !properties.contains_key(TableConsistency::NAME) {
             return Ok(());
         }
-        self.require_level(Level::CONSISTENCY, "The consistency option")?;
+        self.level
+            .require_level(Level::CONSISTENCY, "The consistency option")?;
         let current = self
             .keyspaces
             .get(&table.keyspace)
@@ -69,7 +70,7 @@ impl Metadata {
             return Ok(None);
         }
         altered.options.consistency = current;
-        if pending == Some(&wanted) && self.pending_mode(old.id).is_none() {
+        if pending == Some(&wanted) && self.transactions.pending_mode(old.id).is_none() {
             // The statement was repeated.
             return Ok(None);
         }
@@ -89,7 +90,7 @@ impl Metadata {
         let tables: Vec<TableSchema> = tables.map(|table| TableSchema::clone(table)).collect();
         for mut table in tables {
             (table.options.consistency, table.epoch) = (*consistency, self.epoch);
-            self.put_table(table);
+            self.keyspaces.put_table(table);
         }
         self.schema_epoch = self.epoch;
     }

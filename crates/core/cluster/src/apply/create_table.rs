@@ -4,8 +4,8 @@ use super::keyspaces::check_modifiable;
 use super::{invalid, is_plain_name};
 use crate::schema::TableHead;
 use crate::{
-    Change, Column, ColumnDefinition, ColumnKind, DroppedColumns, Keyspace, Metadata, Property,
-    Refused, TableDefinition, TableOptions, TableSchema, system_tables,
+    Change, Column, ColumnDefinition, ColumnKind, DroppedColumns, Keyspace, Keyspaces, Metadata,
+    Property, Refused, TableDefinition, TableOptions, TableSchema, system_tables,
 };
 use quorate_data::ColumnId;
 use quorate_types::{Epoch, TableId};
@@ -28,7 +28,7 @@ impl Metadata {
         if_not_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(&definition.keyspace)?;
-        let keyspace = self.keyspace_of(definition)?;
+        let keyspace = self.keyspaces.keyspace_of(definition)?;
         if keyspace.tables.contains_key(&definition.name) {
             if if_not_exists {
                 return Ok(Change::None);
@@ -44,20 +44,20 @@ impl Metadata {
 
     /// Adds a table whose name is not in use, regardless of the limit on the number of tables.
     pub(super) fn add_table(&mut self, definition: &TableDefinition) -> Result<Change, Refused> {
-        let keyspace = self.keyspace_of(definition)?;
+        let keyspace = self.keyspaces.keyspace_of(definition)?;
         let definition = TableDefinition {
             columns: keyspace.resolve_columns(&definition.columns, self.level)?,
             ..definition.clone()
         };
         let table = self.new_table(&definition)?;
-        self.check_constraints(&table)?;
+        self.level.check_constraints(&table)?;
         self.check_id_is_free(table.id)?;
         let change = Change::TableCreated {
             keyspace: table.keyspace.clone(),
             name: table.name.clone(),
             id: table.id,
         };
-        self.put_table(table);
+        self.keyspaces.put_table(table);
         Ok(change)
     }
 
@@ -65,21 +65,14 @@ impl Metadata {
     /// node may still store the rows of a dropped table with that ID.
     pub(super) fn new_table(&self, definition: &TableDefinition) -> Result<TableSchema, Refused> {
         let mut table = TableSchema::from_definition(definition, self.epoch)?;
-        self.check_rate_limit(&definition.options)?;
-        self.check_feed_option(&definition.options)?;
+        self.level.check_rate_limit(&definition.options)?;
+        self.level.check_feed_option(&definition.options)?;
         self.check_consistency(&table, &definition.options)?;
         self.check_transactional_mode(&table, &definition.options)?;
         if self.level >= crate::Level::BACKUPS && definition.options.contains_key("id") {
             table.truncated = self.epoch;
         }
         Ok(table)
-    }
-
-    fn keyspace_of(&self, definition: &TableDefinition) -> Result<&Keyspace, Refused> {
-        match self.keyspaces.get(&definition.keyspace) {
-            Some(keyspace) => Ok(keyspace),
-            None => invalid(format!("Keyspace '{}' doesn't exist", definition.keyspace)),
-        }
     }
 
     pub(super) fn check_table_limit(&self) -> Result<(), Refused> {
@@ -103,7 +96,7 @@ impl Metadata {
                 "Table id {id} is reserved for the log of a change feed"
             ));
         }
-        let own = [system_tables(self), self.staging_schemas()].concat();
+        let own = [system_tables(self), self.backups.staging_schemas()].concat();
         let mut others = own.iter().chain(self.table_by_id(id));
         match others.find(|other| other.id == id) {
             None => Ok(()),
@@ -113,11 +106,19 @@ impl Metadata {
             )),
         }
     }
+}
+
+impl Keyspaces {
+    fn keyspace_of(&self, definition: &TableDefinition) -> Result<&Keyspace, Refused> {
+        match self.get(&definition.keyspace) {
+            Some(keyspace) => Ok(keyspace),
+            None => invalid(format!("Keyspace '{}' doesn't exist", definition.keyspace)),
+        }
+    }
 
     /// Puts a new or changed table in its keyspace.
     pub(super) fn put_table(&mut self, table: TableSchema) {
         let keyspace = self
-            .keyspaces
             .get_mut(&table.keyspace)
             .expect("the caller found the keyspace");
         Arc::make_mut(keyspace)

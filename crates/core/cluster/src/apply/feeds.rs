@@ -2,8 +2,8 @@
 
 use super::invalid;
 use crate::{
-    Change, EarlierTtl, Feed, FeedChange, Level, Metadata, NodeState, Property, Refused,
-    ReplicationStrategy, TableSchema, log_table,
+    Change, EarlierTtl, Feed, FeedChange, FeedMetadata, Keyspaces, Level, Metadata, NodeState,
+    Property, Refused, ReplicationStrategy, TableSchema, log_table,
 };
 use quorate_data::change::FeedId;
 use quorate_types::{Epoch, HostId, TableId};
@@ -33,65 +33,10 @@ pub(super) fn has_replicas_in(strategy: &ReplicationStrategy, datacenter: &str) 
 }
 
 impl Metadata {
-    /// Refuses the map form of the `cdc` option while nodes may run builds that cannot parse it.
-    pub(super) fn check_feed_option(
-        &self,
-        properties: &BTreeMap<String, Property>,
-    ) -> Result<(), Refused> {
-        match properties.get("cdc") {
-            Some(Property::Map(_)) => self.require_level(Level::FEEDS, "The cdc option"),
-            _ => Ok(()),
-        }
-    }
-
-    /// Refuses a schema change to the log of a change feed.
-    pub(super) fn check_is_not_log(&self, keyspace: &str, table: &str) -> Result<(), Refused> {
-        match self.table(keyspace, table) {
-            Ok(table) if table.feed_base_name().is_some() => invalid(table.read_only_log_message()),
-            _ => Ok(()),
-        }
-    }
-
-    pub(super) fn change_feeds(&mut self, change: &FeedChange) -> Result<Change, Refused> {
-        self.require_level(Level::FEEDS, "A change feed")?;
-        match change {
-            FeedChange::BeginGeneration { .. } if self.feeds.generation_millis.is_some() => {
-                return Ok(Change::None);
-            }
-            FeedChange::BeginGeneration { millis } => self.feeds.generation_millis = Some(*millis),
-            FeedChange::EndDeparture {
-                host,
-                has_handed_over,
-            } => {
-                if !self.feeds.departed.remove(host) {
-                    return Ok(Change::None);
-                }
-                if !has_handed_over {
-                    self.record_loss_in_all_feeds(*host);
-                }
-            }
-            FeedChange::RecordLoss { host, tables } => {
-                for (table, feed) in &mut self.feeds.by_table {
-                    if tables.contains(table) {
-                        feed.record_loss(*host, self.epoch);
-                    }
-                }
-            }
-            FeedChange::RaiseIdWatermarks { watermarks } => {
-                self.require_level(Level::FEED_TIMES, "The ID watermark of a change feed")?;
-                for feed in self.feeds.by_table.values_mut() {
-                    if let Some(watermark) = watermarks.get(&feed.log) {
-                        feed.id_watermark = feed.id_watermark.max(*watermark);
-                    }
-                }
-            }
-        }
-        Ok(Change::Feeds)
-    }
-
     /// Records the time of an entry in the feeds that it enables, and in those whose `ttl` it changes.
     pub(super) fn date_feeds(&mut self, before: &Self, micros: u64) -> Result<(), Refused> {
-        self.require_level(Level::FEED_TIMES, "A dated entry")?;
+        self.level
+            .require_level(Level::FEED_TIMES, "A dated entry")?;
         // The lookup of tables by ID is still that of `before`.
         for table in self
             .keyspaces
@@ -141,7 +86,7 @@ impl Metadata {
         if bases.is_empty() {
             return Ok(());
         }
-        self.require_level(Level::FEEDS, "The cdc option")?;
+        self.level.require_level(Level::FEEDS, "The cdc option")?;
         self.follow_departures(before);
         for (index, base) in (0..=u16::MAX).zip(bases.values()) {
             self.check_feed_datacenter(base)?;
@@ -163,7 +108,8 @@ impl Metadata {
         let Some(datacenter) = &base.options.cdc_datacenter else {
             return Ok(());
         };
-        self.require_level(Level::FEED_DATACENTER, "The cdc option 'datacenter'")?;
+        self.level
+            .require_level(Level::FEED_DATACENTER, "The cdc option 'datacenter'")?;
         let keyspace = &base.keyspace;
         let strategies = [
             self.keyspaces
@@ -194,7 +140,7 @@ impl Metadata {
                 .retain(|_, table| table.id != log.id);
         }
         let resource = crate::Resource::table(&log.keyspace, &log.name);
-        self.remove_grants(|granted| *granted == resource);
+        self.roles.remove_grants(|granted| *granted == resource);
     }
 
     fn update_feed(&mut self, base: &TableSchema, index: u16) -> Result<(), Refused> {
@@ -232,15 +178,9 @@ impl Metadata {
                 ));
             }
             Ok(current) if **current == log => {}
-            _ => self.put_table(log),
+            _ => self.keyspaces.put_table(log),
         }
         Ok(())
-    }
-
-    fn record_loss_in_all_feeds(&mut self, host: HostId) {
-        for feed in self.feeds.by_table.values_mut() {
-            feed.record_loss(host, self.epoch);
-        }
     }
 
     /// Records a loss for each node that this entry gives up, and expects a handover from each that it decommissions.
@@ -261,10 +201,83 @@ impl Metadata {
                 .get(&host)
                 .is_none_or(|now| now.state == NodeState::Left);
             if is_dead(self, host) || has_left && node.state != NodeState::Leaving {
-                self.record_loss_in_all_feeds(host);
+                self.feeds.record_loss_in_all_feeds(self.epoch, host);
             } else if has_left {
                 self.feeds.departed.insert(host);
             }
+        }
+    }
+}
+
+impl Level {
+    /// Refuses the map form of the `cdc` option while nodes may run builds that cannot parse it.
+    pub(super) fn check_feed_option(
+        self,
+        properties: &BTreeMap<String, Property>,
+    ) -> Result<(), Refused> {
+        match properties.get("cdc") {
+            Some(Property::Map(_)) => self.require_level(Level::FEEDS, "The cdc option"),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Keyspaces {
+    /// Refuses a schema change to the log of a change feed.
+    pub(super) fn check_is_not_log(&self, keyspace: &str, table: &str) -> Result<(), Refused> {
+        match self.table(keyspace, table) {
+            Ok(table) if table.feed_base_name().is_some() => invalid(table.read_only_log_message()),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl FeedMetadata {
+    pub(super) fn change_feeds(
+        &mut self,
+        level: Level,
+        epoch: Epoch,
+        change: &FeedChange,
+    ) -> Result<Change, Refused> {
+        level.require_level(Level::FEEDS, "A change feed")?;
+        match change {
+            FeedChange::BeginGeneration { .. } if self.generation_millis.is_some() => {
+                return Ok(Change::None);
+            }
+            FeedChange::BeginGeneration { millis } => self.generation_millis = Some(*millis),
+            FeedChange::EndDeparture {
+                host,
+                has_handed_over,
+            } => {
+                if !self.departed.remove(host) {
+                    return Ok(Change::None);
+                }
+                if !has_handed_over {
+                    self.record_loss_in_all_feeds(epoch, *host);
+                }
+            }
+            FeedChange::RecordLoss { host, tables } => {
+                for (table, feed) in &mut self.by_table {
+                    if tables.contains(table) {
+                        feed.record_loss(*host, epoch);
+                    }
+                }
+            }
+            FeedChange::RaiseIdWatermarks { watermarks } => {
+                level.require_level(Level::FEED_TIMES, "The ID watermark of a change feed")?;
+                for feed in self.by_table.values_mut() {
+                    if let Some(watermark) = watermarks.get(&feed.log) {
+                        feed.id_watermark = feed.id_watermark.max(*watermark);
+                    }
+                }
+            }
+        }
+        Ok(Change::Feeds)
+    }
+
+    fn record_loss_in_all_feeds(&mut self, epoch: Epoch, host: HostId) {
+        for feed in self.by_table.values_mut() {
+            feed.record_loss(host, epoch);
         }
     }
 }

@@ -4,10 +4,11 @@ use super::keyspaces::check_modifiable;
 use super::{invalid, is_plain_name};
 use crate::index::{DELIMITER_ANALYZER, IndexClass, STANDARD_ANALYZER};
 use crate::{
-    Change, Column, ColumnKind, IndexDefinition, IndexSchema, IndexTarget, Keyspace, Level,
-    Metadata, Refused, TableSchema,
+    Change, Column, ColumnKind, IndexDefinition, IndexSchema, IndexTarget, Keyspace, Keyspaces,
+    Level, Refused, TableSchema,
 };
 use quorate_data::analyzer::{Analyzer, Language};
+use quorate_types::Epoch;
 use quorate_value::{CqlType, Scalar};
 use std::sync::Arc;
 
@@ -104,19 +105,74 @@ const OPTIONS: [(IndexClass, &str, OptionScope, &[&str]); 22] = {
     ]
 };
 
-impl Metadata {
+impl IndexDefinition {
+    fn schema(
+        &self,
+        level: Level,
+        epoch: Epoch,
+        name: String,
+        table: &TableSchema,
+    ) -> Result<IndexSchema, Refused> {
+        if table.feed_base_name().is_some() {
+            return invalid(table.read_only_log_message());
+        }
+        if table.view.is_some() {
+            return invalid("Secondary indexes on materialized views aren't supported");
+        }
+        if table.is_counter() {
+            return invalid("Secondary indexes on counter tables aren't supported");
+        }
+        if !is_plain_name(&name) || name.len() > NAME_BYTES_MAX {
+            return Err(Refused::Config(format!("Illegal index name {name}")));
+        }
+        let Some(column) = table.column(&self.column) else {
+            return invalid(format!("Column '{}' doesn't exist", self.column));
+        };
+        let Some(class) = IndexClass::of(self.class.as_deref()) else {
+            return Err(Refused::Config(format!(
+                "Unable to find custom indexer class '{}': use 'sai'",
+                self.class.as_deref().unwrap_or_default()
+            )));
+        };
+        check_column(table, column)?;
+        let index = IndexSchema {
+            id: epoch,
+            name,
+            column: column.id,
+            target: target_of(column, self.target)?,
+            class: self.class.clone().filter(|_| class != IndexClass::Legacy),
+            options: self.options.clone(),
+        };
+        if let (Some(_), CqlType::Vector(of, _)) = (index.similarity(table), &column.cql_type)
+            && (**of != Scalar::Float
+                || column.kind != ColumnKind::Regular
+                || class != IndexClass::Sai)
+        {
+            return invalid(
+                "A vector index requires USING 'sai' and a regular (not static or primary key) column of type vector<float, n>",
+            );
+        }
+        check_options(&index, class, table, column)?;
+        check_analyzer(&index, level)?;
+        Ok(index)
+    }
+}
+
+impl Keyspaces {
     pub(super) fn create_index(
         &mut self,
+        level: Level,
+        epoch: Epoch,
         definition: &IndexDefinition,
         if_not_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(&definition.keyspace)?;
-        if self.level < Level::INDEXES {
+        if level < Level::INDEXES {
             return invalid(
                 "Indexes require format level 3: upgrade all nodes, then run `quorate admin finalize`",
             );
         }
-        let Some(keyspace) = self.keyspaces.get(&definition.keyspace) else {
+        let Some(keyspace) = self.get(&definition.keyspace) else {
             return invalid(format!("Keyspace '{}' doesn't exist", definition.keyspace));
         };
         let Some(table) = keyspace.tables.get(&definition.table) else {
@@ -128,7 +184,7 @@ impl Metadata {
             Some(name) => return invalid(format!("Index '{name}' already exists")),
             None => free_name(keyspace, definition),
         };
-        let index = self.index_of(definition, name, table)?;
+        let index = definition.schema(level, epoch, name, table)?;
         let is_duplicate = |other: &&IndexSchema| {
             let class = |index: &IndexSchema| IndexClass::of(index.class.as_deref());
             // A column can have only one way of comparing text or vectors.
@@ -151,89 +207,40 @@ impl Metadata {
             None => {}
         }
         let table = Arc::clone(table);
-        Ok(self.change_indexes(&table, |indexes| indexes.push(index)))
-    }
-
-    fn index_of(
-        &self,
-        definition: &IndexDefinition,
-        name: String,
-        table: &TableSchema,
-    ) -> Result<IndexSchema, Refused> {
-        if table.feed_base_name().is_some() {
-            return invalid(table.read_only_log_message());
-        }
-        if table.view.is_some() {
-            return invalid("Secondary indexes on materialized views aren't supported");
-        }
-        if table.is_counter() {
-            return invalid("Secondary indexes on counter tables aren't supported");
-        }
-        if !is_plain_name(&name) || name.len() > NAME_BYTES_MAX {
-            return Err(Refused::Config(format!("Illegal index name {name}")));
-        }
-        let Some(column) = table.column(&definition.column) else {
-            return invalid(format!("Column '{}' doesn't exist", definition.column));
-        };
-        let Some(class) = IndexClass::of(definition.class.as_deref()) else {
-            return Err(Refused::Config(format!(
-                "Unable to find custom indexer class '{}': use 'sai'",
-                definition.class.as_deref().unwrap_or_default()
-            )));
-        };
-        check_column(table, column)?;
-        let index = IndexSchema {
-            id: self.epoch,
-            name,
-            column: column.id,
-            target: target_of(column, definition.target)?,
-            class: definition
-                .class
-                .clone()
-                .filter(|_| class != IndexClass::Legacy),
-            options: definition.options.clone(),
-        };
-        if let (Some(_), CqlType::Vector(of, _)) = (index.similarity(table), &column.cql_type)
-            && (**of != Scalar::Float
-                || column.kind != ColumnKind::Regular
-                || class != IndexClass::Sai)
-        {
-            return invalid(
-                "A vector index requires USING 'sai' and a regular (not static or primary key) column of type vector<float, n>",
-            );
-        }
-        check_options(&index, class, table, column)?;
-        check_analyzer(&index, self.level)?;
-        Ok(index)
+        Ok(self.change_indexes(epoch, &table, |indexes| indexes.push(index)))
     }
 
     /// Drops an index. `table` is the table that had the index when the statement was planned and authorized.
     pub(super) fn drop_index(
         &mut self,
+        epoch: Epoch,
         (keyspace, table): (&str, Option<&str>),
         name: &str,
         if_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(keyspace)?;
-        let found = self.keyspaces.get(keyspace).and_then(|of| of.index(name));
+        let found = self.get(keyspace).and_then(|of| of.index(name));
         match found.filter(|(found, _)| table.is_none_or(|table| found.name == table)) {
             None if if_exists => Ok(Change::None),
             None => invalid(format!("Index '{keyspace}.{name}' doesn't exist")),
             Some((table, _)) => {
                 let table = Arc::clone(table);
-                Ok(self.change_indexes(&table, |all| all.retain(|index| index.name != name)))
+                Ok(self.change_indexes(epoch, &table, |indexes| {
+                    indexes.retain(|index| index.name != name);
+                }))
             }
         }
     }
 
     fn change_indexes(
         &mut self,
+        epoch: Epoch,
         table: &TableSchema,
         change: impl FnOnce(&mut Vec<IndexSchema>),
     ) -> Change {
         let mut changed = table.clone();
         change(&mut changed.indexes);
-        changed.epoch = self.epoch;
+        changed.epoch = epoch;
         self.put_table(changed);
         Change::TableAltered {
             keyspace: table.keyspace.clone(),

@@ -2,8 +2,8 @@
 
 use super::invalid;
 use crate::{
-    BackupChange, Change, FinishedJob, Job, JobOutcome, Level, Metadata, Refused, RepositoryState,
-    SavedTable, Schedule, Task,
+    BackupChange, BackupState, Change, FinishedJob, Job, JobOutcome, Level, Metadata, Refused,
+    RepositoryState, SavedTable, Schedule, Task,
 };
 use quorate_types::Epoch;
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ impl Metadata {
                 now_secs,
                 ttl_secs,
             } => self.create_snapshot(name, selection, *now_secs, *ttl_secs),
-            BackupChange::DateSnapshots { times } => Ok(self.date_snapshots(times)),
+            BackupChange::DateSnapshots { times } => Ok(self.backups.date_snapshots(times)),
             BackupChange::DropSnapshots { epochs } => self.drop_snapshots(epochs),
             BackupChange::StartJob { job, failure } => {
                 self.start_job(Job::clone(job), failure.clone())
@@ -63,16 +63,20 @@ impl Metadata {
                 absent,
                 now_secs,
             } => self.leave_out(*attempt, absent, *now_secs),
-            BackupChange::BeginTimeline { timeline } => self.begin_timeline(*timeline),
+            BackupChange::BeginTimeline { timeline } => {
+                self.lineage.begin_timeline(self.level, *timeline)
+            }
             BackupChange::CloseGap { job } => self.close_gap(job),
             BackupChange::SetArchive {
                 repository,
                 keep_secs,
-            } => self.set_archive(repository, *keep_secs),
+            } => self.backups.set_archive(self.epoch, repository, *keep_secs),
             BackupChange::SetCoverage {
                 repository,
                 is_lacking,
-            } => self.set_coverage(repository, *is_lacking),
+            } => self
+                .backups
+                .set_coverage(self.level, repository, *is_lacking),
             BackupChange::SetSchedule {
                 repository,
                 schedule,
@@ -99,7 +103,7 @@ impl Metadata {
                 datacenters,
                 ..
             } => {
-                let checked = self.check_selection(selection, "the cluster");
+                let checked = self.keyspaces.check_selection(selection, "the cluster");
                 if job.is_scheduled {
                     let state = self.backups.repositories.get_mut(repository);
                     let Some(state) =
@@ -113,7 +117,7 @@ impl Metadata {
                 } else {
                     checked?;
                 }
-                *tables = self.saved_tables(selection);
+                *tables = self.keyspaces.saved_tables(selection);
                 self.check_backup_datacenters(tables, datacenters)?;
                 if failure.is_none() {
                     self.snapshot_for_backup(selection, job.started_secs);
@@ -121,11 +125,12 @@ impl Metadata {
             }
             Task::Restore { plan, state } => *state = self.begin_restore(plan)?,
             Task::Delete { .. } => {
-                self.require_level(Level::BACKUP_DELETION, "Deleting a backup")?;
+                self.level
+                    .require_level(Level::BACKUP_DELETION, "Deleting a backup")?;
             }
             Task::Verify { .. } | Task::Prune { .. } => {}
         }
-        self.note_backup_start(&job, false)?;
+        self.lineage.note_backup_start(self.level, &job, false)?;
         let now_secs = job.started_secs;
         self.backups.jobs.insert(self.epoch, Arc::new(job));
         if let Some(failure) = failure {
@@ -143,7 +148,8 @@ impl Metadata {
         if datacenters.is_empty() {
             return Ok(());
         }
-        self.require_level(Level::PACKED_BACKUPS, "A backup from some datacenters")?;
+        self.level
+            .require_level(Level::PACKED_BACKUPS, "A backup from some datacenters")?;
         for name in datacenters {
             if !self.present_nodes().any(|node| *node.datacenter == **name) {
                 return invalid(format!("the cluster has no datacenter '{name}'"));
@@ -199,7 +205,7 @@ impl Metadata {
         };
         self.backups.history.insert(id, Arc::new(finished));
         // If another job is in the way, the next scheduled backup is verified and followed by pruning instead.
-        if let Some(task) = self.record_outcome(&job, outcome)
+        if let Some(task) = self.backups.record_outcome(self.level, &job, outcome)
             && self.backups.conflicting_job(&task).is_none()
         {
             let next = Job {
@@ -213,23 +219,43 @@ impl Metadata {
         Change::Backups
     }
 
+    fn set_schedule(
+        &mut self,
+        repository: &str,
+        schedule: Option<&Schedule>,
+    ) -> Result<Change, Refused> {
+        let Some(schedule) = schedule else {
+            // The results go too, so that a retired repository raises no alerts.
+            let removed = self.backups.repositories.remove(repository);
+            return Ok(removed.map_or(Change::None, |_| Change::Backups));
+        };
+        if schedule.every_secs < EVERY_SECS_MIN {
+            return invalid("the interval of a backup schedule must be at least one minute");
+        }
+        self.keyspaces
+            .check_selection(&schedule.selection, "the cluster")?;
+        let state = self
+            .backups
+            .repositories
+            .entry(repository.to_owned())
+            .or_default();
+        state.schedule = Some(schedule.clone());
+        Ok(Change::Backups)
+    }
+}
+
+impl BackupState {
     /// Updates the state of a job's repository, and returns the task that follows the job in a schedule.
-    fn record_outcome(&mut self, job: &Job, outcome: JobOutcome) -> Option<Task> {
+    fn record_outcome(&mut self, level: Level, job: &Job, outcome: JobOutcome) -> Option<Task> {
         if outcome == JobOutcome::Cancelled
             || matches!(job.task, Task::Restore { .. } | Task::Delete { .. })
         {
             return None;
         }
         let repository = job.task.repository()?.to_owned();
-        let state = self
-            .backups
-            .repositories
-            .entry(repository.clone())
-            .or_default();
+        let state = self.repositories.entry(repository.clone()).or_default();
         // A plain verification cannot see most corruption, so its success must not end the alert.
-        if matches!(job.task, Task::Verify { is_deep: true, .. })
-            && self.level >= Level::BACKUP_CHOICE
-        {
+        if matches!(job.task, Task::Verify { is_deep: true, .. }) && level >= Level::BACKUP_CHOICE {
             set_alert(
                 state,
                 RepositoryState::DEEP_VERIFY,
@@ -262,37 +288,15 @@ impl Metadata {
         }
     }
 
-    fn set_coverage(&mut self, repository: &str, is_lacking: bool) -> Result<Change, Refused> {
-        self.require_level(Level::BACKUP_CHOICE, "The coverage alert")?;
-        let state = self
-            .backups
-            .repositories
-            .entry(repository.to_owned())
-            .or_default();
-        set_alert(state, RepositoryState::COVERAGE, is_lacking);
-        Ok(Change::Backups)
-    }
-
-    fn set_schedule(
+    fn set_coverage(
         &mut self,
+        level: Level,
         repository: &str,
-        schedule: Option<&Schedule>,
+        is_lacking: bool,
     ) -> Result<Change, Refused> {
-        let Some(schedule) = schedule else {
-            // The results go too, so that a retired repository raises no alerts.
-            let removed = self.backups.repositories.remove(repository);
-            return Ok(removed.map_or(Change::None, |_| Change::Backups));
-        };
-        if schedule.every_secs < EVERY_SECS_MIN {
-            return invalid("the interval of a backup schedule must be at least one minute");
-        }
-        self.check_selection(&schedule.selection, "the cluster")?;
-        let state = self
-            .backups
-            .repositories
-            .entry(repository.to_owned())
-            .or_default();
-        state.schedule = Some(schedule.clone());
+        level.require_level(Level::BACKUP_CHOICE, "The coverage alert")?;
+        let state = self.repositories.entry(repository.to_owned()).or_default();
+        set_alert(state, RepositoryState::COVERAGE, is_lacking);
         Ok(Change::Backups)
     }
 }

@@ -230,7 +230,8 @@ impl Metadata {
             .map(|table| (table.name.clone(), table.id))
             .collect();
         self.routines.retain(|routine, _| routine.keyspace != name);
-        self.remove_grants(|resource| resource.keyspace() == Some(name));
+        self.roles
+            .remove_grants(|resource| resource.keyspace() == Some(name));
         Ok(Change::KeyspaceDropped {
             name: name.to_owned(),
             tables,
@@ -270,7 +271,7 @@ impl Metadata {
                     movement.consistency.remove(&dropped.id);
                 }
                 let gone = Resource::table(keyspace, table);
-                self.remove_grants(|resource| *resource == gone);
+                self.roles.remove_grants(|resource| *resource == gone);
                 Ok(Change::TableDropped {
                     keyspace: keyspace.to_owned(),
                     name: table.to_owned(),

@@ -61,7 +61,8 @@ impl Metadata {
             }
             Transformation::Authored { author, asked } => {
                 let change = self.change_legacy(asked)?;
-                self.grant_to_author(author, asked, change)
+                self.roles
+                    .grant_to_author(self.level, author, asked, change)
             }
             unchanged => self.change(unchanged),
         }
@@ -74,7 +75,7 @@ impl Metadata {
                 node.host_id
             )));
         }
-        self.check_new(node, num_tokens)?;
+        self.nodes.check_new(self.level, node, num_tokens)?;
         let mut joined = node.clone();
         joined.state = NodeState::Normal;
         if joined.tokens.is_empty() {

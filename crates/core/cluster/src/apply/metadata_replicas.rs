@@ -4,7 +4,7 @@
 //! and racks. Nodes are added one join at a time, and at most one is exchanged per join, for a
 //! better spread; the number never shrinks while nodes stay.
 
-use crate::{Change, Metadata, Node, NodeState};
+use crate::{Change, Metadata, Node, NodeState, Nodes};
 use quorate_types::{Epoch, HostId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -165,19 +165,12 @@ impl Metadata {
             .filter(|node| spread.in_rack(node) > 1)
             .max_by_key(|node| (spread.in_rack(node), node.host_id))
             .map(|node| node.host_id);
-        let (Some(leaving), Some(joining)) = (crowded, self.best_in_empty_rack(&spread)) else {
+        let (Some(leaving), Some(joining)) = (crowded, self.nodes.best_in_empty_rack(&spread))
+        else {
             return;
         };
         self.metadata_replicas.remove(&leaving);
         self.metadata_replicas.insert(joining);
-    }
-
-    fn best_in_empty_rack(&self, spread: &Spread<'_>) -> Option<HostId> {
-        self.nodes
-            .values()
-            .filter(|node| node.state == NodeState::Normal && spread.in_rack(node) == 0)
-            .min_by_key(|node| (spread.in_datacenter(node), node.host_id))
-            .map(|node| node.host_id)
     }
 
     fn spread(&self) -> Spread<'_> {
@@ -194,6 +187,15 @@ impl Metadata {
                 .or_default() += 1;
         }
         spread
+    }
+}
+
+impl Nodes {
+    fn best_in_empty_rack(&self, spread: &Spread<'_>) -> Option<HostId> {
+        self.values()
+            .filter(|node| node.state == NodeState::Normal && spread.in_rack(node) == 0)
+            .min_by_key(|node| (spread.in_datacenter(node), node.host_id))
+            .map(|node| node.host_id)
     }
 }
 

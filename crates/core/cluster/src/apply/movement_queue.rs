@@ -1,8 +1,8 @@
 //! Applies the log entries that fill, start and cancel the [queue of range movements](crate::MovementQueue).
 
 use crate::{
-    Change, Level, Metadata, Property, QueuedChange, Refused, TableChange, TableConsistency,
-    TransactionalMode,
+    Change, Level, Metadata, MovementQueue, Property, QueuedChange, Refused, TableChange,
+    TableConsistency, TransactionalMode,
 };
 use quorate_types::{Epoch, TableId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,8 @@ impl Metadata {
 
     /// Aborts a movement, and queues its schema changes unless later statements have replaced them.
     pub(super) fn postpone(&mut self, id: Epoch) -> Result<Change, Refused> {
-        self.require_level(Level::MOVEMENT_QUEUE, "Postponing a range movement")?;
+        self.level
+            .require_level(Level::MOVEMENT_QUEUE, "Postponing a range movement")?;
         let Some(movement) = self.movement.clone().filter(|movement| movement.id == id) else {
             return Ok(Change::None);
         };
@@ -28,7 +29,7 @@ impl Metadata {
         }
         for (table, option) in movement.consistency {
             // While a mode is being enabled, the movement's option is not the user's.
-            if let Some(mode) = self.pending_mode(table) {
+            if let Some(mode) = self.transactions.pending_mode(table) {
                 self.queue.modes.entry(table).or_insert(mode);
             } else {
                 self.queue.consistency.entry(table).or_insert(option);
@@ -85,25 +86,14 @@ impl Metadata {
         self.alter_table(&table.keyspace, &table.name, &change, false)
     }
 
-    pub(super) fn cancel_queued(&mut self, changes: &[QueuedChange]) -> Change {
-        let old_queue = self.queue.clone();
-        for change in changes {
-            self.queue.remove(change);
-        }
-        if self.queue == old_queue {
-            Change::None
-        } else {
-            Change::Nodes
-        }
-    }
-
     /// Forgets the queued changes of what an entry has dropped, so that a namesake does not inherit them.
     pub(super) fn follow_queue(&mut self) {
         if self.queue.is_empty() {
             self.queue.is_paused = false;
             return;
         }
-        let tables: BTreeSet<TableId> = self.base_tables().map(|table| table.id).collect();
+        let tables: BTreeSet<TableId> =
+            self.keyspaces.base_tables().map(|table| table.id).collect();
         let queue = &mut self.queue;
         queue
             .replication
@@ -111,5 +101,19 @@ impl Metadata {
         queue.consistency.retain(|id, _| tables.contains(id));
         queue.modes.retain(|id, _| tables.contains(id));
         queue.is_paused &= !queue.is_empty();
+    }
+}
+
+impl MovementQueue {
+    pub(super) fn cancel_queued(&mut self, changes: &[QueuedChange]) -> Change {
+        let old_queue = self.clone();
+        for change in changes {
+            self.remove(change);
+        }
+        if *self == old_queue {
+            Change::None
+        } else {
+            Change::Nodes
+        }
     }
 }

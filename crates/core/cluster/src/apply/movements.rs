@@ -4,8 +4,8 @@ use super::first_names;
 use crate::allocation::{NUM_TOKENS_MAX, allocate_tokens};
 use crate::movement::Movement;
 use crate::{
-    Change, Keyspace, Level, Metadata, MovementChange, MovementStep, Node, NodePosition, NodeState,
-    Refused, ReplicaSet, ReplicationStrategy,
+    Change, Keyspace, LayoutEpochs, Level, Metadata, MovementChange, MovementStep, Node,
+    NodePosition, NodeState, Refused, ReplicaSet, ReplicationStrategy,
 };
 use quorate_types::{Epoch, HostId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +44,7 @@ impl Metadata {
             MovementChange::Abort { movement } => Ok(self.abort(*movement)),
             MovementChange::Postpone { movement } => self.postpone(*movement),
             MovementChange::StartQueued { change } => self.start_queued(change),
-            MovementChange::CancelQueued { changes } => Ok(self.cancel_queued(changes)),
+            MovementChange::CancelQueued { changes } => Ok(self.queue.cancel_queued(changes)),
             MovementChange::Excuse {
                 movement,
                 host,
@@ -167,17 +167,6 @@ impl Metadata {
         dead.len() < count
     }
 
-    /// Rejects a topology change that was planned before replica placement last changed.
-    pub(crate) fn check_planned(&self, planned: Epoch) -> Result<(), Refused> {
-        let changed = self.layout.changed;
-        if planned < changed {
-            return refused(format!(
-                "the plan is out of date: replica placement changed in epoch {changed}; run `quorate admin plan` again"
-            ));
-        }
-        Ok(())
-    }
-
     /// Starts a movement that gives existing nodes new racks or tokens.
     fn reposition(
         &mut self,
@@ -185,7 +174,7 @@ impl Metadata {
         planned: Epoch,
     ) -> Result<Change, Refused> {
         self.check_no_movement()?;
-        self.check_planned(planned)?;
+        self.layout.check_planned(planned)?;
         let mut positions = positions.clone();
         for (host_id, position) in &positions {
             match self.nodes.get(host_id) {
@@ -295,7 +284,7 @@ impl Metadata {
         }
         let mut repeats = false;
         for (table, consistency) in &movement.consistency {
-            match self.pending_mode(*table) {
+            match self.transactions.pending_mode(*table) {
                 Some(mode) => repeats |= self.advance_enabling(*table, mode),
                 None => self.install_consistency(*table, consistency),
             }
@@ -326,7 +315,8 @@ impl Metadata {
 
     /// Lets a movement go on without `host`. Ignores duplicates and entries for another movement.
     fn excuse(&mut self, id: Epoch, host: HostId, micros: i64) -> Result<Change, Refused> {
-        self.require_level(Level::ABSENCES, "A range movement without a node")?;
+        self.level
+            .require_level(Level::ABSENCES, "A range movement without a node")?;
         let is_current = self
             .movement
             .as_ref()
@@ -444,6 +434,19 @@ impl Metadata {
                     keyspace.name
                 ));
             }
+        }
+        Ok(())
+    }
+}
+
+impl LayoutEpochs {
+    /// Rejects a topology change that was planned before replica placement last changed.
+    pub(crate) fn check_planned(&self, planned: Epoch) -> Result<(), Refused> {
+        let changed = self.changed;
+        if planned < changed {
+            return refused(format!(
+                "the plan is out of date: replica placement changed in epoch {changed}; run `quorate admin plan` again"
+            ));
         }
         Ok(())
     }

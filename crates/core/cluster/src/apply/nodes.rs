@@ -1,7 +1,7 @@
 //! Applies the log entries that create the cluster, add nodes and update node attributes.
 
 use crate::allocation::{NUM_TOKENS_MAX, allocate_tokens};
-use crate::{Change, Level, Metadata, Node, NodeState, PendingJoin, Refused};
+use crate::{Change, Level, Metadata, Node, NodeState, Nodes, PendingJoin, Refused};
 use quorate_types::{ClusterId, Endpoint, Epoch, HostId};
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ impl Metadata {
         num_tokens: u32,
     ) -> Result<Change, Refused> {
         if self.epoch != Epoch::NONE.next() {
-            if self.cluster_id == cluster_id && self.already_has(first) {
+            if self.cluster_id == cluster_id && self.nodes.already_has(first) {
                 return Ok(Change::None);
             }
             return refused(format!(
@@ -45,7 +45,7 @@ impl Metadata {
                 self.cluster_name
             ));
         }
-        self.check_new(first, num_tokens)?;
+        self.nodes.check_new(self.level, first, num_tokens)?;
         self.cluster_id = cluster_id;
         self.level = Level::of_build(&first.build);
         cluster_name.clone_into(&mut self.cluster_name);
@@ -69,7 +69,7 @@ impl Metadata {
         if self.nodes.is_empty() {
             return refused("there is no cluster to join yet; the first node must create it");
         }
-        if self.already_has(node) {
+        if self.nodes.already_has(node) {
             return Ok(Change::None);
         }
         if let Some(known) = self.nodes.get(&node.host_id) {
@@ -87,10 +87,10 @@ impl Metadata {
         let num_tokens = if let Some(dead) = replaces {
             self.check_can_be_replaced(dead, node)?
         } else {
-            self.check_address_is_free(node)?;
+            self.nodes.check_address_is_free(node)?;
             num_tokens
         };
-        self.check_new(node, num_tokens)?;
+        self.nodes.check_new(self.level, node, num_tokens)?;
         let joined = Node {
             state: NodeState::Joining,
             ..node.clone()
@@ -135,7 +135,7 @@ impl Metadata {
         host_id: HostId,
         update: &NodeUpdate<'_>,
     ) -> Result<Change, Refused> {
-        self.check_build(update.build)?;
+        self.level.check_build(update.build)?;
         let is_in_rack = self.is_in_rack(host_id, update.datacenter, update.rack);
         let Some(node) = self.nodes.get_mut(&host_id) else {
             return refused(format!("node {host_id} is not in this cluster"));
@@ -162,10 +162,12 @@ impl Metadata {
             Change::Nodes
         })
     }
+}
 
+impl Nodes {
     /// Whether `node` is here with the same attributes: then a retried entry changes nothing.
     fn already_has(&self, node: &Node) -> bool {
-        self.nodes.get(&node.host_id).is_some_and(|known| {
+        self.get(&node.host_id).is_some_and(|known| {
             let retried = Node {
                 state: known.state,
                 tokens: if node.tokens.is_empty() {
@@ -198,8 +200,13 @@ impl Metadata {
         }
     }
 
-    pub(super) fn check_new(&self, node: &Node, num_tokens: u32) -> Result<(), Refused> {
-        self.check_build(&node.build)?;
+    pub(super) fn check_new(
+        &self,
+        level: Level,
+        node: &Node,
+        num_tokens: u32,
+    ) -> Result<(), Refused> {
+        level.check_build(&node.build)?;
         if node.datacenter.is_empty() || node.rack.is_empty() {
             return refused(format!(
                 "node {} needs a datacenter and a rack",

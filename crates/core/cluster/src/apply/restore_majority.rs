@@ -40,7 +40,7 @@ impl Metadata {
             }
         }
         if !needed.is_empty() {
-            return Err(self.lacks_majority(BehindReason::Restore, &needed));
+            return Err(self.nodes.lacks_majority(BehindReason::Restore, &needed));
         }
         let RestoreSource::Snapshot {
             epoch,
@@ -50,7 +50,7 @@ impl Metadata {
             return Ok(());
         };
         // A read at QUORUM must find every write at QUORUM as soon as the tables are published.
-        let (catalog, present) = (self.snapshot_catalog(epoch)?, &self.owners() - absent);
+        let (catalog, present) = (self.snapshot_catalog(epoch)?, &self.nodes.owners() - absent);
         for table in tables {
             let has = |host| {
                 present.contains(&host)
@@ -74,7 +74,7 @@ impl Metadata {
         invalid(format!(
             "too few replicas that have the snapshot are up; start {}, or use --allow-partial to restore the other rows \
              now and theirs when they return",
-            self.addresses_of(&needed)
+            self.nodes.addresses_of(&needed)
         ))
     }
 
@@ -89,7 +89,7 @@ impl Metadata {
         let mut failed = if matches!(plan.source, RestoreSource::Snapshot { .. })
             && state.step < RestoreStep::Cleaning
         {
-            &self.owners() - left_out
+            &self.nodes.owners() - left_out
         } else {
             state.waits_for.clone()
         };
@@ -109,7 +109,8 @@ impl Metadata {
         absent: &BTreeSet<HostId>,
         now_secs: u32,
     ) -> Result<Change, Refused> {
-        self.require_level(Level::CATCH_UP, "A restore without some nodes")?;
+        self.level
+            .require_level(Level::CATCH_UP, "A restore without some nodes")?;
         let Some((_, plan, state)) = self.backups.restore() else {
             return Ok(Change::None);
         };
@@ -157,7 +158,7 @@ impl Metadata {
             _ if absent.is_empty() => return Ok(()),
             _ => None,
         };
-        let (owners, mut placements) = (self.owners(), BTreeMap::new());
+        let (owners, mut placements) = (self.nodes.owners(), BTreeMap::new());
         for (table, copy) in state.tables.iter().zip(SnapshotCopy::ids(self.epoch)) {
             let current = placements
                 .entry(&table.keyspace)

@@ -26,7 +26,7 @@ impl Metadata {
             catalog.follow_protection(self, self, &mut Vec::new());
         }
         for role in catalog.roles.values() {
-            self.check_hash(role.salted_hash.as_ref())?;
+            self.level.check_hash(role.salted_hash.as_ref())?;
         }
         for saved in catalog.keyspaces.values() {
             let mut keyspace = self.keyspace_for(saved)?;
@@ -48,7 +48,7 @@ impl Metadata {
                     .cdc_datacenter
                     .take_if(|name| !has_replicas_in(&keyspace.replication, name));
                 self.check_id_is_free(table.id)?;
-                self.check_constraints(&table)?;
+                self.level.check_constraints(&table)?;
                 self.check_transactional_mode(&table, &BTreeMap::new())?;
                 check_names_are_free(&keyspace, &table)?;
                 keyspace.tables.insert(table.name.clone(), Arc::new(table));
@@ -133,7 +133,7 @@ impl Metadata {
             .map_err(|name| unknown(&name))?;
         for (name, routine) in &self.routines {
             if catalog.routines.contains_key(name)
-                && self.return_type_of(routine)? != routine.returns
+                && self.routines.return_type_of(routine)? != routine.returns
             {
                 return invalid(format!(
                     "aggregate {name} does not match the functions that exist now"
@@ -164,13 +164,14 @@ impl Metadata {
             for (resource, permissions) in &saved.permissions {
                 let is_new = live.is_none() || !before.exists(resource);
                 if (is_same || adds_roles) && is_new && self.exists(resource) {
-                    self.grant_unchecked(name, resource, permissions.iter().copied());
+                    self.roles
+                        .grant_unchecked(name, resource, permissions.iter().copied());
                 }
             }
         }
         // A replaced table may have had views that the restored one lacks (RL2).
         let after = self.clone();
-        self.remove_grants(|resource| {
+        self.roles.remove_grants(|resource| {
             matches!(resource, Resource::Table { .. }) && !after.exists(resource)
         });
     }

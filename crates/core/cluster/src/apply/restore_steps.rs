@@ -10,8 +10,8 @@
 
 use super::invalid;
 use crate::{
-    Change, JobOutcome, Level, Metadata, Refused, RestorePlan, RestoreReport, RestoreSource,
-    RestoreState, RestoreStep, StagingTable, Task,
+    BackupState, Change, JobOutcome, Level, Metadata, Nodes, Refused, RestorePlan, RestoreReport,
+    RestoreSource, RestoreState, RestoreStep, StagingTable, Task,
 };
 use quorate_types::{Epoch, HostId};
 use std::collections::BTreeSet;
@@ -31,11 +31,12 @@ impl Metadata {
         let catalog = Self::decode(&plan.catalog)?;
         if catalog.level >= Level::TAGGED_LISTS {
             // The job stores the catalog, which older builds could not read. Earlier levels lack this check (**LV1**).
-            self.require_level(catalog.level, "Restoring this backup")?;
+            self.level
+                .require_level(catalog.level, "Restoring this backup")?;
         }
         let mut published = self.clone();
         published.publish_catalog(plan, &catalog, self.epoch)?;
-        let tables = catalog.base_tables().filter_map(|table| {
+        let tables = catalog.keyspaces.base_tables().filter_map(|table| {
             Some(StagingTable {
                 id: plan.new_id(table.id),
                 source: table.id,
@@ -67,15 +68,10 @@ impl Metadata {
         }
     }
 
-    pub(super) fn owners(&self) -> BTreeSet<HostId> {
-        let owners = self.nodes.values().filter(|node| node.state.owns_ranges());
-        owners.map(|node| node.host_id).collect()
-    }
-
     /// Returns the nodes that take part in a restore. A restore from a backup does not need the datacenters that get no
     /// replica, so it can proceed while they are down.
     pub fn restoring_nodes(&self, plan: &RestorePlan, tables: &[StagingTable]) -> BTreeSet<HostId> {
-        let mut owners = self.owners();
+        let mut owners = self.nodes.owners();
         if self.level < Level::TIMELINES || matches!(plan.source, RestoreSource::Snapshot { .. }) {
             return owners;
         }
@@ -102,14 +98,6 @@ impl Metadata {
             });
         }
         owners
-    }
-
-    pub(super) fn set_restore_state(&mut self, job: Epoch, new: RestoreState) {
-        if let Some(job) = self.backups.jobs.get_mut(&job)
-            && let Task::Restore { state, .. } = &mut Arc::make_mut(job).task
-        {
-            *state = new;
-        }
     }
 
     /// Starts the restore over if the replicas of a staging table may have changed.
@@ -143,7 +131,7 @@ impl Metadata {
             tables,
             ..RestoreState::default()
         };
-        self.set_restore_state(job, state);
+        self.backups.set_restore_state(job, state);
         self.catch_up.left_out.clear();
     }
 
@@ -177,7 +165,7 @@ impl Metadata {
         now_secs: u32,
     ) -> Change {
         if !state.waits_for.is_empty() {
-            self.set_restore_state(job, state);
+            self.backups.set_restore_state(job, state);
             return Change::Backups;
         }
         let ended = self.end_restore_step(job, plan, state, now_secs);
@@ -202,7 +190,7 @@ impl Metadata {
                 RestoreStep::Loading,
             ) => {
                 if !allows_partial {
-                    let owners = self.owners();
+                    let owners = self.nodes.owners();
                     let has = |table: &StagingTable, host| {
                         owners.contains(&host) && !table.missing_on.contains(&host)
                     };
@@ -216,8 +204,8 @@ impl Metadata {
             (_, RestoreStep::Repairing) => RestoreStep::Cleaning,
             _ => return self.publish_restore(job, plan, &state, now_secs),
         };
-        state.waits_for = &self.owners() - &self.catch_up.left_out;
-        self.set_restore_state(job, state);
+        state.waits_for = &self.nodes.owners() - &self.catch_up.left_out;
+        self.backups.set_restore_state(job, state);
         Ok(Change::Backups)
     }
 
@@ -248,6 +236,7 @@ impl Metadata {
     ) -> Result<Change, Refused> {
         let mut catalog = Self::decode(&plan.catalog)?;
         if catalog
+            .keyspaces
             .base_tables()
             .any(|table| table.indexes.len() as u64 > self.epoch.0)
         {
@@ -264,7 +253,7 @@ impl Metadata {
         let mut published = self.clone();
         let mut notes = vec![format!(
             "restored {}",
-            super::first_names(catalog.base_tables())
+            super::first_names(catalog.keyspaces.base_tables())
                 .as_deref()
                 .unwrap_or("no tables")
         )];
@@ -292,7 +281,7 @@ impl Metadata {
         if !self.catch_up.left_out.is_empty() {
             notes.push(format!(
                 "nodes that were left out, and will catch up by themselves: {}",
-                self.addresses_of(&self.catch_up.left_out)
+                self.nodes.addresses_of(&self.catch_up.left_out)
             ));
         }
         let message = notes.join("; ");
@@ -301,5 +290,22 @@ impl Metadata {
         published.record_left_out(plan, state)?;
         *self = published;
         Ok(Change::Restored)
+    }
+}
+
+impl Nodes {
+    pub(super) fn owners(&self) -> BTreeSet<HostId> {
+        let owners = self.values().filter(|node| node.state.owns_ranges());
+        owners.map(|node| node.host_id).collect()
+    }
+}
+
+impl BackupState {
+    pub(super) fn set_restore_state(&mut self, job: Epoch, new: RestoreState) {
+        if let Some(job) = self.jobs.get_mut(&job)
+            && let Task::Restore { state, .. } = &mut Arc::make_mut(job).task
+        {
+            *state = new;
+        }
     }
 }

@@ -8,10 +8,10 @@
 
 use super::invalid;
 use crate::{
-    Change, Level, Metadata, Refused, Resource, Role, RoleChange, SaltedHash, Transformation,
-    is_system_keyspace,
+    Change, Level, Metadata, Refused, Resource, Role, RoleChange, Roles, SaltedHash,
+    Transformation, is_system_keyspace,
 };
-use quorate_types::Permission;
+use quorate_types::{Epoch, Permission};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -39,7 +39,8 @@ impl Metadata {
                     salted_hash: salted_hash.clone(),
                     ..Role::default()
                 };
-                self.create_role(role, *if_not_exists)
+                self.roles
+                    .create_role(self.level, self.epoch, role, *if_not_exists)
             }
             RoleChange::Alter {
                 name,
@@ -53,11 +54,11 @@ impl Metadata {
                     is_superuser: *is_superuser,
                     salted_hash: salted_hash.as_ref(),
                 };
-                self.alter_role(name, &update, *if_exists)
+                self.roles.alter_role(self.level, name, &update, *if_exists)
             }
-            RoleChange::Drop { name, if_exists } => self.drop_role(name, *if_exists),
-            RoleChange::GrantRole { role, grantee } => self.grant_role(role, grantee),
-            RoleChange::RevokeRole { role, grantee } => self.revoke_role(role, grantee),
+            RoleChange::Drop { name, if_exists } => self.roles.drop_role(name, *if_exists),
+            RoleChange::GrantRole { role, grantee } => self.roles.grant_role(role, grantee),
+            RoleChange::RevokeRole { role, grantee } => self.roles.revoke_role(role, grantee),
             RoleChange::GrantPermissions {
                 role,
                 resource,
@@ -71,119 +72,6 @@ impl Metadata {
         }
     }
 
-    pub(super) fn create_first_superuser(
-        &mut self,
-        name: &str,
-        salted_hash: &SaltedHash,
-    ) -> Result<Change, Refused> {
-        if !self.roles.is_empty() {
-            return Ok(Change::None);
-        }
-        let role = Role {
-            name: name.to_owned(),
-            can_login: true,
-            is_superuser: true,
-            salted_hash: Some(salted_hash.clone()),
-            ..Role::default()
-        };
-        self.create_role(role, false)
-    }
-
-    /// Rejects a hash that the builds of the cluster's level cannot decode.
-    pub(super) fn check_hash(&self, hash: Option<&SaltedHash>) -> Result<(), Refused> {
-        match hash.and_then(SaltedHash::sha_crypt) {
-            Some(_) => self.require_level(Level::SHA_CRYPT, "A SHA-512 crypt password hash"),
-            None => Ok(()),
-        }
-    }
-
-    fn create_role(&mut self, mut role: Role, if_not_exists: bool) -> Result<Change, Refused> {
-        self.check_hash(role.salted_hash.as_ref())?;
-        if role.name.is_empty() {
-            return invalid("Role name can't be an empty string");
-        }
-        if self.roles.contains_key(&role.name) {
-            if if_not_exists {
-                return Ok(Change::None);
-            }
-            return invalid(format!("{} already exists", role.name));
-        }
-        role.created = self.epoch;
-        self.roles.insert(role.name.clone(), Arc::new(role));
-        Ok(Change::Roles)
-    }
-
-    fn alter_role(
-        &mut self,
-        name: &str,
-        update: &RoleUpdate<'_>,
-        if_exists: bool,
-    ) -> Result<Change, Refused> {
-        self.check_hash(update.salted_hash)?;
-        let Some(role) = self.roles.get_mut(name) else {
-            if if_exists {
-                return Ok(Change::None);
-            }
-            return invalid(format!("Role {name} doesn't exist"));
-        };
-        let before = Arc::clone(role);
-        let role = Arc::make_mut(role);
-        role.can_login = update.can_login.unwrap_or(role.can_login);
-        role.is_superuser = update.is_superuser.unwrap_or(role.is_superuser);
-        if let Some(salted_hash) = update.salted_hash {
-            role.salted_hash = Some(salted_hash.clone());
-        }
-        Ok(if *role == *before {
-            Change::None
-        } else {
-            Change::Roles
-        })
-    }
-
-    fn drop_role(&mut self, name: &str, if_exists: bool) -> Result<Change, Refused> {
-        if self.roles.remove(name).is_none() {
-            if if_exists {
-                return Ok(Change::None);
-            }
-            return invalid(format!("{name} doesn't exist"));
-        }
-        for role in self.roles.values_mut() {
-            if role.member_of.contains(name) {
-                Arc::make_mut(role).member_of.remove(name);
-            }
-        }
-        self.remove_grants(|resource| matches!(resource, Resource::Role(role) if role == name));
-        Ok(Change::Roles)
-    }
-
-    fn grant_role(&mut self, role: &str, grantee: &str) -> Result<Change, Refused> {
-        self.check_roles(&[role, grantee])?;
-        // RL1.
-        if self.is_member(grantee, role) {
-            return invalid(format!("{grantee} is a member of {role}"));
-        }
-        if self.is_member(role, grantee) {
-            return invalid(format!("{role} is a member of {grantee}"));
-        }
-        if let Some(found) = self.roles.get_mut(grantee) {
-            Arc::make_mut(found).member_of.insert(role.to_owned());
-        }
-        Ok(Change::Roles)
-    }
-
-    fn revoke_role(&mut self, role: &str, grantee: &str) -> Result<Change, Refused> {
-        self.check_roles(&[role, grantee])?;
-        let direct = self
-            .roles
-            .get_mut(grantee)
-            .filter(|found| found.member_of.contains(role));
-        let Some(found) = direct else {
-            return invalid(format!("{grantee} is not a member of {role}"));
-        };
-        Arc::make_mut(found).member_of.remove(role);
-        Ok(Change::Roles)
-    }
-
     fn grant_permissions(
         &mut self,
         role: &str,
@@ -192,28 +80,9 @@ impl Metadata {
     ) -> Result<Change, Refused> {
         self.check_applicable(role, resource, permissions)?;
         check_system_grant(resource, permissions)?;
-        Ok(self.grant_unchecked(role, resource, permissions.iter().copied()))
-    }
-
-    pub(super) fn grant_unchecked(
-        &mut self,
-        role: &str,
-        resource: &Resource,
-        permissions: impl Iterator<Item = Permission>,
-    ) -> Change {
-        let Some(found) = self.roles.get_mut(role) else {
-            return Change::None;
-        };
-        let known = found.permissions.get(resource);
-        let new: BTreeSet<Permission> = permissions
-            .filter(|permission| known.is_none_or(|known| !known.contains(permission)))
-            .collect();
-        if new.is_empty() {
-            return Change::None;
-        }
-        let granted = &mut Arc::make_mut(found).permissions;
-        granted.entry(resource.clone()).or_default().extend(new);
-        Change::Roles
+        Ok(self
+            .roles
+            .grant_unchecked(role, resource, permissions.iter().copied()))
     }
 
     fn revoke_permissions(
@@ -246,19 +115,207 @@ impl Metadata {
         asked: &Transformation,
     ) -> Result<Change, Refused> {
         let change = self.change(asked)?;
-        self.grant_to_author(author, asked, change)
+        self.roles
+            .grant_to_author(self.level, author, asked, change)
+    }
+
+    fn check_applicable(
+        &self,
+        role: &str,
+        resource: &Resource,
+        permissions: &BTreeSet<Permission>,
+    ) -> Result<(), Refused> {
+        if !self.roles.contains_key(role) {
+            return invalid(format!("Role {role} doesn't exist"));
+        }
+        if resource.is_of_functions() {
+            self.level.check_routines_level()?;
+        }
+        if !self.exists(resource) {
+            return invalid(format!("Resource {resource} doesn't exist"));
+        }
+        if let Resource::Table { keyspace, name } = resource
+            && let Ok(table) = self.table(keyspace, name)
+            && let Some(base) = table.feed_base_name()
+        {
+            return invalid(format!(
+                "Table {keyspace}.{name} is the log of a change feed, and has no permissions of its own; grant or revoke SELECT on {keyspace}.{base} instead"
+            ));
+        }
+        let applicable = resource.applicable();
+        if let Some(unsupported) = permissions.iter().find(|one| !applicable.contains(one)) {
+            return invalid(format!(
+                "{resource} does not support the permission {}",
+                unsupported.name()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the object that a resource names exists.
+    pub fn exists(&self, resource: &Resource) -> bool {
+        match resource {
+            Resource::AllKeyspaces | Resource::AllRoles | Resource::AllFunctions => true,
+            Resource::Function(name) => self.routines.contains_key(name),
+            Resource::Keyspace(keyspace)
+            | Resource::AllTables(keyspace)
+            | Resource::Functions(keyspace) => {
+                is_system_keyspace(keyspace) || self.keyspaces.contains_key(keyspace)
+            }
+            Resource::Table { keyspace, name } => {
+                is_system_keyspace(keyspace) || self.table(keyspace, name).is_ok()
+            }
+            Resource::Role(name) => self.roles.contains_key(name),
+        }
+    }
+}
+
+impl Roles {
+    pub(super) fn create_first_superuser(
+        &mut self,
+        level: Level,
+        epoch: Epoch,
+        name: &str,
+        salted_hash: &SaltedHash,
+    ) -> Result<Change, Refused> {
+        if !self.is_empty() {
+            return Ok(Change::None);
+        }
+        let role = Role {
+            name: name.to_owned(),
+            can_login: true,
+            is_superuser: true,
+            salted_hash: Some(salted_hash.clone()),
+            ..Role::default()
+        };
+        self.create_role(level, epoch, role, false)
+    }
+
+    fn create_role(
+        &mut self,
+        level: Level,
+        epoch: Epoch,
+        mut role: Role,
+        if_not_exists: bool,
+    ) -> Result<Change, Refused> {
+        level.check_hash(role.salted_hash.as_ref())?;
+        if role.name.is_empty() {
+            return invalid("Role name can't be an empty string");
+        }
+        if self.contains_key(&role.name) {
+            if if_not_exists {
+                return Ok(Change::None);
+            }
+            return invalid(format!("{} already exists", role.name));
+        }
+        role.created = epoch;
+        self.insert(role.name.clone(), Arc::new(role));
+        Ok(Change::Roles)
+    }
+
+    fn alter_role(
+        &mut self,
+        level: Level,
+        name: &str,
+        update: &RoleUpdate<'_>,
+        if_exists: bool,
+    ) -> Result<Change, Refused> {
+        level.check_hash(update.salted_hash)?;
+        let Some(role) = self.get_mut(name) else {
+            if if_exists {
+                return Ok(Change::None);
+            }
+            return invalid(format!("Role {name} doesn't exist"));
+        };
+        let before = Arc::clone(role);
+        let role = Arc::make_mut(role);
+        role.can_login = update.can_login.unwrap_or(role.can_login);
+        role.is_superuser = update.is_superuser.unwrap_or(role.is_superuser);
+        if let Some(salted_hash) = update.salted_hash {
+            role.salted_hash = Some(salted_hash.clone());
+        }
+        Ok(if *role == *before {
+            Change::None
+        } else {
+            Change::Roles
+        })
+    }
+
+    fn drop_role(&mut self, name: &str, if_exists: bool) -> Result<Change, Refused> {
+        if self.remove(name).is_none() {
+            if if_exists {
+                return Ok(Change::None);
+            }
+            return invalid(format!("{name} doesn't exist"));
+        }
+        for role in self.values_mut() {
+            if role.member_of.contains(name) {
+                Arc::make_mut(role).member_of.remove(name);
+            }
+        }
+        self.remove_grants(|resource| matches!(resource, Resource::Role(role) if role == name));
+        Ok(Change::Roles)
+    }
+
+    fn grant_role(&mut self, role: &str, grantee: &str) -> Result<Change, Refused> {
+        self.check_roles(&[role, grantee])?;
+        // RL1.
+        if self.is_member(grantee, role) {
+            return invalid(format!("{grantee} is a member of {role}"));
+        }
+        if self.is_member(role, grantee) {
+            return invalid(format!("{role} is a member of {grantee}"));
+        }
+        if let Some(found) = self.get_mut(grantee) {
+            Arc::make_mut(found).member_of.insert(role.to_owned());
+        }
+        Ok(Change::Roles)
+    }
+
+    fn revoke_role(&mut self, role: &str, grantee: &str) -> Result<Change, Refused> {
+        self.check_roles(&[role, grantee])?;
+        let direct = self
+            .get_mut(grantee)
+            .filter(|found| found.member_of.contains(role));
+        let Some(found) = direct else {
+            return invalid(format!("{grantee} is not a member of {role}"));
+        };
+        Arc::make_mut(found).member_of.remove(role);
+        Ok(Change::Roles)
+    }
+
+    pub(super) fn grant_unchecked(
+        &mut self,
+        role: &str,
+        resource: &Resource,
+        permissions: impl Iterator<Item = Permission>,
+    ) -> Change {
+        let Some(found) = self.get_mut(role) else {
+            return Change::None;
+        };
+        let known = found.permissions.get(resource);
+        let new: BTreeSet<Permission> = permissions
+            .filter(|permission| known.is_none_or(|known| !known.contains(permission)))
+            .collect();
+        if new.is_empty() {
+            return Change::None;
+        }
+        let granted = &mut Arc::make_mut(found).permissions;
+        granted.entry(resource.clone()).or_default().extend(new);
+        Change::Roles
     }
 
     /// Grants `author` every permission on the object that `change` created, and returns `change`.
     pub(super) fn grant_to_author(
         &mut self,
+        level: Level,
         author: &str,
         asked: &Transformation,
         change: Change,
     ) -> Result<Change, Refused> {
         let created = match (&change, asked) {
             (Change::KeyspaceCreated(name), _) => {
-                if self.level >= Level::ROUTINES {
+                if level >= Level::ROUTINES {
                     let functions = Resource::Functions(name.clone());
                     self.grant_all(author, &functions);
                 }
@@ -315,7 +372,7 @@ impl Metadata {
 
     /// Removes the grants on dropped resources (**RL2**).
     pub(super) fn remove_grants(&mut self, is_dropped: impl Fn(&Resource) -> bool) {
-        for role in self.roles.values_mut() {
+        for role in self.values_mut() {
             if role.permissions.keys().any(&is_dropped) {
                 Arc::make_mut(role)
                     .permissions
@@ -325,57 +382,17 @@ impl Metadata {
     }
 
     fn check_roles(&self, names: &[&str]) -> Result<(), Refused> {
-        let missing = names.iter().find(|name| !self.roles.contains_key(**name));
+        let missing = names.iter().find(|name| !self.contains_key(**name));
         missing.map_or(Ok(()), |name| invalid(format!("{name} doesn't exist")))
     }
+}
 
-    fn check_applicable(
-        &self,
-        role: &str,
-        resource: &Resource,
-        permissions: &BTreeSet<Permission>,
-    ) -> Result<(), Refused> {
-        if !self.roles.contains_key(role) {
-            return invalid(format!("Role {role} doesn't exist"));
-        }
-        if resource.is_of_functions() {
-            self.check_routines_level()?;
-        }
-        if !self.exists(resource) {
-            return invalid(format!("Resource {resource} doesn't exist"));
-        }
-        if let Resource::Table { keyspace, name } = resource
-            && let Ok(table) = self.table(keyspace, name)
-            && let Some(base) = table.feed_base_name()
-        {
-            return invalid(format!(
-                "Table {keyspace}.{name} is the log of a change feed, and has no permissions of its own; grant or revoke SELECT on {keyspace}.{base} instead"
-            ));
-        }
-        let applicable = resource.applicable();
-        if let Some(unsupported) = permissions.iter().find(|one| !applicable.contains(one)) {
-            return invalid(format!(
-                "{resource} does not support the permission {}",
-                unsupported.name()
-            ));
-        }
-        Ok(())
-    }
-
-    /// Returns whether the object that a resource names exists.
-    pub fn exists(&self, resource: &Resource) -> bool {
-        match resource {
-            Resource::AllKeyspaces | Resource::AllRoles | Resource::AllFunctions => true,
-            Resource::Function(name) => self.routines.contains_key(name),
-            Resource::Keyspace(keyspace)
-            | Resource::AllTables(keyspace)
-            | Resource::Functions(keyspace) => {
-                is_system_keyspace(keyspace) || self.keyspaces.contains_key(keyspace)
-            }
-            Resource::Table { keyspace, name } => {
-                is_system_keyspace(keyspace) || self.table(keyspace, name).is_ok()
-            }
-            Resource::Role(name) => self.roles.contains_key(name),
+impl Level {
+    /// Rejects a hash that the builds of the cluster's level cannot decode.
+    pub(super) fn check_hash(self, hash: Option<&SaltedHash>) -> Result<(), Refused> {
+        match hash.and_then(SaltedHash::sha_crypt) {
+            Some(_) => self.require_level(Level::SHA_CRYPT, "A SHA-512 crypt password hash"),
+            None => Ok(()),
         }
     }
 }

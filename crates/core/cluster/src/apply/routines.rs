@@ -11,6 +11,7 @@ use super::types::unknown;
 use super::{first_routines, invalid, is_plain_name};
 use crate::{
     Change, Level, Metadata, Refused, Resource, Routine, RoutineBody, RoutineKind, RoutineName,
+    Routines,
 };
 use quorate_value::CqlType;
 use std::collections::BTreeSet;
@@ -30,7 +31,7 @@ impl Metadata {
         or_replace: bool,
         if_not_exists: bool,
     ) -> Result<Change, Refused> {
-        self.check_routines_level()?;
+        self.level.check_routines_level()?;
         check_modifiable(&written.keyspace)?;
         let Some(keyspace) = self.keyspaces.get(&written.keyspace) else {
             return invalid(format!("Keyspace '{}' doesn't exist", written.keyspace));
@@ -38,11 +39,11 @@ impl Metadata {
         let resolved = written.with_resolved_types(&keyspace.types);
         let mut routine = resolved.map_err(|name| unknown(&name))?;
         check_declaration(&routine, self.level)?;
-        routine.returns = self.return_type_of(&routine)?;
+        routine.returns = self.routines.return_type_of(&routine)?;
         let (name, kind) = (routine.full_name(), routine.kind());
         let (title, short) = (kind.title(), &routine.name);
         let change = match self.routines.get(&name) {
-            None if self.overloads(&name.keyspace, short).count() >= OVERLOADS_MAX => {
+            None if self.routines.overloads(&name.keyspace, short).count() >= OVERLOADS_MAX => {
                 return invalid(format!(
                     "At most {OVERLOADS_MAX} functions and aggregates may be called '{short}'"
                 ));
@@ -90,29 +91,48 @@ impl Metadata {
             return invalid(format!("{} '{name}' doesn't exist", kind.title()));
         }
         // RT1.
-        let routines = self.routines_in(&name.keyspace);
+        let routines = self.routines.routines_in(&name.keyspace);
         if let Some(users) = first_routines(routines.filter(|one| one.called().contains(name))) {
             return invalid(format!(
                 "Function '{name}' is still referenced by aggregates {users}"
             ));
         }
         self.routines.remove(name);
-        self.remove_grants(|resource| matches!(resource, Resource::Function(of) if of == name));
+        self.roles
+            .remove_grants(|resource| matches!(resource, Resource::Function(of) if of == name));
         Ok(Change::RoutineDropped(kind, name.clone()))
     }
 
-    pub(super) fn check_routines_level(&self) -> Result<(), Refused> {
-        if self.level >= Level::ROUTINES {
+    /// Resolves all routines against the current user types (**RT2**). The error is the name of a missing keyspace
+    /// or type.
+    pub(crate) fn resolve_routine_types(&mut self) -> Result<(), String> {
+        for routine in self.routines.values_mut() {
+            let keyspace = self.keyspaces.get(&routine.keyspace);
+            let resolved =
+                routine.with_resolved_types(&keyspace.ok_or(&routine.keyspace)?.types)?;
+            if resolved != **routine {
+                *routine = Arc::new(resolved);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Level {
+    pub(super) fn check_routines_level(self) -> Result<(), Refused> {
+        if self >= Level::ROUTINES {
             return Ok(());
         }
         invalid(format!(
             "User-defined functions require format level {}, but the cluster is at level {}: \
              upgrade all nodes, then run `quorate admin finalize`",
             Level::ROUTINES,
-            self.level
+            self
         ))
     }
+}
 
+impl Routines {
     /// Returns a routine's return type, after checking that an aggregate's functions match it (**RT1**).
     pub(crate) fn return_type_of(&self, routine: &Routine) -> Result<CqlType, Refused> {
         let RoutineBody::Aggregate {
@@ -127,7 +147,7 @@ impl Metadata {
         for (index, name) in routine.called().iter().enumerate() {
             let is_state = index == 0;
             let role = if is_state { "State" } else { "Final" };
-            let Some(function) = self.routines.get(name) else {
+            let Some(function) = self.get(name) else {
                 return invalid(format!("{role} function {name} doesn't exist"));
             };
             if function.kind() != RoutineKind::Function {
@@ -157,20 +177,6 @@ impl Metadata {
             return invalid(format!("Invalid value for INITCOND of type {state_type}"));
         }
         Ok(returns.clone())
-    }
-
-    /// Resolves all routines against the current user types (**RT2**). The error is the name of a missing keyspace
-    /// or type.
-    pub(crate) fn resolve_routine_types(&mut self) -> Result<(), String> {
-        for routine in self.routines.values_mut() {
-            let keyspace = self.keyspaces.get(&routine.keyspace);
-            let resolved =
-                routine.with_resolved_types(&keyspace.ok_or(&routine.keyspace)?.types)?;
-            if resolved != **routine {
-                *routine = Arc::new(resolved);
-            }
-        }
-        Ok(())
     }
 }
 

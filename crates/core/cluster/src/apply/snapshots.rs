@@ -1,7 +1,9 @@
 //! Creates and deletes snapshots, including the automatic ones of DROP and TRUNCATE.
 
 use super::invalid;
-use crate::{Change, Level, Metadata, Refused, Selection, Snapshot, SnapshotCause, TableSchema};
+use crate::{
+    BackupState, Change, Level, Metadata, Refused, Selection, Snapshot, SnapshotCause, TableSchema,
+};
 use quorate_types::Epoch;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +40,7 @@ impl Metadata {
         if self.backups.snapshot_named(name).is_some() {
             return invalid(format!("snapshot {name} already exists"));
         }
-        self.check_selection(selection, "the cluster")?;
+        self.keyspaces.check_selection(selection, "the cluster")?;
         let mut catalog = self.catalog(selection, |_| true);
         catalog.keep_absences_of(self);
         let snapshot = Snapshot {
@@ -48,7 +50,7 @@ impl Metadata {
             ..self.snapshot_of(catalog, SnapshotCause::Manual)
         };
         Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
-        if self.has_too_many_snapshots(true) {
+        if self.backups.has_too_many_snapshots(true) {
             return invalid(format!(
                 "the limit of {SNAPSHOTS_MAX} manual snapshots, or {CATALOG_BYTES_MAX} bytes of their schemas, is reached; drop a snapshot first"
             ));
@@ -58,7 +60,7 @@ impl Metadata {
 
     /// Takes the snapshot of a backup that starts in this entry, if its selection has transactional tables (**BK3**).
     pub(super) fn snapshot_for_backup(&mut self, selection: &Selection, now_secs: u32) {
-        let is_needed = self.base_tables().any(|table| {
+        let is_needed = self.keyspaces.base_tables().any(|table| {
             table.is_transactional() && selection.includes(&table.keyspace, &table.name)
         });
         if !is_needed {
@@ -109,7 +111,7 @@ impl Metadata {
         catalog.keep_absences_of(before);
         let snapshot = self.snapshot_of(catalog, cause);
         Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
-        while self.has_too_many_snapshots(false)
+        while self.backups.has_too_many_snapshots(false)
             && let Some(oldest) = self.snapshot_to_evict()
         {
             Arc::make_mut(&mut self.backups.snapshots).remove(&oldest);
@@ -123,20 +125,9 @@ impl Metadata {
             cause,
             created_secs: None,
             ttl_secs: Some(AUTOMATIC_TTL_SECS),
-            tables: catalog.saved_tables(&Selection::default()),
+            tables: catalog.keyspaces.saved_tables(&Selection::default()),
             catalog: catalog.encode(),
         }
-    }
-
-    fn has_too_many_snapshots(&self, manual: bool) -> bool {
-        let all = self.backups.snapshots.values();
-        let of_kind = all.filter(|snapshot| match snapshot.cause {
-            SnapshotCause::Backup => false,
-            cause => (cause == SnapshotCause::Manual) == manual,
-        });
-        let sizes: Vec<usize> = of_kind.map(|snapshot| snapshot.catalog.len()).collect();
-        sizes.len() > SNAPSHOTS_MAX
-            || sizes.len() > 1 && sizes.iter().sum::<usize>() > CATALOG_BYTES_MAX
     }
 
     /// Returns the oldest automatic snapshot of the table that has the most. A table that is truncated all the time
@@ -164,19 +155,6 @@ impl Metadata {
             .map(|(_, oldest)| oldest)
     }
 
-    pub(super) fn date_snapshots(&mut self, times: &BTreeMap<Epoch, u32>) -> Change {
-        let mut change = Change::None;
-        for (epoch, time) in times {
-            if let Some(snapshot) = Arc::make_mut(&mut self.backups.snapshots).get_mut(epoch)
-                && snapshot.created_secs.is_none()
-            {
-                Arc::make_mut(snapshot).created_secs = Some(*time);
-                change = Change::Backups;
-            }
-        }
-        change
-    }
-
     pub(super) fn drop_snapshots(&mut self, epochs: &BTreeSet<Epoch>) -> Result<Change, Refused> {
         let mut change = Change::None;
         for epoch in epochs {
@@ -201,5 +179,31 @@ impl Metadata {
             }
         }
         Ok(change)
+    }
+}
+
+impl BackupState {
+    fn has_too_many_snapshots(&self, manual: bool) -> bool {
+        let all = self.snapshots.values();
+        let of_kind = all.filter(|snapshot| match snapshot.cause {
+            SnapshotCause::Backup => false,
+            cause => (cause == SnapshotCause::Manual) == manual,
+        });
+        let sizes: Vec<usize> = of_kind.map(|snapshot| snapshot.catalog.len()).collect();
+        sizes.len() > SNAPSHOTS_MAX
+            || sizes.len() > 1 && sizes.iter().sum::<usize>() > CATALOG_BYTES_MAX
+    }
+
+    pub(super) fn date_snapshots(&mut self, times: &BTreeMap<Epoch, u32>) -> Change {
+        let mut change = Change::None;
+        for (epoch, time) in times {
+            if let Some(snapshot) = Arc::make_mut(&mut self.snapshots).get_mut(epoch)
+                && snapshot.created_secs.is_none()
+            {
+                Arc::make_mut(snapshot).created_secs = Some(*time);
+                change = Change::Backups;
+            }
+        }
+        change
     }
 }

@@ -1,7 +1,8 @@
 //! Begins timelines, and starts the backups that close gaps in the commit log archive.
 
 use crate::{
-    Change, Job, JobOutcome, Level, Metadata, Refused, Task, Timeline, TimelineCause, TimelineId,
+    Change, Job, JobOutcome, Level, Lineage, Metadata, Refused, Task, Timeline, TimelineCause,
+    TimelineId,
 };
 use quorate_types::murmur3_h1;
 
@@ -13,20 +14,11 @@ fn timeline_of(task: &Task) -> Option<TimelineId> {
 }
 
 impl Metadata {
-    pub(super) fn begin_timeline(&mut self, timeline: Timeline) -> Result<Change, Refused> {
-        self.require_level(Level::TIMELINES, "A timeline")?;
-        if self.lineage.get(timeline.id).is_some() {
-            return Ok(Change::None);
-        }
-        self.lineage.push(timeline);
-        Ok(Change::Backups)
-    }
-
     pub(super) fn close_gap(&mut self, job: &Job) -> Result<Change, Refused> {
         if !self.backups.jobs.is_empty() || self.backups.archive.is_none() {
             return Ok(Change::None);
         }
-        self.note_backup_start(job, true)?;
+        self.lineage.note_backup_start(self.level, job, true)?;
         self.start_job(job.clone(), None)
     }
 
@@ -40,17 +32,6 @@ impl Metadata {
             let message = format!("this automatic backup gave way to job {}", self.epoch);
             self.finish_job(id, JobOutcome::Cancelled, &message, job.started_secs);
         }
-    }
-
-    pub(super) fn note_backup_start(&mut self, job: &Job, closes_gap: bool) -> Result<(), Refused> {
-        if let Some(id) = timeline_of(&job.task) {
-            self.begin_timeline(Timeline {
-                id,
-                began_secs: job.started_secs,
-                cause: TimelineCause::Backup { closes_gap },
-            })?;
-        }
-        Ok(())
     }
 
     /// A copy that resumes the same backup later learns from this timeline that it is a copy.
@@ -78,5 +59,39 @@ impl Metadata {
                 JobOutcome::Succeeded | JobOutcome::Cancelled => TimelineCause::Mark,
             },
         });
+    }
+}
+
+impl Lineage {
+    pub(super) fn begin_timeline(
+        &mut self,
+        level: Level,
+        timeline: Timeline,
+    ) -> Result<Change, Refused> {
+        level.require_level(Level::TIMELINES, "A timeline")?;
+        if self.get(timeline.id).is_some() {
+            return Ok(Change::None);
+        }
+        self.push(timeline);
+        Ok(Change::Backups)
+    }
+
+    pub(super) fn note_backup_start(
+        &mut self,
+        level: Level,
+        job: &Job,
+        closes_gap: bool,
+    ) -> Result<(), Refused> {
+        if let Some(id) = timeline_of(&job.task) {
+            self.begin_timeline(
+                level,
+                Timeline {
+                    id,
+                    began_secs: job.started_secs,
+                    cause: TimelineCause::Backup { closes_gap },
+                },
+            )?;
+        }
+        Ok(())
     }
 }

@@ -3,9 +3,9 @@
 use super::invalid;
 use crate::{
     Change, Drain, DrainChange, DrainStep, Level, Metadata, Period, Property, Refused,
-    TableConsistency, TableSchema, TransactionalMode,
+    TableConsistency, TableSchema, TransactionMetadata, TransactionalMode,
 };
-use quorate_types::{ConsistencyLevel, TableId};
+use quorate_types::{ConsistencyLevel, Epoch, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of periods that are remembered for one table.
@@ -23,13 +23,14 @@ impl Metadata {
             name == TransactionalMode::NAME || TransactionalMode::is_ignored(name, property)
         };
         if table.is_transactional() || properties.iter().any(is_new) {
-            self.require_level(Level::TRANSACTIONS, "The transactional_mode option")?;
+            self.level
+                .require_level(Level::TRANSACTIONS, "The transactional_mode option")?;
         }
         if table.view.is_some() {
             check_view_has_no_mode(table)?;
         }
-        let gains_mode =
-            self.pending_mode(table.id).is_some() || self.queue.modes.contains_key(&table.id);
+        let gains_mode = self.transactions.pending_mode(table.id).is_some()
+            || self.queue.modes.contains_key(&table.id);
         if table.is_counter() && (table.is_transactional() || gains_mode) {
             return invalid(format!(
                 "Counters are not supported in table {}, which has a transactional_mode; use a bigint column and += in a transaction",
@@ -47,7 +48,7 @@ impl Metadata {
         altered: &mut TableSchema,
     ) -> Result<Option<TableConsistency>, Refused> {
         let wanted = altered.options.transactional_mode;
-        let pending = self.pending_mode(old.id);
+        let pending = self.transactions.pending_mode(old.id);
         let is_moving = pending.is_some() && self.has_policy_movement(old.id);
         let is_enabled = old.is_transactional() && pending.is_none();
         if is_enabled || !is_moving && !altered.is_transactional() {
@@ -89,7 +90,7 @@ impl Metadata {
         let mut table = TableSchema::clone(old);
         table.options.transactional_mode = mode;
         table.epoch = self.epoch;
-        self.put_table(table);
+        self.keyspaces.put_table(table);
         self.schema_epoch = self.epoch;
         if !was_first {
             self.transactions.enabling.remove(&id);
@@ -97,50 +98,21 @@ impl Metadata {
         was_first
     }
 
-    pub(super) fn change_drains(&mut self, change: &DrainChange) -> Result<Change, Refused> {
-        self.require_level(Level::TRANSACTIONS, "A drain of transactions")?;
-        let transactions = &mut self.transactions;
-        match change {
-            DrainChange::Start { tables, owner } => {
-                for table in tables {
-                    if let Some(fence) = transactions.fences.get_mut(table) {
-                        *fence = self.epoch;
-                    }
-                }
-                let drain = Drain {
-                    tables: tables.clone(),
-                    owner: *owner,
-                    step: DrainStep::Resolving,
-                };
-                transactions.drains.insert(self.epoch, drain);
-                return Ok(Change::Drain(self.epoch));
-            }
-            DrainChange::Advance { drain: id, step } => {
-                if let Some(drain) = transactions.drains.get_mut(id)
-                    && drain.step < *step
-                {
-                    drain.step = *step;
-                    return Ok(Change::Drain(*id));
-                }
-            }
-            DrainChange::Cancel { drain } => {
-                if transactions.drains.remove(drain).is_some() {
-                    return Ok(Change::Drain(*drain));
-                }
-            }
-        }
-        Ok(Change::None)
-    }
-
     /// Updates the transaction metadata after any entry. Returns the tables that the entry needed drained, but that
     /// were not (**TD1**). The lookup of tables by ID is still that of `before`.
     pub(super) fn follow_transactions(&mut self, before: &Self) -> BTreeSet<TableId> {
         let has_tables = !self.transactions.periods.is_empty();
-        if !has_tables && !self.base_tables().any(|table| table.is_transactional()) {
+        if !has_tables
+            && !self
+                .keyspaces
+                .base_tables()
+                .any(|table| table.is_transactional())
+        {
             self.end_enabling(&BTreeMap::new());
             return BTreeSet::new();
         }
         let modes: BTreeMap<TableId, bool> = self
+            .keyspaces
             .base_tables()
             .map(|table| (table.id, table.is_transactional()))
             .collect();
@@ -213,10 +185,52 @@ impl Metadata {
                 || new.is_ok_and(|new| new.truncated != old.truncated)
         };
         before
+            .keyspaces
             .base_tables()
             .filter(|old| old.is_transactional() && is_affected(old))
             .map(|old| old.id)
             .collect()
+    }
+}
+
+impl TransactionMetadata {
+    pub(super) fn change_drains(
+        &mut self,
+        level: Level,
+        epoch: Epoch,
+        change: &DrainChange,
+    ) -> Result<Change, Refused> {
+        level.require_level(Level::TRANSACTIONS, "A drain of transactions")?;
+        match change {
+            DrainChange::Start { tables, owner } => {
+                for table in tables {
+                    if let Some(fence) = self.fences.get_mut(table) {
+                        *fence = epoch;
+                    }
+                }
+                let drain = Drain {
+                    tables: tables.clone(),
+                    owner: *owner,
+                    step: DrainStep::Resolving,
+                };
+                self.drains.insert(epoch, drain);
+                return Ok(Change::Drain(epoch));
+            }
+            DrainChange::Advance { drain: id, step } => {
+                if let Some(drain) = self.drains.get_mut(id)
+                    && drain.step < *step
+                {
+                    drain.step = *step;
+                    return Ok(Change::Drain(*id));
+                }
+            }
+            DrainChange::Cancel { drain } => {
+                if self.drains.remove(drain).is_some() {
+                    return Ok(Change::Drain(*drain));
+                }
+            }
+        }
+        Ok(Change::None)
     }
 }
 

@@ -13,7 +13,7 @@ impl Metadata {
         for table in [&[table], self.views_of(id)].concat() {
             let mut emptied = TableSchema::clone(&table);
             emptied.truncated = self.epoch;
-            self.put_table(emptied);
+            self.keyspaces.put_table(emptied);
         }
         Ok(Change::TableTruncated { keyspace, name, id })
     }

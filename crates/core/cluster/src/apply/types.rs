@@ -7,51 +7,14 @@ use super::keyspaces::check_modifiable;
 use super::{first_names, first_routines, invalid};
 use crate::user_types::resolve;
 use crate::{
-    Change, ColumnDefinition, Keyspace, Level, Metadata, Refused, TableSchema, TypeChange,
-    UserTypes,
+    Change, ColumnDefinition, Keyspace, Keyspaces, Level, Metadata, Refused, TableSchema,
+    TypeChange, UserTypes,
 };
 use quorate_value::{CqlType, Scalar, UserType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Metadata {
-    pub(super) fn create_type(
-        &mut self,
-        keyspace: &str,
-        name: &str,
-        fields: &[(String, CqlType)],
-        if_not_exists: bool,
-    ) -> Result<Change, Refused> {
-        check_modifiable(keyspace)?;
-        let level = self.level;
-        let found = self.keyspace_to_change(keyspace)?;
-        if found.types.contains_key(name) {
-            if if_not_exists {
-                return Ok(Change::None);
-            }
-            return invalid(format!("A user type with name '{name}' already exists"));
-        }
-        let mut names = BTreeSet::new();
-        if let Some((twice, _)) = fields.iter().find(|(field, _)| !names.insert(field)) {
-            return invalid(format!("Duplicate field name '{twice}' in type '{name}'"));
-        }
-        let fields = fields.iter().map(|(field, of)| {
-            let of = field_type(&found.types, of)?;
-            Ok((field.clone(), of))
-        });
-        let made = UserType {
-            keyspace: keyspace.to_owned(),
-            name: name.to_owned(),
-            fields: fields.collect::<Result<_, Refused>>()?,
-        };
-        check_size(level, &made)?;
-        found.types.insert(name.to_owned(), Arc::new(made));
-        Ok(Change::TypeCreated {
-            keyspace: keyspace.to_owned(),
-            name: name.to_owned(),
-        })
-    }
-
     pub(super) fn alter_type(
         &mut self,
         keyspace: &str,
@@ -147,7 +110,7 @@ impl Metadata {
         if_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(keyspace)?;
-        let routines = first_routines(self.routines_in(keyspace).filter(|routine| {
+        let routines = first_routines(self.routines.routines_in(keyspace).filter(|routine| {
             let mut types = routine.types();
             types.any(|of| of.any(&|of| is_named(of, name)))
         }));
@@ -184,10 +147,49 @@ impl Metadata {
             name: name.to_owned(),
         })
     }
+}
+
+impl Keyspaces {
+    pub(super) fn create_type(
+        &mut self,
+        level: Level,
+        keyspace: &str,
+        name: &str,
+        fields: &[(String, CqlType)],
+        if_not_exists: bool,
+    ) -> Result<Change, Refused> {
+        check_modifiable(keyspace)?;
+        let found = self.keyspace_to_change(keyspace)?;
+        if found.types.contains_key(name) {
+            if if_not_exists {
+                return Ok(Change::None);
+            }
+            return invalid(format!("A user type with name '{name}' already exists"));
+        }
+        let mut names = BTreeSet::new();
+        if let Some((twice, _)) = fields.iter().find(|(field, _)| !names.insert(field)) {
+            return invalid(format!("Duplicate field name '{twice}' in type '{name}'"));
+        }
+        let fields = fields.iter().map(|(field, of)| {
+            let of = field_type(&found.types, of)?;
+            Ok((field.clone(), of))
+        });
+        let made = UserType {
+            keyspace: keyspace.to_owned(),
+            name: name.to_owned(),
+            fields: fields.collect::<Result<_, Refused>>()?,
+        };
+        check_size(level, &made)?;
+        found.types.insert(name.to_owned(), Arc::new(made));
+        Ok(Change::TypeCreated {
+            keyspace: keyspace.to_owned(),
+            name: name.to_owned(),
+        })
+    }
 
     /// Returns a keyspace for modification, or an error if it does not exist.
     fn keyspace_to_change(&mut self, name: &str) -> Result<&mut Keyspace, Refused> {
-        match self.keyspaces.get_mut(name) {
+        match self.get_mut(name) {
             Some(keyspace) => Ok(Arc::make_mut(keyspace)),
             None => invalid(format!("Keyspace '{name}' doesn't exist")),
         }

@@ -3,9 +3,9 @@
 use super::consistency::check_inherited;
 use super::invalid;
 use crate::{
-    BehindReason, Change, Column, ColumnDefinition, ColumnKind, Level, Metadata, Property, Refused,
-    TableChange, TableConsistency, TableDefinition, TableSchema, View, ViewChange, ViewDefinition,
-    ViewTest,
+    BehindReason, Change, Column, ColumnDefinition, ColumnKind, Keyspaces, Level, Metadata,
+    Property, Refused, TableChange, TableConsistency, TableDefinition, TableSchema, View,
+    ViewChange, ViewDefinition, ViewTest,
 };
 use quorate_types::{Epoch, HostId, TableId, Token};
 use quorate_value::CqlType;
@@ -39,7 +39,7 @@ impl Metadata {
                 name,
                 options,
                 if_exists,
-            } => match self.view_named(keyspace, name) {
+            } => match self.keyspaces.view_named(keyspace, name) {
                 Some(view) => self.alter_view(&view, options),
                 None => missing_view(keyspace, name, *if_exists),
             },
@@ -47,7 +47,7 @@ impl Metadata {
                 keyspace,
                 name,
                 if_exists,
-            } => match self.view_named(keyspace, name) {
+            } => match self.keyspaces.view_named(keyspace, name) {
                 Some(_) => self.remove_table(keyspace, name, false),
                 None => missing_view(keyspace, name, *if_exists),
             },
@@ -63,11 +63,6 @@ impl Metadata {
                 absent,
             } => self.record_build_progress(*view, *created, *through, absent),
         }
-    }
-
-    fn view_named(&self, keyspace: &str, name: &str) -> Option<Arc<TableSchema>> {
-        let table = self.table(keyspace, name).ok()?;
-        table.view.is_some().then(|| Arc::clone(table))
     }
 
     fn create_view(
@@ -124,7 +119,8 @@ impl Metadata {
         }));
         let columns = table.columns().iter();
         let columns = columns.filter_map(|own| Some(as_kind(base.column(&own.name)?, own.kind)));
-        self.put_table(TableSchema::new(head, columns.collect()));
+        self.keyspaces
+            .put_table(TableSchema::new(head, columns.collect()));
         self.catch_up.renew_late_parts(base.id, self.epoch);
         Ok(Change::TableCreated {
             keyspace,
@@ -167,8 +163,8 @@ impl Metadata {
     ) -> Result<Change, Refused> {
         let mut altered = view.clone();
         altered.options = view.options.with(options)?;
-        self.check_rate_limit(options)?;
-        self.check_feed_option(options)?;
+        self.level.check_rate_limit(options)?;
+        self.level.check_feed_option(options)?;
         self.check_consistency(&altered, options)?;
         self.check_transactional_mode(&altered, options)?;
         check_inherited(&altered, &view.options.consistency)?;
@@ -182,7 +178,7 @@ impl Metadata {
             return Ok(Change::None);
         }
         altered.epoch = self.epoch;
-        self.put_table(altered);
+        self.keyspaces.put_table(altered);
         Ok(Change::TableAltered {
             keyspace: view.keyspace.clone(),
             name: view.name.clone(),
@@ -208,7 +204,7 @@ impl Metadata {
             Some(_) | None => return Ok(Change::None),
         }
         self.leave_behind(id, absent, BehindReason::ViewBuild)?;
-        self.put_table(table);
+        self.keyspaces.put_table(table);
         Ok(Change::ViewBuilt)
     }
 
@@ -260,9 +256,17 @@ impl Metadata {
             let mut head = table.head();
             (head.epoch, head.next_column_id) = (self.epoch, base.next_column_id);
             head.options.consistency = base.options.consistency;
-            self.put_table(TableSchema::new(head, columns.collect()));
+            self.keyspaces
+                .put_table(TableSchema::new(head, columns.collect()));
         }
         Ok(())
+    }
+}
+
+impl Keyspaces {
+    fn view_named(&self, keyspace: &str, name: &str) -> Option<Arc<TableSchema>> {
+        let table = self.table(keyspace, name).ok()?;
+        table.view.is_some().then(|| Arc::clone(table))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::{applied, create_role, grant, grant_role};
-use crate::{RoleChange, Transformation, testing};
+use crate::{Metadata, RoleChange, Transformation, testing};
 use std::sync::Arc;
 
 /// A superuser `root`, `ann` who may log in, `readers` of which she is a member, keyspace `k` with
@@ -27,12 +27,13 @@ fn after(mut metadata: Metadata, transformations: &[Transformation]) -> Metadata
 }
 
 fn may(metadata: &Metadata, role: &str, permission: Permission, resource: &Resource) -> bool {
-    metadata.authorize(role, permission, resource).is_ok()
+    metadata.roles.authorize(role, permission, resource).is_ok()
 }
 
 #[test]
 fn denial_names_missing_permission_and_resource() {
     let denied = start()
+        .roles
         .authorize("ann", Permission::Select, &Resource::table("k", "t"))
         .unwrap_err();
     assert_eq!(
@@ -79,7 +80,7 @@ fn all_keyspaces_excludes_system_keyspaces() {
                 && ["system_schema", "system_virtual_schema", "system_traces"].contains(&keyspace);
             // A grant would also show the traces of other roles.
             assert!(
-                !metadata.is_granted("ann", permission, &table),
+                !metadata.roles.is_granted("ann", permission, &table),
                 "Z2 {keyspace}"
             );
             assert_eq!(
@@ -107,7 +108,7 @@ fn only_superusers_read_system_auth() {
     assert!(!may(&granted, "ann", Permission::Select, &roles), "Z3");
     let member = after(start(), &[grant_role("root", "readers")]);
     assert!(may(&member, "ann", Permission::Select, &roles));
-    assert!(member.is_superuser("ann"));
+    assert!(member.roles.is_superuser("ann"));
 }
 
 #[test]
@@ -124,6 +125,6 @@ fn dropped_or_nologin_role_has_no_permissions() {
         if_exists: false,
     });
     let locked = after(start(), &[locked]);
-    let denied = locked.authorize("root", Permission::Select, &local);
+    let denied = locked.roles.authorize("root", Permission::Select, &local);
     assert_eq!(denied, Err(Denied::NotLoggedIn), "Z1");
 }

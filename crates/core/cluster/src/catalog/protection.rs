@@ -5,7 +5,9 @@
 //! has.
 
 use super::renamed_resource;
-use crate::{Column, Mask, Metadata, Refused, Resource, Selection, SnapshotCause, TableSchema};
+use crate::{
+    Column, Mask, Metadata, Refused, Resource, Roles, Selection, SnapshotCause, TableSchema,
+};
 use quorate_types::Permission;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +38,7 @@ impl Metadata {
         }
         // The dropped objects whose last grants are unknown.
         let mut unknown: BTreeSet<Resource> = self
+            .roles
             .granted_objects()
             .filter(|resource| !live.exists(resource))
             .cloned()
@@ -154,10 +157,6 @@ impl Metadata {
         }
     }
 
-    fn granted_objects(&self) -> impl Iterator<Item = &Resource> {
-        self.roles.values().flat_map(|role| role.permissions.keys())
-    }
-
     /// Applies the revocations and masks of one later state of the cluster `live`.
     pub(crate) fn follow_protection(
         &mut self,
@@ -255,6 +254,12 @@ impl Metadata {
             &Selection::of_text(&table.keyspace),
         );
         later.exists(&original).then_some(original)
+    }
+}
+
+impl Roles {
+    fn granted_objects(&self) -> impl Iterator<Item = &Resource> {
+        self.values().flat_map(|role| role.permissions.keys())
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// Checks that a state has no consistency options before the format level that introduces them.
 pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
-    let is_set = metadata.base_tables().any(|table| {
+    let is_set = metadata.keyspaces.base_tables().any(|table| {
         table.options.consistency != TableConsistency::default()
             || metadata.pending_consistency(table).is_some()
     });

@@ -39,11 +39,11 @@ pub(super) fn snapshot(bytes: &[u8]) -> Decoded<Metadata> {
     metadata.schema_epoch = Coded::read(reader)?;
     metadata.cluster_name = Coded::read(reader)?;
     metadata.cluster_id = cluster_id(&metadata.cluster_name);
-    metadata.nodes = read_keyed(reader, |node: &Node| node.host_id)?;
-    metadata.keyspaces = read_keyed_with(reader, keyspace, schema::name_of)?;
+    metadata.nodes = read_keyed(reader, |node: &Node| node.host_id)?.into();
+    metadata.keyspaces = read_keyed_with(reader, keyspace, schema::name_of)?.into();
     metadata.metadata_replicas = Coded::read(reader)?;
     if version == VERSION_WITH_ROLES {
-        metadata.roles = read_keyed_with(reader, role, roles::name_of)?;
+        metadata.roles = read_keyed_with(reader, role, roles::name_of)?.into();
     }
     reader.finish()?;
     check(&metadata)?;

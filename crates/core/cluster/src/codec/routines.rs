@@ -24,14 +24,14 @@ pub(super) fn read_into(
     metadata: &mut Metadata,
     reader: &mut Reader<'_>,
 ) -> Result<(), CorruptMetadata> {
-    metadata.routines = read_keyed(reader, |routine: &Arc<Routine>| routine.full_name())?;
+    metadata.routines = read_keyed(reader, |routine: &Arc<Routine>| routine.full_name())?.into();
     if let Err(name) = metadata.resolve_routine_types() {
         return corrupt(format!(
             "a function or aggregate refers to unknown type {name}"
         ));
     }
     for (name, routine) in &metadata.routines {
-        if metadata.return_type_of(routine).as_ref() != Ok(&routine.returns) {
+        if metadata.routines.return_type_of(routine).as_ref() != Ok(&routine.returns) {
             return corrupt(format!("aggregate {name} does not match its functions"));
         }
     }

@@ -235,6 +235,6 @@ impl Metadata {
         if planned > current {
             return Err(PlanError::FutureEpoch { planned, current });
         }
-        Ok(self.check_planned(planned)?)
+        Ok(self.layout.check_planned(planned)?)
     }
 }

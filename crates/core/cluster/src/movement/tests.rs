@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::{self, applied};
-use crate::{Level, MovementChange, NodeChange, Transformation};
+use crate::{Level, MovementChange, Node, NodeChange, Transformation};
 use quorate_types::{Monotonic, RequestError};
 use std::time::Duration;
 use uuid::Uuid;

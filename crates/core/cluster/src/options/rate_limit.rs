@@ -1,6 +1,6 @@
 //! The `per_partition_rate_limit` table option.
 
-use crate::{Level, Metadata, Property, Refused};
+use crate::{Keyspaces, Level, Property, Refused};
 use std::collections::BTreeMap;
 
 const READS: &str = "max_reads_per_second";
@@ -58,19 +58,18 @@ impl RateLimit {
     }
 }
 
-impl Metadata {
+impl Keyspaces {
     /// Returns whether any table or view has a rate limit.
     pub fn has_rate_limits(&self) -> bool {
-        let mut tables = self
-            .keyspaces
-            .values()
-            .flat_map(|keyspace| keyspace.tables.values());
+        let mut tables = self.values().flat_map(|keyspace| keyspace.tables.values());
         tables.any(|table| table.options.per_partition_rate_limit.is_set())
     }
+}
 
+impl Level {
     /// Rejects the option, even an empty one, while a node may run a build that does not know it.
     pub(crate) fn check_rate_limit(
-        &self,
+        self,
         properties: &BTreeMap<String, Property>,
     ) -> Result<(), Refused> {
         if properties.contains_key(RateLimit::NAME) {
@@ -84,7 +83,7 @@ impl Metadata {
 mod tests {
     use super::*;
     use crate::testing::{alter_table, applied, table, texts, with_tables};
-    use crate::{TableChange, TableOptions};
+    use crate::{Metadata, TableChange, TableOptions};
 
     fn limited(level: Level, entries: &[(&str, &str)]) -> Result<Metadata, Refused> {
         let mut metadata = with_tables();
@@ -111,7 +110,12 @@ mod tests {
             TableOptions::default().with(&described.collect()).unwrap(),
             table.options
         );
-        assert!(!limited(Level::NEWEST, &[]).unwrap().has_rate_limits());
+        assert!(
+            !limited(Level::NEWEST, &[])
+                .unwrap()
+                .keyspaces
+                .has_rate_limits()
+        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::{applied, change, with_tables};
-use crate::{Selection, Transformation};
+use crate::{Metadata, Selection, Transformation};
 use proptest::prelude::*;
 
 fn set(name: &str, value: Option<u64>) -> Transformation {

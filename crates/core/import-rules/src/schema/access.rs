@@ -62,7 +62,7 @@ impl ImportPlan {
         self.findings.approximate("source", "it checks no permissions, but with authentication on, every client of Quorate needs a role with grants");
         let mut rows = Vec::new();
         for (name, role) in &source.roles {
-            if !role.can_login || source.is_superuser(name) {
+            if !role.can_login || source.roles.is_superuser(name) {
                 continue;
             }
             for keyspace in self.metadata.keyspaces.keys() {

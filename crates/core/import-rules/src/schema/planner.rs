@@ -273,7 +273,7 @@ impl<'a> Planner<'a> {
 
     fn add_routine(&mut self, kind: &str, row: &Row, cql: Result<String, String>) {
         let (existing, name) = (self.existing, row.text(&format!("{kind}_name")));
-        let mut overloads = existing.overloads(self.keyspace, name);
+        let mut overloads = existing.routines.overloads(self.keyspace, name);
         // A function that was ported to the target by hand takes the place of the source's.
         if let Some(routine) = overloads
             .find(|routine| routine.full_name().argument_types == row.texts("argument_types"))

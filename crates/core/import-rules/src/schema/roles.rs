@@ -184,7 +184,7 @@ impl ImportPlan {
             .iter()
             .filter_map(|name| wanted.roles.get(*name))
             .collect();
-        members.sort_by_cached_key(|role| Reverse(wanted.roles_of(&role.name).len()));
+        members.sort_by_cached_key(|role| Reverse(wanted.roles.roles_of(&role.name).len()));
         for member in members {
             let name = member.name.as_str();
             for granted in member.member_of.iter().map(String::as_str) {

@@ -309,6 +309,7 @@ fn role_details_that_are_not_imported_are_reported() {
     );
     assert_eq!(
         plan.metadata
+            .roles
             .authorize("app", Permission::Select, &Resource::table("ks", "t")),
         Ok(())
     );

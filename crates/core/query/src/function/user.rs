@@ -160,7 +160,11 @@ pub(crate) fn user_signatures(metadata: &Metadata, keyspace: &str, name: &str) -
         arguments: routine.arguments.clone(),
         returns: routine.returns.clone(),
     };
-    metadata.overloads(keyspace, name).map(signature).collect()
+    metadata
+        .routines
+        .overloads(keyspace, name)
+        .map(signature)
+        .collect()
 }
 
 /// A user-defined aggregate with its state function and final function.

@@ -12,7 +12,7 @@ impl Plan {
     /// Checks that the logged-in role `actor` may execute the plan. Permissions for user-defined functions are
     /// checked by [`Prepared::authorize`](crate::Prepared::authorize).
     pub fn authorize(&self, metadata: &Metadata, actor: &str) -> Result<(), RequestError> {
-        if !metadata.may_log_in(actor) {
+        if !metadata.roles.may_log_in(actor) {
             let message = "You have not logged in".to_owned();
             return Err(RequestError::Unauthorized(message));
         }
@@ -78,7 +78,7 @@ fn authorize_condition(
     actor: &str,
     table: &TableSchema,
 ) -> Result<(), RequestError> {
-    metadata.authorize(actor, Permission::Select, &of_table(table)).map_err(|denied| {
+    metadata.roles.authorize(actor, Permission::Select, &of_table(table)).map_err(|denied| {
         RequestError::Unauthorized(format!(
             "{denied}. A conditional write also reads the row. To allow it, run: GRANT SELECT ON {}.{} TO {}",
             quoted_name(&table.keyspace),
@@ -102,6 +102,7 @@ fn authorize_masked(
     let denied = used.find(|(table, column)| {
         column.mask.is_some()
             && metadata
+                .roles
                 .authorize(actor, Permission::Unmask, &of_table(table))
                 .is_err()
     });

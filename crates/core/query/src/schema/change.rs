@@ -84,7 +84,7 @@ impl SchemaPlan {
             Transformation::Schema(SchemaChange::DropRoutine { .. }) => !metadata.exists(resource),
             _ => false,
         };
-        is_missing && !metadata.is_granted(actor, *permission, resource)
+        is_missing && !metadata.roles.is_granted(actor, *permission, resource)
     }
 
     /// Returns whether the plan creates a function or aggregate. Such a plan must pass [`Self::check_module`]

@@ -24,6 +24,7 @@ pub(super) fn compile(
 pub(super) fn require_level(names: &Names<'_>) -> Result<(), RequestError> {
     names
         .metadata
+        .level
         .require_level(Level::CONSTRAINTS, "A CHECK or NOT NULL constraint")
         .map_err(refused)
 }

@@ -181,7 +181,12 @@ impl DescribePlan {
         name: &QualifiedName,
         kind: RoutineKind,
     ) -> Result<Rows, RequestError> {
-        let rows = routine_rows(metadata.overloads(self.keyspace_of(name), &name.name), kind);
+        let rows = routine_rows(
+            metadata
+                .routines
+                .overloads(self.keyspace_of(name), &name.name),
+            kind,
+        );
         if rows.is_empty() {
             return Err(self.missing(&format!("User defined {}", kind.name()), name, ""));
         }
@@ -304,7 +309,10 @@ impl DescribePlan {
         if !only {
             rows.extend(keyspace.types_in_order().iter().map(|of| type_row(of)));
             for kind in [RoutineKind::Function, RoutineKind::Aggregate] {
-                rows.extend(routine_rows(metadata.routines_in(&keyspace.name), kind));
+                rows.extend(routine_rows(
+                    metadata.routines.routines_in(&keyspace.name),
+                    kind,
+                ));
             }
             rows.extend(tables_of(keyspace).flat_map(|table| self.table_rows(metadata, table)));
         }

@@ -169,7 +169,9 @@ fn visible<'a>(
     recursive: bool,
 ) -> Result<Roles<'a>, RequestError> {
     let sees_all = |actor: &&str| {
-        let describe = metadata.authorize(actor, Permission::Describe, &Resource::AllRoles);
+        let describe = metadata
+            .roles
+            .authorize(actor, Permission::Describe, &Resource::AllRoles);
         describe.is_ok()
     };
     let limited = actor.filter(|actor| !sees_all(actor));
@@ -177,12 +179,12 @@ fn visible<'a>(
         return Ok(every(metadata));
     };
     must_exist(metadata, of)?;
-    if limited.is_some_and(|actor| !metadata.is_member(actor, of)) {
+    if limited.is_some_and(|actor| !metadata.roles.is_member(actor, of)) {
         return Err(RequestError::Unauthorized(format!(
             "You are not authorized to view roles granted to {of} "
         )));
     }
-    let mut roles = metadata.roles_of(of);
+    let mut roles = metadata.roles.roles_of(of);
     if !recursive {
         let direct = metadata.roles.get(of).map(|role| &role.member_of);
         roles.retain(|role| {
@@ -203,8 +205,10 @@ fn granted<'a>(
     }
     let shown = of.map_or(Resource::AllRoles, |of| Resource::Role(of.to_owned()));
     let sees = |actor| {
-        let describe = metadata.authorize(actor, Permission::Describe, &shown);
-        describe.is_ok() || of.is_some_and(|of| metadata.is_member(actor, of))
+        let describe = metadata
+            .roles
+            .authorize(actor, Permission::Describe, &shown);
+        describe.is_ok() || of.is_some_and(|of| metadata.roles.is_member(actor, of))
     };
     if !actor.is_none_or(sees) {
         return Err(RequestError::Unauthorized(format!(
@@ -212,7 +216,10 @@ fn granted<'a>(
             of.unwrap_or("everyone")
         )));
     }
-    Ok(of.map_or_else(|| every(metadata), |of| by_name(metadata.roles_of(of))))
+    Ok(of.map_or_else(
+        || every(metadata),
+        |of| by_name(metadata.roles.roles_of(of)),
+    ))
 }
 
 /// Returns a resource and, if `recursive` is set, its ancestors.

@@ -94,7 +94,7 @@ pub(super) fn drop_routine(
     names: &Names<'_>,
 ) -> Result<RoutinePlan, RequestError> {
     let (keyspace, short) = (names.keyspace(&drop.name)?, &drop.name.name);
-    let overloads = names.metadata.overloads(keyspace, short);
+    let overloads = names.metadata.routines.overloads(keyspace, short);
     let overloads: Vec<_> = overloads.filter(|one| one.kind() == kind).collect();
     let name = match (&drop.arguments, overloads.as_slice()) {
         // If the routine does not exist, its argument types need not exist either.

@@ -518,6 +518,7 @@ pub(super) fn user_keyspace<'n>(
     let keyspace = name.keyspace.as_ref().unwrap_or(&table.keyspace);
     let is_there = names
         .metadata
+        .routines
         .overloads(keyspace, &name.name)
         .next()
         .is_some();

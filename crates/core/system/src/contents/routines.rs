@@ -14,12 +14,13 @@ fn each_routine(
 ) {
     rows.partitions(replicated(metadata), |rows, keyspace| {
         let mut names: Vec<(&str, &str)> = metadata
+            .routines
             .routines_in(&keyspace.name)
             .map(|routine| (routine.name.as_str(), routine.name.as_str()))
             .collect();
         names.dedup();
         rows.groups(&[], names, |rows, name| {
-            for routine in metadata.overloads(&keyspace.name, name) {
+            for routine in metadata.routines.overloads(&keyspace.name, name) {
                 fill(rows, &routine.full_name(), routine);
             }
         });

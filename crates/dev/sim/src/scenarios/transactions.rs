@@ -237,7 +237,7 @@ impl ScenarioRunner {
                     let metadata = node.current_metadata();
                     metadata.table("ks", table).is_ok_and(|table| {
                         table.is_transactional() == (mode != "off")
-                            && metadata.pending_mode(table.id).is_none()
+                            && metadata.transactions.pending_mode(table.id).is_none()
                     })
                 });
                 has_mode.then_some(()).ok_or_else(|| table.to_owned())

@@ -260,6 +260,7 @@ impl<'a, W: World> Monitor<'a, W> {
 fn is_in_use(metadata: &Metadata, scope: &Selection) -> bool {
     *scope == Selection::default()
         || metadata
+            .keyspaces
             .base_tables()
             .any(|table| scope.includes(&table.keyspace, &table.name))
 }

@@ -34,7 +34,7 @@ impl LaterCatalogs {
     ) -> Result<bool, BackupError> {
         let cluster = catalog.cluster_id;
         let is_own = cluster == live.cluster_id;
-        let mut unknown: Vec<_> = catalog.base_tables().cloned().collect();
+        let mut unknown: Vec<_> = catalog.keyspaces.base_tables().cloned().collect();
         if is_own {
             unknown.retain(|table| live.table(&table.keyspace, &table.name).is_err());
             if unknown.is_empty() {

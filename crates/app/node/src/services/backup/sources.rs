@@ -96,6 +96,7 @@ pub(super) fn unreplaced_warning(metadata: &Metadata, restored: &[StagingTable])
     let is_replaced =
         |table: &&Arc<TableSchema>| restored.contains(&(&table.keyspace[..], &table.name[..]));
     let (replaced, kept): (Vec<_>, Vec<_>) = metadata
+        .keyspaces
         .base_tables()
         .filter(|table| table.is_transactional())
         .partition(is_replaced);
@@ -133,6 +134,7 @@ impl<W: World> Planner<'_, W> {
         {
             // This explains the absence, for example that the name is that of a view.
             catalog_of(&self.repository.manifest(id).await?)?
+                .keyspaces
                 .check_selection(self.selection, &format!("backup {}/{id}", self.name))?;
         }
         let mut archive = ArchiveReader::new(self.repository);
@@ -319,6 +321,7 @@ impl<W: World> Planner<'_, W> {
             let layer = Layer {
                 backup: backup.clone(),
                 tables: catalog
+                    .keyspaces
                     .base_tables()
                     .map(|table| format!("{}.{}", table.keyspace, table.name))
                     .filter(is_needed)
@@ -353,15 +356,22 @@ impl<W: World> Planner<'_, W> {
             .check_unambiguous(catalog.cluster_id)
             .await?;
         if !self.selection.table.is_empty() && replay.is_some() {
-            catalog.check_selection(self.selection, "the archive at that time")?;
+            catalog
+                .keyspaces
+                .check_selection(self.selection, "the archive at that time")?;
         }
         let names: BTreeMap<_, _> = catalog
+            .keyspaces
             .base_tables()
             .map(|table| (table.id, format!("{}.{}", table.keyspace, table.name)))
             .filter(|(_, name)| layer.tables.contains(name))
             .collect();
         let catalog = catalog.catalog(self.selection, |table| names.contains_key(&table.id));
-        if catalog.base_tables().any(|table| table.is_transactional()) {
+        if catalog
+            .keyspaces
+            .base_tables()
+            .any(|table| table.is_transactional())
+        {
             draft
                 .transactional_backups
                 .insert(backup.id.clone(), backup.ended_secs);
@@ -489,6 +499,7 @@ impl<W: World> Planner<'_, W> {
             ));
         }
         let damaged = catalog
+            .keyspaces
             .base_tables()
             .filter(|table| table.is_transactional())
             .map(|table| table.full_name())
@@ -509,7 +520,9 @@ impl<W: World> Planner<'_, W> {
         }
         let metadata = self.service.context.current_metadata();
         Ok(ResolvedSource {
-            source: metadata.restore_source(self.name.to_owned(), draft.sources)?,
+            source: metadata
+                .level
+                .restore_source(self.name.to_owned(), draft.sources)?,
             description,
             catalog,
             archived_until_secs: draft.archived_until_secs,

@@ -87,7 +87,7 @@ impl NodeReports {
     fn state(&self, metadata: &Metadata, epoch: Epoch) -> Result<SnapshotState, BackupError> {
         let catalog = metadata.snapshot_catalog(epoch)?;
         let is_covered = |if_unknown| {
-            let mut tables = catalog.base_tables();
+            let mut tables = catalog.keyspaces.base_tables();
             tables.all(|table| {
                 catalog.is_covered(table.id, |host| {
                     self.has(host, epoch, table.id).unwrap_or(if_unknown)

@@ -69,6 +69,7 @@ pub(crate) fn may_see_keys(metadata: &Metadata, viewer: &Login, table: &TableSch
     };
     let may = |permission| {
         metadata
+            .roles
             .authorize(&viewer.role, permission, &resource)
             .is_ok()
     };
@@ -76,7 +77,7 @@ pub(crate) fn may_see_keys(metadata: &Metadata, viewer: &Login, table: &TableSch
         .partition_key()
         .iter()
         .any(|column| base.column(&column.name).unwrap_or(column).mask.is_some());
-    metadata.has_role_of(viewer)
+    metadata.roles.has_role_of(viewer)
         && may(Permission::Select)
         && (!is_masked || may(Permission::Unmask))
 }

@@ -169,6 +169,7 @@ impl<W: World> LocalReporter<W> {
         let metadata = self.context.current_metadata();
         let losses = self.context.loss_store.current();
         metadata
+            .keyspaces
             .base_tables()
             .filter_map(|table| losses.find(table.id, table.truncated, TokenRange::FULL))
             .count() as u64

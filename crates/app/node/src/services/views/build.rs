@@ -104,7 +104,9 @@ impl<W: World> ViewService<W> {
     ) -> Result<BTreeSet<HostId>, String> {
         let absent = self.absent_replicas(metadata, base);
         if let Err(needed) = metadata.check_majority(view, &absent) {
-            let refused = metadata.lacks_majority(BehindReason::ViewBuild, &needed);
+            let refused = metadata
+                .nodes
+                .lacks_majority(BehindReason::ViewBuild, &needed);
             return Err(refused.to_string());
         }
         if !absent.is_empty() && metadata.level < Level::CATCH_UP {

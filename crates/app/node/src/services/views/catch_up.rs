@@ -125,7 +125,9 @@ impl<W: World> ViewService<W> {
                     || set.intersects_write_quorums(Some(&**here), has))
         });
         if !is_enough {
-            let refused = metadata.lacks_majority(BehindReason::ViewBuild, &absent);
+            let refused = metadata
+                .nodes
+                .lacks_majority(BehindReason::ViewBuild, &absent);
             return Err(RequestError::Invalid(refused.to_string()));
         }
         Ok(absent)

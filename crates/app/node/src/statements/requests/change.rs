@@ -137,7 +137,8 @@ impl<W: World> Executor<W> {
             / 2;
         let is_running = |metadata: &Metadata| {
             // Enabling a mode takes a second movement.
-            metadata.pending_mode(table).is_some() && metadata.has_policy_movement(table)
+            metadata.transactions.pending_mode(table).is_some()
+                && metadata.has_policy_movement(table)
                 || metadata
                     .movement
                     .as_ref()
@@ -154,7 +155,7 @@ impl<W: World> Executor<W> {
         if metadata.queue.has_table(table) {
             return Ok(metadata);
         }
-        if metadata.pending_mode(table).is_some()
+        if metadata.transactions.pending_mode(table).is_some()
             && !metadata.has_policy_movement(table)
             && let Some(table) = metadata.table_by_id(table)
         {
@@ -187,7 +188,7 @@ fn consistency_warnings(
             .movement
             .as_ref()
             // The option that applies while a mode is being enabled is not the user's.
-            .filter(|_| metadata.pending_mode(table.id).is_none())
+            .filter(|_| metadata.transactions.pending_mode(table.id).is_none())
             .and_then(|movement| movement.consistency.get(&table.id));
         let queued = metadata.queue.consistency.get(&table.id);
         Some(*queued.or(pending).unwrap_or(&table.options.consistency))

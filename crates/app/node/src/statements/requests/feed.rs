@@ -46,7 +46,7 @@ pub(crate) async fn next_changes<W: World>(
         .authorize(&metadata, &subscription.options, &statement, &mut audit)?;
     let page = match Log::of(&executor.feeds, &metadata, table.id) {
         Some(log) => consumer::next_page(&log, subscription).await,
-        None if let Some(base) = metadata.base_of_log(table) => {
+        None if let Some(base) = metadata.keyspaces.base_of_log(table) => {
             Err(RequestError::Invalid(format!(
                 "{name} is the log of a change feed; read the feed of {}",
                 base.full_name()

@@ -221,7 +221,7 @@ impl<W: World> Checks<'_, W> {
         let mut message = violation_message(guardrail, violation, detail);
         let login = self.request.options.login.as_ref();
         let is_rejected = violation.fails
-            && !login.is_some_and(|login| self.request.metadata.is_superuser(&login.role));
+            && !login.is_some_and(|login| self.request.metadata.roles.is_superuser(&login.role));
         self.executor
             .context
             .live

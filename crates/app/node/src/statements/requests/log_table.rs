@@ -22,7 +22,7 @@ pub(super) async fn log_reads<W: World>(
     commands: Vec<ReadCommand>,
     warnings: &mut Vec<String>,
 ) -> Vec<ReadResult> {
-    let base = read.metadata.base_of_log(&read.table);
+    let base = read.metadata.keyspaces.base_of_log(&read.table);
     let Some(log) = base.and_then(|base| Log::of(&executor.feeds, &read.metadata, base.id)) else {
         let message = format!("table {} does not exist", read.table.name);
         return vec![Err(RequestError::Invalid(message))];

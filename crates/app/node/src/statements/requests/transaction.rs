@@ -135,7 +135,7 @@ pub(super) async fn run_transaction<W: World>(
                     .options
                     .login
                     .as_ref()
-                    .is_some_and(|login| metadata.is_superuser(&login.role)),
+                    .is_some_and(|login| metadata.roles.is_superuser(&login.role)),
                 statements: to_wire_statements(&own),
                 reads: Reads::default(),
                 locked_rows: Vec::new(),

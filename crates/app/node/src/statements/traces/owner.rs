@@ -28,7 +28,10 @@ impl Owner {
     ) -> Option<Self> {
         let login = login?;
         let resource = Resource::table(&table.keyspace, &table.name);
-        (!metadata.is_granted(&login.role, Permission::Select, &resource)).then(|| Self::of(login))
+        (!metadata
+            .roles
+            .is_granted(&login.role, Permission::Select, &resource))
+        .then(|| Self::of(login))
     }
 
     pub(super) fn owns(&self, trace: &TraceView) -> bool {

@@ -178,6 +178,7 @@ impl Cluster {
 
     fn may_read(&self, keyspace: &str, table: &str) -> bool {
         self.0
+            .roles
             .authorize(
                 "reader",
                 Permission::Select,
@@ -193,7 +194,7 @@ fn undrop_publishes_the_table_and_its_grants_with_the_last_report() {
     let old = testing::table(&cluster.0, "t");
     cluster.drop_table("t");
     cluster.undrop(&options("k.t", None)).unwrap();
-    let staged = cluster.0.staging_schemas().pop().unwrap();
+    let staged = cluster.0.backups.staging_schemas().pop().unwrap();
     for _ in 0..9 {
         assert_eq!(cluster.0.table_count(), 0, "BK1");
         cluster.change(cluster.next_report(true)).unwrap();
@@ -566,7 +567,7 @@ fn backup_keeps_a_snapshot_of_its_transactional_tables_until_it_ends() {
     ] {
         let mut cluster = Cluster::new();
         let job = cluster.start_transactional_backup();
-        let [copy] = cluster.0.snapshot_copies(job).try_into().unwrap();
+        let [copy] = cluster.0.backups.snapshot_copies(job).try_into().unwrap();
         assert_eq!(copy.source, testing::table(&cluster.0, "bank").id, "BK3");
         assert!(SnapshotCopy::may_have_id(copy.id) && !cluster.0.stores_table(copy.id));
         assert_eq!(cluster.0.snapshot_copy_schemas().len(), 1);

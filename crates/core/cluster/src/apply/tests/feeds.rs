@@ -206,7 +206,7 @@ fn log_table_follows_the_columns_of_its_base_table() {
     );
     assert_eq!(table(&last, LOG).id, feed(&first).log);
     assert_eq!(
-        last.base_of_log(&table(&last, LOG)),
+        last.keyspaces.base_of_log(&table(&last, LOG)),
         Some(&table(&last, "t"))
     );
     assert_refused(
@@ -413,7 +413,7 @@ fn id_watermark_only_rises_and_marks_older_late_writes() {
     }
     let base = table(&metadata, "t").id;
     let precedes = [(4, 9), (5, 9), (3, 4)]
-        .map(|(created, now)| metadata.precedes_id_watermark(base, created, now));
+        .map(|(created, now)| metadata.feeds.precedes_id_watermark(base, created, now));
     assert_eq!(precedes, [true, false, false]);
 }
 

@@ -78,7 +78,7 @@ fn changes_during_a_movement_take_effect_after_it() {
         table(&after, "u").options.transactional_mode,
         TransactionalMode::Full
     );
-    assert_eq!(after.pending_mode(table(&after, "u").id), None);
+    assert_eq!(after.transactions.pending_mode(table(&after, "u").id), None);
 }
 
 /// **MQ1**.

@@ -35,7 +35,7 @@ fn revoke(role: &str, resource: Resource, permissions: &[Permission]) -> Transfo
 #[test]
 fn the_first_superuser_is_made_once() {
     let metadata = applied(&testing::with_tables(), &first("ann")).unwrap();
-    assert!(metadata.is_superuser("ann") && metadata.may_log_in("ann"));
+    assert!(metadata.roles.is_superuser("ann") && metadata.roles.may_log_in("ann"));
     assert_eq!(metadata.schema_epoch, testing::with_tables().schema_epoch);
     assert_eq!(change(&metadata, &first("bob")), Ok(Change::None));
 }
@@ -99,7 +99,7 @@ fn no_role_is_a_member_of_itself() {
         "0x2200 c is not a member of a"
     );
     let less = applied(&metadata, &revoke("a", "b")).unwrap();
-    assert_eq!(less.roles_of("c").len(), 2);
+    assert_eq!(less.roles.roles_of("c").len(), 2);
 }
 
 #[test]
@@ -109,8 +109,8 @@ fn grants_accumulate_and_can_be_revoked() {
     let again = grant("ann", table(), &both[..1]);
     assert_eq!(change(&metadata, &again), Ok(Change::None));
     let less = applied(&metadata, &revoke("ann", table(), &both[..1])).unwrap();
-    assert!(less.authorize("ann", both[0], &table()).is_err());
-    assert!(less.authorize("ann", both[1], &table()).is_ok());
+    assert!(less.roles.authorize("ann", both[0], &table()).is_err());
+    assert!(less.roles.authorize("ann", both[1], &table()).is_ok());
     let none = applied(&less, &revoke("ann", table(), &both)).unwrap();
     assert!(none.roles["ann"].permissions.is_empty());
     assert_eq!(
@@ -199,15 +199,26 @@ fn creator_gets_all_permissions_on_object() {
     assert!(matches!(happened, Change::TableCreated { .. }));
     assert_eq!(metadata.schema_epoch, metadata.epoch);
     let new = Resource::table("k", "new");
-    assert!(metadata.authorize("ann", Permission::Modify, &new).is_ok());
     assert!(
         metadata
+            .roles
+            .authorize("ann", Permission::Modify, &new)
+            .is_ok()
+    );
+    assert!(
+        metadata
+            .roles
             .authorize("ann", Permission::Modify, &table())
             .is_err()
     );
     let metadata = applied(&metadata, &authored(create_role("bob", false))).unwrap();
     let bob = Resource::Role("bob".to_owned());
-    assert!(metadata.authorize("ann", Permission::Drop, &bob).is_ok());
+    assert!(
+        metadata
+            .roles
+            .authorize("ann", Permission::Drop, &bob)
+            .is_ok()
+    );
 }
 
 #[test]

@@ -531,7 +531,7 @@ fn exhausting_column_ids_is_an_error() {
     let mut metadata = testing::with_tables();
     let mut table = TableSchema::clone(&testing::table(&metadata, "t"));
     table.next_column_id = ColumnId(u16::MAX);
-    metadata.put_table(table);
+    metadata.keyspaces.put_table(table);
     assert_eq!(
         refusal(&metadata, &alter_table("t", add("x int"))),
         "0x2200 Table 'k.t' has used up all 65535 column ids"

@@ -86,7 +86,7 @@ fn mode_takes_effect_after_a_movement_at_quorum() {
     let pending = table(&during, "t");
     assert!(!pending.is_transactional());
     assert_eq!(
-        during.pending_mode(pending.id),
+        during.transactions.pending_mode(pending.id),
         Some(TransactionalMode::Full)
     );
     let level = during
@@ -97,10 +97,10 @@ fn mode_takes_effect_after_a_movement_at_quorum() {
 
     let after = enabled();
     let table = table(&after, "t");
-    assert!(table.is_transactional() && after.pending_mode(table.id).is_none());
+    assert!(table.is_transactional() && after.transactions.pending_mode(table.id).is_none());
     assert_eq!(table.options.consistency.min_write_level, None);
-    assert!(after.was_transactional(table.id, after.epoch));
-    assert!(!after.was_transactional(table.id, during.epoch));
+    assert!(after.transactions.was_transactional(table.id, after.epoch));
+    assert!(!after.transactions.was_transactional(table.id, during.epoch));
     assert!(is_stale(&after, Access::Write, during.epoch));
     assert_eq!(Metadata::decode(&after.encode()).unwrap(), after);
 }
@@ -109,7 +109,7 @@ fn mode_takes_effect_after_a_movement_at_quorum() {
 fn aborted_movement_leaves_the_mode_off() {
     let after = aborted(&enabling());
     let table = table(&after, "t");
-    assert!(!table.is_transactional() && after.pending_mode(table.id).is_none());
+    assert!(!table.is_transactional() && after.transactions.pending_mode(table.id).is_none());
 }
 
 #[test]
@@ -117,20 +117,20 @@ fn mode_stays_pending_until_a_movement_has_run_without_plain_writes() {
     let second = finished(enabling());
     let id = table(&second, "t").id;
     assert!(table(&second, "t").is_transactional() && second.has_policy_movement(id));
-    assert!(second.pending_mode(id).is_some(), "TD3");
+    assert!(second.transactions.pending_mode(id).is_some(), "TD3");
     assert_eq!(second.apply(&set_mode("full")).unwrap().0, second);
     assert!(second.preview(&set_mode("off")).is_err());
 
     let stopped = aborted(&second);
-    assert!(stopped.pending_mode(id).is_some(), "TD3");
+    assert!(stopped.transactions.pending_mode(id).is_some(), "TD3");
     assert_eq!(Metadata::decode(&stopped.encode()).unwrap(), stopped);
     for mode in ["full", "mixed_reads"] {
         let after = finished(applied(&stopped, &set_mode(mode)).unwrap());
-        assert!(after.pending_mode(id).is_none() && after.movement.is_none());
+        assert!(after.transactions.pending_mode(id).is_none() && after.movement.is_none());
         assert_eq!(table(&after, "t").options.transactional_mode.name(), mode);
     }
     let off = applied(&drained(&stopped, DrainStep::Confirmed), &set_mode("off")).unwrap();
-    assert!(!table(&off, "t").is_transactional() && off.pending_mode(id).is_none());
+    assert!(!table(&off, "t").is_transactional() && off.transactions.pending_mode(id).is_none());
 }
 
 #[test]

@@ -38,13 +38,13 @@ impl RolePlan {
                 }
                 over(Permission::Drop, &role(name))?;
                 let done = "can drop a role with superuser status";
-                only_superusers(metadata, actor, metadata.is_superuser(name), done)
+                only_superusers(metadata, actor, metadata.roles.is_superuser(name), done)
             }
             RoleChange::GrantRole { role: given, .. }
             | RoleChange::RevokeRole { role: given, .. } => {
                 over(Permission::Authorize, &role(given))?;
                 let done = "can grant or revoke a role with superuser status";
-                only_superusers(metadata, actor, metadata.is_superuser(given), done)
+                only_superusers(metadata, actor, metadata.roles.is_superuser(given), done)
             }
             RoleChange::GrantPermissions {
                 resource,
@@ -77,12 +77,12 @@ fn authorize_alter(
 ) -> Result<(), RequestError> {
     let name = altered.name;
     let unauthorized = |message: &str| Err(RequestError::Unauthorized(message.to_owned()));
-    if altered.superuser && metadata.is_member(actor, name) {
+    if altered.superuser && metadata.roles.is_member(actor, name) {
         return unauthorized(
             "You aren't allowed to alter your own superuser status or that of a role granted to you",
         );
     }
-    if metadata.is_superuser(actor) {
+    if metadata.roles.is_superuser(actor) {
         return Ok(());
     }
     if altered.superuser {
@@ -94,7 +94,7 @@ fn authorize_alter(
     } else if altered.login {
         return unauthorized("You aren't allowed to alter LOGIN");
     }
-    let is_others = name != actor && metadata.is_superuser(name);
+    let is_others = name != actor && metadata.roles.is_superuser(name);
     let done = "can alter a role with superuser status";
     only_superusers(metadata, actor, is_others, done)
 }
@@ -119,7 +119,7 @@ fn only_superusers(
     applies: bool,
     done: &str,
 ) -> Result<(), RequestError> {
-    if applies && !metadata.is_superuser(actor) {
+    if applies && !metadata.roles.is_superuser(actor) {
         return Err(RequestError::Unauthorized(format!(
             "Only superusers {done}"
         )));

@@ -93,6 +93,7 @@ impl TransactionPlan {
         if written.returns_applied {
             names
                 .metadata
+                .level
                 .require_level(Level::KEPT_RESULTS, "RETURNING APPLIED")
                 .map_err(refused)?;
             let table = plan.written_tables().next().ok_or_else(|| {
@@ -195,7 +196,7 @@ fn check_shape(written: &ast::Transaction) -> Result<(), RequestError> {
 
 /// Checks that a statement of this kind may use `table` in a transaction.
 fn check_mode(table: &TableSchema, kind: &str, names: &Names<'_>) -> Result<(), RequestError> {
-    if names.metadata.pending_mode(table.id).is_some() {
+    if names.metadata.transactions.pending_mode(table.id).is_some() {
         if !names.metadata.has_policy_movement(table.id) {
             return Err(invalid(table.aborted_mode_message()));
         }

@@ -31,7 +31,7 @@ impl JobSnapshot {
         worker: &Worker<W>,
         metadata: &Metadata,
     ) -> Result<Option<Self>, BackupError> {
-        let copies = metadata.snapshot_copies(worker.id);
+        let copies = metadata.backups.snapshot_copies(worker.id);
         if copies.is_empty() || ProtocolBug::BackupReadsLiveTables.is_injected() {
             return Ok(None);
         }

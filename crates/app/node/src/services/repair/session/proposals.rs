@@ -152,7 +152,7 @@ impl<W: World> RepairSession<'_, W> {
         read_at: NowInSeconds,
     ) -> Result<(), PeerFailure> {
         let metadata = self.comparer.context.current_metadata();
-        let is_transactional = metadata.is_staging_transactional(self.table);
+        let is_transactional = metadata.backups.is_staging_transactional(self.table);
         for proposal in page.open_proposals(self.table, self.epoch) {
             let Some(empty) = proposal.discard(self.epoch, is_transactional) else {
                 continue;
