@@ -7,7 +7,7 @@
 //! | [`features`] | a Cargo feature that could change the server |
 //! | [`layers`] | a module of a large crate that imports from a higher layer |
 //! | [`cycles`] | a new import cycle among the modules of a crate |
-//! | [`methods`] | too many methods on a type of the node, or a `Deref` to its context |
+//! | [`methods`] | too many methods on a type, or a `Deref` to the node's context |
 //! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
 //! | [`invariants`] | a duplicate or undefined invariant id, an invariant that no assertion or test checks |
 //! | [`documents`] | dead relative links, oversized files |
