@@ -89,7 +89,7 @@ const PAUSE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct NodeContext<W: World> {
     pub(crate) world: W,
     pub(crate) config: Arc<NodeConfig>,
-    pub(crate) live: LiveSettings<W>,
+    pub(crate) live: Arc<LiveSettings<W>>,
     pub(crate) cluster: Arc<ClusterView>,
     pub(crate) clock: Arc<Clock<W>>,
     pub(crate) liveness: Arc<Liveness>,
@@ -137,14 +137,15 @@ impl<W: World> NodeContext<W> {
         let peers = Peers::new(&world, &cluster, &fence, &liveness, &silence, &links);
         let calls = PeerCalls::new(&world, &cluster, &clock, &liveness, &silence, &metrics);
         let changes = Arc::new(changes::Changes::new());
+        let live = Arc::new(LiveSettings::new(&world, &config, &cluster));
         Arc::new(Self {
             accounts: evaluation::Accounts::new(&world, &config),
             prober: probes::Prober::new(
-                &world, &config, &clock, &silence, &peers, &calls, &requests,
+                &world, &config, &live, &clock, &silence, &peers, &calls, &requests,
             ),
             fencing: Fencing::new(&world, &config, &cluster, &fence, &forks),
             status: status::Status::new(&world, &changes),
-            live: LiveSettings::new(&world, &config, &cluster),
+            live,
             health: Health::new(&world, &config, &cluster, &fence, &clock, &silence, &forks),
             lag: lag::Lag::new(&world, &cluster, &fence),
             forwarding: forwarding::Forwarding::new(&cluster.peek(), fence.incarnation),

@@ -26,7 +26,7 @@ impl LossStore {
         let stored = stored.ok().map(Option::unwrap_or_default);
         let current = stored.clone().unwrap_or_else(|| {
             let mut losses = Losses::default();
-            for table in metadata.base_tables() {
+            for table in metadata.keyspaces.base_tables() {
                 losses.record(table.id, table.truncated, TokenRange::FULL, me);
             }
             losses

@@ -17,7 +17,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a probe waits. Such a late reply no longer ends a silence.
+/// How long a probe waits at least. Such a late reply no longer ends a silence.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a probe checks whether the commit log has made progress.
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -26,6 +26,7 @@ const LOG_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct Prober<W: World> {
     world: W,
     config: Arc<NodeConfig>,
+    live: Arc<LiveSettings<W>>,
     clock: Arc<Clock<W>>,
     silence: Arc<Silence>,
     peers: Arc<Peers<W>>,
@@ -35,9 +36,14 @@ pub(crate) struct Prober<W: World> {
 }
 
 impl<W: World> Prober<W> {
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one argument for each part that it uses"
+    )]
     pub(super) fn new(
         world: &W,
         config: &Arc<NodeConfig>,
+        live: &Arc<LiveSettings<W>>,
         clock: &Arc<Clock<W>>,
         silence: &Arc<Silence>,
         peers: &Arc<Peers<W>>,
@@ -47,6 +53,7 @@ impl<W: World> Prober<W> {
         Arc::new(Self {
             world: world.clone(),
             config: config.clone(),
+            live: live.clone(),
             clock: clock.clone(),
             silence: silence.clone(),
             peers: peers.clone(),
@@ -120,8 +127,16 @@ impl<W: World> Prober<W> {
     /// Treats the hung peers of an isolated node as down until the next round has passed. Its requests would time out,
     /// whereas `Unavailable` makes every driver try another node.
     fn suspend_hung_peers(&self, silent: &[HostId]) {
+        // A link that is slow, but fast enough for writes, still serves clients.
+        let outlasts_writes = |host| {
+            let rounds = self.silence.detector().unanswered(host);
+            let waited = self.config.probe_interval.saturating_mul(rounds as u32);
+            waited > self.live.longer_write_timeout()
+        };
         let mut hung = silent.to_vec();
-        hung.retain(|host| *host != self.cluster.me() && self.silence.is_hung(*host));
+        hung.retain(|host| {
+            *host != self.cluster.me() && self.silence.is_hung(*host) && outlasts_writes(*host)
+        });
         if hung.is_empty() || !self.peers.is_isolated() {
             return;
         }
@@ -179,8 +194,9 @@ impl<W: World> Prober<W> {
         } else if let Some(to) = self.cluster.route_to(host) {
             let request = probe_request();
             let header = self.calls.message_header();
+            let timeout = PROBE_TIMEOUT.max(self.live.longer_write_timeout());
             self.world
-                .call_then(&to, header, PROBE_TIMEOUT, request, None, move |reply| {
+                .call_then(&to, header, timeout, request, None, move |reply| {
                     if reply.is_ok() {
                         prober.silence.detector().on_reply(host, round);
                     }

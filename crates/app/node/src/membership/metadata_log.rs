@@ -34,11 +34,10 @@ pub use renewal::{Renewal, RenewalError};
 pub(crate) use votes::VoteRecovery;
 
 use crate::World;
-use crate::context::NodeContext;
 use crate::context::events::EventStore;
 use crate::context::peer_calls::{EpochListener, PeerFailure};
 use crate::context::world::BlobError;
-use crate::context::state_files;
+use crate::context::{NodeContext, state_files};
 use crate::membership::departure::DepartureTracker;
 use crate::membership::patterns::PatternCompiler;
 use apply_cache::ApplyCache;
@@ -234,7 +233,7 @@ pub fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
         .flat_map(|keyspace| keyspace.tables.values().cloned());
     users
         .chain(system_tables(metadata))
-        .chain(metadata.staging_schemas())
+        .chain(metadata.backups.staging_schemas())
         .chain(metadata.snapshot_copy_schemas())
         .collect()
 }

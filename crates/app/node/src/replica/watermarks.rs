@@ -6,8 +6,8 @@ mod proposal_cutoff;
 
 use super::storage_error::StorageError;
 use crate::World;
-use crate::context::{NodeContext, state_files};
 use crate::context::published::Published;
+use crate::context::{NodeContext, state_files};
 use quorate_cluster::{Level, Metadata, TableSchema};
 use quorate_data::{ReadCommand, ReadTarget};
 use quorate_repair::{ComparisonHistory, RepairWatermark, RepairWatermarks, replicated_grace_secs};

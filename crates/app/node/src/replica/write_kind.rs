@@ -121,7 +121,10 @@ mod tests {
         with_nodes(1, async |cluster| {
             let plain = cluster.create_table(1, 86_400).id;
             let mut metadata = cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)");
-            let counters = metadata.base_tables().find(|table| table.is_counter());
+            let counters = metadata
+                .keyspaces
+                .base_tables()
+                .find(|table| table.is_counter());
             let counters = counters.unwrap().id;
             let (unknown, batches) = (TableId(Uuid::max()), batches_table_id());
             let marked = TableId(Uuid::from_u128(7));

@@ -71,7 +71,7 @@ impl<W: World> FeedReader<W> {
             .authorize(&metadata, &subscription.options, &statement, &mut audit)?;
         let page = match Log::of(&self.feeds, &metadata, table.id) {
             Some(log) => consumer::next_page(&log, subscription).await,
-            None if let Some(base) = metadata.base_of_log(table) => {
+            None if let Some(base) = metadata.keyspaces.base_of_log(table) => {
                 Err(RequestError::Invalid(format!(
                     "{name} is the log of a change feed; read the feed of {}",
                     base.full_name()

@@ -40,7 +40,7 @@ impl<W: World> LogTables<W> {
         commands: Vec<ReadCommand>,
         warnings: &mut Vec<String>,
     ) -> Vec<ReadResult> {
-        let base = read.metadata.base_of_log(&read.table);
+        let base = read.metadata.keyspaces.base_of_log(&read.table);
         let Some(log) = base.and_then(|base| Log::of(&self.feeds, &read.metadata, base.id)) else {
             let message = format!("table {} does not exist", read.table.name);
             return vec![Err(RequestError::Invalid(message))];

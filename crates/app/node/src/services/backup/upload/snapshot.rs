@@ -30,7 +30,7 @@ impl JobSnapshot {
         worker: &Worker<W>,
         metadata: &Metadata,
     ) -> Result<Option<Self>, BackupError> {
-        let copies = metadata.snapshot_copies(worker.id);
+        let copies = metadata.backups.snapshot_copies(worker.id);
         if copies.is_empty() || ProtocolBug::BackupReadsLiveTables.is_injected() {
             return Ok(None);
         }
@@ -42,8 +42,8 @@ impl JobSnapshot {
         Ok(Some(Self {
             catalog: metadata.snapshot_catalog(worker.id)?,
             copies: copies.into_iter().map(|copy| (copy.source, copy)).collect(),
-            reports: service.ask_nodes(metadata).await,
-            now_secs: service.now_secs(),
+            reports: service.status.ask_nodes(metadata).await,
+            now_secs: service.log.now_secs(),
         }))
     }
 
