@@ -401,4 +401,24 @@ mod tests {
             "Operation failed - received 0 responses and 1 failures: READ_TOO_MANY_TOMBSTONES from /127.0.0.1:7000"
         );
     }
+
+    /// `docs/reference/compatibility.md` promises these phrases, because programs match them.
+    #[test]
+    fn conditional_errors_keep_their_promised_phrases() {
+        for (received, block_for) in [(0, 0), (1, 0), (1, 2)] {
+            for is_applied in [false, true] {
+                let message = conditional_timeout(received, block_for, 0, is_applied);
+                assert_eq!(message.contains("is applied"), is_applied, "{message}");
+                let is_failed = message.contains("Nothing was written");
+                assert_eq!(is_failed, !is_applied, "{message}");
+            }
+        }
+        let unknown = RequestError::ConditionalUnknown {
+            level: ConsistencyLevel::Serial,
+            received: 1,
+            block_for: 2,
+            ticket: "0x01a7".to_owned(),
+        };
+        assert!(unknown.to_string().ends_with("SETTLE 0x01a7"));
+    }
 }
