@@ -1,4 +1,4 @@
-//! The commands and code samples of the README, the tutorial and the driver pages work as printed.
+//! The commands and code samples of the README, the manual and `examples/drivers` work as printed.
 
 mod grpc;
 mod retries;
@@ -9,7 +9,7 @@ mod tutorial;
 
 use anyhow::Context;
 use quorate_tests::Cluster;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A fenced code block of a Markdown page.
 struct Block {
@@ -17,13 +17,30 @@ struct Block {
     text: String,
 }
 
-/// Returns the code blocks of a page, with the addresses of `quorate dev` replaced by those of the test's network.
-fn blocks(page: &str, network: &Cluster) -> anyhow::Result<Vec<Block>> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
-    let mut text = std::fs::read_to_string(path).context(page.to_owned())?;
+/// Returns the full path of a file of the repository.
+fn path_of(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)
+}
+
+/// Reads a file of the repository, with the addresses of `quorate dev` replaced by those of the test's network.
+fn read(file: &str, network: &Cluster) -> anyhow::Result<String> {
+    let mut text = std::fs::read_to_string(path_of(file)).context(file.to_owned())?;
     for number in 1..=3 {
         text = text.replace(&format!("127.0.0.{number}"), &network.host(number));
     }
+    Ok(text)
+}
+
+/// Returns the statements that create the tutorial's keyspace and tables, one on each line. All guides use them.
+fn tutorial_schema(network: &Cluster) -> anyhow::Result<String> {
+    let tutorial = read("docs/start/tutorial.md", network)?;
+    let statements = tutorial.lines().filter(|line| line.starts_with("CREATE "));
+    Ok(statements.collect::<Vec<_>>().join("\n"))
+}
+
+/// Returns the code blocks of a page, as [`read`] adapts it.
+fn blocks(page: &str, network: &Cluster) -> anyhow::Result<Vec<Block>> {
+    let text = read(page, network)?;
     let fenced = text.split("```").skip(1).step_by(2);
     let blocks = fenced.filter_map(|block| block.split_once('\n'));
     let blocks = blocks.map(|(language, text)| Block {

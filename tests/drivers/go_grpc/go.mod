@@ -1,4 +1,4 @@
-// The versions with which the Go sample of docs/develop/grpc-samples.md is tested.
+// The versions with which the Go sample of examples/grpc/README.md is tested.
 module example
 
 go 1.26.0

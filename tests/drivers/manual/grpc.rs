@@ -1,6 +1,6 @@
 //! Runs the manual's gRPC programs against a secured cluster, with stubs generated from all proto files.
 
-use super::blocks;
+use super::{blocks, tutorial_schema};
 use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use crate::python::grpc_python;
 use anyhow::{Context, ensure};
@@ -10,7 +10,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-const PAGE: &str = "docs/develop/grpc-samples.md";
+const PAGE: &str = "examples/grpc/README.md";
 
 /// Returns a `protoc` command for the public proto files, which runs in `directory`.
 fn protoc(directory: &Path) -> anyhow::Result<Command> {
@@ -49,7 +49,7 @@ fn check(
             ("QUORATE_PASSWORD", PASSWORD.to_owned()),
         ];
         run(program()?
-            .args(["shell", "-e", text_in("sql")?])
+            .args(["shell", "-e", &tutorial_schema(cluster)?])
             .envs(environment.clone()))?;
         let output = run(command(text_in(language)?)?.envs(environment))?;
         let output = String::from_utf8(output.stdout)?;

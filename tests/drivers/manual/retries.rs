@@ -3,7 +3,7 @@
 //! Each driver has a small program that executes the lines of its input concurrently. Fields are separated by tabs. A
 //! request has a client number, a statement and integer values. Its answer has the client number and an [`Answer`].
 
-use super::blocks;
+use super::{blocks, path_of, tutorial_schema};
 use crate::clients::wait_for_native_port;
 use crate::ordinary_role::{LOGIN, with_ordinary_role};
 use crate::{java, native_python, node};
@@ -17,8 +17,6 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
-
-const GUIDE: &str = include_str!("../../../docs/develop/retries.md");
 
 /// The number of concurrent clients. Each has two accounts, and always has one request in flight.
 const CLIENTS: usize = 12;
@@ -327,14 +325,11 @@ fn check(command: Command) -> anyhow::Result<()> {
     })
 }
 
-/// Saves the guide's function for a language as `file` in a new directory.
-fn save_function(language: &str, file: &str) -> anyhow::Result<tempfile::TempDir> {
-    let block = GUIDE
-        .split_once(&format!("```{language}\n"))
-        .and_then(|(_, rest)| rest.split_once("```"));
-    let (function, _) = block.with_context(|| format!("the guide has no {language} code"))?;
+/// Copies a file of `examples/drivers` into a new directory.
+fn save_function(folder: &str, file: &str) -> anyhow::Result<tempfile::TempDir> {
     let directory = tempfile::tempdir()?;
-    std::fs::write(directory.path().join(file), function)?;
+    let function = path_of(&format!("examples/drivers/{folder}/{file}"));
+    std::fs::copy(function, directory.path().join(file))?;
     Ok(directory)
 }
 
@@ -391,7 +386,7 @@ fn go_transfers_are_paid_once_across_crashes() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: drivers"]
 fn node_transfers_are_paid_once_across_crashes() -> anyhow::Result<()> {
-    let directory = save_function("javascript", "execute-once.js")?;
+    let directory = save_function("node", "execute-once.js")?;
     let modules = std::env::join_paths([node::modules()?, directory.path().to_owned()])?;
     let mut command = node::program("retries.js")?;
     command.env("NODE_PATH", modules);
@@ -410,7 +405,8 @@ fn example_of_the_transactions_page_runs() -> anyhow::Result<()> {
         let [schema, transfer, ..] = blocks.as_slice() else {
             bail!("the page has no example");
         };
-        run(program()?.args(["shell", "--host", &cluster.host(1), "-e", &schema.text]))?;
+        let schema = format!("{}\n{}", tutorial_schema(cluster)?, schema.text);
+        run(program()?.args(["shell", "--host", &cluster.host(1), "-e", &schema]))?;
         std::fs::write(&example, &transfer.text)?;
         for balance in [100, 70] {
             let output = String::from_utf8(run(Command::new(&python).arg(&example))?.stdout)?;

@@ -1,6 +1,6 @@
 //! Runs the samples of the guide to the Rust driver. They are part of this file, which saves a build.
 
-use super::blocks;
+use super::{blocks, tutorial_schema};
 use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
 use anyhow::ensure;
 use quorate_client::{
@@ -17,9 +17,14 @@ fn samples_of_the_rust_guide_run() -> anyhow::Result<()> {
     with_ordinary_role(Setup::nodes(1).secured(), async |cluster| {
         let ca_pem = std::fs::read(cluster.security()?.authority())?;
         let client = connect(&cluster.client_address(1)?, &ca_pem).await?;
+        // The cluster has one node.
+        let schema = tutorial_schema(cluster)?.replace("'dc1': 3", "'dc1': 1");
+        for statement in schema.lines() {
+            client.cql(statement).execute().await?;
+        }
         let guide = blocks("docs/develop/rust.md", cluster)?;
-        let settings = blocks("docs/develop/rust-settings.md", cluster)?;
-        for block in guide.into_iter().chain(settings) {
+        let reference = blocks("docs/reference/rust.md", cluster)?;
+        for block in guide.into_iter().chain(reference) {
             if block.language == "sql" {
                 for statement in block.text.lines() {
                     client.cql(statement).execute().await?;
@@ -112,14 +117,14 @@ async fn structs(client: &Client) -> anyhow::Result<()> {
     }
 
     #[derive(FromRow, Params)]
-    struct User {
+    struct Customer {
         name: String,
         #[quorate(rename = "joined")]
         joined_at: SystemTime,
         addresses: Vec<Address>,
     }
 
-    let ada = User {
+    let ada = Customer {
         name: "ada".to_owned(),
         joined_at: SystemTime::now(),
         addresses: vec![Address {
@@ -127,13 +132,14 @@ async fn structs(client: &Client) -> anyhow::Result<()> {
             zip: None,
         }],
     };
-    let insert = "INSERT INTO users (name, joined, addresses) VALUES (?, ?, ?)";
+    let insert = "INSERT INTO customers (name, joined, addresses) VALUES (?, ?, ?)";
     client.cql(insert).bind(&ada).execute().await?;
 
-    let select = "SELECT * FROM users WHERE name = ?";
-    let user: Option<User> = client.cql(select).bind(("ada",)).fetch_optional().await?;
-    assert!(user.is_some_and(|user| {
-        user.addresses
+    let select = "SELECT * FROM customers WHERE name = ?";
+    let found: Option<Customer> = client.cql(select).bind(("ada",)).fetch_optional().await?;
+    assert!(found.is_some_and(|customer| {
+        customer
+            .addresses
             .iter()
             .any(|address| address.city == "London")
     }));

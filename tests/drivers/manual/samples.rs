@@ -1,6 +1,6 @@
-//! Runs the programs of the README and the driver pages against three nodes.
+//! Runs the programs of the READMEs, the guide to drivers and `examples/drivers` against three nodes.
 
-use super::blocks;
+use super::{blocks, read, tutorial_schema};
 use crate::clients::wait_for_native_port;
 use crate::{go, java, node};
 use anyhow::{Context, ensure};
@@ -9,35 +9,35 @@ use quorate_tests::{Setup, program, with_cluster};
 use std::path::Path;
 use std::process::Command;
 
-const DRIVERS: &str = "docs/develop/drivers.md";
-
-/// Runs each block of a page that has `marker`, which tells complete programs from fragments. `command` gets the
-/// program as a file named `file`. Each program must print the row that it wrote.
+/// Runs a program against the tutorial's schema. It must print the row that it wrote.
+///
+/// `source` is the program, or a page whose first Python or Rust block is the program. `command` gets
+/// it as a file named `file`.
 fn check(
-    page: &str,
-    marker: &str,
+    source: &str,
     file: &str,
     command: impl Fn(&Path) -> anyhow::Result<Command>,
 ) -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         wait_for_native_port(cluster, 3).await?;
-        let blocks = blocks(page, cluster)?;
-        for schema in blocks.iter().filter(|block| block.language == "sql") {
-            run(program()?.args(["shell", "--host", &cluster.host(1), "-e", &schema.text]))?;
+        // The READMEs come before the tutorial, so their programs must create the schema themselves.
+        if !source.ends_with("README.md") {
+            let schema = tutorial_schema(cluster)?;
+            run(program()?.args(["shell", "--host", &cluster.host(1), "-e", &schema]))?;
         }
-        let samples: Vec<_> = blocks
-            .iter()
-            .filter(|block| block.text.contains(marker))
-            .collect();
-        ensure!(!samples.is_empty(), "{page} has no program with {marker}");
-        for sample in samples {
-            let directory = tempfile::tempdir()?;
-            let source = directory.path().join(file);
-            std::fs::write(&source, &sample.text)?;
-            let output = String::from_utf8(run(&mut command(&source)?)?.stdout)?;
-            let has_row = |line: &str| line.contains("tea") && line.contains('2');
-            ensure!(output.lines().any(has_row), "{page}: {output}");
-        }
+        let sample = if source.ends_with(file) {
+            read(source, cluster)?
+        } else {
+            let mut blocks = blocks(source, cluster)?.into_iter();
+            let found = blocks.find(|block| matches!(block.language.as_str(), "python" | "rust"));
+            found.context("the page has no program")?.text
+        };
+        let directory = tempfile::tempdir()?;
+        let copy = directory.path().join(file);
+        std::fs::write(&copy, sample)?;
+        let output = String::from_utf8(run(&mut command(&copy)?)?.stdout)?;
+        let has_row = |line: &str| line.contains("tea") && line.contains('2');
+        ensure!(output.lines().any(has_row), "{source}: {output}");
         Ok(())
     })
 }
@@ -78,19 +78,19 @@ fn rust(source: &Path) -> anyhow::Result<Command> {
 
 #[test]
 fn readme_example_runs() -> anyhow::Result<()> {
-    check("README.md", ".connect()", "example.py", python)
+    check("README.md", "example.py", python)
 }
 
 #[test]
 #[ignore = "release tier: drivers"]
 fn python_sample_runs() -> anyhow::Result<()> {
-    check(DRIVERS, "cluster.connect()", "example.py", python)
+    check("docs/develop/drivers.md", "example.py", python)
 }
 
 #[test]
 #[ignore = "release tier: drivers"]
 fn java_sample_runs() -> anyhow::Result<()> {
-    check(DRIVERS, "public class Example", "Example.java", |source| {
+    check("examples/drivers/java/Carts.java", "Carts.java", |source| {
         let mut command = Command::new("java");
         command.args(["-cp", &java::class_path()?]).arg(source);
         Ok(command)
@@ -100,7 +100,7 @@ fn java_sample_runs() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: drivers"]
 fn go_sample_runs() -> anyhow::Result<()> {
-    check(DRIVERS, "package main", "example.go", |source| {
+    check("examples/drivers/go/carts.go", "carts.go", |source| {
         go::build(source, "manual-sample").map(Command::new)
     })
 }
@@ -108,7 +108,7 @@ fn go_sample_runs() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: drivers"]
 fn node_sample_runs() -> anyhow::Result<()> {
-    check(DRIVERS, "async function main", "example.js", |source| {
+    check("examples/drivers/node/carts.js", "carts.js", |source| {
         let mut command = Command::new("node");
         command.arg(source).env("NODE_PATH", node::modules()?);
         Ok(command)
@@ -118,11 +118,6 @@ fn node_sample_runs() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: drivers"]
 fn rust_samples_run() -> anyhow::Result<()> {
-    check(DRIVERS, "#[tokio::main]", "example.rs", rust)?;
-    check(
-        "crates/app/client/README.md",
-        "#[tokio::main]",
-        "example.rs",
-        rust,
-    )
+    check("examples/drivers/rust/carts.rs", "carts.rs", rust)?;
+    check("crates/app/client/README.md", "example.rs", rust)
 }

@@ -68,6 +68,28 @@
 //! and reuses it for retries. Transactional tables ignore that timestamp, so writes to them are not idempotent.
 //! [`Cql::idempotent`] overrides these defaults. To make such a write, a transaction, a lightweight transaction or a
 //! counter update safe to retry, attach an idempotency key with [`Operation`].
+//!
+//! # Older methods
+//!
+//! These methods remain supported, but new code should use [`Client::cql`]. **The first four return only one
+//! page**, which can be short or empty even for a small result.
+//!
+//! | Older form | With `client.cql(text)` |
+//! |---|---|
+//! | [`Client::execute`] | `.bind(values).execute()` |
+//! | [`Client::query`] | `.bind(values).execute()` |
+//! | [`Client::prepare`], then [`Client::execute_prepared`] | `.bind(values).execute()` |
+//! | [`Client::send`] | `.bind(values).execute()` |
+//! | [`Client::rows`], [`Client::rows_prepared`] | `.fetch_stream()` |
+//! | [`Client::pages`] | `.paging_state(..).fetch_page()` |
+//! | [`Client::batch`] | [`Client::cql_batch`] |
+//! | [`RequestOptions`] | A method for each option; `operation` is `idempotency_key` |
+//! | `result.single()`, `row.get(..)` | `.fetch_one()` with a tuple or a struct |
+//! | `result.was_applied()?`, `result.receipt` | `response.applied()`, `response.receipt()` |
+//! | [`ClientError`] | [`Failure`]. `?` converts in both directions. |
+//!
+//! The older forms bind with `Into<Value>`, which lets a string stand for any type. `cql` binds with [`ToValue`],
+//! which checks types. To keep the looser rules, bind `Values::from(tuple)`.
 
 // To read the implementation, start with `cql.rs`, then `client.rs`, `executor.rs`, `dispatch.rs` and
 // `connection.rs`.
