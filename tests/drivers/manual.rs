@@ -1,6 +1,7 @@
 //! The commands and code samples of the README, the manual and `examples/drivers` work as printed.
 
 mod grpc;
+mod in_order;
 mod retries;
 mod rust_guide;
 mod samples;
