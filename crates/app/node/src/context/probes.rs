@@ -1,5 +1,6 @@
 //! Sends the probes from which [`Silence`] learns which nodes do not answer, and delays the replies of a stuck node.
 
+use super::live_settings::LiveSettings;
 use super::clocks::Clock;
 use super::cluster::ClusterView;
 use super::in_progress::Requests;
