@@ -13,7 +13,9 @@ install -D -m 755 "$program" "$root/usr/bin/quorate"
 install -D -m 644 "$here/debian/quorate.service" "$root/usr/lib/systemd/system/quorate.service"
 install -D -m 644 "$here/debian/quorate.sysusers" "$root/usr/lib/sysusers.d/quorate.conf"
 install -D -m 644 "$here/debian/quorate.sysctl" "$root/usr/lib/sysctl.d/60-quorate.conf"
-install -D -m 644 -t "$root/usr/share/doc/quorate" "$here"/../docs/operate/*.md
+for part in operate runbooks reference; do
+    install -D -m 644 -t "$root/usr/share/doc/quorate/$part" "$here/../docs/$part"/*.md
+done
 install -D -m 644 "$here/../LICENSE" "$root/usr/share/doc/quorate/copyright"
 # Not in /usr/share/doc, which minimal images exclude.
 install -D -m 644 "$here/../config/quorate.toml" "$root/usr/share/quorate/quorate.toml"

@@ -66,7 +66,7 @@ tls:
 
 # The files of the secret RELEASE-backup, such as keys and credentials, appear in /etc/quorate/backup.
 backup:
-  # As in docs/operate/backup-stores.md. If empty, the key "repositories" of the secret is used.
+  # As in docs/reference/backups.md. If empty, the key "repositories" of the secret is used.
   repositories: {}
   secretName: ""
   claimName: "" # a ReadWriteMany volume claim to mount at /var/backups/quorate

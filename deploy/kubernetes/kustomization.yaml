@@ -1,4 +1,4 @@
-# Deploys three nodes in three zones. See docs/operate/kubernetes-manifests.md.
+# Deploys three nodes in three zones. See docs/reference/kubernetes.md.
 # A test compares these manifests with the chart in ../helm, so change both together.
 #
 # Create the namespace and the secrets quorate-superuser and quorate-tls first. The namespace is not listed

@@ -36,7 +36,7 @@ spec:
         variables.declared.startsWith('job-' + variables.generation + '-') && variables.jobSucceeded)
       message: >-
         deleting these pods would leave their nodes in the cluster as failed replicas. Lower "replicas" with
-        helm upgrade, whose hooks decommission them first, or see "Removing nodes" in docs/operate/kubernetes-tasks.md
+        helm upgrade, whose hooks decommission them first, or see "Removing nodes" in docs/reference/kubernetes.md
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -43,7 +43,7 @@ spec:
         variables.ready >= params.spec.replicas && variables.ready >= params.status.?replicas.orValue(0)
       message: >-
         the update waits because another pod is not ready. Delete that pod to give it the new template first; see
-        "Rolling updates" in docs/operate/kubernetes-tasks.md
+        "Rolling updates" in docs/reference/kubernetes.md
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

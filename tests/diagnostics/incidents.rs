@@ -1,4 +1,4 @@
-//! Stages the incidents of `docs/operate/troubleshooting.md` on real nodes, and diagnoses them as that page describes.
+//! Stages the incidents of `docs/runbooks` on real nodes, and diagnoses them as those pages describe.
 
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;

@@ -28,7 +28,7 @@ type operator struct {
 	*cluster
 }
 
-// install follows docs/operate/kubernetes-manifests.md, and writes the first rows.
+// install follows docs/reference/kubernetes.md, and writes the first rows.
 func (o operator) install() {
 	for name, data := range map[string]map[string][]byte{
 		"quorate-superuser": {"username": []byte(superuser), "password": []byte(password)},

@@ -51,7 +51,7 @@
     {{- $unready := include "quorate.unreadyPods" $ | splitList " " | compact -}}
     {{- range $ordinal := until (int (min .spec.replicas $replicas)) -}}
       {{- if and (has (printf "%s-%d" $name (sub $ordinal 1)) $unready) (not (has (printf "%s-%d" $name $ordinal) $unready)) -}}
-        {{- fail (printf "an update would stop more replicas while these pods are not ready: %s. To update them first, see \"Without the update guard\" in docs/operate/kubernetes-tasks.md" (join ", " $unready)) -}}
+        {{- fail (printf "an update would stop more replicas while these pods are not ready: %s. To update them first, see \"Without the update guard\" in docs/reference/kubernetes.md" (join ", " $unready)) -}}
       {{- end -}}
     {{- end -}}
   {{- end -}}
@@ -62,7 +62,7 @@
   {{- $oldSecret := get $installed "QUORATE_INTERNODE_SECRET" -}}
   {{- $isSwap := and (eq $alternate $oldSecret) (eq $secret (get $installed "QUORATE_INTERNODE_SECRET_ALTERNATE")) $secret $oldSecret -}}
   {{- if and .spec.replicas (ne $secret $oldSecret) (not $isSwap) -}}
-    {{- fail "with this settings.internode_secret, old and new pods would reject each other: see \"Changing secrets and the CA\" in docs/operate/kubernetes-tasks.md" -}}
+    {{- fail "with this settings.internode_secret, old and new pods would reject each other: see \"Changing secrets and the CA\" in docs/reference/kubernetes.md" -}}
   {{- end -}}
 
   {{- $claim := (first .spec.volumeClaimTemplates).spec -}}
@@ -71,7 +71,7 @@
   {{- end -}}
   {{- $size := $claim.resources.requests.storage -}}
   {{- if ne (include "quorate.bytes" $size) (include "quorate.bytes" $.Values.storage.size) -}}
-    {{- fail (printf "storage.size is %s in the StatefulSet, which Kubernetes keeps fixed: see \"Growing the volumes\" in docs/operate/kubernetes-tasks.md" $size) -}}
+    {{- fail (printf "storage.size is %s in the StatefulSet, which Kubernetes keeps fixed: see \"Growing the volumes\" in docs/reference/kubernetes.md" $size) -}}
   {{- end -}}
 
   {{- /* Otherwise, an unrelated upgrade would decommission the nodes that `kubectl scale` has added. */ -}}

@@ -33,7 +33,7 @@
 //! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `tables`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second`; if there are any, `pending_modes`: `table`, `repair` (1, 2, or null after an abort) |
 //! | `listpendinghints` | `targets`: `host_id`, `address`, `up`, `files`, `hints`, `bytes`, `oldest_millis` (null without hints) |
 //! | `doctor`, `events`, `top`, `tasks`, `settings`, `log-level`, `bundle`, `info`, `tpstats`, `tablehistograms`, `toppartitions` | see `docs/operate/diagnostics.md` |
-//! | `staleness`, `whatif`, `verify` | see `docs/operate/staleness.md` |
+//! | `staleness`, `whatif`, `verify` | see `docs/reference/staleness.md` |
 //! | `snapshot create` | `name`, `state` (`restorable`, `unknown` or `partial`), `cause`, `created_millis`, `expires_millis` (null without a TTL), `bytes`, `tables` |
 //! | `snapshot list` | `snapshots`: as for `snapshot create` |
 //! | `snapshot drop` | `dropped`: the name |

@@ -22,7 +22,7 @@ A node reads its settings at startup from three sources. Each source overrides t
 | An environment variable: `QUORATE_` and the name in upper case | `QUORATE_MEMORY_BYTES=4GiB` |
 | A flag of `quorate serve` | `--set memory_bytes=4GiB` |
 
-A setting that is marked *Live* can also be [set for the whole cluster](../operate/live-settings.md) without a restart. That value overrides all three sources.
+A setting that is marked *Live* can also be [set for the whole cluster](../operate/guardrails.md#live-settings) without a restart. That value overrides all three sources.
 
 The node refuses to start if a name is unknown or a value is invalid. `SELECT * FROM system_views.settings` shows the values of a running node, with sizes in bytes and durations in milliseconds.
 
