@@ -48,6 +48,7 @@ export interface Finding {
   message: string;
   advice: string;
   command: string;
+  runbook: string;
 }
 
 export interface Margin {
@@ -292,7 +293,7 @@ export interface SettingValues {
   values: Record<string, string[]>;
 }
 
-// docs/operate/staleness.md describes the remaining types.
+// docs/reference/staleness.md describes the remaining types.
 
 export interface Summary {
   p50_micros: number | null;

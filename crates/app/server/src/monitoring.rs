@@ -25,12 +25,13 @@ pub(crate) fn alerts() -> String {
         // Writing to a `String` cannot fail.
         let _ = write!(
             rules,
-            "      - alert: Quorate{}\n        expr: {}\n        for: {}\n        labels:\n          severity: {severity}\n        annotations:\n          summary: {}\n          description: {}\n",
+            "      - alert: Quorate{}\n        expr: {}\n        for: {}\n        labels:\n          severity: {severity}\n        annotations:\n          summary: {}\n          description: {}\n          runbook_url: \"docs/runbooks/{}.md\"\n",
             alert.name,
             quoted(alert.when),
             alert.lasting,
             quoted(alert.meaning),
             quoted(alert.cure),
+            alert.runbook,
         );
     }
     rules
@@ -173,16 +174,17 @@ mod tests {
                 metric.help
             );
         }
-        text.push_str("\n## Alerts\n\nIn Prometheus, each name has the prefix `Quorate`. Alerts in bold have the severity `page`; the others have the severity `ticket`.\n\n| Alert | Meaning | First action |\n|---|---|---|\n");
+        text.push_str("\n## Alerts\n\nIn Prometheus, each name has the prefix `Quorate`. Alerts in bold have the severity `page`; the others have the severity `ticket`.\n\n| Alert | Meaning | First action | Runbook |\n|---|---|---|---|\n");
         for alert in ALERTS {
             let bold = if alert.pages { "**" } else { "" };
             let meaning = alert
                 .meaning
                 .replace("{{ $labels.", "*")
                 .replace(" }}", "*");
+            let runbook = alert.runbook;
             let _ = writeln!(
                 text,
-                "| {bold}{}{bold} | {meaning} | {} |",
+                "| {bold}{}{bold} | {meaning} | {} | [{runbook}](../runbooks/{runbook}.md) |",
                 alert.name, alert.cure
             );
         }
@@ -194,6 +196,21 @@ mod tests {
         for metric in CATALOGUE {
             let (query, _) = query_of(metric);
             assert!(query.contains(CLUSTER), "{query}");
+        }
+    }
+
+    #[test]
+    fn every_alert_links_to_a_runbook() {
+        let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+        let rules = alerts();
+        let runbooks: Vec<&str> = rules
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("runbook_url: "))
+            .collect();
+        assert_eq!(runbooks.len(), ALERTS.len());
+        for runbook in runbooks {
+            let path = repository.join(runbook.trim_matches('"'));
+            assert!(path.is_file(), "{runbook} does not exist");
         }
     }
 

@@ -10,6 +10,7 @@ mod locks;
 mod maintenance;
 mod nodes;
 mod outages;
+mod runbooks;
 mod text;
 mod workload;
 
@@ -71,8 +72,11 @@ struct Fault<'a> {
 
 impl Findings {
     fn warning(&mut self, check: &str, subject: &str, message: impl Into<String>) -> Fault<'_> {
+        let runbook = runbooks::path(check);
+        debug_assert!(runbook.is_some(), "the check {check} has no runbook");
         let finding = Finding {
             check: check.to_owned(),
+            runbook: runbook.unwrap_or_default(),
             subject: subject.to_owned(),
             message: message.into(),
             ..Finding::default()

@@ -21,7 +21,7 @@ pub const STOPPED: &str = "stopped";
 pub struct Event {
     /// The earliest time at which a node recorded it, in milliseconds since 1970.
     pub time_millis: u64,
-    /// The kind, as listed in `docs/operate/diagnostics.md`.
+    /// The kind, as listed in `docs/reference/diagnostics.md`.
     pub kind: String,
     /// The address of the node that it concerns, or `cluster`.
     pub subject: String,

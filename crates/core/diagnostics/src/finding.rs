@@ -31,7 +31,7 @@ impl Severity {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Finding {
-    /// The name of the check, as listed in `docs/operate/troubleshooting.md`.
+    /// The name of the check, as listed in `docs/reference/diagnostics.md`.
     pub check: String,
     /// The urgency.
     pub severity: Severity,
@@ -43,4 +43,6 @@ pub struct Finding {
     pub advice: String,
     /// A shell command that fixes the fault or, if none can, shows its cause.
     pub command: String,
+    /// The path of the runbook in the repository. It is empty in a report from a node of 0.5.0 or earlier.
+    pub runbook: String,
 }

@@ -7,12 +7,38 @@ use quorate_diagnostics::Report;
 pub(super) fn findings(report: &Report) -> String {
     lines(report.findings.iter().flat_map(|finding| {
         let severity = finding.severity.name().to_uppercase();
-        [
+        let mut paragraph = vec![
             format!("{severity}  {}  [{}]", finding.subject, finding.check),
             format!("  {}", finding.message),
             format!("  {}", finding.advice),
             format!("    {}", finding.command),
-            String::new(),
-        ]
+        ];
+        if !finding.runbook.is_empty() {
+            paragraph.push(format!("  Runbook: {}", finding.runbook));
+        }
+        paragraph.push(String::new());
+        paragraph
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_diagnostics::doctor::Finding;
+
+    #[test]
+    fn finding_names_its_runbook_if_the_node_sent_one() {
+        let text = |runbook: &str| {
+            let finding = Finding {
+                runbook: runbook.to_owned(),
+                ..Finding::default()
+            };
+            findings(&Report {
+                findings: vec![finding],
+                ..Report::default()
+            })
+        };
+        assert!(text("docs/runbooks/fork.md").contains("\n  Runbook: docs/runbooks/fork.md\n"));
+        assert!(!text("").contains("Runbook"));
+    }
 }

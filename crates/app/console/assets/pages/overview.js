@@ -93,6 +93,7 @@ function Findings({ report }) {
           el("strong", subjectLink(finding.subject, report), ": "),
           finding.message,
           el("small", finding.advice),
+          el("small", `Runbook: ${finding.runbook}`),
         ),
         finding.command && command(finding.command),
       ),

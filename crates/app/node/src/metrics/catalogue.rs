@@ -212,6 +212,8 @@ pub struct Alert {
     pub meaning: &'static str,
     /// The first action to take.
     pub cure: &'static str,
+    /// The name of the alert's page in `docs/runbooks`, without the extension.
+    pub runbook: &'static str,
 }
 
 /// All alerts, the most urgent first.
@@ -226,6 +228,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "Prometheus receives no metrics from any node of a Quorate cluster.",
         cure: "Check that the nodes are running, and read the end of their logs.",
+        runbook: "node-down",
     },
     Alert {
         name: "NoQuorum",
@@ -234,6 +237,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "LOCAL_QUORUM requests fail for part of keyspace {{ $labels.keyspace }} because too many replicas are down.",
         cure: "Start the nodes that `quorate admin status` shows as down.",
+        runbook: "node-down",
     },
     Alert {
         name: "LockStuck",
@@ -242,6 +246,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "A transaction's lock cannot be released, so requests to the locked partition fail. The transaction's primary partition, or the locked one, lacks a majority of its replicas.",
         cure: "`quorate admin doctor` names both partitions. Start the nodes that are down; the lock is then released automatically.",
+        runbook: "stuck-lock",
     },
     Alert {
         name: "FeedOutboxFull",
@@ -250,6 +255,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "The unpublished changes of {{ $labels.keyspace }}.{{ $labels.table }} exceed a quarter of a replica's free disk space.",
         cure: "Run `quorate admin doctor` to see why the change feed is behind. Let it catch up, enlarge the disk or disable the feed before the disk is full.",
+        runbook: "stalled-feed",
     },
     Alert {
         name: "DiskFull",
@@ -258,6 +264,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "{{ $labels.instance }} is rejecting writes because its disk is nearly full.",
         cure: "Enlarge the disk, or drop or truncate a table. The node accepts writes again without a restart.",
+        runbook: "disk-full",
     },
     Alert {
         name: "DiskAlmostFull",
@@ -266,6 +273,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "The disk of {{ $labels.instance }} has less than 10% free space.",
         cure: "Add a node or enlarge the disk.",
+        runbook: "disk-full",
     },
     Alert {
         name: "Forked",
@@ -274,6 +282,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "The metadata history of {{ $labels.instance }} differs from that of another node, so the two exchange no rows.",
         cure: "Choose the side to keep, and restart each node of the other side with --adopt-metadata.",
+        runbook: "fork",
     },
     Alert {
         name: "DiskStalled",
@@ -282,6 +291,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "The disk of {{ $labels.instance }} is not completing writes. The other replicas are serving without this node.",
         cure: "Check the disk and the kernel log. The node resumes when the disk recovers.",
+        runbook: "node-down",
     },
     Alert {
         name: "ClockAhead",
@@ -290,6 +300,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. The node uses the time of its peers, and pauses tombstone GC.",
         cure: "Correct the clock of the machine.",
+        runbook: "wrong-clock",
     },
     Alert {
         name: "ClockBehind",
@@ -298,6 +309,7 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "The clock of {{ $labels.instance }} is more than 30 seconds behind the cluster. The node uses the time of its peers, and pauses tombstone GC.",
         cure: "Correct the clock of the machine.",
+        runbook: "wrong-clock",
     },
     Alert {
         name: "Fenced",
@@ -306,6 +318,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "{{ $labels.instance }} may have lost acknowledged writes. It does not count towards quorums until it has repaired itself.",
         cure: "Read the node's log for the cause, and start any node that it is waiting for.",
+        runbook: "fenced-node",
     },
     Alert {
         name: "CorruptFile",
@@ -314,6 +327,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "{{ $labels.instance }} has a corrupt table file and has not been able to rebuild the table.",
         cure: "Start the replicas that are down. If the table has no other replica, restore it from a backup or truncate it.",
+        runbook: "corrupt-file",
     },
     Alert {
         name: "BackupOverdue",
@@ -322,6 +336,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "The newest backup in repository {{ $labels.repository }} is older than two intervals of its schedule.",
         cure: "Run `quorate admin job list` and `quorate admin backup run` to see why backups fail or wait.",
+        runbook: "backup-failed",
     },
     Alert {
         name: "BackupFailed",
@@ -330,6 +345,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "The last {{ $labels.kind }} job or check of repository {{ $labels.repository }} failed.",
         cure: "`quorate admin job list` shows the error. Fix its cause and repeat the job. After a failed verification or coverage check, take a new backup and verify it with `--deep`.",
+        runbook: "backup-failed",
     },
     Alert {
         name: "ArchiveLagging",
@@ -338,6 +354,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "The commit log archive of {{ $labels.instance }} is more than five minutes behind.",
         cure: "`quorate admin backup archive REPOSITORY` shows the error. Fix it before the node has to delete the log that it is holding.",
+        runbook: "backup-failed",
     },
     Alert {
         name: "ArchiveGap",
@@ -346,6 +363,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "The commit log archive of {{ $labels.instance }} has a new gap.",
         cure: "The node's log gives the reason, and `quorate admin backup list REPOSITORY` shows the times that can still be restored. The cluster takes a new backup if it needs one.",
+        runbook: "backup-failed",
     },
     Alert {
         name: "ArchiveNotRestorable",
@@ -354,6 +372,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "The commit log archive is on, but no time in the last 15 minutes can be restored.",
         cure: "`quorate admin job list` shows whether a backup is closing the gap. If not, run `quorate admin backup verify REPOSITORY`, start the nodes that are down, or take a backup.",
+        runbook: "backup-failed",
     },
     Alert {
         name: "DiskFilling",
@@ -362,6 +381,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "The disk of {{ $labels.instance }} has less than 20% free space, or is predicted to fill up within a day.",
         cure: "Add a node. `quorate admin plan join` shows how much data it would take over.",
+        runbook: "disk-full",
     },
     Alert {
         name: "OneFailureAway",
@@ -370,6 +390,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "If one more node fails, LOCAL_QUORUM requests will fail for part of keyspace {{ $labels.keyspace }}.",
         cure: "Start or replace the node that is down.",
+        runbook: "node-down",
     },
     Alert {
         name: "NodeDown",
@@ -378,6 +399,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "At least one node sees another node as down.",
         cure: "Find the node with `quorate admin status` and start it. If it is permanently lost, replace it.",
+        runbook: "node-down",
     },
     Alert {
         name: "Unwatched",
@@ -386,6 +408,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "Prometheus cannot scrape {{ $labels.instance }}, so disk and certificate alerts cannot fire for that node.",
         cure: "Check the scrape error on the Targets page of Prometheus.",
+        runbook: "cannot-connect",
     },
     Alert {
         name: "MetadataStuck",
@@ -394,6 +417,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "A majority of the metadata replicas is down, so schema and topology changes fail.",
         cure: "Start the metadata replicas, which `quorate admin describecluster` lists. If they are permanently lost, run `quorate admin recover`.",
+        runbook: "lost-metadata-quorum",
     },
     Alert {
         name: "FeedBacklog",
@@ -402,6 +426,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "Changes of {{ $labels.keyspace }}.{{ $labels.table }} wait for more than a minute before they are published.",
         cure: "Run `quorate admin doctor` to see why the change feed is behind.",
+        runbook: "stalled-feed",
     },
     Alert {
         name: "FeedConsumerLagging",
@@ -410,6 +435,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "A consumer of the change feed of {{ $labels.keyspace }}.{{ $labels.table }} is behind by more than three quarters of the ttl, so its cursor may soon expire.",
         cure: "Speed the consumer up. `quorate admin doctor` names the node to which it is connected.",
+        runbook: "stalled-feed",
     },
     Alert {
         name: "RepairOld",
@@ -418,6 +444,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "Some ranges of {{ $labels.keyspace }}.{{ $labels.table }} have not been fully repaired for three repair intervals.",
         cure: "Run `quorate admin repair --why` to see what blocks the repair.",
+        runbook: "repair-overdue",
     },
     Alert {
         name: "NeverCompared",
@@ -426,6 +453,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "Some ranges of {{ $labels.keyspace }}.{{ $labels.table }} have been waiting for their first full repair for two days.",
         cure: "Run `quorate admin repair --why` to see what blocks the repair.",
+        runbook: "repair-overdue",
     },
     Alert {
         name: "HintsExpiring",
@@ -434,6 +462,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "{{ $labels.instance }} has discarded hints because another node was down for too long or its own disk is full.",
         cure: "No action is needed, because repair delivers the missed writes. Watch for the RepairOld alert.",
+        runbook: "repair-overdue",
     },
     Alert {
         name: "AuditFailing",
@@ -442,6 +471,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "{{ $labels.instance }} cannot write its audit log fast enough, so it has dropped records or refused requests.",
         cure: "Check the node's log and the disk that holds the audit log.",
+        runbook: "failing-requests",
     },
     Alert {
         name: "Refusing",
@@ -450,6 +480,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "More than 1% of the requests to {{ $labels.instance }} fail with Overloaded, Unavailable, a timeout or a server error.",
         cure: "Check quorate_requests_total on the dashboard to see which requests fail and with which result.",
+        runbook: "failing-requests",
     },
     Alert {
         name: "Slow",
@@ -458,6 +489,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "The p99 latency of {{ $labels.operation }} requests is more than five times as high as a week ago.",
         cure: "Check the dashboard row \"Causes of latency\".",
+        runbook: "slow-queries",
     },
     Alert {
         name: "ClockSkew",
@@ -466,6 +498,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds. A node whose clock is more than a second off uses the time of its peers.",
         cure: "Check time synchronization on the nodes, for example with `chronyc tracking`.",
+        runbook: "wrong-clock",
     },
     Alert {
         name: "MovementStuck",
@@ -474,6 +507,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "A range movement has streamed no data for two hours.",
         cure: "Run `quorate admin movement` to see whether it is paused and which nodes it is waiting for.",
+        runbook: "stuck-movement",
     },
     Alert {
         name: "CertificateEnds",
@@ -482,6 +516,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "A TLS certificate of {{ $labels.instance }} expires within two weeks. New connections will fail after that.",
         cure: "Replace the certificate and key files. The node reloads them without a restart.",
+        runbook: "cannot-connect",
     },
     Alert {
         name: "NotFinalized",
@@ -490,6 +525,7 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "An upgrade started a week ago and has not been finalized.",
         cure: "Upgrade the remaining nodes, then run `quorate admin finalize`. You cannot roll back after that.",
+        runbook: "configuration",
     },
     Alert {
         name: "Panicked",
@@ -498,5 +534,6 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "A request or background task on {{ $labels.instance }} was aborted by an internal error.",
         cure: "Report the bug and include the node's log.",
+        runbook: "internal-error",
     },
 ];

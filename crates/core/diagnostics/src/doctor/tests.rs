@@ -151,22 +151,20 @@ fn cases(text: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 #[test]
-fn each_fault_causes_one_documented_finding() {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../../docs/operate/troubleshooting.md"
-    );
-    let manual = std::fs::read_to_string(path).unwrap();
+fn each_fault_causes_one_documented_finding_with_a_runbook() {
+    let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    let manual = std::fs::read_to_string(repository.join("docs/reference/diagnostics.md")).unwrap();
     for (check, changes) in cases(FAULTS) {
-        let checks: Vec<_> = examine_with(changes)
-            .into_iter()
-            .map(|it| it.check)
-            .collect();
+        let findings = examine_with(changes);
+        let checks: Vec<_> = findings.iter().map(|it| it.check.as_str()).collect();
         assert_eq!(checks, [check], "{changes}");
+        let runbook = &findings[0].runbook;
         assert!(
-            manual.contains(&format!("`{check}`")),
-            "{check} is not documented"
+            repository.join(runbook).is_file(),
+            "{check} has no runbook at {runbook:?}"
         );
+        let link = format!("[`{check}`]({})", runbook.replacen("docs/", "../", 1));
+        assert!(manual.contains(&link), "the manual lacks {link}");
     }
 }
 
