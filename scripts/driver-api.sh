@@ -8,7 +8,7 @@
 #   scripts/driver-api.sh features      tests the driver's optional features
 #
 # Needs the repository's history. Tools and build products go to $QUORATE_CACHE. The rules that the
-# API check enforces are in docs/decisions/0032-how-the-driver-grows.md.
+# API check enforces are in docs/decisions/0032-rust-driver.md.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -1,4 +1,4 @@
-//! The metadata of snapshots, backup jobs and restores (`docs/decisions/0036-snapshots-and-backups.md`). These are
+//! The metadata of snapshots, backup jobs and restores (`docs/decisions/0036-backups.md`). These are
 //! plain data; `apply` validates and changes them.
 //!
 //! A *catalog* is an encoded [`Metadata`](crate::Metadata) that is reduced to some tables and the objects that they

@@ -1,4 +1,4 @@
-//! Timelines tell a cluster from the copies that were started from its disks (`docs/decisions/0063-timelines.md`).
+//! Timelines tell a cluster from the copies that were started from its disks (`docs/decisions/0036-backups.md`).
 //!
 //! A node cannot always tell a restart from a start on a copied disk, so every start begins a timeline with a random ID. The
 //! [`Lineage`] lists the timelines that a cluster has been on. Two copies share only those from before the copy.

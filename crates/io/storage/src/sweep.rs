@@ -5,7 +5,7 @@
 //! The writer thread then purges each candidate, after reading it again if it has been written since.
 //! The sweep's puts and
 //! deletes are therefore newer than everything they replace and older than all later writes, so RocksDB's sequence
-//! number rules cannot revive the data that they hide. See `docs/decisions/0002-tombstone-gc-through-the-writer.md`.
+//! number rules cannot revive the data that they hide. See `docs/decisions/0002-tombstone-gc.md`.
 //!
 //! ```text
 //!   leg:  watch writes ─▶ snapshot ─▶ scan partitions ─▶ candidates ─▶ writer: check, write

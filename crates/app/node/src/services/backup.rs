@@ -1,4 +1,4 @@
-//! Snapshots, backups and restores (`docs/decisions/0036-snapshots-and-backups.md`).
+//! Snapshots, backups and restores (`docs/decisions/0036-backups.md`).
 //!
 //! An operator's command (`commands.rs`) or a schedule (`scheduler.rs`) records a job in the metadata. Every node runs
 //! one task for each job, which does that node's share: `upload.rs` for a backup, `restore.rs` for a restore, and
