@@ -11,6 +11,7 @@
 //! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
 //! | [`invariants`] | a duplicate or undefined invariant id, an invariant that no assertion or test checks |
 //! | [`documents`] | dead relative links, oversized files |
+//! | [`words`] | a guide, a runbook or a whole manual with too many words |
 //! | [`limits`] | an error message that the reference of limits quotes, but the source lacks |
 //! | [`steps`] | (notes only) steps of the write and read paths that differ between code and document |
 //! | [`lengths`] | (notes only) the longest functions and files |
@@ -34,6 +35,7 @@ pub mod repository;
 pub mod sources;
 pub mod steps;
 mod tokens;
+pub mod words;
 
 use std::fmt;
 

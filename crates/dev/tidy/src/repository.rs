@@ -10,6 +10,7 @@ use crate::bugs::Bugs;
 use crate::cycles::{ACCEPTED_CYCLES, Cycles};
 use crate::invariants::Invariants;
 use crate::limits::Limits;
+use crate::words::Words;
 use crate::{Finding, dependencies, documents, features, layers, lengths, methods, sources, steps};
 
 /// The number of the longest functions and files that are listed.
@@ -47,6 +48,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     let mut lengths = Lengths::default();
     let mut limits = Limits::default();
     let mut methods = methods::Methods::default();
+    let mut words = Words::default();
     for place in tracked_files(top)? {
         let path = top.join(&place);
         let Ok(metadata) = path.metadata() else {
@@ -63,6 +65,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
         };
         check_text(top, &place, &text, &mut report.findings);
         limits.add(&place, &text);
+        words.add(&place, &text);
         if place == "ARCHITECTURE.md" {
             in_document = steps::named_in_document(&text);
         }
@@ -84,6 +87,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     report.findings.extend(invariants.check());
     report.findings.extend(limits.check());
     report.findings.extend(methods.check());
+    report.findings.extend(words.check());
     report.notes.extend(steps::compare(&in_code, &in_document));
     report.notes.extend(lengths.notes());
     report.findings.sort();
