@@ -23,11 +23,12 @@ pub(crate) use tables::write_liveness;
 use super::NodeContext;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::state_files;
 use crate::context::world::BlobError;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use quorate_cluster::Level;
-use quorate_data::{ReadCommand, ReadTarget};
+use quorate_data::{ReadCommand, ReadPurpose, ReadTarget};
 use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
 use quorate_gossip::{Generation, Lineage, Progress};
@@ -40,10 +41,6 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
-/// The blob with the encoded [`Lineage`].
-const LINEAGE_BLOB: &str = "lineage";
-/// The blob with the reason for the fence. It is empty if there is none. `tables.rs` adds a prefix.
-const FENCE_BLOB: &str = "fence";
 /// The first format level at which a fence can be limited to a table, or admit requests at level ONE.
 pub(crate) const PARTIAL_FENCES: Level = Level(5);
 
@@ -131,10 +128,8 @@ impl Fence {
         is_restart: bool,
     ) -> Result<Self, BlobError> {
         // An unreadable lineage contradicts every report, so the peers will fence this node.
-        let stored = world.load_blob(LINEAGE_BLOB).ok().flatten();
-        let mut lineage = stored
-            .and_then(|bytes| Lineage::decode(&bytes))
-            .unwrap_or_default();
+        let stored = state_files::LINEAGE.load(world, |bytes| Lineage::decode(&bytes));
+        let mut lineage = stored.ok().flatten().unwrap_or_default();
         let incarnation = world.random();
         lineage.begin(Progress {
             incarnation,
@@ -143,20 +138,25 @@ impl Fence {
             epoch,
         });
         world
-            .persist_blob(LINEAGE_BLOB, lineage.encode().into())
+            .persist_blob(state_files::LINEAGE.name, lineage.encode().into())
             .await?;
-        let stored = world
-            .load_blob(FENCE_BLOB)
-            .unwrap_or_else(|error| Some(format!("{error}{}", blocked::ROWS_DELETED).into()))
-            .filter(|reason| !reason.is_empty());
-        let stored = stored.map(|reason| String::from_utf8_lossy(&reason).into_owned());
-        let (table, damaged, mut stored) = tables::decode(stored);
-        let blocked = blocked::Blocked::restore(&mut stored);
+        let stored = state_files::FENCE.load(world, |bytes| {
+            Some(tables::decode(&String::from_utf8_lossy(&bytes)))
+        });
+        let stored = match stored {
+            Ok(stored) => stored.unwrap_or_default(),
+            Err(error) => tables::StoredFence {
+                reason: Some(error.to_string()),
+                has_deleted_rows: true,
+                ..tables::StoredFence::default()
+            },
+        };
+        let table = stored.table;
         // A node that belongs to no cluster has acknowledged nothing.
         let reason = world
             .engine()
             .lost_writes()
-            .or(stored)
+            .or(stored.reason)
             .filter(|_| epoch != Epoch::NONE);
         if let Some(reason) = &reason {
             log_fence(reason);
@@ -180,9 +180,9 @@ impl Fence {
                         .map(|table| Cause::Table(table, format!("table {table} is being rebuilt")))
                 }),
                 table,
-                damaged,
+                damaged: stored.damaged,
                 peer_tables: BTreeMap::new(),
-                blocked,
+                blocked: blocked::Blocked::restore(stored.has_deleted_rows),
                 lineage,
                 contradicted: Generation::NONE,
             }),
@@ -328,7 +328,9 @@ impl Fence {
     /// Makes the fence survive a restart.
     pub(crate) async fn persist<W: World>(&self, world: &W) -> Result<(), BlobError> {
         let stored = tables::encode(&lock(&self.state));
-        world.persist_blob(FENCE_BLOB, stored.into()).await
+        world
+            .persist_blob(state_files::FENCE.name, stored.into())
+            .await
     }
 
     /// Durably records that recovery is complete. `generation` is that of this run.
@@ -350,9 +352,13 @@ impl Fence {
             }
             state.lineage.encode()
         };
-        world.persist_blob(LINEAGE_BLOB, lineage.into()).await?;
+        world
+            .persist_blob(state_files::LINEAGE.name, lineage.into())
+            .await?;
         world.engine().clear_lost_writes().await?;
-        Ok(world.persist_blob(FENCE_BLOB, Bytes::new()).await?)
+        Ok(world
+            .persist_blob(state_files::FENCE.name, Bytes::new())
+            .await?)
     }
 
     /// Lifts the fence, unless it was raised again since `attempt` began.
@@ -444,12 +450,11 @@ impl<W: World> NodeContext<W> {
 fn is_repair(request: &PeerRequest) -> bool {
     match request {
         PeerRequest::Range { .. } | PeerRequest::Compare(_) | PeerRequest::Repair { .. } => true,
-        // Clients' reads always limit the number of tombstones.
         PeerRequest::Read(command) => ReadCommand::decode(command.clone()).is_ok_and(|command| {
             matches!(
                 command.target,
                 ReadTarget::Range(_) | ReadTarget::PaxosStates(_)
-            ) && command.limits.tombstones == u32::MAX
+            ) && command.purpose == ReadPurpose::Maintenance
         }),
         _ => false,
     }
