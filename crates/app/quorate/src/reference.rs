@@ -8,6 +8,7 @@ use crate::Cli;
 use clap::{Arg, Command, CommandFactory};
 use generated::assert_current;
 use quorate_server::DOCUMENTED;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 const SETTINGS_INTRODUCTION: &str = r#"# Settings
@@ -121,7 +122,15 @@ fn argument_row(argument: &Arg) -> String {
 }
 
 /// Adds the sections of a command's subcommands, recursively.
-fn add_subcommands(page: &mut String, parent: &Command, depth: usize) {
+///
+/// `described` has the rows of the options with an environment variable, such as those of a connection. Several
+/// commands share these, so only the first describes them.
+fn add_subcommands(
+    page: &mut String,
+    described: &mut BTreeSet<String>,
+    parent: &Command,
+    depth: usize,
+) {
     for command in parent.get_subcommands() {
         if command.is_hide_set() || command.get_name() == "help" {
             continue;
@@ -131,24 +140,37 @@ fn add_subcommands(page: &mut String, parent: &Command, depth: usize) {
         let about = sentence(command.get_long_about().or(command.get_about()));
         let usage = command.clone().render_usage().to_string();
         let usage = usage.trim_start_matches("Usage:").trim();
-        let _ = writeln!(page, "\n{marks} {name}\n\n{about}\n\n```text\n{usage}\n```");
+        let _ = writeln!(page, "\n{marks} {name}\n\n{about}");
+        if usage != format!("{name} [OPTIONS]") {
+            let _ = writeln!(page, "\n```text\n{usage}\n```");
+        }
         for alias in command.get_visible_aliases() {
             let _ = writeln!(page, "\nAlias: `{alias}`.");
         }
         let mut rows = String::new();
+        let mut shared = Vec::new();
         for argument in command.get_arguments() {
             let is_inherited = parent
                 .get_arguments()
                 .any(|other| other.is_global_set() && other.get_id() == argument.get_id());
             if !is_inherited && !argument.is_hide_set() && argument.get_long() != Some("help") {
-                rows.push_str(&argument_row(argument));
+                let row = argument_row(argument);
+                match argument.get_env().and(argument.get_long()) {
+                    Some(long) if !described.insert(row.clone()) => {
+                        shared.push(format!("`--{long}`"));
+                    }
+                    _ => rows.push_str(&row),
+                }
             }
         }
         if !rows.is_empty() {
             page.push_str("\n| Argument | Description |\n|---|---|\n");
             page.push_str(&rows);
         }
-        add_subcommands(page, command, depth + 1);
+        if !shared.is_empty() {
+            let _ = writeln!(page, "\nAs described above: {}.", shared.join(", "));
+        }
+        add_subcommands(page, described, command, depth + 1);
     }
 }
 
@@ -156,7 +178,7 @@ fn cli_page() -> String {
     let mut program = Cli::command();
     program.build();
     let mut page = CLI_INTRODUCTION.to_owned();
-    add_subcommands(&mut page, &program, 2);
+    add_subcommands(&mut page, &mut BTreeSet::new(), &program, 2);
     page
 }
 
