@@ -14,7 +14,6 @@ pub(crate) use votes::ProposalVotes;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::write_liveness;
 use crate::context::in_progress::AttemptError;
 use crate::coordinator::change_entries;
 use crate::coordinator::hints::{
@@ -368,7 +367,7 @@ impl<W: World> Writer<W> {
         if predates_legacy_truncation(self.context.engine(), mutation.table, created_millis) {
             return true;
         }
-        let late_after = self.replica.grace_secs(table);
+        let late_after = self.replica.watermarks.grace_secs(table);
         if !accepts_late_writes(table)
             && is_past_gc_grace(
                 created_millis,
@@ -453,12 +452,12 @@ impl<W: World> Writer<W> {
                 return Err(error);
             }
         };
-        self.context.check_not_superseded()?;
+        self.context.fencing.check_not_superseded()?;
         self.hint_store.refuse_when_hints_overflow(&plan)?;
         let hint = PendingHint {
             mutation: mutation.bytes().clone(),
             created_millis,
-            gc_grace_secs: self.replica.grace_secs(table),
+            gc_grace_secs: self.replica.watermarks.grace_secs(table),
         };
         let deletes_counters =
             table.is_counter() && matches!(kind, WriteKind::New) && may_delete(&mutation);
@@ -509,7 +508,7 @@ impl<W: World> Writer<W> {
         };
         let (strategy, is_up) = (
             &keyspace.replication,
-            write_liveness(&self.context, table.id),
+            self.context.peers.write_liveness(table.id),
         );
         if table.is_transactional() && needs_quorum_too(level) {
             if has_no_local_replica(level, strategy, datacenter) {
@@ -528,7 +527,7 @@ impl<W: World> Writer<W> {
             && matches!(level, ConsistencyLevel::One | ConsistencyLevel::LocalOne)
             && !table.is_counter()
         {
-            let serves = |host| self.context.serves_level_one(host);
+            let serves = |host| self.context.fencing.serves_level_one(host);
             plan = WritePlan::new(level, strategy, &replicas, datacenter, serves).or(plan);
         }
         plan
@@ -555,7 +554,7 @@ impl<W: World> Writer<W> {
             hint: PendingHint {
                 mutation: decided.bytes().clone(),
                 created_millis: since_millis,
-                gc_grace_secs: self.replica.grace_secs(table),
+                gc_grace_secs: self.replica.watermarks.grace_secs(table),
             },
             mutation: decided,
             plan: plan.or_else(|_| plan_at(Requirement::Delivery))?,

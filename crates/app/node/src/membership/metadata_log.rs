@@ -35,9 +35,9 @@ pub(crate) use votes::VoteRecovery;
 
 use crate::World;
 use crate::context::events::EventStore;
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{EpochListener, PeerFailure};
 use crate::context::world::BlobError;
-use crate::context::{EpochListener, NodeContext, state_files};
+use crate::context::{NodeContext, state_files};
 use crate::membership::departure::DepartureTracker;
 use crate::membership::patterns::PatternCompiler;
 use apply_cache::ApplyCache;
@@ -233,7 +233,7 @@ pub fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
         .flat_map(|keyspace| keyspace.tables.values().cloned());
     users
         .chain(system_tables(metadata))
-        .chain(metadata.staging_schemas())
+        .chain(metadata.backups.staging_schemas())
         .chain(metadata.snapshot_copy_schemas())
         .collect()
 }
@@ -421,7 +421,7 @@ impl<W: World> MetadataService<W> {
             patterns: PatternCompiler::default(),
         });
         let weak: Weak<Self> = Arc::downgrade(&service);
-        context.set_epoch_listener(weak);
+        context.calls.set_epoch_listener(weak);
         service
     }
 
@@ -681,7 +681,8 @@ impl<W: World> MetadataService<W> {
         }
         let service = self.clone();
         self.context.world.spawn(async move {
-            let source = fetch::choose_source(&service.context, from, epoch);
+            let source =
+                fetch::choose_source(&service.context.peers, &service.context.world, from, epoch);
             service.catch_up_with(source).await;
             let is_behind = service.context.epoch() < epoch;
             if is_behind {
@@ -839,7 +840,7 @@ impl<W: World> MetadataService<W> {
         self.log.upcoming.store(None);
         self.log.moved.notify_waiters();
         self.context.cluster.clear_routes();
-        self.context.notify_change();
+        self.context.changes.notify();
     }
 
     async fn apply_schema_to_engine(&self, metadata: &Metadata) -> bool {

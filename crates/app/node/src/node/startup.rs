@@ -14,7 +14,7 @@ use super::adoption::Adoption;
 use crate::admin::operations::Admin;
 use crate::context::fence::Fence;
 use crate::context::peer_calls::ping;
-use crate::context::silence::probe_rounds;
+use crate::context::probes::Prober;
 use crate::context::world::BlobError;
 use crate::context::{NodeContext, state_files};
 use crate::coordinator::batch_log::BatchReplayer;
@@ -27,7 +27,7 @@ use crate::membership::metadata_log::{CommitError, LoadError, MetadataService, T
 use crate::membership::readiness::ReadinessProbe;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;
-use crate::services::backup::BackupService;
+use crate::services::backup::{ArchiveService, BackupService};
 use crate::services::barriers::BarrierService;
 use crate::services::catch_up::CatchUpService;
 use crate::services::counters::{CounterService, Counters};
@@ -40,7 +40,7 @@ use crate::services::transactions::TransactionService;
 use crate::services::verify::share_losses;
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
-use crate::statements::requests::Executor;
+use crate::statements::requests::truncate::Truncator;
 use crate::{Identity, Node, NodeConfig, World};
 use arc_swap::ArcSwap;
 use quorate_gossip::{ApplicationState, Config as GossipConfig, Generation, Gossip, WallSeconds};
@@ -163,7 +163,7 @@ pub(crate) struct Startup<W: World> {
     pub(super) recovery: Arc<RecoveryService<W>>,
     pub(super) catch_up: Arc<CatchUpService<W>>,
     pub(super) access: Arc<AccessControl<W>>,
-    pub(super) executor: Arc<Executor<W>>,
+    pub(super) truncator: Arc<Truncator<W>>,
     pub(super) admin: Arc<Admin<W>>,
     /// The seeds that are other names of this node.
     pub(super) own_names: ArcSwap<Vec<Endpoint>>,
@@ -268,7 +268,7 @@ impl<W: World> Startup<W> {
         let header = MessageHeader {
             epoch: Epoch::NONE,
             history: 0,
-            ..context.message_header()
+            ..context.calls.message_header()
         };
         match context
             .world
@@ -285,14 +285,14 @@ impl<W: World> Startup<W> {
         if self.context.fence.is_raised() {
             // Logins must be checked against the newest roles within reach.
             self.metadata_service.catch_up().await;
-            self.context.admit_operators();
+            self.context.status.admit_operators();
         }
-        let mut seen = self.context.last_change();
+        let mut seen = self.context.changes.last();
         while self.context.fence.is_raised()
             && !self.context.cluster.has_left(self.context.me())
-            && !self.context.serves_level_one(self.context.me())
+            && !self.context.fencing.serves_level_one(self.context.me())
         {
-            seen = self.context.change_after(seen).await;
+            seen = self.context.changes.after(seen).await;
         }
     }
 
@@ -309,7 +309,7 @@ impl<W: World> Startup<W> {
         context
             .jobs()
             .spawn_critical("gossip", self.gossiper.clone().gossip_rounds());
-        context.jobs().spawn("probes", context, probe_rounds);
+        context.jobs().spawn("probes", &context.prober, Prober::run);
         if context.epoch() == Epoch::NONE {
             self.find_cluster().await?;
         }
@@ -321,9 +321,11 @@ impl<W: World> Startup<W> {
         context
             .jobs()
             .spawn_critical("recovery", Recovery::run(self.recovery.clone()));
-        context
-            .jobs()
-            .spawn("log archive", &self.backups, BackupService::archive_log);
+        context.jobs().spawn(
+            "log archive",
+            &self.backups.archive,
+            ArchiveService::archive_log,
+        );
         self.transactions.start_jobs();
         context
             .jobs()
@@ -348,8 +350,8 @@ impl<W: World> Startup<W> {
         );
         context.jobs().spawn(
             "truncation guard",
-            &self.executor,
-            Executor::cancel_abandoned_truncations,
+            &self.truncator,
+            Truncator::cancel_abandoned_truncations,
         );
         context.jobs().spawn(
             "range movements",
@@ -381,16 +383,16 @@ impl<W: World> Startup<W> {
         context
             .gossip()
             .set(ApplicationState::Ready, "true".to_owned());
-        context.set_serving(true);
+        context.status.set_serving(true);
         self.readiness_probe.record_serving();
-        context.waits_for.store(None);
+        context.status.waits_for.store(None);
         // Without authentication, startup need not wait for the role.
         context.jobs().spawn(
             "initial superuser",
             &self.access,
             AccessControl::create_initial_superuser,
         );
-        context.notify_change();
+        context.changes.notify();
         Ok(())
     }
 

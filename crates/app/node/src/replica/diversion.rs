@@ -10,8 +10,10 @@
 //! * **DV2** Diversion begins only when a node first learns of its bootstrap. After a restart, the node may not know that
 //!   it has already reported.
 
-use super::LocalReplica;
+use super::write_kind::WriteKind;
+use super::{LocalReplica, markers, outboxes};
 use crate::World;
+use crate::context::NodeContext;
 use quorate_cluster::{Level, Metadata, MovementStep};
 use quorate_data::EncodedMutation;
 use quorate_engine::prelude::*;
@@ -21,7 +23,7 @@ use quorate_types::sync::lock;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use tokio::sync::{OwnedRwLockReadGuard, RwLock};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard};
 
 /// The size of the diverted writes that are read at once.
 const PAGE_BYTES: usize = 1 << 20;
@@ -44,12 +46,16 @@ pub(super) struct Diversion {
 impl Diversion {
     /// Returns a guard if this write must be diverted.
     #[inline]
-    pub(super) fn admit(&self, mutation: &EncodedMutation) -> Option<OwnedRwLockReadGuard<()>> {
+    pub(super) fn admit(
+        &self,
+        mutation: &EncodedMutation,
+        kind: &WriteKind,
+    ) -> Option<OwnedRwLockReadGuard<()>> {
         if !self.is_active.load(Ordering::Acquire) {
             return None;
         }
         let mut tables = lock(&self.tables);
-        if mutation.has_paxos_state() {
+        if matches!(kind, WriteKind::PaxosState(_)) {
             tables.remove(&mutation.table);
         }
         tables.get(&mutation.table)?;
@@ -60,82 +66,47 @@ impl Diversion {
         }
         self.in_flight.clone().try_read_owned().ok()
     }
-}
 
-impl<W: World> LocalReplica<W> {
     /// Begins the diversion, if this node is about to stream its first ranges (**DV2**).
-    pub(super) fn begin_diversion(&self, metadata: &Metadata) {
+    pub(super) fn begin<W: World>(&self, context: &NodeContext<W>, metadata: &Metadata) {
         let is_new = metadata
             .nodes
-            .get(&self.context.me())
+            .get(&context.me())
             .is_some_and(|node| !node.state.owns_ranges());
         let streams = metadata.movement.as_ref().is_some_and(|movement| {
-            movement.step == MovementStep::Copying
-                && movement.waits_for.contains(&self.context.me())
+            movement.step == MovementStep::Copying && movement.waits_for.contains(&context.me())
         });
         // An earlier release would not apply the writes after a downgrade.
         if is_new && streams && metadata.level >= Level::BACKUPS {
-            let diversion = &self.diversion;
             let mut tables: BTreeSet<_> = metadata
-                .ranges_gained_by(self.context.me())
+                .ranges_gained_by(context.me())
                 .into_keys()
                 .collect();
             tables.retain(|id| derives_nothing(metadata, *id));
-            diversion
-                .bytes_left
-                .store(self.diverted_bytes_max(), Ordering::Relaxed);
-            *lock(&diversion.tables) = tables;
-            diversion.is_active.store(true, Ordering::Release);
+            self.bytes_left
+                .store(bytes_max(&context.world), Ordering::Relaxed);
+            *lock(&self.tables) = tables;
+            self.is_active.store(true, Ordering::Release);
         }
     }
 
-    fn diverted_bytes_max(&self) -> u64 {
-        self.context
-            .world
-            .free_bytes()
-            .map_or(u64::MAX, |free| free / 4)
-    }
-
-    /// Returns whether the next streamed rows of a table should be ingested. If not, its writes are no longer diverted.
-    pub(crate) async fn keeps_diverting(
-        self: &Arc<Self>,
-        table: TableId,
-    ) -> Result<bool, EngineError> {
-        // Draining needs disk space, so it must happen before the streamed rows use that up.
-        if self.context.engine().hint_summary().iter().any(|hints| {
-            hints.target == self.context.me() && hints.bytes > self.diverted_bytes_max()
-        }) {
-            self.drain_diverted().await?;
-        }
-        let mut tables = lock(&self.diversion.tables);
-        if !derives_nothing(&self.context.current_metadata(), table) {
-            tables.remove(&table);
-        }
-        Ok(tables.contains(&table))
-    }
-
+    /// Stores a write for which [`Self::admit`] has returned `guard`.
     #[cold]
-    pub(super) fn divert(
-        &self,
+    pub(super) fn store<W: World>(
+        context: &NodeContext<W>,
         mutation: &EncodedMutation,
         guard: OwnedRwLockReadGuard<()>,
         on_complete: Box<dyn FnOnce(Result<(), EngineError>) + Send>,
     ) {
-        let mut rows = mutation.bytes().clone();
-        // The diversion can outlast the time for which a feed recognizes a change as published.
-        let changes = mutation.has_changes().then(|| {
-            let mut mutation = quorate_data::Mutation::clone(mutation);
-            let changes = mutation.detach_changes();
-            rows = mutation.encode();
-            self.context.engine().apply(changes.into())
-        });
+        let (rows, changes) = outboxes::split_late_write(mutation);
+        let changes = changes.map(|changes| context.engine().apply(changes.into()));
         let hint = Hint {
-            created_millis: self.context.clock.write_millis(),
+            created_millis: context.clock.write_millis(),
             gc_grace_secs: 0,
             mutation: rows,
         };
-        let stored = self.context.engine().store_hint(self.context.me(), hint);
-        self.context.world.spawn(async move {
+        let stored = context.engine().store_hint(context.me(), hint);
+        context.world.spawn(async move {
             let mut result = stored.await;
             if let Some(changes) = changes {
                 result = result.and(changes.await);
@@ -145,12 +116,42 @@ impl<W: World> LocalReplica<W> {
         });
     }
 
+    /// Returns whether the writes of a table are still diverted. They no longer are once it derives other data.
+    fn keeps<W: World>(&self, context: &NodeContext<W>, table: TableId) -> bool {
+        let mut tables = lock(&self.tables);
+        if !derives_nothing(&context.current_metadata(), table) {
+            tables.remove(&table);
+        }
+        tables.contains(&table)
+    }
+
+    /// Ends the diversion, and waits until the writes that it has admitted are stored.
+    async fn end(&self) -> RwLockWriteGuard<'_, ()> {
+        lock(&self.tables).clear();
+        self.is_active.store(false, Ordering::Release);
+        self.in_flight.write().await
+    }
+}
+
+impl<W: World> LocalReplica<W> {
+    /// Returns whether the next streamed rows of a table should be ingested. If not, its writes are no longer diverted.
+    pub(crate) async fn keeps_diverting(
+        self: &Arc<Self>,
+        table: TableId,
+    ) -> Result<bool, EngineError> {
+        // Draining needs disk space, so it must happen before the streamed rows use that up.
+        if self.context.engine().hint_summary().iter().any(|hints| {
+            hints.target == self.context.me() && hints.bytes > bytes_max(&self.context.world)
+        }) {
+            self.drain_diverted().await?;
+        }
+        Ok(self.diversion.keeps(&self.context, table))
+    }
+
     /// Ends the diversion and applies the diverted writes (**DV1**). A node whose bootstrap was aborted discards them.
     pub(crate) async fn drain_diverted(self: &Arc<Self>) -> Result<(), EngineError> {
-        let (diversion, engine) = (&self.diversion, self.context.engine());
-        lock(&diversion.tables).clear();
-        diversion.is_active.store(false, Ordering::Release);
-        let _draining = diversion.in_flight.write().await;
+        let engine = self.context.engine();
+        let _draining = self.diversion.end().await;
         while engine
             .hint_summary()
             .iter()
@@ -174,12 +175,17 @@ impl<W: World> LocalReplica<W> {
     }
 }
 
+/// Returns the size of the writes that may be diverted.
+fn bytes_max(world: &impl World) -> u64 {
+    world.free_bytes().map_or(u64::MAX, |free| free / 4)
+}
+
 /// Returns whether the table needs neither index entries nor markers, which ingested files would lack.
 fn derives_nothing(metadata: &Metadata, table: TableId) -> bool {
     metadata
         .table_by_id(table)
         .is_some_and(|table| table.indexes.is_empty())
-        && !metadata.transactions.periods.contains_key(&table)
+        && !markers::are_kept_for(metadata, table)
 }
 
 #[cfg(test)]
@@ -200,7 +206,7 @@ mod tests {
         };
         let mutation = Mutation::new(table, Epoch(1), vec![0; 1_000].into()).into();
         assert_eq!(
-            [(); 4].map(|()| diversion.admit(&mutation).is_some()),
+            [(); 4].map(|()| diversion.admit(&mutation, &WriteKind::Plain).is_some()),
             [true, true, false, false]
         );
     }

@@ -58,6 +58,7 @@ impl<W: World> Journals<W> {
         }
         let deadline = Deadline(context.now().after(PAGE_TIMEOUT));
         match context
+            .calls
             .ask_peer(host, PeerRequest::Journal(epoch, Box::new(query)), deadline)
             .await
         {
@@ -65,7 +66,7 @@ impl<W: World> Journals<W> {
             Ok(_) => Err(PeerFailure::corrupt(
                 "the replica did not answer from its change journal",
             )),
-            Err(failure) => Err(context.name_peer_in(host, failure)),
+            Err(failure) => Err(context.calls.name_peer_in(host, failure)),
         }
     }
 
@@ -170,6 +171,7 @@ impl<W: World> Journals<W> {
             return Ok(BTreeMap::new());
         }
         let copies: BTreeMap<TableId, TableId> = metadata
+            .backups
             .snapshot_copies(job)
             .into_iter()
             .map(|copy| (copy.source, copy.id))

@@ -172,7 +172,7 @@ impl<W: World> FeedService<W> {
             let message = format!(
                 "this node has left the ring and is still handing over unpublished changes; do not stop it yet: {error}"
             );
-            self.context.log_wait(last_logged, message);
+            self.context.status.log_wait(last_logged, message);
             self.context.world.sleep(HANDOVER_PAUSE).await;
             // The replicas may have changed.
             self.metadata_service.catch_up().await;
@@ -212,7 +212,7 @@ impl<W: World> FeedService<W> {
     }
 
     fn now_micros(&self) -> u64 {
-        unix_micros(&self.context)
+        unix_micros(&self.context.clock)
     }
 
     fn deadline(&self, timeout: Setting) -> Deadline {
@@ -269,8 +269,8 @@ impl<W: World> FeedService<W> {
 
 /// Waits until any table has had a feed.
 async fn first_feed<W: World>(context: &NodeContext<W>) {
-    let mut last_change = context.last_change();
+    let mut last_change = context.changes.last();
     while !context.peek().feeds.is_used {
-        last_change = context.change_after(last_change).await;
+        last_change = context.changes.after(last_change).await;
     }
 }

@@ -145,10 +145,11 @@ impl<W: World> Recovery<W> {
         service.context.fence.set_blocked_by(None);
         // Only now is the metadata known to be current.
         service.context.live.outlast_live_write_timeout().await;
-        let staging = service.context.current_metadata().staging_schemas();
+        let staging = service.context.current_metadata().backups.staging_schemas();
         let staging: Vec<TableId> = staging.iter().map(|table| table.id).collect();
         let tables = service
             .context
+            .cluster
             .tables("", "")
             .into_iter()
             .map(|table| table.id);
@@ -416,6 +417,7 @@ impl<W: World> Recovery<W> {
         let message = format!("this node is fenced and cannot repair itself yet: {reason}");
         self.service
             .context
+            .status
             .log_wait(&mut self.last_logged, message);
         self.service.context.world.sleep(RETRY_PAUSE).await;
     }

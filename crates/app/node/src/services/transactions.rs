@@ -214,7 +214,7 @@ impl<W: World> TransactionService<W> {
 
     /// Returns the time after which a ballot is far in the future, if such partitions can take part in transactions.
     fn horizon(&self, metadata: &Metadata) -> Option<u64> {
-        (metadata.level >= Level::OWN_TIMESTAMPS).then(|| horizon(unix_micros(&self.context)))
+        (metadata.level >= Level::OWN_TIMESTAMPS).then(|| horizon(unix_micros(&self.context.clock)))
     }
 
     /// Sends steps that no client waits for.
@@ -314,7 +314,7 @@ impl<W: World> Run<'_, W> {
             };
             members.len() > 1 && members.iter().any(is_draining)
         };
-        let mut seen = context.last_change();
+        let mut seen = context.changes.last();
         let metadata = loop {
             let (metadata, left) = (
                 context.current_metadata(),
@@ -327,11 +327,11 @@ impl<W: World> Run<'_, W> {
                 break metadata;
             }
             select(
-                pin!(context.change_after(seen)),
+                pin!(context.changes.after(seen)),
                 pin!(context.world.sleep(left)),
             )
             .await;
-            seen = context.last_change();
+            seen = context.changes.last();
         };
         for member in members {
             let table = metadata

@@ -157,7 +157,7 @@ impl<W: World> SystemTables<W> {
         let (keyspace, name) = (table.keyspace.as_str(), table.name.as_str());
         Snapshot {
             metadata,
-            for_superuser: login.is_some_and(|login| metadata.is_superuser(&login.role)),
+            for_superuser: login.is_some_and(|login| metadata.roles.is_superuser(&login.role)),
             local: LocalNode {
                 host_id: self.context.me(),
                 generation,
@@ -284,7 +284,9 @@ impl<W: World> SystemTables<W> {
     /// Estimates how many partitions of a table this node replicates.
     pub(crate) async fn estimate_partitions(&self, table: &TableSchema) -> u64 {
         let ranges = replicated_ranges(&self.context.current_metadata(), table, self.context.me());
-        sample(&self.context, table, ranges).await.partitions
+        sample(self.context.engine(), table, ranges)
+            .await
+            .partitions
     }
 }
 

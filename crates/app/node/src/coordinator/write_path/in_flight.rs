@@ -5,12 +5,10 @@ mod forwarded;
 use super::{PlannedWrite, ProposalVotes, WriteRequest, Writer};
 use crate::World;
 use crate::context::in_progress::{AttemptError, InProgress};
-use crate::context::links::is_responsive;
 use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::hints::PendingHint;
 use crate::coordinator::sampling;
 use crate::metrics::SampleTicket;
-use crate::replica::proposal_cutoff::trim_decided;
 use quorate_cluster::{Access, Level};
 use quorate_coordinator::ReplicaReceipt;
 use quorate_coordinator::write::{Effect, Input, Write};
@@ -96,7 +94,9 @@ impl<W: World> InFlightWrite<W> {
         request.recorder.may_take_effect(); // OC1
         let sample = match planned.kind {
             WriteKind::Late => None,
-            _ => sampling::select_write::<W>(&writer.context, request.started, &planned.mutation),
+            _ => {
+                sampling::select_write(&writer.context.metrics, request.started, &planned.mutation)
+            }
         };
         let can_forward = writer.context.forwarding.is_enabled();
         let routes = can_forward.then(|| forwarded::plan_routes(&writer.context, &planned));
@@ -183,7 +183,7 @@ impl<W: World> InFlightWrite<W> {
             self.keep_replies(&mut progress);
         }
         if is_over && let Some(ticket) = progress.sample.take() {
-            sampling::record_write::<W>(context, ticket, &progress.machine);
+            sampling::record_write(&context.metrics, context.me(), ticket, &progress.machine);
         }
         // Wake the waiting task whenever its condition may hold. If the condition does not hold, the task waits again.
         let is_news =
@@ -266,7 +266,7 @@ impl<W: World> InFlightWrite<W> {
                 if !writer.lacks_view_entries(&own)
                     && !writer.context.cluster.has_moved_away(&own) =>
             {
-                let own = trim_decided(&writer.replica, own);
+                let own = writer.replica.watermarks.trim_decided(own);
                 let running = Arc::clone(self);
                 writer
                     .replica
@@ -344,12 +344,13 @@ impl<W: World> InFlightWrite<W> {
     fn mutate(self: &Arc<Self>, host: HostId) {
         let running = Arc::clone(self);
         let on_reply = move |call: FinishedCall| {
-            let (answered, trailer) = call.check(&running.writer.context);
+            let (answered, trailer) = call.check(&running.writer.context.calls);
             running.on_peer_reply(host, answered, trailer);
         };
         let request = self.mode().request(self.hint.mutation.clone());
         self.writer
             .context
+            .calls
             .ask_peer_then(host, request, self.deadline, None, on_reply);
     }
 
@@ -369,7 +370,7 @@ impl<W: World> InFlightWrite<W> {
         let awaited: Vec<HostId> = self.lock().machine.awaited().collect();
         if awaited
             .iter()
-            .any(|host| *host == context.me() || is_responsive(context, *host))
+            .any(|host| *host == context.me() || context.peers.is_responsive(*host))
         {
             return;
         }

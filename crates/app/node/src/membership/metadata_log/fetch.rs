@@ -5,9 +5,8 @@
 
 use super::{MetadataService, ROUND_TIMEOUT};
 use crate::World;
-use crate::context::NodeContext;
-use crate::context::links::is_responsive;
 use crate::context::peer_calls::{PeerFailure, ping};
+use crate::context::peers::Peers;
 use bytes::Bytes;
 use futures_util::future::select;
 use quorate_internode::{Answered, CallError, PeerReply, PeerRequest};
@@ -92,21 +91,23 @@ fn is_timeout<T>(result: &Result<T, PeerFailure>) -> bool {
 /// Returns the peer from which to fetch an epoch that `from` has. Its gossip and its messages can arrive although it
 /// gets none of this node's, and a fetch that waits for it would hold up the others.
 pub(super) fn choose_source<W: World>(
-    context: &NodeContext<W>,
+    nodes: &Peers<W>,
+    world: &W,
     from: HostId,
     epoch: Epoch,
 ) -> HostId {
-    if is_responsive(context, from) {
+    if nodes.is_responsive(from) {
         return from;
     }
-    let mut peers: Vec<(HostId, Option<Epoch>)> = context
+    let mut peers: Vec<(HostId, Option<Epoch>)> = nodes
+        .cluster
         .gossip()
         .peers()
         .map(|(host, state, _)| (host, state.epoch()))
         .collect();
-    peers.retain(|(host, _)| is_responsive(context, *host));
+    peers.retain(|(host, _)| nodes.is_responsive(*host));
     // Gossip can lag, so a peer that seems to be behind may have the epoch too.
-    let any = || peers.get((context.world.random() as usize).checked_rem(peers.len())?);
+    let any = || peers.get((world.random() as usize).checked_rem(peers.len())?);
     let source = peers.iter().find(|(_, known)| *known >= Some(epoch));
     source.or_else(any).map_or(from, |(host, _)| *host)
 }
@@ -116,6 +117,9 @@ pub(super) async fn fetch_missing<W: World>(service: &Arc<MetadataService<W>>, f
     let transfer = &service.transfers.entries;
     let count_max = if transfer.try_lock().is_ok() {
         COUNT_MAX
+    } else if service.context.silence.contains(from) {
+        // Its replies may be queued behind the transfer, and further ones would arrive faster than the link drains.
+        return service.context.world.sleep(ROUND_TIMEOUT).await;
     } else {
         COUNT_BESIDE_TRANSFER
     };
@@ -145,7 +149,7 @@ async fn fetch_entries<W: World>(
         let after = context.epoch();
         let request = PeerRequest::Metadata(Request::Fetch { after, count_max });
         let deadline = Deadline(context.now().after(timeout));
-        match context.ask_peer(from, request, deadline).await? {
+        match context.calls.ask_peer(from, request, deadline).await? {
             PeerReply::Metadata(Reply::Entries { entries, next }) => {
                 for (slot, value) in entries {
                     if service.learn(slot, value).await.is_err() {
@@ -178,6 +182,7 @@ async fn transfer_snapshot<W: World>(service: Arc<MetadataService<W>>, from: Hos
     };
     let deadline = Deadline(context.now().after(timeout.get()));
     let reply = context
+        .calls
         .ask_peer(from, PeerRequest::MetadataSnapshot, deadline)
         .await;
     timeout.record(is_timeout(&reply));

@@ -49,9 +49,11 @@ pub(super) async fn read_state<W: World>(
             PaxosState::read(fragment, instance.datacenter.as_ref())
         })
         .map_err(failed)?;
-    let floor_micros = replica.paxos_floor_micros(instance.table, Token::of_key(&instance.key));
+    let floor_micros = replica
+        .watermarks
+        .paxos_floor_micros(instance.table, Token::of_key(&instance.key));
     // A floor in the future comes from a wrong clock, and would give future timestamps to all LWTs.
-    if floor_micros < unix_micros(&replica.context) {
+    if floor_micros < unix_micros(&replica.context.clock) {
         state.promised = state.promised.max(last_of(floor_micros));
     }
     Ok(StoredState {
@@ -206,7 +208,7 @@ fn command_for(instance: &PaxosInstance, target: ReadTarget, slices: Vec<Slice>)
     ReadCommand {
         purge_before_secs: 0,
         slices,
-        ..ReadCommand::all_of(plan, target, NowInSeconds(0), ReadBudget::MAX.get())
+        ..ReadCommand::all_of(plan, target, NowInSeconds(0), PART_BYTES.get())
     }
 }
 

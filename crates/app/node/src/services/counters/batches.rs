@@ -205,7 +205,9 @@ async fn run_batch<W: World>(
             let epoch = context.epoch();
             match count(service, partition, requests).await {
                 Ok(results) => return Ok(results),
-                Err(BatchError::Read(_)) if context.is_corrupt(context.me(), partition.0) => {
+                Err(BatchError::Read(_))
+                    if context.fencing.is_corrupt(context.me(), partition.0) =>
+                {
                     let refused = |_| IncrementResult::Refused(Refusal::Unreadable);
                     return Ok(requests.iter().map(refused).collect());
                 }
@@ -557,7 +559,7 @@ async fn read<W: World>(
     let reply = service
         .context
         .engine()
-        .read(service.replica.limit_purge_cutoff(command))
+        .read(service.replica.watermarks.limit_purge_cutoff(command))
         .await?;
     // A counter that was not read would start again from zero.
     limits

@@ -6,7 +6,6 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::fence::write_liveness;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::write_path::Writer;
@@ -90,7 +89,7 @@ impl<W: World> LateWrites<W> {
         };
         let mut replies = FuturesUnordered::new();
         for replica in replicas.all() {
-            if write_liveness(&self.context, mutation.table)(replica.host_id) {
+            if self.context.peers.write_liveness(mutation.table)(replica.host_id) {
                 replies.push(send(replica.host_id));
             }
         }

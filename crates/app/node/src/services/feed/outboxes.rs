@@ -124,7 +124,7 @@ impl<W: World> Outboxes<W> {
         let metadata = context.current_metadata();
         for (table, feed) in &metadata.feeds.by_table {
             // A watermark in the future comes from a wrong clock, and would cover new changes.
-            if tables.contains(table) && (1..=unix_micros(context)).contains(&feed.id_watermark) {
+            if tables.contains(table) && (1..=unix_micros(&context.clock)).contains(&feed.id_watermark) {
                 for summary in context.engine().outboxes(*table) {
                     self.discard_before(*table, summary.outbox, feed.id_watermark).await?;
                 }

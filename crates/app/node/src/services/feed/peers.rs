@@ -93,10 +93,7 @@ impl<W: World> FeedPeers<W> {
             let message = PeerRequest::Feed(request.to_bytes());
             let timeout = context.live.duration(Setting::ReadTimeout);
             let deadline = Deadline(context.now().after(timeout));
-            let reply = match context
-                .ask_peer(host, message, deadline)
-                .await?
-            {
+            let reply = match context.calls.ask_peer(host, message, deadline).await? {
                 PeerReply::Feed(reply) => Reply::parse(&reply),
                 _ => None,
             };
@@ -160,7 +157,7 @@ impl<W: World> FeedPeers<W> {
         for announced in request.heads {
             self.heads.note(
                 (announced.log, announced.stream),
-                announced.head.as_of(unix_micros(context)),
+                announced.head.as_of(unix_micros(&context.clock)),
                 context.now(),
             );
         }

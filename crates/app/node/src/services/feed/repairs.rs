@@ -40,7 +40,7 @@ pub(super) async fn update_limit<W: World>(
     } else if cursor.watermark_max_secs.0 == 0 {
         let repairs = survey(log).await?;
         let now_secs = log.service.context.clock.now_in_seconds().0;
-        let grace_secs = log.service.replica.grace_secs(log.base);
+        let grace_secs = log.service.replica.watermarks.grace_secs(log.base);
         cursor.watermark_max_secs.0 = repairs.watermark_max(now_secs.into(), grace_secs.into());
     }
     Ok(())

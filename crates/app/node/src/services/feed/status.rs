@@ -74,7 +74,7 @@ impl<W: World> FeedStatus<W> {
         let mut summaries = self.context.engine().outboxes(table);
         // The outboxes of an earlier feed only await their deletion.
         summaries.retain(|summary| summary.outbox.feed == feed.id.epoch);
-        let now_micros = unix_micros(&self.context);
+        let now_micros = unix_micros(&self.context.clock);
         self.note(table, |activity| {
             let ages = summaries.iter().map(|summary| {
                 let previous = activity.outbox_ages.get(&summary.outbox).copied();
@@ -118,7 +118,7 @@ impl<W: World> FeedStatus<W> {
             .get(&table.id)
             .cloned()
             .unwrap_or_default();
-        let now_micros = unix_micros(&self.context);
+        let now_micros = unix_micros(&self.context.clock);
         let positions: Vec<u64> = activity
             .consumers
             .iter()

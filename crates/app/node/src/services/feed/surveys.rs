@@ -85,12 +85,12 @@ impl<W: World> SurveyResponder<W> {
         metadata: &Metadata,
         table: &TableSchema,
     ) -> Vec<Repairs> {
-        let grace_secs = self.replica.grace_secs(table);
+        let grace_secs = self.replica.watermarks.grace_secs(table);
         let ranges = metadata.ranges_of(table).into_iter();
         ranges
             .filter(|(_, replicas)| replicas.contains(self.context.me()))
             .map(|(range, _)| {
-                let watermark = self.replica.newest_watermark(table.id, range);
+                let watermark = self.replica.watermarks.newest(table.id, range);
                 // The sum is the start of the repair, unless `gc_grace_seconds` has been raised since.
                 let started_secs = watermark.purge_before_secs.saturating_add(grace_secs);
                 Repairs {

@@ -72,7 +72,7 @@ impl<W: World> FeedUpkeep<W> {
             context.world.sleep(CLEANUP_INTERVAL).await;
             let metadata = context.current_metadata();
             swept_at.retain(|log, _| metadata.table_by_id(*log).is_some());
-            for table in context.tables("", "") {
+            for table in context.cluster.tables("", "") {
                 let mut result = self.outboxes.discard_obsolete(table.id).await;
                 if let (Some(feed), Some(options)) = (metadata.feed_of(table.id), table.options.cdc) {
                     let interval = Duration::from_secs(options.ttl_secs.into()) / 2;

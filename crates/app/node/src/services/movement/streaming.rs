@@ -101,7 +101,7 @@ impl<W: World> MovementService<W> {
     fn copy_command(&self, table: TableId, epoch: Epoch, range: TokenRange) -> ReadCommand {
         let now = self.context.clock.expiry_time();
         ReadCommand {
-            cells: first_part(&self.context),
+            cells: first_part(&self.context.cluster, &self.context.config),
             ..ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, 0)
         }
     }
@@ -300,7 +300,8 @@ impl<W: World> MovementService<W> {
             match read {
                 Ok(page) => return Ok(page),
                 Err(failure) => {
-                    failed = MovementError::Replica(context.name_peer_in(source.host_id, failure));
+                    failed =
+                        MovementError::Replica(context.calls.name_peer_in(source.host_id, failure));
                 }
             }
         }

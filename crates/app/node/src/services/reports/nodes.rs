@@ -100,7 +100,7 @@ impl<W: World> LocalReporter<W> {
             bytes: backlog.bytes,
             oldest_millis: backlog.oldest_millis,
         });
-        let unarchived = self.backups.archive_state().pending_since_secs;
+        let unarchived = self.backups.archive.archive_state().pending_since_secs;
         let mut stats = NodeStats {
             epoch: metadata.epoch.0,
             not_ready: self
@@ -169,6 +169,7 @@ impl<W: World> LocalReporter<W> {
         let metadata = self.context.current_metadata();
         let losses = self.context.loss_store.current();
         metadata
+            .keyspaces
             .base_tables()
             .filter_map(|table| losses.find(table.id, table.truncated, TokenRange::FULL))
             .count() as u64

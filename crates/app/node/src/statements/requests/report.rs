@@ -1,19 +1,22 @@
 //! Completes a request: passes it to the metrics, the request monitor and the audit log, records its trace and spans,
 //! and builds the receipt of an error.
 
-use super::Executor;
+mod observe;
+
+use super::route::{has_own_messages, only_reads, operation_of, table_of};
 use crate::World;
+use crate::context::NodeContext;
 use crate::coordinator::recorder::{Effect, Recorder};
 use crate::metrics::{Answered, Operation};
 use crate::services::prepared::CachedStatement;
-use crate::services::request_monitor::{SlotGuard, redacted_text};
+use crate::services::request_monitor::{RequestMonitor, SlotGuard, redacted_text};
 use crate::statements::access::shown_text;
 use crate::statements::audit::RequestAudit;
 use crate::statements::spans;
-use crate::statements::traces::TracedRequest;
+use crate::statements::traces::{TracedRequest, Tracer};
 use quorate_cluster::Setting;
 use quorate_coordinator::{Guarantees, Receipt, RequestOutcome};
-use quorate_query::{Plan, RowPlan};
+use quorate_query::Plan;
 use quorate_request::{Failure, Options, Outcome, Response, Statement};
 use quorate_types::{ConsistencyLevel, Epoch, Monotonic, ProtocolBug, RequestError, TableId};
 use std::collections::BTreeMap;
@@ -22,7 +25,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Replaces a text without a plan, which may contain a password.
-pub(super) const UNPLANNED: &str = "(statement hidden because it was not planned)";
+const UNPLANNED: &str = "(statement hidden because it was not planned)";
 
 /// The data for a request's metrics and reports, whatever its outcome.
 pub(super) struct RequestSummary<'a> {
@@ -68,7 +71,7 @@ impl RequestSummary<'_> {
     }
 
     /// Returns the request's text without literals, if it has been planned.
-    pub(super) fn redacted_text(&self) -> Option<Arc<str>> {
+    fn redacted_text(&self) -> Option<Arc<str>> {
         Some(redacted_text(self.statement.as_ref()?, self.is_batch))
     }
 
@@ -81,20 +84,16 @@ impl RequestSummary<'_> {
         }
     }
 
-    fn runs_as_transaction(&self) -> bool {
+    fn has_own_messages(&self) -> bool {
         let rows = self
             .statement
             .as_ref()
             .and_then(|first| first.prepared.plan.rows());
-        rows.is_some_and(RowPlan::runs_as_transaction)
+        rows.is_some_and(has_own_messages)
     }
 
     fn only_reads(&self) -> bool {
-        match self.plan().and_then(Plan::rows) {
-            Some(RowPlan::Select(_)) => true,
-            Some(RowPlan::Transaction(plan)) => !plan.writes(),
-            _ => false,
-        }
+        self.plan().and_then(Plan::rows).is_some_and(only_reads)
     }
 
     /// Returns the plan of a request that is not a batch.
@@ -104,14 +103,38 @@ impl RequestSummary<'_> {
     }
 }
 
-impl<W: World> Executor<W> {
+/// Summarizes each request, and passes the summary to those who record it.
+pub(super) struct RequestReporter<W: World> {
+    context: Arc<NodeContext<W>>,
+    monitor: Arc<RequestMonitor<W>>,
+    tracer: Arc<Tracer<W>>,
+}
+
+impl<W: World> RequestReporter<W> {
+    pub(super) fn new(
+        context: &Arc<NodeContext<W>>,
+        monitor: &Arc<RequestMonitor<W>>,
+        tracer: &Arc<Tracer<W>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            monitor: monitor.clone(),
+            tracer: tracer.clone(),
+        })
+    }
+
+    #[cfg(test)]
+    pub(super) fn monitor(&self) -> &Arc<RequestMonitor<W>> {
+        &self.monitor
+    }
+
     /// Begins the summary of a statement or a batch.
     #[inline]
     pub(super) fn summarize(&self, options: &Options, is_batch: bool) -> RequestSummary<'_> {
         let has_spans = spans::is_sampled(&self.context.world, options);
         let report =
             (options.receipt || options.trace || has_spans).then_some(Report { has_spans });
-        let slot = self.monitor().claim_slot();
+        let slot = self.monitor.claim_slot();
         let recorder = slot
             .as_ref()
             .and_then(SlotGuard::recorder)
@@ -147,7 +170,7 @@ impl<W: World> Executor<W> {
         if !summary.is_batch {
             (summary.operation, summary.table) = (operation_of(&cached.prepared.plan), table);
         }
-        summary.sample_weight = self.monitor().sample_weight(cached, table, summary.started);
+        summary.sample_weight = self.monitor.sample_weight(cached, table, summary.started);
         if let Some(slot) = &mut summary.slot {
             slot.publish(summary.started, cached, summary.is_batch);
         }
@@ -232,12 +255,12 @@ impl<W: World> Executor<W> {
         let outcome = self.outcome(summary, options, &error);
         let failure = Failure {
             outcome: Some(outcome),
-            // Programs compare the messages of invalid statements with Cassandra's, which has no keys or transactions.
+            // Programs compare the messages of invalid statements with Cassandra's, which has no keys.
             states_failure: summary.is_write()
                 && (outcome != RequestOutcome::Failed
                     || !error.blames_request()
                     || options.operation.is_some()
-                    || summary.runs_as_transaction()),
+                    || summary.has_own_messages()),
             explanation: recording.explanation,
             ..error.into()
         };
@@ -401,27 +424,6 @@ const fn replica_counts(error: &RequestError) -> (u32, u32) {
             ..
         } => (*received, *block_for),
         _ => (0, 0),
-    }
-}
-
-fn operation_of(plan: &Plan) -> Operation {
-    match plan {
-        Plan::Rows(rows) if rows.is_conditional() => Operation::Conditional,
-        Plan::Rows(RowPlan::Transaction(_)) => Operation::Transaction,
-        Plan::Rows(RowPlan::Select(_)) => Operation::Read,
-        Plan::Rows(RowPlan::Modify(_) | RowPlan::Batch(_)) | Plan::Load { .. } => Operation::Write,
-        _ => Operation::Other,
-    }
-}
-
-fn table_of(plan: &Plan) -> Option<TableId> {
-    match plan {
-        Plan::Rows(RowPlan::Select(select)) => Some(select.table().id),
-        Plan::Rows(RowPlan::Modify(modify)) => Some(modify.table().id),
-        Plan::Rows(RowPlan::Batch(batch)) => batch.tables().next().map(|table| table.id),
-        Plan::Rows(RowPlan::Transaction(plan)) => plan.tables().next().map(|table| table.id),
-        Plan::Load { table, .. } => Some(table.id),
-        _ => None,
     }
 }
 

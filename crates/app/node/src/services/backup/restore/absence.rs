@@ -1,7 +1,6 @@
 //! Finds the nodes that are down, cut off or without progress in a restore, and proposes to leave them out.
 
 use crate::World;
-use crate::context::links::is_cut_off;
 use crate::services::backup::{BackupError, Worker};
 use quorate_cluster::{
     BackupChange, Change, Level, Metadata, RestoreSource, RestoreState, RestoreStep,
@@ -84,7 +83,7 @@ pub(super) async fn leave_out_failed<W: World>(
     let mut stalled = BTreeSet::new();
     let is_due = lock(&worker.stalls).begin_poll((state.attempt, state.step), context.now());
     if is_due {
-        let reports = worker.service.ask_nodes(metadata).await;
+        let reports = worker.service.status.ask_nodes(metadata).await;
         for host in state.waits_for.iter().filter(|host| **host != context.me()) {
             let mut jobs = reports
                 .0
@@ -103,7 +102,7 @@ pub(super) async fn leave_out_failed<W: World>(
     }
     let hosts = metadata.present_nodes().map(|node| node.host_id);
     let cut_off: BTreeSet<HostId> = hosts
-        .filter(|host| is_cut_off(context, metadata, *host))
+        .filter(|host| context.links.is_cut_off(metadata, *host))
         .collect();
     stalled.extend(lock(&worker.stalls).observe_cuts(&cut_off, context.now()));
     // A node loads a backup by itself, but the replicas of a snapshot must reach one another.
@@ -119,9 +118,9 @@ pub(super) async fn leave_out_failed<W: World>(
     let change = BackupChange::LeaveOut {
         attempt: state.attempt,
         absent,
-        now_secs: worker.service.now_secs(),
+        now_secs: worker.service.log.now_secs(),
     };
-    Ok(worker.service.commit(change).await? != Change::None)
+    Ok(worker.service.log.commit(change).await? != Change::None)
 }
 
 #[cfg(test)]

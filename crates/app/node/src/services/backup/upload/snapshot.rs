@@ -4,7 +4,6 @@
 use super::BackupTask;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::links::is_cut_off;
 use crate::services::backup::status::NodeReports;
 use crate::services::backup::{BackupError, Worker};
 use quorate_cluster::{Metadata, ReplicaSet, SavedTable, SnapshotCopy};
@@ -31,7 +30,7 @@ impl JobSnapshot {
         worker: &Worker<W>,
         metadata: &Metadata,
     ) -> Result<Option<Self>, BackupError> {
-        let copies = metadata.snapshot_copies(worker.id);
+        let copies = metadata.backups.snapshot_copies(worker.id);
         if copies.is_empty() || ProtocolBug::BackupReadsLiveTables.is_injected() {
             return Ok(None);
         }
@@ -43,8 +42,8 @@ impl JobSnapshot {
         Ok(Some(Self {
             catalog: metadata.snapshot_catalog(worker.id)?,
             copies: copies.into_iter().map(|copy| (copy.source, copy)).collect(),
-            reports: service.ask_nodes(metadata).await,
-            now_secs: service.now_secs(),
+            reports: service.status.ask_nodes(metadata).await,
+            now_secs: service.log.now_secs(),
         }))
     }
 
@@ -83,7 +82,7 @@ impl JobSnapshot {
                 ready.sort_by_key(|host| {
                     let is_reached = |other| context.links.reaches(*host, other);
                     let lacks_replicas = !replicas.intersects_global_quorums(is_reached);
-                    (lacks_replicas, is_cut_off(context, &metadata, *host))
+                    (lacks_replicas, context.links.is_cut_off(&metadata, *host))
                 });
                 return Ok(ready);
             }

@@ -5,7 +5,6 @@ use super::{RoundContext, Rounds};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::acceptor::{Prepare, Refusal};
-use crate::replica::proposal_cutoff::trim_promises;
 use crate::services::lwt::request::QueuedRequest;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
@@ -60,6 +59,7 @@ impl<W: World> Rounds<W> {
         let call = |host: HostId| {
             let asked = lwt
                 .context
+                .calls
                 .ask_peer(host, PeerRequest::Lwt(message.clone()), until);
             async move { (host, event_of(host, asked.await)) }
         };
@@ -103,7 +103,10 @@ impl<W: World> Rounds<W> {
                 phase.on_recall_event(event)?;
             }
         }
-        Ok(trim_promises(&lwt.replica, &self.instance, phase.finish()?))
+        Ok(lwt
+            .replica
+            .watermarks
+            .trim_promises(&self.instance, phase.finish()?))
     }
 
     /// Gets the promise of this node's acceptor.
@@ -161,7 +164,7 @@ impl<W: World> Rounds<W> {
                     applied.err().map(|error| error.to_string())
                 } else {
                     let request = PeerRequest::Mutate(piece.encode());
-                    let call = pin!(lwt.context.ask_peer(host, request, until));
+                    let call = pin!(lwt.context.calls.ask_peer(host, request, until));
                     // The partition's later requests are queued behind this round.
                     match lwt
                         .context
