@@ -17,7 +17,7 @@ mod lag;
 mod load;
 pub(crate) mod markers;
 pub(crate) mod open_batches;
-pub(crate) mod outboxes;
+mod outboxes;
 mod participation;
 pub(crate) mod queue_shares;
 mod range_commands;
@@ -75,7 +75,6 @@ pub(crate) struct LocalReplica<W: World> {
     pub(crate) snapshot_copies: snapshot_copies::SnapshotCopies<W>,
     counter_listener: Arc<dyn CounterListener<W>>,
     pub(crate) open_batches: Arc<open_batches::OpenBatches>,
-    pub(crate) outboxes: outboxes::OutboxState,
     diversion: Diversion,
     pub(crate) queue_shares: queue_shares::QueueShares,
     pub(crate) urgent_sweeps: urgent_sweeps::UrgentSweeps,
@@ -100,7 +99,6 @@ impl<W: World> LocalReplica<W> {
             snapshot_copies: snapshot_copies::SnapshotCopies::new(context),
             counter_listener,
             open_batches: Arc::default(),
-            outboxes: outboxes::OutboxState::default(),
             diversion: Diversion::default(),
             queue_shares: queue_shares::QueueShares::default(),
             urgent_sweeps: urgent_sweeps::UrgentSweeps::default(),

@@ -16,14 +16,6 @@ pub const ACCEPTED_CYCLES: &[(&str, &str)] = &[
          query receipt response result routing session statement statement_cache watch",
     ),
     (
-        "crates/app/node/src/services/feed",
-        "id_watermark outboxes upkeep",
-    ),
-    (
-        "crates/app/node/src/services/feed",
-        "large_changes log replicas",
-    ),
-    (
         "crates/app/shell/src",
         "command complete copy external habits output pager receipt_log script session watch",
     ),

@@ -18,7 +18,6 @@ const LARGE_TYPES: &[(&str, &str, usize)] = &[
     ("app/node", "MetadataService", 55),
     ("app/node", "NodeContext", 148),
     ("app/node", "RepairSession", 56),
-    ("app/node", "Rounds", 52),
     ("app/server", "Settings", 52),
     ("app/shell", "Session", 63),
     ("core/cluster", "Metadata", 275),

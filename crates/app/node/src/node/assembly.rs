@@ -170,6 +170,7 @@ impl<W: World> Services<W> {
             &base.readiness_probe,
             &data.repairer,
             &data.backups,
+            &data.transactions,
             &data.feeds,
             &system_tables,
         );
@@ -359,6 +360,7 @@ impl<W: World> DataServices<W> {
             &base.gossiper,
             &base.replica,
             &counter_service,
+            &feeds,
             &comparer,
         );
         Self {

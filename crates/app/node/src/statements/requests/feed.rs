@@ -42,7 +42,7 @@ impl<W: World> FeedReader<W> {
         subscription: &mut Subscription,
     ) -> Result<ChangePage, FeedError> {
         self.admission.check_serving()?;
-        consumer::wait(&self.feeds, subscription).await;
+        self.feeds.waiter.wait(subscription).await;
         let _guard = self.admission.admit(subscription.options.share.as_ref())?;
         let metadata = self.context.current_metadata();
         consumer::check_epoch(&metadata, subscription)?;

@@ -1,6 +1,6 @@
 //! Admits large batches to a node's memory, and fetches the changes of their [stubs](stub).
 
-use super::log::Log;
+use super::Log;
 use crate::World;
 use bytes::Bytes;
 use quorate_feed::{Appender, Batch, ChangeId, Pull, Request, stub};
@@ -72,7 +72,7 @@ async fn fetch_from<W: World>(
     };
     let mut cause = "its replicas no longer offer it".to_owned();
     for host in holders {
-        match log.service.ask(host, request.clone()).await {
+        match log.service.peers.ask(host, request.clone()).await {
             Ok(reply) => {
                 let offers = reply.offers.into_iter().flatten();
                 let mut changes = offers.flat_map(|offer| offer.page.changes);
