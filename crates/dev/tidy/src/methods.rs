@@ -13,10 +13,7 @@ const METHODS_MAX: usize = 49;
 
 /// The crate, name and limit of each larger type. Lower a limit when its type shrinks.
 const LARGE_TYPES: &[(&str, &str, usize)] = &[
-    ("app/node", "Executor", 106),
-    ("app/node", "LocalReplica", 73),
     ("app/node", "MetadataService", 55),
-    ("app/node", "NodeContext", 148),
     ("app/node", "RepairSession", 56),
     ("app/server", "Settings", 52),
     ("app/shell", "Session", 63),

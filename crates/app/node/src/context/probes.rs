@@ -1,9 +1,9 @@
 //! Sends the probes from which [`Silence`] learns which nodes do not answer, and delays the replies of a stuck node.
 
-use super::live_settings::LiveSettings;
 use super::clocks::Clock;
 use super::cluster::ClusterView;
 use super::in_progress::Requests;
+use super::live_settings::LiveSettings;
 use super::peer_calls::PeerCalls;
 use super::peers::Peers;
 use super::silence::Silence;

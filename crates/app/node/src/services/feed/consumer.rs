@@ -141,7 +141,11 @@ fn stall_of<W: World>(
     let end = subscription.opened_micros;
     let long_ago = log.service.now_micros().saturating_sub(STALL_MICROS);
     let (stream, _) = follower.heads().into_iter().find(|&(stream, head)| {
-        let is_blocked = log.service.status.blocker(log.metadata, log.base, log.feed, stream).is_some();
+        let is_blocked = log
+            .service
+            .status
+            .blocker(log.metadata, log.base, log.feed, stream)
+            .is_some();
         match head {
             Some(head) if subscription.stops_at_end => {
                 head.horizon < end

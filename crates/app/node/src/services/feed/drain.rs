@@ -38,11 +38,7 @@ impl<W: World> OutboxDrain<W> {
     }
 
     /// Returns whether the nodes that have left hand over their outboxes by the deadline. They cannot while writes are paused.
-    pub(crate) async fn wait_for_handovers(
-        &self,
-        table: TableId,
-        deadline: Deadline,
-    ) -> bool {
+    pub(crate) async fn wait_for_handovers(&self, table: TableId, deadline: Deadline) -> bool {
         let context = &self.context;
         let is_pending = || {
             let metadata = context.peek();
@@ -88,7 +84,8 @@ impl<W: World> OutboxDrain<W> {
         let hosts: Vec<HostId> = metadata.present_nodes().map(|node| node.host_id).collect();
         let mut replies: FuturesUnordered<_> = hosts.iter().map(|host| ask(*host, false)).collect();
         let mut drain = Drain::new(hosts, deadline, is_enough);
-        if (0..feed.id.streams).any(|stream| self.status.blocker(&metadata, base, feed, stream).is_some())
+        if (0..feed.id.streams)
+            .any(|stream| self.status.blocker(&metadata, base, feed, stream).is_some())
         {
             drain.on_stalled(context.now());
         }

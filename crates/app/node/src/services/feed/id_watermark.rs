@@ -48,7 +48,9 @@ impl<W: World> IdWatermarks<W> {
             if let (Some(earlier), Some(current)) = (&earlier, &current) {
                 let watermarks = raised(&context.current_metadata(), earlier, current);
                 if !watermarks.is_empty() {
-                    self.records.commit(FeedChange::RaiseIdWatermarks { watermarks }).await;
+                    self.records
+                        .commit(FeedChange::RaiseIdWatermarks { watermarks })
+                        .await;
                 }
             }
             earlier = current;

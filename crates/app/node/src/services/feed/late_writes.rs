@@ -124,10 +124,7 @@ impl<W: World> LateWrites<W> {
     }
 
     /// Returns the last loss of a table's feed, and notes its time if it is new.
-    pub(super) fn observe_loss(
-        &self,
-        table: TableId,
-    ) -> Option<Arc<LastLoss>> {
+    pub(super) fn observe_loss(&self, table: TableId) -> Option<Arc<LastLoss>> {
         let metadata = self.context.current_metadata();
         let losses = metadata.feed_of(table)?.losses.values();
         let recorded = losses.copied().max().unwrap_or(Epoch::NONE);
@@ -165,10 +162,7 @@ impl<W: World> LateWrites<W> {
     }
 
     /// Fails while this node may hold a write from before the last loss.
-    pub(super) async fn check_delivered(
-        &self,
-        table: TableId,
-    ) -> Result<(), PeerFailure> {
+    pub(super) async fn check_delivered(&self, table: TableId) -> Result<(), PeerFailure> {
         let context = &self.context;
         let Some(loss) = self.observe_loss(table) else {
             return Ok(());

@@ -42,13 +42,10 @@ impl<W: World> Outboxes<W> {
     }
 
     /// Removes changes through the commit log, so that a replay does not bring them back after their IDs have been deleted.
-    pub(super) async fn release(
-        &self,
-        table: TableId,
-        entry: Entry,
-    ) -> Result<(), EngineError> {
+    pub(super) async fn release(&self, table: TableId, entry: Entry) -> Result<(), EngineError> {
         let context = &self.context;
-        let mutation = Mutation::of_outbox_entries(table, context.epoch(), Bytes::new(), vec![entry]);
+        let mutation =
+            Mutation::of_outbox_entries(table, context.epoch(), Bytes::new(), vec![entry]);
         context.engine().apply(mutation.into()).await
     }
 
@@ -80,7 +77,8 @@ impl<W: World> Outboxes<W> {
                         let entries = vec![Entry::of_change(outbox, id, encoded)];
                         let mutation =
                             Mutation::of_outbox_entries(*table, change.epoch, change.key, entries);
-                        self.late_writes.send(&mutation, context.clock.write_millis(), None)
+                        self.late_writes
+                            .send(&mutation, context.clock.write_millis(), None)
                             .await
                     });
                     try_join_all(sent).await?;
@@ -94,15 +92,13 @@ impl<W: World> Outboxes<W> {
     }
 
     /// Empties the outboxes of a table's earlier feeds.
-    pub(super) async fn discard_obsolete(
-        &self,
-        table: TableId,
-    ) -> Result<(), EngineError> {
+    pub(super) async fn discard_obsolete(&self, table: TableId) -> Result<(), EngineError> {
         let engine = self.context.engine();
         for summary in engine.outboxes(table) {
             let outbox = summary.outbox;
             // A node stores a change only after it has learned of its feed.
-            if self.context
+            if self
+                .context
                 .peek()
                 .feed_of(table)
                 .is_some_and(|feed| feed.id.epoch == outbox.feed)
@@ -124,9 +120,12 @@ impl<W: World> Outboxes<W> {
         let metadata = context.current_metadata();
         for (table, feed) in &metadata.feeds.by_table {
             // A watermark in the future comes from a wrong clock, and would cover new changes.
-            if tables.contains(table) && (1..=unix_micros(&context.clock)).contains(&feed.id_watermark) {
+            if tables.contains(table)
+                && (1..=unix_micros(&context.clock)).contains(&feed.id_watermark)
+            {
                 for summary in context.engine().outboxes(*table) {
-                    self.discard_before(*table, summary.outbox, feed.id_watermark).await?;
+                    self.discard_before(*table, summary.outbox, feed.id_watermark)
+                        .await?;
                 }
             }
         }
@@ -144,7 +143,11 @@ impl<W: World> Outboxes<W> {
             ..OutboxQuery::any(HANDOVER_BYTES)
         };
         loop {
-            let page = self.context.engine().read_outbox(table, outbox, query).await?;
+            let page = self
+                .context
+                .engine()
+                .read_outbox(table, outbox, query)
+                .await?;
             let ids: Vec<ChangeId> = page.changes.iter().map(|(id, _)| *id).collect();
             if ids.is_empty() {
                 return Ok(());

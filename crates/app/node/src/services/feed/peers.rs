@@ -133,7 +133,8 @@ impl<W: World> FeedPeers<W> {
         };
         let context = &self.context;
         let timeout = context.live.duration(Setting::ReadTimeout) / 2;
-        let permit = self.fetches
+        let permit = self
+            .fetches
             .enter_within(&context.world, fetch.bytes_max as usize, timeout)
             .await
             .map_err(|busy| {
@@ -176,10 +177,10 @@ impl<W: World> FeedPeers<W> {
                     .note_pull((log, pull.outbox.stream), from, context.now());
             }
             if !pull.release.is_empty() {
-                releases.push(self.outboxes.release(
-                    pull.table,
-                    Entry::of_release(pull.outbox, &pull.release),
-                ));
+                releases.push(
+                    self.outboxes
+                        .release(pull.table, Entry::of_release(pull.outbox, &pull.release)),
+                );
             }
         }
         // The changes are offered again in a later pass. Doing so now would look like a backlog, and cause a busy loop.
@@ -205,8 +206,7 @@ impl<W: World> FeedPeers<W> {
             }
         }
         if !extension.surveyed.is_empty() {
-            reply.copies_since.0 =
-                self.surveys.copies_since(&extension.surveyed).await;
+            reply.copies_since.0 = self.surveys.copies_since(&extension.surveyed).await;
             let tables = extension.surveyed.iter();
             reply.repairs.0 = tables
                 .map(|table| self.surveys.repairs_of(*table))
@@ -217,11 +217,7 @@ impl<W: World> FeedPeers<W> {
     }
 
     /// Reads one outbox, unless the reply has enough `bytes`.
-    async fn offer(
-        &self,
-        pull: &Pull,
-        bytes: &mut usize,
-    ) -> Option<Offer> {
+    async fn offer(&self, pull: &Pull, bytes: &mut usize) -> Option<Offer> {
         let context = &self.context;
         let query = pull.query?;
         let log = context
@@ -252,20 +248,15 @@ impl<W: World> FeedPeers<W> {
         }
         Some(Offer {
             page,
-            wants_head: self.heads
+            wants_head: self
+                .heads
                 .take_request((log, pull.outbox.stream), query.horizon),
         })
     }
 
-    async fn is_drained(
-        &self,
-        table: TableId,
-    ) -> Result<bool, EngineError> {
+    async fn is_drained(&self, table: TableId) -> Result<bool, EngineError> {
         let engine = self.context.engine();
-        let feed = self.context
-            .peek()
-            .feed_of(table)
-            .map(|feed| feed.id.epoch);
+        let feed = self.context.peek().feed_of(table).map(|feed| feed.id.epoch);
         // Even the smallest page has a whole change.
         let _permit = self.outbox_reads.acquire().await;
         for summary in engine.outboxes(table) {

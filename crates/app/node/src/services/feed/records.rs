@@ -61,11 +61,9 @@ impl<W: World> FeedRecords<W> {
             let is_keeper = self.is_keeper(&metadata);
             if metadata.feeds.generation_millis.is_none() && is_keeper {
                 let millis = context.clock.unix_micros_at(first_seen_at).unsigned_abs() / 1_000;
-                self.commit(
-                    FeedChange::BeginGeneration {
-                        millis: millis.saturating_sub(GENERATION_LEAD_MILLIS),
-                    },
-                )
+                self.commit(FeedChange::BeginGeneration {
+                    millis: millis.saturating_sub(GENERATION_LEAD_MILLIS),
+                })
                 .await;
             }
             let is_missing = |host: &HostId| {
@@ -75,12 +73,10 @@ impl<W: World> FeedRecords<W> {
             for host in metadata.feeds.departed.iter().copied().filter(is_missing) {
                 let since = *down_since.entry(host).or_insert_with(|| context.now());
                 if is_keeper && context.now().since(since) >= HANDOVER_PATIENCE {
-                    self.commit(
-                        FeedChange::EndDeparture {
-                            host,
-                            has_handed_over: false,
-                        },
-                    )
+                    self.commit(FeedChange::EndDeparture {
+                        host,
+                        has_handed_over: false,
+                    })
                     .await;
                 }
             }
@@ -99,10 +95,7 @@ impl<W: World> FeedRecords<W> {
             && !context.lag.was_saved()
         {
             let feeds = context.peek().feeds.by_table.keys().copied().collect();
-            if let Err(error) = self.losses
-                .note_loss(&context.world, feeds)
-                .await
-            {
+            if let Err(error) = self.losses.note_loss(&context.world, feeds).await {
                 tracing::warn!(%error, "failed to store that unpublished changes may have been lost; this run will report it");
             }
         }
@@ -118,7 +111,8 @@ impl<W: World> FeedRecords<W> {
         let is_periodic = !self.context.config.log_syncs_before_ack;
         let mode = if is_periodic { "periodic" } else { "" };
         if is_periodic != self.had_periodic_sync()
-            && let Err(error) = self.context
+            && let Err(error) = self
+                .context
                 .world
                 .persist_blob(state_files::FEED_SYNC.name, mode.into())
                 .await
@@ -138,13 +132,12 @@ impl<W: World> FeedRecords<W> {
         let losses = self.losses.unrecorded(&context.world, feeds).await;
         let has_handed_over = losses.tables.is_empty() && context.fence.cause().is_none();
         let started = context.now();
-        while !self.commit(
-            FeedChange::EndDeparture {
+        while !self
+            .commit(FeedChange::EndDeparture {
                 host,
                 has_handed_over,
-            },
-        )
-        .await
+            })
+            .await
         {
             if context.now().since(started) >= CONFIRMATION_TIMEOUT {
                 tracing::warn!(
@@ -159,11 +152,14 @@ impl<W: World> FeedRecords<W> {
     }
 
     pub(super) async fn commit(&self, change: FeedChange) -> bool {
-        let result = self.metadata_service
+        let result = self
+            .metadata_service
             .commit(Transformation::Feed(change))
             .await;
         result
-            .inspect_err(|error| tracing::debug!(%error, "failed to record the state of change feeds"))
+            .inspect_err(
+                |error| tracing::debug!(%error, "failed to record the state of change feeds"),
+            )
             .is_ok()
     }
 
@@ -182,13 +178,12 @@ impl<W: World> FeedRecords<W> {
         *corrupt = corrupt_now;
         let losses = self.losses.unrecorded(&context.world, feeds).await;
         if !losses.tables.is_empty()
-            && self.commit(
-                FeedChange::RecordLoss {
+            && self
+                .commit(FeedChange::RecordLoss {
                     host: context.me(),
                     tables: losses.tables.clone(),
-                },
-            )
-            .await
+                })
+                .await
         {
             self.losses.forget(&context.world, &losses).await?;
         }

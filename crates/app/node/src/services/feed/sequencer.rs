@@ -199,7 +199,11 @@ impl<W: World> Sequencer<W> {
         let id = log.stream_id(stream);
         heads.is_turn(id, line, context.now())
             && (rank.is_some() || is_up(context.me()) && heads.is_awaited(id, context.now()))
-            && log.service.status.blocker(log.metadata, log.base, log.feed, stream).is_none()
+            && log
+                .service
+                .status
+                .blocker(log.metadata, log.base, log.feed, stream)
+                .is_none()
     }
 
     /// Returns the streams whose local outbox no sequencer empties.

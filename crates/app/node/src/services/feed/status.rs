@@ -42,9 +42,7 @@ pub(super) struct FeedStatus<W: World> {
 }
 
 impl<W: World> FeedStatus<W> {
-    pub(super) fn new(
-        context: &Arc<NodeContext<W>>,
-    ) -> Arc<Self> {
+    pub(super) fn new(context: &Arc<NodeContext<W>>) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
             activity: Mutex::default(),
@@ -66,11 +64,7 @@ impl<W: World> FeedStatus<W> {
     }
 
     /// Updates the ages of a feed's outboxes, and returns those that have changes. The ages need regular calls.
-    pub(super) fn observe_outboxes(
-        &self,
-        table: TableId,
-        feed: &Feed,
-    ) -> Vec<OutboxSummary> {
+    pub(super) fn observe_outboxes(&self, table: TableId, feed: &Feed) -> Vec<OutboxSummary> {
         let mut summaries = self.context.engine().outboxes(table);
         // The outboxes of an earlier feed only await their deletion.
         summaries.retain(|summary| summary.outbox.feed == feed.id.epoch);
@@ -96,12 +90,7 @@ impl<W: World> FeedStatus<W> {
             .by_table
             .iter()
             .filter_map(|(table, feed)| {
-                Some(self.report(
-                    &metadata,
-                    metadata.table_by_id(*table)?,
-                    feed,
-                    node,
-                ))
+                Some(self.report(&metadata, metadata.table_by_id(*table)?, feed, node))
             })
             .collect()
     }
@@ -150,7 +139,9 @@ impl<W: World> FeedStatus<W> {
             blocked_streams: blockers.len() as u32,
             blocked_by: blockers.first().copied(),
             error: match activity.last_error {
-                Some((failed_at, error)) if self.context.now().since(failed_at) < ERROR_LIFETIME => {
+                Some((failed_at, error))
+                    if self.context.now().since(failed_at) < ERROR_LIFETIME =>
+                {
                     Some(error)
                 }
                 _ => None,
@@ -158,7 +149,8 @@ impl<W: World> FeedStatus<W> {
             published: activity.published,
             delivered: activity.delivered,
             consumers: positions.len() as u64,
-            consumer_lag_secs: slowest.map_or(0, |time| now_micros.saturating_sub(time) / 1_000_000),
+            consumer_lag_secs: slowest
+                .map_or(0, |time| now_micros.saturating_sub(time) / 1_000_000),
             consumer_ttl_secs: slowest.map_or(0, |time| retention.shortest_since(time).into()),
             consumer_node: slowest.map(|_| node.to_owned()),
         }
@@ -174,7 +166,8 @@ impl<W: World> FeedStatus<W> {
     ) -> Option<FeedBlocker> {
         let context = &self.context;
         let strategy = &metadata.keyspace(&table.keyspace).ok()?.replication;
-        let replicas = metadata.replicas_in(feed.log, Token::of_key(&stream_key(feed.log, stream)))?;
+        let replicas =
+            metadata.replicas_in(feed.log, Token::of_key(&stream_key(feed.log, stream)))?;
         let (level, datacenter) = match table.options.cdc_datacenter.as_deref() {
             Some(name) => (ConsistencyLevel::LocalQuorum, Arc::from(name)),
             None => (

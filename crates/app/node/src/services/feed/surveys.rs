@@ -37,14 +37,10 @@ impl<W: World> SurveyResponder<W> {
     }
 
     /// Returns for each base table a time such that this node has no copy of a change that was published earlier.
-    pub(super) async fn copies_since(
-        &self,
-        tables: &[TableId],
-    ) -> Vec<u64> {
+    pub(super) async fn copies_since(&self, tables: &[TableId]) -> Vec<u64> {
         let context = &self.context;
         let surveyed = tables.iter().copied().collect();
-        let losses = self.losses.unrecorded(&context.world, surveyed)
-            .await;
+        let losses = self.losses.unrecorded(&context.world, surveyed).await;
         let has_late_writes = self.late_writes.has_old();
         let metadata = context.current_metadata();
         let answer = |table: &TableId| {
@@ -64,11 +60,7 @@ impl<W: World> SurveyResponder<W> {
 
     /// Returns a time such that no undecided proposal on this node has a change that was published earlier. Finding those
     /// proposals would need a scan, but a repair replaces each one that another replica has applied.
-    fn proposals_since(
-        &self,
-        metadata: &Metadata,
-        table: &TableSchema,
-    ) -> u64 {
+    fn proposals_since(&self, metadata: &Metadata, table: &TableSchema) -> u64 {
         // A single replica has no such proposal. Without background repair, waiting for one could keep the IDs forever.
         if metadata.can_purge_by_age(table) || self.context.live.repair_interval().is_none() {
             return u64::MAX;
@@ -80,11 +72,7 @@ impl<W: World> SurveyResponder<W> {
     }
 
     /// Returns for each range of this node the start of its last repair, or zero, and its watermark.
-    fn repairs_of_ranges(
-        &self,
-        metadata: &Metadata,
-        table: &TableSchema,
-    ) -> Vec<Repairs> {
+    fn repairs_of_ranges(&self, metadata: &Metadata, table: &TableSchema) -> Vec<Repairs> {
         let grace_secs = self.replica.watermarks.grace_secs(table);
         let ranges = metadata.ranges_of(table).into_iter();
         ranges
@@ -104,7 +92,8 @@ impl<W: World> SurveyResponder<W> {
     /// Returns the oldest repair and the newest watermark among this node's ranges of a table.
     pub(super) fn repairs_of(&self, table: TableId) -> Repairs {
         let metadata = self.context.current_metadata();
-        let (Some(schema), Some(feed)) = (metadata.table_by_id(table), metadata.feed_of(table)) else {
+        let (Some(schema), Some(feed)) = (metadata.table_by_id(table), metadata.feed_of(table))
+        else {
             return Repairs::NONE;
         };
         // A single replica has all deletions.

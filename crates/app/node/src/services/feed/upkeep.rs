@@ -55,8 +55,7 @@ impl<W: World> FeedUpkeep<W> {
                 self.late_writes.observe_loss(*table);
                 self.status.observe_outboxes(*table, feed);
             }
-            self.heads
-                .retain(|log| metadata.table_by_id(log).is_some());
+            self.heads.retain(|log| metadata.table_by_id(log).is_some());
             self.status.forget_ended();
             self.late_writes.forget_disabled();
             context.world.sleep(CHECK_INTERVAL).await;
@@ -74,7 +73,8 @@ impl<W: World> FeedUpkeep<W> {
             swept_at.retain(|log, _| metadata.table_by_id(*log).is_some());
             for table in context.cluster.tables("", "") {
                 let mut result = self.outboxes.discard_obsolete(table.id).await;
-                if let (Some(feed), Some(options)) = (metadata.feed_of(table.id), table.options.cdc) {
+                if let (Some(feed), Some(options)) = (metadata.feed_of(table.id), table.options.cdc)
+                {
                     let interval = Duration::from_secs(options.ttl_secs.into()) / 2;
                     let last = swept_at.entry(feed.log).or_insert_with(|| context.now());
                     if context.now().since(*last) >= interval {
@@ -100,11 +100,7 @@ impl<W: World> FeedUpkeep<W> {
         }
     }
 
-    async fn sweep(
-        &self,
-        log: TableId,
-        range: TokenRange,
-    ) -> Result<(), EngineError> {
+    async fn sweep(&self, log: TableId, range: TokenRange) -> Result<(), EngineError> {
         let Some(now) = self.context.clock.purge_time() else {
             return Ok(());
         };

@@ -69,7 +69,9 @@ impl WakeupSender {
                     }),
                     ..Request::default()
                 };
-                context.world.spawn(service.peers.ask(host, request).map(drop));
+                context
+                    .world
+                    .spawn(service.peers.ask(host, request).map(drop));
             }
         }
     }

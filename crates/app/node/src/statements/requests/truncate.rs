@@ -171,7 +171,12 @@ impl<W: World> Truncator<W> {
         table: &TableSchema,
         deadline: Deadline,
     ) -> Result<Epoch, RequestError> {
-        if !self.feeds.drain.wait_for_handovers(table.id, deadline).await {
+        if !self
+            .feeds
+            .drain
+            .wait_for_handovers(table.id, deadline)
+            .await
+        {
             return Err(RequestError::Truncate("a decommissioned node has not yet handed over its unpublished changes; the table was not truncated".to_owned()));
         }
         let prepare = Transformation::Schema(SchemaChange::PrepareTruncate { table: table.id });
@@ -193,7 +198,12 @@ impl<W: World> Truncator<W> {
             self.check_majorities(&metadata, table, &|host| drained.contains(&host))
                 .is_ok()
         };
-        if !self.feeds.drain.wait_for_outboxes(table.id, deadline, is_enough).await {
+        if !self
+            .feeds
+            .drain
+            .wait_for_outboxes(table.id, deadline, is_enough)
+            .await
+        {
             self.cancel_truncate(table.id, prepared).await;
             return Err(RequestError::Truncate(
                 "the table's change feed has changes that could not be published in time; the table was not truncated; run `quorate admin doctor`".to_owned(),

@@ -122,7 +122,11 @@ impl<W: World> Log<'_, W> {
     }
 
     /// Returns the level of a read of a partition of the log.
-    pub(in crate::services::feed) fn level_of(&self, source: Source, key: &Bytes) -> ConsistencyLevel {
+    pub(in crate::services::feed) fn level_of(
+        &self,
+        source: Source,
+        key: &Bytes,
+    ) -> ConsistencyLevel {
         match source {
             Source::Available if self.has_majority(key) => ConsistencyLevel::LocalOne,
             Source::Available => {

@@ -183,7 +183,9 @@ impl<W: World> Rounds<W> {
 }
 
 /// Returns the plans and values of a request's statements.
-pub(super) fn plans_of(queued: &QueuedRequest) -> Result<Vec<StatementWithValues<'_, '_>>, RequestError> {
+pub(super) fn plans_of(
+    queued: &QueuedRequest,
+) -> Result<Vec<StatementWithValues<'_, '_>>, RequestError> {
     let statements = queued.statements.iter().map(|(cached, values)| {
         let rows = cached.prepared.plan.rows().ok_or_else(|| {
             RequestError::Invalid("an LWT must be an INSERT, UPDATE or DELETE statement".to_owned())
