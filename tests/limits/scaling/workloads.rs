@@ -403,7 +403,14 @@ fn cql(text: impl Into<String>) -> Action {
     Action::Execute(text.into(), Vec::new())
 }
 
+/// Returns a table's options, without speculative retries. A slow read would cause them, and fetch the rows again.
+fn all_options(options: &str) -> String {
+    let separator = if options.is_empty() { "WITH" } else { "AND" };
+    format!("{options} {separator} speculative_retry = 'NONE'")
+}
+
 fn create(options: &str) -> Action {
+    let options = all_options(options);
     cql(format!(
         "CREATE TABLE k.t (k int, c int, v int, b blob, s set<int>, l list<text>, PRIMARY KEY (k, c)) {options}"
     ))
@@ -411,6 +418,7 @@ fn create(options: &str) -> Action {
 
 /// Creates a table with the key `(k, c)` and further columns from `x0`.
 fn create_wide(table: &str, columns: usize, options: &str) -> Action {
+    let options = all_options(options);
     let columns = join(0..columns, ", ", |column| format!("x{column} int"));
     cql(format!(
         "CREATE TABLE k.{table} (k int, c int, {columns}, PRIMARY KEY (k, c)) {options}"

@@ -198,9 +198,8 @@ impl Level {
             return Ok(());
         }
         Err(Refused::Invalid(format!(
-            "{feature} requires format level {level}, but the cluster is at level {}: \
-             upgrade all nodes, then run `quorate admin finalize`",
-            self
+            "{feature} requires format level {level}, but the cluster is at level {self}: \
+             upgrade all nodes, then run `quorate admin finalize`"
         )))
     }
 
@@ -210,8 +209,7 @@ impl Level {
             return Ok(());
         }
         Err(Refused::Node(format!(
-            "the cluster is at format level {}, which version {build} cannot read: upgrade this node",
-            self
+            "the cluster is at format level {self}, which version {build} cannot read: upgrade this node"
         )))
     }
 }

@@ -27,7 +27,6 @@ use quorate_types::sync::lock;
 use quorate_types::{Epoch, Monotonic, TableId};
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
