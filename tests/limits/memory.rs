@@ -149,7 +149,7 @@ mod real_time {
             for number in 1..=3 {
                 let short = cluster
                     .log(number)?
-                    .matches("memory is low: rejecting writes")
+                    .matches("memory is low: rejecting")
                     .count();
                 eprintln!(
                     "node {number}: at most {}; said {short} times that memory is short",

@@ -109,10 +109,16 @@ impl Budget {
         next.min(self.engine.block_cache_bytes)
     }
 
-    /// Returns the memory use above which only small reads are accepted: 85 % of a large limit, 75
+    /// Returns the memory use above which only small requests are accepted: 85 % of a large limit, 75
     /// % of a small one.
     pub(crate) fn low_memory_threshold(&self) -> usize {
         self.limit - IN_FLIGHT_BYTES.clamp(self.limit / 100 * 15, self.limit / 4)
+    }
+
+    /// Returns the memory use above which small writes are rejected too. A few large values can pass the lower
+    /// threshold, and must not stop the other clients.
+    pub(crate) fn critical_memory_threshold(&self) -> usize {
+        self.low_memory_threshold().midpoint(self.limit)
     }
 }
 

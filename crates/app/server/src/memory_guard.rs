@@ -34,13 +34,14 @@ pub(crate) fn spawn(budget: Budget, monitor: Arc<Monitor>, memory: Arc<Memory>) 
             tracing::warn!(
                 used_mib = taken >> 20,
                 limit_mib = budget.limit >> 20,
-                "memory is low: rejecting writes and large reads until usage drops"
+                "memory is low: rejecting large requests until usage drops"
             );
         }
         monitor
             .low_memory_seconds
             .store(had_enough.elapsed().as_secs(), Relaxed);
         memory.set_short(is_short);
+        memory.set_critical(taken > budget.critical_memory_threshold());
         Some(if taken > budget.limit / 2 {
             FAST_CHECK_INTERVAL
         } else {

@@ -506,7 +506,7 @@ impl Read {
         }
         if self.has_differing_partial_rows() {
             // CE2: the omitted cells may decide whether a row is live, and read repair needs their values.
-            self.command.cells = None;
+            self.command.include_all_cells();
             return self.ask_again(true, effects);
         }
         self.mark_replies_used();

@@ -271,6 +271,14 @@ impl ReadCommand {
         self.limits.tombstones = self.limits.tombstones.max(fitting);
     }
 
+    /// Removes the selection of cells. The tombstone limit goes with it, because it would now count the cells of columns
+    /// that the client has not selected.
+    pub fn include_all_cells(&mut self) {
+        if self.cells.take().is_some() {
+            self.limits.tombstones = u32::MAX;
+        }
+    }
+
     /// Removes the filter and raises the limits, so that the whole result arrives in one reply of up to `reply_bytes`.
     pub fn read_at_once(&mut self, reply_bytes: u32) {
         if self.choice.take().is_some() || self.limits.rows >= Limits::ROWS_MAX {

@@ -48,6 +48,7 @@ pub struct Memory {
     used: AtomicIsize,
     bytes_max: usize,
     is_short: AtomicBool,
+    is_critical: AtomicBool,
     feeds: FeedUsage,
 }
 
@@ -118,6 +119,7 @@ impl Memory {
             used: AtomicIsize::new(0),
             bytes_max,
             is_short: AtomicBool::new(false),
+            is_critical: AtomicBool::new(false),
             feeds: FeedUsage::default(),
         })
     }
@@ -126,6 +128,11 @@ impl Memory {
     /// free allowance.
     pub fn set_short(&self, is_short: bool) {
         self.is_short.store(is_short, Ordering::Relaxed);
+    }
+
+    /// Sets whether the shortage has grown although only small requests are accepted. No write is accepted then.
+    pub fn set_critical(&self, is_critical: bool) {
+        self.is_critical.store(is_critical, Ordering::Relaxed);
     }
 
     /// See [`Memory::set_short`].
@@ -201,10 +208,10 @@ impl Share {
         self.0.memory.share().nothing()
     }
 
-    /// Fails if the node is short of memory, because writes stay in memory after they are acknowledged.
+    /// Fails if the node is critically short of memory, because writes stay in memory after they are acknowledged.
     #[inline]
     pub fn check_writable(&self) -> Result<(), RequestError> {
-        if self.0.memory.is_short() {
+        if self.0.memory.is_critical.load(Ordering::Relaxed) {
             let message = "The node is close to its memory limit and is temporarily rejecting writes; retry later";
             return Err(RequestError::Overloaded(message.to_owned()));
         }
@@ -429,6 +436,17 @@ mod tests {
         memory.set_short(true);
         let error = memory.share().hold(MIB).unwrap_err().to_string();
         assert!(error.contains("close to its memory limit"), "{error}");
+    }
+
+    #[test]
+    fn small_writes_are_accepted_until_the_shortage_is_critical() {
+        let memory = Memory::new(8 * MIB);
+        let share = memory.share();
+        memory.set_short(true);
+        assert!(share.hold(100).is_ok() && share.check_writable().is_ok());
+        memory.set_critical(true);
+        let refused = share.check_writable();
+        assert!(matches!(refused, Err(RequestError::Overloaded(_))));
     }
 
     #[test]

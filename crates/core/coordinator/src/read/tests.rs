@@ -192,6 +192,7 @@ fn partial_rows_that_differ_are_read_again_whole() {
     let differed = read.on(Duration::ZERO, partial('b', 8));
     assert_eq!(describe(differed), ["data? a", "data? b"]);
     assert!(read.command().cells.is_none());
+    assert_eq!(read.command().limits.tombstones, u32::MAX);
     assert!(read.on(Duration::ZERO, partial('a', 8)).is_empty(), "late");
     assert_eq!(
         run_script((read, Vec::new()), "a=7 b=8 a~"),

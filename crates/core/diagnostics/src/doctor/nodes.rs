@@ -199,7 +199,7 @@ fn process(node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
             size(process.memory_limit_bytes),
         );
         let message = format!(
-            "The node has been rejecting writes for {time} because it is near its memory limit of {limit}."
+            "The node has been rejecting requests for {time} because it is near its memory limit of {limit}."
         );
         let advice = "Give the node more memory, or reduce the concurrency of its clients. To see its memory use:";
         let command = format!("quorate admin info --host {}", quoted(&node.client_address));

@@ -317,7 +317,7 @@ impl<W: World> SelectRunner<W> {
         observation: &Observation,
     ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
         // The version of a row depends on all its cells.
-        command.cells = None;
+        command.include_all_cells();
         let (reply, mut receipt) = self.reader.read(&read.with_receipt(), command).await?;
         self.history
             .finish_observation(observation, Some(&reply), &mut receipt);
