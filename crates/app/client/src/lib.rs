@@ -38,6 +38,7 @@
 //!
 //! With [`Cql::with_receipt`], a [`Response`] has a [`DetailedReceipt`] with the [`Guarantee`]s that the
 //! request delivered. The [`Outcome`] of a [`Failure`] shows whether a failed write may still take effect.
+//! [`Failure::error`] is the [`ClientError`], and [`Failure::explanation`] has any sentences that the node added.
 //! To read safely from one replica, set [`Cql::max_staleness`] or use a [`Session`].
 //!
 //! # Routing

@@ -6,7 +6,11 @@ use std::time::Duration;
 ///
 /// This applies to reads, and to prepared idempotent writes that have a client timestamp and are smaller than 1 MiB.
 /// A request runs on at most three nodes at once, all in one datacenter. A request with an idempotency key is retried
-/// on the next node, but only if its node does not answer the probe.
+/// on the next node, but only if its node does not answer the probe. A counter update is not moved while a node is
+/// down or a second one is silent.
+///
+/// By default, all requests avoid a silent node until it answers, and any request goes to the next node if one does not
+/// accept a connection within 200 ms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Speculation {
     delay: Duration,
