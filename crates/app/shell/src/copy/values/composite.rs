@@ -4,6 +4,10 @@
 //! (`{a,"b c"}`) and rows (`(a,,1)`). The column's type decides the meaning of the brackets. An
 //! omitted component of a tuple or user-defined type is null, as cqlsh and PostgreSQL write it. Text
 //! that is exactly none of these, such as some of the output of Python, is an error.
+//!
+//! Unquoted text that looks like the output of Python rejects the row: padded or equally long numbers without commas
+//! (`[1 2 3]`, but not `[555 1234]`), constructors such as `Decimal('1')`, and words such as `None` and `nan`. In an array
+//! of PostgreSQL, or beside other unquoted text, those words only cause a warning.
 
 use super::literal::{
     has_python_escapes, is_bare_element, is_numpy_array, is_placeholder, is_plain_text, split,
