@@ -6,8 +6,8 @@
 //! that is exactly none of these, such as some of the output of Python, is an error.
 //!
 //! Unquoted text that looks like the output of Python rejects the row: padded or equally long numbers without commas
-//! (`[1 2 3]`, but not `[555 1234]`), constructors such as `Decimal('1')`, and words such as `None` and `nan`. In an array
-//! of PostgreSQL, or beside other unquoted text, those words only cause a warning.
+//! (`[1 2 3]`, but not `[555 1234]`), constructors such as `Decimal('1')`, and words such as `None` and `nan`. In a
+//! PostgreSQL array, or beside other unquoted text, those words only cause a warning.
 
 use super::literal::{
     has_python_escapes, is_bare_element, is_numpy_array, is_placeholder, is_plain_text, split,
