@@ -8,7 +8,7 @@ use crate::Cli;
 use clap::{Arg, Command, CommandFactory};
 use generated::assert_current;
 use quorate_server::DOCUMENTED;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 const SETTINGS_INTRODUCTION: &str = r#"# Settings
@@ -42,7 +42,7 @@ const CLI_INTRODUCTION: &str = "# Command line
 
 <!-- Generated from the --help texts by crates/app/quorate/src/reference.rs. Do not edit. -->
 
-Quorate is a single program, `quorate`. Every command prints its help with `--help`. The options of `quorate admin` also apply to each of its subcommands.
+Quorate is a single program, `quorate`. Every command prints its help with `--help`. Arguments are listed in their order, with optional ones in square brackets. The options of `quorate admin` also apply to each of its subcommands. \"As above\" refers to the nearest description of an option.
 ";
 
 /// Escapes text for a cell of a Markdown table.
@@ -83,8 +83,8 @@ fn sentence(text: Option<&clap::builder::StyledStr>) -> String {
     format!("{}.", text.trim_end().trim_end_matches('.'))
 }
 
-/// Returns the table row of an argument or an option.
-fn argument_row(argument: &Arg) -> String {
+/// Returns the syntax and the description of an argument or an option.
+fn describe(argument: &Arg) -> (String, String) {
     let syntax = match argument.get_short() {
         Some(short) => format!("-{short}, {argument}"),
         None => argument.to_string(),
@@ -118,16 +118,16 @@ fn argument_row(argument: &Arg) -> String {
     for alias in argument.get_visible_aliases().unwrap_or_default() {
         parts.push(format!("Alias: `--{alias}`."));
     }
-    format!("| `{}` | {} |\n", cell(&syntax), cell(&parts.join(" ")))
+    (syntax, parts.join(" "))
 }
 
 /// Adds the sections of a command's subcommands, recursively.
 ///
-/// `described` has the rows of the options with an environment variable, such as those of a connection. Several
-/// commands share these, so only the first describes them.
+/// `described` has the latest description of each option. Commands share many options, and the page
+/// does not repeat these.
 fn add_subcommands(
     page: &mut String,
-    described: &mut BTreeSet<String>,
+    described: &mut BTreeMap<String, String>,
     parent: &Command,
     depth: usize,
 ) {
@@ -141,36 +141,49 @@ fn add_subcommands(
         let usage = command.clone().render_usage().to_string();
         let usage = usage.trim_start_matches("Usage:").trim();
         let _ = writeln!(page, "\n{marks} {name}\n\n{about}");
-        if usage != format!("{name} [OPTIONS]") {
+        // The list of arguments shows everything else that a usage line has.
+        if usage.contains("--") {
             let _ = writeln!(page, "\n```text\n{usage}\n```");
         }
         for alias in command.get_visible_aliases() {
             let _ = writeln!(page, "\nAlias: `{alias}`.");
         }
-        let mut rows = String::new();
+        let mut rows = Vec::new();
         let mut shared = Vec::new();
         for argument in command.get_arguments() {
             let is_inherited = parent
                 .get_arguments()
                 .any(|other| other.is_global_set() && other.get_id() == argument.get_id());
             if !is_inherited && !argument.is_hide_set() && argument.get_long() != Some("help") {
-                let row = argument_row(argument);
-                match argument.get_env().and(argument.get_long()) {
-                    Some(long) if !described.insert(row.clone()) => {
+                let (syntax, text) = describe(argument);
+                let earlier = described.insert(syntax.clone(), text.clone());
+                match argument.get_long() {
+                    Some(long) if earlier.as_ref() == Some(&text) => {
                         shared.push(format!("`--{long}`"));
                     }
-                    _ => rows.push_str(&row),
+                    _ => rows.push((syntax, text)),
                 }
             }
         }
-        if !rows.is_empty() {
+        if let [(syntax, text)] = rows.as_slice() {
+            let _ = writeln!(page, "\n`{syntax}`: {text}");
+        } else if !rows.is_empty() {
             page.push_str("\n| Argument | Description |\n|---|---|\n");
-            page.push_str(&rows);
+            for (syntax, text) in &rows {
+                let _ = writeln!(page, "| `{}` | {} |", cell(syntax), cell(text));
+            }
         }
         if !shared.is_empty() {
-            let _ = writeln!(page, "\nAs described above: {}.", shared.join(", "));
+            let _ = writeln!(page, "\nAs above: {}.", shared.join(", "));
         }
-        add_subcommands(page, described, command, depth + 1);
+        if name == "quorate admin apply" {
+            let plan = parent.find_subcommand("plan").unwrap();
+            let planned = plan.get_subcommands().map(Command::get_name);
+            assert!(planned.eq(command.get_subcommands().map(Command::get_name)));
+            page.push_str("\nThe subcommands are those of `plan`.\n");
+        } else {
+            add_subcommands(page, described, command, depth + 1);
+        }
     }
 }
 
@@ -178,7 +191,7 @@ fn cli_page() -> String {
     let mut program = Cli::command();
     program.build();
     let mut page = CLI_INTRODUCTION.to_owned();
-    add_subcommands(&mut page, &mut BTreeSet::new(), &program, 2);
+    add_subcommands(&mut page, &mut BTreeMap::new(), &program, 2);
     page
 }
 

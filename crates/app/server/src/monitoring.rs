@@ -155,7 +155,7 @@ mod tests {
     use crate::generated::assert_current;
 
     fn documentation() -> String {
-        let mut text = "# Metrics\n\n<!-- Generated from crates/app/node/src/metrics/catalogue.rs. Do not edit. -->\n\nEach node exports these metrics in the Prometheus format at `/metrics` on its [HTTP port](../operate/monitoring.md). It also serves the alert rules and the Grafana dashboard for its version at `/monitoring/alerts.yaml` and `/monitoring/dashboard.json`. The repository has copies of both in `deploy/monitoring`.\n".to_owned();
+        let mut text = "# Metrics\n\n<!-- Generated from crates/app/node/src/metrics/catalogue.rs. Do not edit. -->\n\nEach node exports these metrics in the Prometheus format at `/metrics` on its [HTTP port](../operate/monitoring.md). Labels follow the name in braces. The repository has the alert rules and the Grafana dashboard in `deploy/monitoring`.\n".to_owned();
         let mut asked: Option<MetricTopic> = None;
         for metric in CATALOGUE {
             if asked != Some(metric.question) {
@@ -163,18 +163,21 @@ mod tests {
                 let question = metric.question.text();
                 let _ = write!(
                     text,
-                    "\n## {question}\n\n| Metric | Labels | Type | Description |\n|---|---|---|---|\n"
+                    "\n## {question}\n\n| Metric | Type | Description |\n|---|---|---|\n"
                 );
             }
-            let (name, labels) = (metric.name, metric.labels.join(", "));
+            let mut series = metric.name.to_owned();
+            if !metric.labels.is_empty() {
+                let _ = write!(series, "{{{}}}", metric.labels.join(","));
+            }
             let _ = writeln!(
                 text,
-                "| `{name}` | {labels} | {} | {} |",
+                "| `{series}` | {} | {} |",
                 metric.kind.name(),
                 metric.help
             );
         }
-        text.push_str("\n## Alerts\n\nIn Prometheus, each name has the prefix `Quorate`. Alerts in bold have the severity `page`; the others have the severity `ticket`.\n\n| Alert | Meaning | First action | Runbook |\n|---|---|---|---|\n");
+        text.push_str("\n## Alerts\n\nIn Prometheus, each name has the prefix `Quorate`. Alerts in bold have the severity `page`; the others have the severity `ticket`.\n\n| Alert | Meaning | Runbook |\n|---|---|---|\n");
         for alert in ALERTS {
             let bold = if alert.pages { "**" } else { "" };
             let meaning = alert
@@ -184,8 +187,8 @@ mod tests {
             let runbook = alert.runbook;
             let _ = writeln!(
                 text,
-                "| {bold}{}{bold} | {meaning} | {} | [{runbook}](../runbooks/{runbook}.md) |",
-                alert.name, alert.cure
+                "| {bold}{}{bold} | {meaning} | [{runbook}](../runbooks/{runbook}.md) |",
+                alert.name
             );
         }
         text
