@@ -1,7 +1,7 @@
 //! Checks the cost of a request against a budget of instructions, allocations, atomic operations
 //! and context switches. Unlike timings, instruction counts rise by only a few percent on a busy
 //! machine. The budgets are in this file and `one_node.rs`, and
-//! the measurements are in `docs/performance.md`.
+//! the measurements are in `benches/README.md`.
 //!
 //! Run it with `make budget`, which requires Valgrind. The profiles are kept in `budget/` in the build
 //! directory.
