@@ -25,7 +25,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "A transaction's lock cannot be released, so requests to the locked partition fail. The transaction's primary partition, or the locked one, lacks a majority of its replicas."
+          summary: "A transaction's lock cannot be released without more replicas, so requests to its partition fail."
           description: "`quorate admin doctor` names both partitions. Start the nodes that are down; the lock is then released automatically."
           runbook_url: "docs/runbooks/stuck-lock.md"
       - alert: QuorateFeedOutboxFull
@@ -70,7 +70,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The disk of {{ $labels.instance }} is not completing writes. The other replicas are serving without this node."
+          summary: "The disk of {{ $labels.instance }} is not completing writes."
           description: "Check the disk and the kernel log. The node resumes when the disk recovers."
           runbook_url: "docs/runbooks/node-down.md"
       - alert: QuorateClockAhead
@@ -79,7 +79,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. The node uses the time of its peers, and pauses tombstone GC."
+          summary: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster."
           description: "Correct the clock of the machine."
           runbook_url: "docs/runbooks/wrong-clock.md"
       - alert: QuorateClockBehind
@@ -88,7 +88,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The clock of {{ $labels.instance }} is more than 30 seconds behind the cluster. The node uses the time of its peers, and pauses tombstone GC."
+          summary: "The clock of {{ $labels.instance }} is more than 30 seconds behind the cluster."
           description: "Correct the clock of the machine."
           runbook_url: "docs/runbooks/wrong-clock.md"
       - alert: QuorateFenced
@@ -97,7 +97,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} may have lost acknowledged writes. It does not count towards quorums until it has repaired itself."
+          summary: "{{ $labels.instance }} may have lost acknowledged writes. It counts as down until it is repaired."
           description: "Read the node's log for the cause, and start any node that it is waiting for."
           runbook_url: "docs/runbooks/fenced-node.md"
       - alert: QuorateCorruptFile
@@ -277,7 +277,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds. A node whose clock is more than a second off uses the time of its peers."
+          summary: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds."
           description: "Check time synchronization on the nodes, for example with `chronyc tracking`."
           runbook_url: "docs/runbooks/wrong-clock.md"
       - alert: QuorateMovementStuck
@@ -295,7 +295,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "A TLS certificate of {{ $labels.instance }} expires within two weeks. New connections will fail after that."
+          summary: "A TLS certificate of {{ $labels.instance }} expires within two weeks."
           description: "Replace the certificate and key files. The node reloads them without a restart."
           runbook_url: "docs/runbooks/cannot-connect.md"
       - alert: QuorateNotFinalized

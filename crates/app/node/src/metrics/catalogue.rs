@@ -95,22 +95,22 @@ macro_rules! catalogue {
 
 catalogue! {
     Health {
-        BUILD_INFO: Gauge "quorate_build_info" ["version"] "Always 1. The label gives the version of the running build.";
-        LEVEL: Gauge "quorate_level" ["of"] "Format level (version of the disk and wire formats) of the cluster and of this build. They differ until an upgrade is finalized.";
+        BUILD_INFO: Gauge "quorate_build_info" ["version"] "Always 1, labeled with the running version.";
+        LEVEL: Gauge "quorate_level" ["of"] "Format levels of the cluster and of this build.";
         NODE_STATE: Gauge "quorate_node_state" ["state"] "1 for this node's membership state: Joining, Normal, Leaving or Left.";
-        READY: Gauge "quorate_ready" [] "1 if /ready returns 200: this node is serving, and the next node may be restarted.";
+        READY: Gauge "quorate_ready" [] "1 if /ready returns 200.";
         CONDITION: Gauge "quorate_condition" ["condition"] "1 while this node has the condition: fenced, disk_stalled, corrupt_file, behind, clock_ahead or clock_behind.";
-        PEERS: Gauge "quorate_peers" ["state"] "Number of other nodes that this node sees as up or down.";
-        WITHOUT_QUORUM: Gauge "quorate_ranges_without_quorum" ["keyspace"] "Token ranges that are unavailable at LOCAL_QUORUM in this datacenter because too many replicas are down.";
+        PEERS: Gauge "quorate_peers" ["state"] "Peers that this node sees as up or down.";
+        WITHOUT_QUORUM: Gauge "quorate_ranges_without_quorum" ["keyspace"] "Token ranges that are unavailable at LOCAL_QUORUM in this datacenter.";
         AT_RISK: Gauge "quorate_ranges_at_risk" ["keyspace"] "Token ranges with three or more replicas in this datacenter that lose LOCAL_QUORUM if one more node fails.";
-        ONE_FAILURE_AWAY: Gauge "quorate_ranges_one_failure_from_it" ["keyspace"] "Older name of quorate_ranges_at_risk: token ranges that lose LOCAL_QUORUM if one more node fails.";
-        METADATA_EPOCH: Gauge "quorate_metadata_epoch" [] "Epoch of the latest metadata log entry (schema, role or topology change) that this node has applied.";
-        METADATA_MAJORITY: Gauge "quorate_metadata_majority" [] "1 while a majority of the metadata replicas is up, which schema and topology changes require.";
-        CLOCK_SKEW: Gauge "quorate_clock_skew_seconds" [] "Largest difference between this node's clock and the clock of another node.";
-        CERTIFICATE_EXPIRY: Gauge "quorate_certificate_expiry_timestamp_seconds" ["use"] "Expiry time of the TLS certificate presented to clients or to other nodes, as a Unix timestamp.";
-        PANICS: Counter "quorate_panics_total" [] "Requests and background tasks that were aborted by an internal error (a bug).";
+        ONE_FAILURE_AWAY: Gauge "quorate_ranges_one_failure_from_it" ["keyspace"] "Older name of quorate_ranges_at_risk.";
+        METADATA_EPOCH: Gauge "quorate_metadata_epoch" [] "Epoch of the latest metadata change that this node has applied.";
+        METADATA_MAJORITY: Gauge "quorate_metadata_majority" [] "1 while a majority of the metadata replicas is up.";
+        CLOCK_SKEW: Gauge "quorate_clock_skew_seconds" [] "Largest difference between this node's clock and a peer's.";
+        CERTIFICATE_EXPIRY: Gauge "quorate_certificate_expiry_timestamp_seconds" ["use"] "Unix time at which the client or internode certificate expires.";
+        PANICS: Counter "quorate_panics_total" [] "Requests and background tasks that a bug aborted.";
         LOG_MESSAGES: Counter "quorate_log_messages_total" ["level"] "Warnings and errors written to the log.";
-        AUDIT_RECORDS: Counter "quorate_audit_records_total" ["outcome"] "Audit records by outcome: written, dropped (lost), or refused (the request was rejected because the queue was full).";
+        AUDIT_RECORDS: Counter "quorate_audit_records_total" ["outcome"] "Audit records by outcome: written, dropped, or refused (with their request).";
         PROCESS_CPU: Counter "process_cpu_seconds_total" [] "User and system CPU time used by the process.";
         PROCESS_FILES: Gauge "process_open_fds" [] "Number of open file descriptors.";
         PROCESS_FILES_MAX: Gauge "process_max_fds" [] "Maximum number of open file descriptors.";
@@ -119,73 +119,73 @@ catalogue! {
     Consistency {
         RECEIPTS: Counter "quorate_receipts_total" ["operation", "answered"] "Successful partition reads, range reads and partition writes, by how many replicas had responded at completion: all, majority or fewer.";
         DIGESTS: Counter "quorate_digests_total" ["verdict"] "Successful reads by the result of comparing replicas: agreed, repaired, differed (read repair is off for the table) or single (one replica was read).";
-        REPLICA_LAG: Gauge "quorate_replica_lag_seconds" [] "Replica lag: this node has every write that began longer ago than this, except in ranges with a gap. It grows while any node is down, and is absent while it is unknown.";
+        REPLICA_LAG: Gauge "quorate_replica_lag_seconds" [] "This node has every write that began longer ago than this, except in gaps. Absent while unknown.";
         RANGES_WITH_GAP: Gauge "quorate_ranges_with_gap" ["keyspace", "table"] "Token ranges in which this node may lack writes that only repair can deliver.";
         WRITE_VISIBILITY: Histogram "quorate_write_visibility_seconds" ["keyspace", "table"] "Time from the start of a sampled write until all replicas acknowledged it. A write that a replica missed counts as 60 seconds.";
         BOUNDED_READS: Counter "quorate_bounded_reads_total" ["keyspace", "table", "result"] "Reads with a staleness bound, by how they met it: lag (one replica was recent enough), quorum (the replies covered min_write_level) or all (every replica replied). The others are eventual (answered within the error budget) or failed.";
-        SUPERSEDED_WRITES: Counter "quorate_superseded_writes_total" ["keyspace", "table"] "Writes that this replica found to have lost on arrival to a higher timestamp.";
+        SUPERSEDED_WRITES: Counter "quorate_superseded_writes_total" ["keyspace", "table"] "Writes that lost on arrival to a higher timestamp.";
         REPAIR_AGE: Gauge "quorate_repair_age_seconds" ["keyspace", "table"] "Time since the last full repair of this node's least recently repaired range. Ranges that were never repaired are excluded.";
-        REPAIR_ROWS: Counter "quorate_repair_rows_sent_total" ["keyspace", "table"] "Rows that this node sent to out-of-sync replicas during read repair and anti-entropy repair.";
-        REPAIR_INTERVAL: Gauge "quorate_repair_interval_seconds" [] "Period in which automatic repair should cover every range (the repair_interval_ms setting).";
-        UNPROVED: Gauge "quorate_ranges_never_compared" ["keyspace", "table"] "Token ranges of this node that have never been repaired with all replicas taking part.";
-        HINTS_WAITING: Gauge "quorate_hints_waiting_bytes" [] "Size of the hints that this node stores for other nodes.";
+        REPAIR_ROWS: Counter "quorate_repair_rows_sent_total" ["keyspace", "table"] "Rows sent by read repair and anti-entropy repair.";
+        REPAIR_INTERVAL: Gauge "quorate_repair_interval_seconds" [] "The setting repair_interval_ms.";
+        UNPROVED: Gauge "quorate_ranges_never_compared" ["keyspace", "table"] "This node's token ranges never repaired with all replicas.";
+        HINTS_WAITING: Gauge "quorate_hints_waiting_bytes" [] "Size of the hints on this node.";
         HINTS_OLDEST: Gauge "quorate_hints_oldest_seconds" [] "Age of the oldest undelivered hint on this node.";
         HINTS: Counter "quorate_hints_total" ["outcome"] "Hints by outcome: stored, delivered, expired (before delivery) or refused (the target was down for too long, too many hints were pending, or the disk was full).";
     }
     Capacity {
-        DISK_FREE: Gauge "quorate_disk_free_bytes" [] "Free space on the file system that holds the data directory.";
-        DISK_SIZE: Gauge "quorate_disk_size_bytes" [] "Size of the file system that holds the data directory.";
-        DISK_REFUSES: Gauge "quorate_disk_writes_refused" [] "1 while this node rejects writes because it is low on disk space.";
+        DISK_FREE: Gauge "quorate_disk_free_bytes" [] "Free space on the data directory's file system.";
+        DISK_SIZE: Gauge "quorate_disk_size_bytes" [] "Size of the data directory's file system.";
+        DISK_REFUSES: Gauge "quorate_disk_writes_refused" [] "1 while low disk space blocks writes.";
         TABLE_BYTES: Gauge "quorate_table_bytes" ["keyspace", "table"] "Size of a table's data files on this node.";
         COMMIT_LOG_BYTES: Gauge "quorate_commit_log_bytes" [] "Size of the commit log.";
         RESIDENT_MEMORY: Gauge "process_resident_memory_bytes" [] "Resident memory of the process.";
         MEMORY: Gauge "quorate_memory_bytes" ["use"] "Memory used for the block cache, memtables and client requests.";
-        MEMORY_LIMIT: Gauge "quorate_memory_limit_bytes" [] "The node's memory limit: the smallest of the machine's memory, the cgroup limit and the memory_bytes setting.";
+        MEMORY_LIMIT: Gauge "quorate_memory_limit_bytes" [] "The node's effective memory limit.";
     }
     Requests {
-        REQUESTS: Counter "quorate_requests_total" ["operation", "level", "result"] "Client requests that this node coordinated, by consistency level and result. refused is a client error; overloaded and unavailable requests were not executed; not_serving means that the node was starting or stopping. Requests rejected before they are read are not counted.";
-        GUARDRAILS: Counter "quorate_guardrails_total" ["name", "action"] "Client requests that violated a guardrail or a per-partition rate limit. The action is `warn` or `fail`.";
+        REQUESTS: Counter "quorate_requests_total" ["operation", "level", "result"] "Client requests that this node coordinated. refused is a client error; overloaded and unavailable requests were not executed; not_serving means that the node was starting or stopping. Requests rejected before they are read are not counted.";
+        GUARDRAILS: Counter "quorate_guardrails_total" ["name", "action"] "Violations of guardrails and per-partition rate limits. The action is `warn` or `fail`.";
         REQUEST_DURATION: Histogram "quorate_request_duration_seconds" ["operation"] "Coordinator latency, from receiving the complete request to producing the response.";
         TABLE_DURATION: Histogram "quorate_table_duration_seconds" ["keyspace", "table", "operation"] "Coordinator latency by table. Writes include LWTs and transactions. A batch or a transaction is attributed to its first table.";
         IN_FLIGHT: Gauge "quorate_requests_in_flight" [] "Client requests in progress on this node.";
         CONNECTIONS: Gauge "quorate_connections" ["protocol"] "Open CQL driver connections and gRPC client sessions.";
     }
     LatencyCauses {
-        REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "Latency of reads and writes in this node's storage engine, whichever node coordinates them. One in 31 operations is sampled.";
+        REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "Sampled latency of reads and writes in this node's storage engine.";
         LOG_SYNC_DURATION: Histogram "quorate_log_sync_duration_seconds" [] "Time taken to sync the commit log to disk.";
-        PEER_DURATION: Histogram "quorate_peer_duration_seconds" ["datacenter"] "Latency of reads that this node sent to other replicas. One in 31 responses is sampled.";
+        PEER_DURATION: Histogram "quorate_peer_duration_seconds" ["datacenter"] "Sampled latency of reads sent to other replicas.";
         TRANSACTION_LOCKS: Gauge "quorate_transaction_locks" [] "Partitions that transactions have locked on this replica.";
-        TRANSACTION_LOCK_AGE: Gauge "quorate_transaction_lock_oldest_seconds" [] "Age of the oldest lock of a transaction on this replica, or 0 if there is none.";
-        TRANSACTION_RETRIES: Counter "quorate_transaction_retries_total" [] "Attempts after the first of the transactions that this node coordinated. Clients do not see these retries.";
-        TRANSACTION_RECOVERIES: Counter "quorate_transaction_recoveries_total" [] "Locks and commit records that this node resolved because the transaction's coordinator had failed or was too slow.";
-        SPECULATIVE: Counter "quorate_speculative_reads_total" ["won"] "Speculative retries: reads sent to an extra replica because the first replicas were slow. won is true if the extra response was used.";
-        DROPPED: Counter "quorate_dropped_total" ["reason"] "Dropped internode messages, by reason: too_late (arrived after its deadline), unanswered (the peer timed out), queue_full (the send queue was full) or disk_full (a write was rejected for lack of disk space).";
-        CACHE: Counter "quorate_cache_total" ["result"] "Short local reads that were served from memory (hit, estimated from one in 31) or passed to a disk read thread (miss).";
+        TRANSACTION_LOCK_AGE: Gauge "quorate_transaction_lock_oldest_seconds" [] "Age of this replica's oldest transaction lock, or 0.";
+        TRANSACTION_RETRIES: Counter "quorate_transaction_retries_total" [] "Internal retries of the transactions that this node coordinated.";
+        TRANSACTION_RECOVERIES: Counter "quorate_transaction_recoveries_total" [] "Locks and commit records resolved for a failed or slow coordinator.";
+        SPECULATIVE: Counter "quorate_speculative_reads_total" ["won"] "Reads sent to an extra replica because others were slow. won is true if its response was used.";
+        DROPPED: Counter "quorate_dropped_total" ["reason"] "Dropped internode messages, by reason: too_late (past the deadline), unanswered (the peer timed out), queue_full (the send queue) or disk_full.";
+        CACHE: Counter "quorate_cache_total" ["result"] "Short local reads that were served from memory (hit, sampled) or passed to a disk read thread (miss).";
         TOMBSTONES: Counter "quorate_tombstones_read_total" ["keyspace", "table"] "Tombstones scanned by reads on this node.";
-        WRITE_STALL: Counter "quorate_write_stall_seconds_total" [] "Time during which writes were throttled or blocked because flushes or compactions were behind.";
-        WORKER_BUSY: Counter "quorate_worker_busy_seconds_total" ["worker"] "Time that each worker thread was busy. A rate of 1 means that the thread is saturated.";
+        WRITE_STALL: Counter "quorate_write_stall_seconds_total" [] "Time for which flushes or compactions held writes back.";
+        WORKER_BUSY: Counter "quorate_worker_busy_seconds_total" ["worker"] "Busy time of each worker thread. A rate of 1 is saturation.";
         WORKER_QUEUE: Gauge "quorate_worker_queue" [] "Tasks woken by other threads that are waiting for a worker thread.";
-        LEVEL0_FILES: Gauge "quorate_level0_files_max" [] "Largest number of level 0 files in any table. A read may have to check each of them.";
+        LEVEL0_FILES: Gauge "quorate_level0_files_max" [] "Largest number of level 0 files in any table.";
         COMPACTION_PENDING: Gauge "quorate_compaction_pending_bytes" [] "Estimated size of the compaction backlog.";
     }
     Movements {
         MOVEMENT_STEP: Gauge "quorate_movement_step" ["step"] "1 for the current step of a range movement: copying (streaming) or settling (post-streaming repair).";
         MOVEMENT_WAITS: Gauge "quorate_movement_waits_for" [] "Nodes that have not finished the current step of a range movement.";
-        MOVEMENT_BYTES: Gauge "quorate_movement_bytes" ["state"] "Bytes that this node has streamed or repaired in the current step of a range movement (done), and bytes remaining (left).";
-        REPLANNED: Counter "quorate_replanned_total" [] "Reads and writes that were retried internally because a replica knew of a newer range movement step or TRUNCATE. Clients do not see these retries.";
+        MOVEMENT_BYTES: Gauge "quorate_movement_bytes" ["state"] "This node's bytes done and left in the current step of a range movement.";
+        REPLANNED: Counter "quorate_replanned_total" [] "Internal retries after a step of a range movement or a TRUNCATE.";
     }
     Backups {
         BACKUP_AGE: Gauge "quorate_backup_age_seconds" ["repository"] "Time since the last successful backup started or, if there is none, since the schedule was set.";
         BACKUP_INTERVAL: Gauge "quorate_backup_interval_seconds" ["repository"] "Interval of the repository's backup schedule.";
         BACKUP_FAILED: Gauge "quorate_backup_failed" ["repository", "kind"] "1 if the last job of this kind (backup, verify, deep_verify or prune) failed. The kind coverage is 1 while the newest backup of a table is damaged or omits it.";
-        ARCHIVE_LAG: Gauge "quorate_archive_lag_seconds" [] "Age of the oldest part of this node's commit log that is not in the archive yet, or 0 if the archive is off.";
-        ARCHIVE_GAPS: Counter "quorate_archive_gaps_total" [] "Times that this node had to leave a part of its commit log out of the archive, or started a backup to close a gap.";
+        ARCHIVE_LAG: Gauge "quorate_archive_lag_seconds" [] "Age of the oldest unarchived commit log, or 0 if the archive is off.";
+        ARCHIVE_GAPS: Counter "quorate_archive_gaps_total" [] "Gaps in this node's archive, and backups that it started to close one.";
         ARCHIVE_RESTORABLE_AGE: Gauge "quorate_archive_restorable_age_seconds" [] "Age of the latest time to which all tables with a backup can be restored. One node checks this every five minutes while the archive is on; the others report 0.";
-        JOBS: Gauge "quorate_jobs_running" [] "Backup, verification, pruning and restore jobs that are running or paused in the cluster.";
-        SNAPSHOT_BYTES: Gauge "quorate_snapshot_bytes" [] "Total size of this node's snapshots. A file that snapshots or live tables share counts once for each snapshot.";
+        JOBS: Gauge "quorate_jobs_running" [] "Running or paused jobs in the cluster.";
+        SNAPSHOT_BYTES: Gauge "quorate_snapshot_bytes" [] "Total size of this node's snapshots. A shared file counts once for each snapshot.";
     }
     Feeds {
-        FEED_OUTBOX_AGE: Gauge "quorate_feed_outbox_age_seconds" ["keyspace", "table"] "Estimated time for which changes have waited in this node's outboxes to be published. It excludes the time that they spent as hints, and starts at 0 after a restart.";
+        FEED_OUTBOX_AGE: Gauge "quorate_feed_outbox_age_seconds" ["keyspace", "table"] "Estimated wait of the changes in this node's outboxes, excluding time as hints or before a restart.";
         FEED_OUTBOX_BYTES: Gauge "quorate_feed_outbox_bytes" ["keyspace", "table"] "Estimated size of the changes in this node's outboxes.";
         FEED_OUTBOX_FULL: Gauge "quorate_feed_outbox_full" ["keyspace", "table"] "1 while a table's outboxes on this node exceed a quarter of the free disk space.";
         FEED_BLOCKED: Gauge "quorate_feed_streams_blocked" ["keyspace", "table"] "Streams that cannot publish with the replicas that this node sees as up.";
@@ -244,7 +244,7 @@ pub const ALERTS: &[Alert] = &[
         when: "max by (job, namespace, cluster) (quorate_transaction_lock_oldest_seconds) > 10",
         lasting: "1m",
         pages: true,
-        meaning: "A transaction's lock cannot be released, so requests to the locked partition fail. The transaction's primary partition, or the locked one, lacks a majority of its replicas.",
+        meaning: "A transaction's lock cannot be released without more replicas, so requests to its partition fail.",
         cure: "`quorate admin doctor` names both partitions. Start the nodes that are down; the lock is then released automatically.",
         runbook: "stuck-lock",
     },
@@ -289,7 +289,7 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_condition{condition=\"disk_stalled\"} == 1",
         lasting: "1m",
         pages: true,
-        meaning: "The disk of {{ $labels.instance }} is not completing writes. The other replicas are serving without this node.",
+        meaning: "The disk of {{ $labels.instance }} is not completing writes.",
         cure: "Check the disk and the kernel log. The node resumes when the disk recovers.",
         runbook: "node-down",
     },
@@ -298,7 +298,7 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_condition{condition=\"clock_ahead\"} == 1",
         lasting: "1m",
         pages: true,
-        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. The node uses the time of its peers, and pauses tombstone GC.",
+        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster.",
         cure: "Correct the clock of the machine.",
         runbook: "wrong-clock",
     },
@@ -307,7 +307,7 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_condition{condition=\"clock_behind\"} == 1",
         lasting: "1m",
         pages: true,
-        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds behind the cluster. The node uses the time of its peers, and pauses tombstone GC.",
+        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds behind the cluster.",
         cure: "Correct the clock of the machine.",
         runbook: "wrong-clock",
     },
@@ -316,7 +316,7 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_condition{condition=\"fenced\"} == 1",
         lasting: "15m",
         pages: false,
-        meaning: "{{ $labels.instance }} may have lost acknowledged writes. It does not count towards quorums until it has repaired itself.",
+        meaning: "{{ $labels.instance }} may have lost acknowledged writes. It counts as down until it is repaired.",
         cure: "Read the node's log for the cause, and start any node that it is waiting for.",
         runbook: "fenced-node",
     },
@@ -496,7 +496,7 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_clock_skew_seconds > 0.5",
         lasting: "5m",
         pages: false,
-        meaning: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds. A node whose clock is more than a second off uses the time of its peers.",
+        meaning: "The clocks of {{ $labels.instance }} and another node differ by more than 0.5 seconds.",
         cure: "Check time synchronization on the nodes, for example with `chronyc tracking`.",
         runbook: "wrong-clock",
     },
@@ -514,7 +514,7 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400",
         lasting: "1h",
         pages: false,
-        meaning: "A TLS certificate of {{ $labels.instance }} expires within two weeks. New connections will fail after that.",
+        meaning: "A TLS certificate of {{ $labels.instance }} expires within two weeks.",
         cure: "Replace the certificate and key files. The node reloads them without a restart.",
         runbook: "cannot-connect",
     },
