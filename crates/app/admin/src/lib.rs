@@ -156,9 +156,9 @@ const GROUPS: [(&str, &str); 7] = [
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 #[command(rename_all = "lower")]
 pub enum Verb {
-    /// Show the status, state, load and ring ownership of every node
+    /// Show the state, load and ownership of every node
     Status {
-        /// Show effective ownership for this keyspace, taking its replication into account
+        /// Show ownership under this keyspace's replication
         keyspace: Option<String>,
     },
     /// A command for health checks, activity, tasks, settings or logs
@@ -199,7 +199,7 @@ pub enum Verb {
     /// The command refuses if another node has failed and a quorum depends on this one. If the
     /// other nodes were drained or stopped on purpose, it only warns.
     Drain {
-        /// Drain the node even if a quorum depends on it after a failure
+        /// Drain the node even if a quorum depends on it
         #[arg(long)]
         force: bool,
     },
@@ -208,7 +208,7 @@ pub enum Verb {
     /// The node exits, and its supervisor (such as systemd or Kubernetes) must start it again. The
     /// command refuses if other nodes are down and a quorum depends on this one.
     Restart {
-        /// Restart every running node in the cluster, one at a time
+        /// Restart every running node, one at a time
         #[arg(long)]
         rolling: bool,
         /// Restart the node even if requests will fail
@@ -217,13 +217,13 @@ pub enum Verb {
     },
     /// Complete an upgrade by switching to the new formats; you cannot roll back afterwards
     Finalize,
-    /// List the hints that the node stores for other nodes
+    /// List the hints that the node stores
     ListPendingHints,
     /// Run anti-entropy repair now, on all ranges in the cluster
     Repair {
         /// KEYSPACE or KEYSPACE.TABLE (default: all tables)
         tables: Option<Tables>,
-        /// Do not repair; show when the node's ranges were last fully repaired and what blocks repair
+        /// Only show the last full repair of the node's ranges, and what blocks repair
         #[arg(long)]
         why: bool,
     },
@@ -233,7 +233,7 @@ pub enum Verb {
     WhatIf(WhatIfArgs),
     /// Check that all acknowledged writes reached their replicas, or check a file of receipts
     Verify(VerifyArgs),
-    /// Decommission the node: stream its data to other nodes and wait until it has left
+    /// Decommission the node, and wait until it has left
     #[command(visible_alias = "decommission")]
     Leave,
     /// Remove dead nodes from the cluster
@@ -334,7 +334,7 @@ impl Verb {
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 #[command(rename_all = "lower")]
 pub enum LayoutChange {
-    /// Add a node (for `plan` only: a new node joins automatically when it starts)
+    /// Add a node (for `plan` only)
     Join {
         /// Rack of the new node; if empty, the rack of the node given by --host
         #[arg(long, default_value = "")]
@@ -344,7 +344,7 @@ pub enum LayoutChange {
     Leave {
         /// Address, hostname or pod name of the node (default: the node given by --host)
         node: Option<String>,
-        /// Succeed if no member has that name, for example because the node has already left
+        /// Succeed if no member has that name
         #[arg(long = "if-member", requires = "node")]
         if_member: bool,
     },
@@ -362,7 +362,7 @@ pub enum LayoutChange {
         #[arg(long)]
         node: Option<String>,
     },
-    /// Move tokens to even out ownership, for example after nodes have left
+    /// Move tokens to even out ownership
     Rebalance,
     /// Change the replication factors of a keyspace
     Replication {

@@ -59,7 +59,7 @@ pub struct WhatIfArgs {
 /// The options that `staleness` and `whatif` share.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct ReportArgs {
-    /// Use the requests of this period, which is at most 1h
+    /// Use the requests of this period, at most 1h
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = parse_window)]
     pub window: u32,
     /// Also write the plot to this file

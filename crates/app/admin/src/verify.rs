@@ -29,10 +29,10 @@ pub struct VerifyArgs {
     /// Repair the ranges that only a repair can verify
     #[arg(long)]
     repair: bool,
-    /// Accept the data losses that the cluster has recorded for these tables, and stop reporting them
+    /// Accept the recorded data losses of these tables, and stop reporting them
     #[arg(long)]
     accept_loss: bool,
-    /// How long to wait for the delivery of pending writes and hints
+    /// How long to wait for pending writes and hints
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=86_400))]
     wait: u32,
     /// Check a file with one JSON receipt per line, without a server; - is standard input

@@ -62,7 +62,7 @@ pub(crate) struct TargetArgs {
     #[command(flatten)]
     pub(crate) access: AccessArgs,
 
-    /// The consistency level for writing to and reading from Quorate
+    /// The consistency level in Quorate
     #[arg(long, default_value = "LOCAL_QUORUM", value_parser = target_level, value_name = "LEVEL")]
     pub(crate) consistency: ConsistencyLevel,
 }

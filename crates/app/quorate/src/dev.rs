@@ -51,7 +51,7 @@ pub(crate) struct DevArgs {
     /// Use a new temporary directory, and delete it at the end. DROP and TRUNCATE take no snapshots
     #[arg(long, conflicts_with = "data_directory")]
     temporary: bool,
-    /// Use free ports instead of the default ones, so that several clusters can run at once
+    /// Use free ports, so that several clusters can run at once
     #[arg(long)]
     free_ports: bool,
     /// Run a CQL script before announcing the cluster, once for each data directory; may be repeated

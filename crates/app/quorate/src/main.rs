@@ -49,7 +49,7 @@ enum Command {
     Dev(dev::DevArgs),
     /// Check a backup without a running cluster
     VerifyBackup(verify_backup::VerifyArgs),
-    /// Print a script that completes quorate's commands and options in a shell
+    /// Print a completion script for a shell
     Completions {
         /// The shell that will read the script
         shell: clap_complete::Shell,

@@ -49,7 +49,7 @@ pub struct ShellArgs {
     #[arg(long, conflicts_with_all = ["connection", "config", "cqlshrc"])]
     pub(crate) no_config: bool,
 
-    /// Execute these statements and exit; can be repeated
+    /// Execute these statements and exit; repeatable
     #[arg(short, long, value_name = "STATEMENTS", conflicts_with = "file")]
     pub(crate) execute: Vec<String>,
 

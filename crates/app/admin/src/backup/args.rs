@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 /// The commands for snapshots, backups and jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 pub enum BackupVerb {
-    /// Create, list or drop snapshots, which keep table files on the nodes' own disks
+    /// Manage snapshots, which keep table files on the nodes' own disks
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
     /// Bring back a dropped or truncated keyspace or table from its newest automatic snapshot
@@ -18,14 +18,14 @@ pub enum BackupVerb {
         #[command(flatten)]
         options: RestoreOptions,
     },
-    /// Take, schedule, list, verify, prune or delete backups in a repository
+    /// Manage the backups in a repository
     #[command(subcommand)]
     Backup(BackupCommand),
     /// Restore keyspaces or a table from a backup or a snapshot
     ///
     /// The tables appear only when they are complete. Rows are never merged into a live table.
     Restore(RestoreArgs),
-    /// List, follow, pause, resume or cancel backup, verify, prune, delete and restore jobs
+    /// Manage backup, verify, prune, delete and restore jobs
     #[command(subcommand)]
     Job(JobCommand),
 }
@@ -53,14 +53,14 @@ pub enum SnapshotCommand {
 
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 pub enum BackupCommand {
-    /// Create a repository, or update an existing one after its key files have changed
+    /// Create a repository, or update its keys
     Init {
         /// Repository name, as configured on the nodes
         repository: String,
         /// Store backups, including password hashes, without encryption
         #[arg(long)]
         no_encryption: bool,
-        /// Take the repository over from another cluster, which can then no longer write to it
+        /// Take the repository from another cluster, which can then no longer write to it
         #[arg(long)]
         adopt: bool,
     },
@@ -111,7 +111,7 @@ pub enum BackupCommand {
         /// Also delete the backups and the log of the other copy of the cluster that `backup list` shows on this timeline
         #[arg(long, value_name = "ID", conflicts_with = "dry_run")]
         drop_timeline: Option<String>,
-        /// Show which backups would be deleted, and delete nothing
+        /// Only show which backups would be deleted
         #[arg(long, conflicts_with = "detach")]
         dry_run: bool,
         #[command(flatten)]
@@ -139,7 +139,7 @@ pub struct ScheduleArgs {
     /// Backups to keep: a count, or one per hour, day, week, month or year, as in 24h,7d,4w,12m,2y (default: all backups)
     #[arg(long, value_name = "POLICY", requires = "every")]
     pub keep: Option<String>,
-    /// Verify each backup by downloading, decrypting and decoding all data
+    /// Verify all data of each backup
     #[arg(long, requires = "every")]
     pub deep: bool,
     /// Remove the schedule
@@ -203,7 +203,7 @@ pub struct RestoreOptions {
     /// Restore what remains of a partial snapshot, or of a damaged or incomplete backup; rows may be missing or outdated
     #[arg(long)]
     pub allow_partial: bool,
-    /// Run the checks and list the tables, but restore nothing
+    /// Only run the checks and list the tables
     #[arg(long, conflicts_with = "detach")]
     pub dry_run: bool,
     #[command(flatten)]
@@ -212,7 +212,7 @@ pub struct RestoreOptions {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
 pub struct JobOptions {
-    /// Print the job's ID and return without waiting for it
+    /// Print the job's ID and do not wait
     #[arg(long)]
     pub detach: bool,
 }

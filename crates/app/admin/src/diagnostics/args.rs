@@ -26,7 +26,7 @@ pub enum DiagnosticsVerb {
         #[command(subcommand)]
         action: Option<TasksAction>,
     },
-    /// Show the settings, or change one for the whole cluster without a restart
+    /// Show the settings, or change a live one for the whole cluster
     Settings {
         /// The action, if it is not to list the live settings
         #[command(subcommand)]
@@ -47,7 +47,7 @@ pub enum DiagnosticsVerb {
         #[arg(long = "for", default_value = "1h", requires = "filter", value_parser = parse_seconds)]
         duration: u32,
     },
-    /// Save reports, metrics and logs of all nodes in one archive, without secrets, keys or values
+    /// Archive the reports, metrics and logs of all nodes, without secrets, keys or values
     Bundle {
         /// Archive to create, or - for standard output (default: quorate-bundle-TIME.tar.zst)
         file: Option<PathBuf>,
@@ -56,7 +56,7 @@ pub enum DiagnosticsVerb {
     Info,
     /// Show the node's worker threads, requests in flight and dropped messages
     TpStats,
-    /// Show latency percentiles of the requests that the node has coordinated, by table
+    /// Show the coordinator's latency percentiles by table
     TableHistograms {
         /// KEYSPACE or KEYSPACE.TABLE (default: all tables)
         tables: Option<Tables>,
@@ -74,7 +74,7 @@ pub struct TopArgs {
     /// Show only this view
     #[arg(value_enum)]
     pub(super) view: Option<View>,
-    /// Print once and exit; this is implied by JSON output, and if the output is not a terminal
+    /// Print once and exit, as with JSON output or without a terminal
     #[arg(long)]
     pub(super) once: bool,
     /// Maximum number of entries in each list (default: 20, or as many as fit on the screen)
@@ -116,7 +116,7 @@ pub enum TasksAction {
 /// An action on the settings.
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 pub enum SettingsAction {
-    /// List the live settings, with the source of each value
+    /// List the live settings and their sources
     List {
         /// Include the settings that need a restart
         #[arg(long)]

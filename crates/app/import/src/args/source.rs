@@ -63,7 +63,7 @@ pub(crate) struct SourceArgs {
     )]
     from_tls_skip_name_check: bool,
 
-    /// The consistency level for reading rows from the source
+    /// The consistency level in the source
     #[arg(long, default_value = "LOCAL_QUORUM", value_parser = scan_level, value_name = "LEVEL")]
     from_consistency: ConsistencyLevel,
 

@@ -22,10 +22,10 @@ pub struct ChangesArgs {
     /// Without a cursor, print all stored rows, and then the changes since the scan began
     #[arg(long, conflicts_with = "from")]
     pub(super) initial_scan: bool,
-    /// Save the position in this file after each page of output, and resume from it if it exists
+    /// Save the position in this file after each page, and resume from it
     #[arg(long, value_name = "FILE")]
     pub(super) cursor_file: Option<PathBuf>,
-    /// Print the position after each page, for a program that stores it together with the events
+    /// Print the position after each page, to store with the events
     #[arg(long)]
     pub(super) print_cursors: bool,
     /// Resume from a position that --print-cursors has printed
