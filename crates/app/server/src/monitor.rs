@@ -281,7 +281,7 @@ impl Monitor {
             ),
             (
                 self.memory.get().is_some_and(|memory| memory.is_short()),
-                "; memory is low, so writes are rejected",
+                "; memory is low, so large requests are rejected",
             ),
         ] {
             if is_so {
