@@ -1,7 +1,8 @@
 //! Table options: their defaults, parsing and validation.
 //!
 //! Options that Cassandra clients send but that have no effect here are stored and shown (`memtable`,
-//! `crc_check_chance`, …). The effect of each option is implemented by the code that reads it.
+//! `crc_check_chance`, …). The effect of each option is implemented by the code that reads it. The crate's README
+//! lists the places that a new option needs.
 
 mod consistency;
 mod feed;

@@ -40,6 +40,7 @@ impl Lines {
                 ChangeEvent::ReplicaLost(host) => self.line("replica_lost", |out| {
                     out.key("host_id").put(host.0.to_string());
                 }),
+                // `ChangeEvent` is non-exhaustive, so the compiler does not ask for an arm for a new kind.
                 _ => {}
             }
         }

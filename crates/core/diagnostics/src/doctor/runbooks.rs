@@ -1,4 +1,5 @@
-//! Maps each check to its runbook. A new check also needs a row in `docs/reference/diagnostics.md`.
+//! Maps each check to its runbook. A new check also needs a row in `docs/reference/diagnostics.md`, and a line in
+//! `FAULTS` in `tests.rs`. Only the checks listed there are compared with the manual.
 
 /// Returns the path of a check's runbook in the repository, or `None` for an unknown check.
 pub(super) fn path(check: &str) -> Option<String> {
