@@ -25,9 +25,9 @@ fn stable_words(line: &str) -> Vec<&str> {
     if line.starts_with("UN ") {
         return words.take(3).collect();
     }
-    // Any replica may be listed first. Addresses and times have dots.
+    // Any replica may be listed first. Addresses and times have dots, and a time may have another unit.
     words
-        .filter(|word| *word != "replicas" && !word.contains('.'))
+        .filter(|word| !["replicas", "ms"].contains(word) && !word.contains('.'))
         .collect()
 }
 

@@ -253,17 +253,14 @@ mod tests {
     /// Some state files are written only in rare situations, so no test with a real node would notice a missing name.
     #[test]
     fn every_state_file_in_the_sources_is_listed() {
-        let mut pending = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("..")];
-        let mut names = Vec::new();
-        while let Some(path) = pending.pop() {
-            if path.is_dir() {
-                pending.extend(entries(&path).unwrap().iter().map(fs::DirEntry::path));
-            } else if let Ok(source) = fs::read_to_string(path) {
-                let definitions = source.split("BLOB: &str = \"").skip(1);
-                names.extend(definitions.map(|rest| rest.split('"').next().unwrap().to_owned()));
-            }
-        }
-        names.sort();
+        let source = include_str!("../../../node/src/context/state_files.rs");
+        let (_, catalogue) = source.split_once("\ncatalogue! {").unwrap();
+        let (catalogue, _) = catalogue.split_once("\n}").unwrap();
+        let files = catalogue.split(" = ").skip(1);
+        let mut names: Vec<&str> = files.filter_map(|file| file.split('"').nth(1)).collect();
+        // The server reads this one before a node exists.
+        names.push("host-id");
+        names.sort_unstable();
         assert_eq!(names, quorate_storage::ownership::BLOBS);
     }
 }

@@ -229,7 +229,8 @@ fn a_result_that_needs_too_much_memory_is_refused_unless_it_comes_in_pages() {
 fn page_ends_before_the_row_that_exceeds_the_memory_of_a_result() {
     let mut db = db();
     for query in [
-        "SELECT * FROM t",
+        // Plain columns of small rows are encoded directly, and their pages end long before that limit.
+        "SELECT k, a, b, s, v + 0 FROM t",
         "SELECT JSON * FROM t",
         "SELECT k, count(*), max(v) FROM t GROUP BY k",
     ] {
