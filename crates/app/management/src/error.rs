@@ -108,9 +108,9 @@ impl From<AdminError> for Status {
             | AdminError::InvalidKey(_) => Code::InvalidArgument,
             // Not `Unavailable`, which clients and proxies retry: a job may have started.
             AdminError::Rejected(_) | AdminError::Backup(_) => Code::FailedPrecondition,
-            AdminError::Engine(EngineError::Overloaded(_) | EngineError::DiskFull(_)) => {
-                Code::ResourceExhausted
-            }
+            AdminError::Engine(
+                EngineError::LogQueueFull | EngineError::Overloaded(_) | EngineError::DiskFull(_),
+            ) => Code::ResourceExhausted,
             AdminError::Engine(EngineError::Cancelled) => Code::Aborted,
             AdminError::ShuttingDown | AdminError::Engine(EngineError::Closed) => Code::Unavailable,
             AdminError::Engine(_) => Code::Internal,
@@ -127,6 +127,7 @@ mod tests {
     fn only_a_fault_of_the_engine_is_an_internal_error() {
         for (error, code) in [
             (EngineError::Overloaded("busy"), Code::ResourceExhausted),
+            (EngineError::LogQueueFull, Code::ResourceExhausted),
             (
                 EngineError::DiskFull(String::new()),
                 Code::ResourceExhausted,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_types::{FailureReason, TableId, Token};
 
-/// The text of [`EngineError::Overloaded`] for a write that does not fit into the commit log's queue. Peers compare it.
+/// The text of [`EngineError::LogQueueFull`], by which a coordinator recognizes it in a peer's reply.
 pub const LOG_QUEUE_FULL: &str = "too many writes are waiting for the commit log";
 
 /// The text of [`EngineError::BecameTransactional`], by which a coordinator recognizes it in a peer's reply.
@@ -72,7 +72,10 @@ pub enum EngineError {
         /// The maximum size.
         bytes_max: usize,
     },
-    /// A queue is full or memory is low. Nothing was done.
+    /// The write does not fit into the commit log's queue. Nothing was done, and it may be repeated after a pause.
+    #[error("{LOG_QUEUE_FULL}")]
+    LogQueueFull,
+    /// Another queue is full, or memory is low. Nothing was done.
     #[error("{0}")]
     Overloaded(&'static str),
     /// The disk is full. Nothing was acknowledged. Writes are accepted again when space is available.
@@ -108,6 +111,7 @@ impl EngineError {
             | Self::Cancelled
             | Self::Corrupt { .. }
             | Self::TooLarge { .. }
+            | Self::LogQueueFull
             | Self::Overloaded(_)
             | Self::Poisoned(_)
             | Self::Io(_)
@@ -127,6 +131,6 @@ impl EngineError {
 
     /// Returns whether the operation was rejected, without any effect, because of overload.
     pub const fn is_overloaded(&self) -> bool {
-        matches!(self, Self::Overloaded(_))
+        matches!(self, Self::LogQueueFull | Self::Overloaded(_))
     }
 }

@@ -36,7 +36,7 @@ use quorate_engine::journal::{ChangePage, Cursor, Visit};
 use quorate_engine::prelude::*;
 use quorate_engine::{
     DiskAdmission, EngineError, FileGarbage, Hint, HintPosition, HintSummary, IndexState,
-    Ingestion, LOG_QUEUE_FULL, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest,
+    Ingestion, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest,
     StoredSnapshot, SweepReport, TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
@@ -228,7 +228,7 @@ impl DiskEngine {
         };
         if let Err(Item::Write(write)) = self.inner.writer.submit(Item::Write(Box::new(write))) {
             let refused = self.inner.state.health.check_writable().err();
-            let refused = refused.unwrap_or(EngineError::Overloaded(LOG_QUEUE_FULL));
+            let refused = refused.unwrap_or(EngineError::LogQueueFull);
             write.ack.answer(Err(refused));
         }
     }

@@ -42,7 +42,7 @@ pub(crate) enum FailureKind {
 impl FailureKind {
     pub(crate) fn of_engine(error: &EngineError) -> Self {
         match error {
-            EngineError::Overloaded(LOG_QUEUE_FULL) => Self::Busy,
+            EngineError::LogQueueFull => Self::Busy,
             EngineError::BecameTransactional => Self::BecameTransactional,
             _ if error.is_corrupt_file() => Self::CorruptFile,
             _ => Self::Other,
@@ -416,7 +416,7 @@ mod tests {
                 FailureKind::CorruptFile,
             ),
             (corrupt("unknown version", false), FailureKind::Other),
-            (EngineError::Overloaded(LOG_QUEUE_FULL), FailureKind::Busy),
+            (EngineError::LogQueueFull, FailureKind::Busy),
             (
                 EngineError::Overloaded("the node is low on memory"),
                 FailureKind::Other,

@@ -6,8 +6,8 @@ use crate::World;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cluster::batches_table_id;
 use quorate_data::EncodedMutation;
+use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
-use quorate_engine::{EngineError, LOG_QUEUE_FULL};
 use quorate_types::TokenRange;
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ impl<W: World> LocalReplica<W> {
         let _place = self.queue_shares.copies.enter(mutation.bytes().len()).await;
         let mut applied = self.apply_here(mutation.clone()).await;
         for _ in 1..ATTEMPTS_MAX {
-            if applied != Err(EngineError::Overloaded(LOG_QUEUE_FULL)) {
+            if applied != Err(EngineError::LogQueueFull) {
                 break;
             }
             self.context.world.sleep(BUSY_PAUSE).await;

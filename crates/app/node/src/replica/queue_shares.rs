@@ -127,7 +127,7 @@ mod tests {
     use crate::testing::{CallFault, host, with_nodes};
     use futures_util::future::join;
     use quorate_data::Mutation;
-    use quorate_engine::LOG_QUEUE_FULL;
+    use quorate_engine::{EngineError, LOG_QUEUE_FULL};
     use quorate_types::Deadline;
 
     #[test]
@@ -152,8 +152,12 @@ mod tests {
 
     #[test]
     fn only_the_full_queue_of_an_overloaded_engine_counts_as_busy() {
-        let failures = [LOG_QUEUE_FULL, "the node is low on memory"]
-            .map(|text| PeerFailure::from(quorate_engine::EngineError::Overloaded(text)));
+        // The text of a local error decides nothing.
+        let errors = [
+            EngineError::LogQueueFull,
+            EngineError::Overloaded(LOG_QUEUE_FULL),
+        ];
+        let failures = errors.map(PeerFailure::from);
         assert_eq!(failures.each_ref().map(is_busy), [true, false]);
     }
 
