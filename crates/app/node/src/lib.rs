@@ -22,7 +22,7 @@ mod statements;
 mod testing;
 
 pub use admin::consistency::{Collected, ConsistencyAdmin};
-pub use admin::operations::{Admin, HintTarget, NodeStatus};
+pub use admin::operations::{Admin, HintTarget, NodeStatus, OutOfService};
 pub use admin::reports::ReportService;
 pub use context::Identity;
 pub use context::condition::Condition;

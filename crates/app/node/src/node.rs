@@ -10,7 +10,7 @@ mod peer_handler;
 pub(crate) mod startup;
 
 use crate::admin::consistency::ConsistencyAdmin;
-use crate::admin::operations::Admin;
+use crate::admin::operations::{Admin, OutOfService};
 use crate::admin::reports::ReportService;
 use crate::context::Identity;
 use crate::context::condition::Condition;
@@ -274,7 +274,7 @@ impl<W: World> Node<W> {
 
     /// Waits until the engine or a critical job has failed, and returns the reason. By then this node has stopped
     /// serving clients and has announced its shutdown, so that peers store hints at once.
-    pub fn out_of_service(&self) -> impl Future<Output = String> {
+    pub fn out_of_service(&self) -> impl Future<Output = OutOfService> {
         self.0.admin.out_of_service()
     }
 

@@ -188,7 +188,7 @@ async fn serve(
             node.reports().record_stop().await;
             return Ok(());
         }
-        reason = node.out_of_service() => return Err(stopped_because(&reason)),
+        reason = node.out_of_service() => return Err(reason.into()),
     }
     let config = NativeConfig {
         connections_max: files.native as usize,
@@ -241,7 +241,7 @@ async fn run_until_stopped(
             () = &mut stop_signal => break Ok(()),
             // A closed command channel does not stop the node.
             Some(command) = command_rx.recv() => command,
-            reason = node.out_of_service() => break Err(stopped_because(&reason)),
+            reason = node.out_of_service() => break Err(reason.into()),
         };
         let ProcessCommand::Drain(done) = command else {
             break Ok(());
@@ -316,12 +316,6 @@ fn allocate_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Resul
     let guarded = memory_guard::spawn(budget, Arc::clone(monitor), Arc::clone(&memory));
     guarded.context("cannot start the memory monitor thread")?;
     Ok(memory)
-}
-
-/// Returns the error for a storage failure. Only recovery can determine the state on disk, so the
-/// process exits and its supervisor restarts it.
-fn stopped_because(reason: &str) -> anyhow::Error {
-    anyhow::anyhow!("the node stopped because {reason}")
 }
 
 /// An opened node, with its sockets and TLS identities.

@@ -19,7 +19,7 @@ use quorate_internode::{
 use quorate_node::{BlobError, DiskId, World};
 use quorate_query::Sandbox;
 use quorate_repository::{RepositoryAccess, RepositoryError};
-use quorate_storage::{BlobStore, DiskEngine};
+use quorate_storage::{BlobStore, DiskEngine, is_disk_fault};
 use quorate_types::{HostId, Monotonic};
 use quorate_wasm::Interpreter;
 use std::collections::BTreeMap;
@@ -84,7 +84,7 @@ fn micros_of(clock: ClockId) -> i64 {
 pub(crate) fn load_blob(blobs: &BlobStore, name: &str) -> Result<Option<Bytes>, BlobError> {
     match blobs.load(name) {
         Ok(bytes) => Ok(bytes.map(Bytes::from)),
-        Err(error) => Err(BlobError::read(name, error)),
+        Err(error) => Err(BlobError::read(name, &error).with_disk_fault(is_disk_fault(&error))),
     }
 }
 
@@ -210,6 +210,6 @@ impl World for RealWorld {
 
     async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), BlobError> {
         let written = self.blobs.persist(name, bytes.to_vec()).await;
-        written.map_err(|error| BlobError::write(name, error))
+        written.map_err(|error| BlobError::write(name, &error).with_disk_fault(is_disk_fault(&error)))
     }
 }

@@ -91,7 +91,10 @@ pub enum EngineError {
     /// is opened again.
     #[error("the storage engine has failed and rejects writes until the node is restarted: {0}")]
     Poisoned(String),
-    /// A file could not be read or written.
+    /// The disk reported an I/O error, or returned a small file whose checksum does not match.
+    #[error("{0}")]
+    DiskFault(String),
+    /// A file could not be read or written for another reason.
     #[error("{0}")]
     Io(String),
     /// The commit log or its settings prevent the start. Nothing was changed.
@@ -114,6 +117,7 @@ impl EngineError {
             | Self::LogQueueFull
             | Self::Overloaded(_)
             | Self::Poisoned(_)
+            | Self::DiskFault(_)
             | Self::Io(_)
             | Self::CorruptStore(_)
             | Self::BecameTransactional
@@ -127,6 +131,11 @@ impl EngineError {
             self,
             Self::Corrupt { is_file: true, .. } | Self::CorruptStore(_)
         )
+    }
+
+    /// Returns whether the disk has failed, in a way for which no more specific error exists.
+    pub const fn is_disk_fault(&self) -> bool {
+        matches!(self, Self::DiskFault(_))
     }
 
     /// Returns whether the operation was rejected, without any effect, because of overload.

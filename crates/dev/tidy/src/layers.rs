@@ -44,13 +44,13 @@ pub const MODULE_LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "crates/io/storage",
         &[
+            &["error"],
             // Small files, settings and the parts of a table that need nothing else.
             &[
                 "blob",
                 "config",
                 "counts",
                 "damage",
-                "error",
                 "garbage_cache",
                 "garbage_property",
                 "index_set",

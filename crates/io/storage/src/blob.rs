@@ -7,6 +7,7 @@
 //! file = bytes · crc32(bytes) (4, big endian)
 //! ```
 
+use crate::error::ChecksumMismatch;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -116,7 +117,7 @@ pub(crate) fn read_checked(path: &Path) -> io::Result<Option<Vec<u8>>> {
     if !checks {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("{} is corrupt: its checksum does not match", path.display()),
+            ChecksumMismatch(path.to_owned()),
         ));
     }
     bytes.truncate(content);
@@ -160,6 +161,7 @@ mod tests {
         fs::write(&path, bytes).unwrap();
         let error = store.load("log").unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+        assert!(crate::error::is_disk_fault(&error));
     }
 
     #[test]

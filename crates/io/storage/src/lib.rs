@@ -98,6 +98,7 @@ pub use config::{
 };
 pub use counts::Counts;
 pub use engine::DiskEngine;
+pub use error::is_disk_fault;
 pub use open::OpenReport;
 pub use sizing::Machine;
 pub use space::Space;

@@ -191,6 +191,9 @@ fn refused(error: &LogError) -> EngineError {
         LogError::Io { action: "read", .. } => {
             EngineError::Log(LogFault::Unreadable, error.to_string())
         }
+        LogError::Io { source, .. } if error::is_disk_fault(source) => {
+            EngineError::DiskFault(error.to_string())
+        }
         _ => EngineError::Log(LogFault::Other, error.to_string()),
     }
 }

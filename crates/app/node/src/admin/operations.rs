@@ -20,6 +20,17 @@ const LATE_WRITES_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which a node gossips its load.
 const LOAD_INTERVAL: Duration = Duration::from_secs(20);
 
+/// The failure that has stopped a node. Only recovery can determine the state on disk, so the process must exit.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum OutOfService {
+    /// A failed write has left the storage engine's state on disk unknown.
+    #[error("the node stopped because it can no longer write: {0}")]
+    Storage(String),
+    /// A job that the node cannot do without has panicked.
+    #[error("the node stopped because {0}")]
+    Job(String),
+}
+
 /// The status of a cluster member, as seen by this node.
 #[derive(Debug, Clone)]
 pub struct NodeStatus {
@@ -159,15 +170,15 @@ impl<W: World> Admin<W> {
 
     /// Waits until the engine or a critical job has failed, and returns the reason. By then this node has stopped
     /// serving clients and has announced its shutdown, so that peers store hints at once.
-    pub(crate) async fn out_of_service(&self) -> String {
+    pub(crate) async fn out_of_service(&self) -> OutOfService {
         let reason = match select(
             pin!(self.context.engine().poisoned()),
             pin!(self.context.jobs().failure()),
         )
         .await
         {
-            Either::Left((reason, _)) => format!("it can no longer write: {reason}"),
-            Either::Right((reason, _)) => reason,
+            Either::Left((reason, _)) => OutOfService::Storage(reason),
+            Either::Right((reason, _)) => OutOfService::Job(reason),
         };
         self.context.status.stop_serving();
         self.gossiper.gossip_shutdown();

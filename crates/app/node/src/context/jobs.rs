@@ -157,7 +157,7 @@ mod tests {
             node.context()
                 .jobs()
                 .spawn_critical("gossip", async { panic!("injected") });
-            let reason = node.out_of_service().await;
+            let reason = node.out_of_service().await.to_string();
             assert!(reason.contains("'gossip' panicked"), "{reason}");
             assert!(!node.is_serving());
         });

@@ -40,6 +40,8 @@ pub enum BlobError {
         name: String,
         /// The text of the I/O error.
         reason: String,
+        /// Whether the disk is at fault, and not for example a permission or a lack of space.
+        is_disk_fault: bool,
     },
     /// The file cannot be replaced durably.
     #[error("cannot write the file '{name}' in the data directory: {reason}")]
@@ -48,6 +50,8 @@ pub enum BlobError {
         name: String,
         /// The text of the I/O error.
         reason: String,
+        /// Whether the disk is at fault, and not for example a permission or a lack of space.
+        is_disk_fault: bool,
     },
     /// The environment stores blobs through its engine, as the simulator does, and the engine failed.
     #[error(transparent)]
@@ -60,6 +64,7 @@ impl BlobError {
         Self::Read {
             name: name.to_owned(),
             reason: reason.to_string(),
+            is_disk_fault: false,
         }
     }
 
@@ -68,6 +73,24 @@ impl BlobError {
         Self::Write {
             name: name.to_owned(),
             reason: reason.to_string(),
+            is_disk_fault: false,
+        }
+    }
+
+    /// Records whether the disk is at fault for a failed read or write.
+    #[must_use]
+    pub fn with_disk_fault(mut self, is_fault: bool) -> Self {
+        if let Self::Read { is_disk_fault, .. } | Self::Write { is_disk_fault, .. } = &mut self {
+            *is_disk_fault = is_fault;
+        }
+        self
+    }
+
+    /// Returns whether the disk is at fault.
+    pub fn is_disk_fault(&self) -> bool {
+        match self {
+            Self::Read { is_disk_fault, .. } | Self::Write { is_disk_fault, .. } => *is_disk_fault,
+            Self::Engine(error) => error.is_disk_fault(),
         }
     }
 }

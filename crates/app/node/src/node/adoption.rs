@@ -54,6 +54,17 @@ pub(super) enum AdoptionError {
     Storage(#[from] StorageError),
 }
 
+impl AdoptionError {
+    pub(super) fn is_disk_fault(&self) -> bool {
+        match self {
+            Self::Blob(error) => error.is_disk_fault(),
+            Self::Engine(error) => error.is_disk_fault(),
+            Self::Storage(error) => error.is_disk_fault(),
+            Self::NoAnswer(_) | Self::NotMember | Self::LastCopy { .. } | Self::Corrupt(_) => false,
+        }
+    }
+}
+
 /// The state of a node that has not started its services yet.
 pub(super) struct Adoption<'a, W: World> {
     pub(super) world: &'a W,

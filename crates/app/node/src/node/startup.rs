@@ -23,9 +23,12 @@ use crate::membership::gossip::peer_progress::PeerProgress;
 use crate::membership::gossip::{Gossiper, persist_generation};
 use crate::membership::metadata_log;
 use crate::membership::metadata_log::drain::cancel_abandoned_drains;
-use crate::membership::metadata_log::{CommitError, LoadError, MetadataService, TransferTimeout};
+use crate::membership::metadata_log::{
+    CommitError, LoadError, LogWriteError, MetadataService, TransferTimeout,
+};
 use crate::membership::readiness::ReadinessProbe;
 use crate::replica::acceptor::Acceptor;
+use crate::replica::storage_error::StorageError;
 use crate::replica::watermarks::RepairState;
 use crate::services::backup::{ArchiveService, BackupService};
 use crate::services::barriers::BarrierService;
@@ -47,7 +50,6 @@ use quorate_gossip::{ApplicationState, Config as GossipConfig, Generation, Gossi
 use quorate_internode::{Destination, MessageHeader};
 use quorate_types::{Endpoint, Epoch, HostId};
 use replacement::HeartbeatWatch;
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,15 +75,25 @@ pub enum StartError {
         /// The name in the settings.
         configured: String,
     },
-    /// The Paxos state, the repair watermarks or the gained ranges cannot be prepared, for this reason.
-    #[error("{0}")]
-    Replica(String),
+    /// The Paxos state, the repair watermarks or the gained ranges cannot be prepared.
+    #[error("{reason}")]
+    Replica {
+        /// The text of the error.
+        reason: String,
+        /// Whether the disk is at fault.
+        is_disk_fault: bool,
+    },
     /// A change of the metadata log failed, although it was not refused.
     #[error(transparent)]
     Commit(CommitError),
-    /// The metadata of another node was not adopted, for this reason.
-    #[error("--adopt-metadata failed: {0}")]
-    Adoption(String),
+    /// The metadata of another node was not adopted.
+    #[error("--adopt-metadata failed: {reason}")]
+    Adoption {
+        /// The text of the error.
+        reason: String,
+        /// Whether the disk is at fault.
+        is_disk_fault: bool,
+    },
     /// No seeds are configured.
     #[error(
         "no seeds are configured: set seeds to this node's own address to create a cluster, or to existing nodes to join one"
@@ -113,6 +125,21 @@ pub enum StartError {
     /// The cluster rejected this node.
     #[error("the cluster rejected this node: {0}")]
     Refused(String),
+}
+
+impl StartError {
+    /// Returns whether the disk is at fault. An unreadable metadata log does not count, because it can be renewed.
+    pub fn is_disk_fault(&self) -> bool {
+        match self {
+            Self::Blob(error) | Self::Commit(CommitError::Disk(LogWriteError::Blob(error))) => {
+                error.is_disk_fault()
+            }
+            Self::Replica { is_disk_fault, .. } | Self::Adoption { is_disk_fault, .. } => {
+                *is_disk_fault
+            }
+            _ => false,
+        }
+    }
 }
 
 /// Checks that a node's settings agree with the metadata that it has stored.
@@ -217,7 +244,10 @@ impl<W: World> Node<W> {
             };
             Box::pin(adoption.run(source))
                 .await
-                .map_err(|error| StartError::Adoption(error.to_string()))?;
+                .map_err(|error| StartError::Adoption {
+                    reason: error.to_string(),
+                    is_disk_fault: error.is_disk_fault(),
+                })?;
             (metadata, log) =
                 metadata_log::recover(|name| world.load_blob(name), &config.cluster_name)?;
             gossip.set(ApplicationState::Epoch, metadata.epoch.to_string());
@@ -465,8 +495,12 @@ impl<W: World> Startup<W> {
     }
 }
 
-fn replica_error(error: impl Display) -> StartError {
-    StartError::Replica(error.to_string())
+fn replica_error(error: impl Into<StorageError>) -> StartError {
+    let error: StorageError = error.into();
+    StartError::Replica {
+        reason: error.to_string(),
+        is_disk_fault: error.is_disk_fault(),
+    }
 }
 
 /// Persists and returns a generation larger than that of every earlier run. Also returns the previous

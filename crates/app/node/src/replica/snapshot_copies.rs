@@ -81,6 +81,7 @@ impl<W: World> SnapshotCopies<W> {
             Err(
                 error @ (EngineError::Corrupt { .. }
                 | EngineError::CorruptStore(_)
+                | EngineError::DiskFault(_)
                 | EngineError::Io(_)
                 | EngineError::DiskFull(_)
                 | EngineError::UnknownTable(_)),

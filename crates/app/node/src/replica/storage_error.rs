@@ -24,6 +24,17 @@ pub(crate) enum StorageError {
     Engine(#[from] EngineError),
 }
 
+impl StorageError {
+    pub(crate) fn is_disk_fault(&self) -> bool {
+        match self {
+            Self::Blob(error)
+            | Self::Fence(FenceError::Blob(error))
+            | Self::PromiseBound(PromiseBoundError::Blob(error)) => error.is_disk_fault(),
+            Self::Engine(error) | Self::Fence(FenceError::Engine(error)) => error.is_disk_fault(),
+        }
+    }
+}
+
 impl From<StorageError> for PeerFailure {
     fn from(error: StorageError) -> Self {
         let mut failure = Self::new(FailureReason::Unknown, &error.to_string());

@@ -312,6 +312,9 @@ fn failed(error: &RecordFileError) -> EngineError {
         RecordFileError::Io { source, .. } if error::lacks_space(source) => {
             EngineError::DiskFull(error.to_string())
         }
+        RecordFileError::Io { source, .. } if error::is_disk_fault(source) => {
+            EngineError::DiskFault(error.to_string())
+        }
         RecordFileError::RecordBytes { bytes, bytes_max } => EngineError::TooLarge {
             bytes: *bytes,
             bytes_max: *bytes_max,

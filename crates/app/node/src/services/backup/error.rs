@@ -69,6 +69,7 @@ impl BackupError {
                 EngineError::DiskFull(_)
                     | EngineError::Corrupt { .. }
                     | EngineError::CorruptStore(_)
+                    | EngineError::DiskFault(_)
                     | EngineError::Io(_)
             ),
             Self::Commit(_)

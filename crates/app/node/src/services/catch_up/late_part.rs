@@ -45,6 +45,7 @@ pub(super) async fn load<W: World>(
         Err(
             error @ (EngineError::Corrupt { .. }
             | EngineError::CorruptStore(_)
+            | EngineError::DiskFault(_)
             | EngineError::Io(_)),
         ) => {
             warn_unreadable(table, &error);

@@ -49,6 +49,7 @@ impl<W: World> Step<'_, W> {
                 Err(
                     error @ (EngineError::Corrupt { .. }
                     | EngineError::CorruptStore(_)
+                    | EngineError::DiskFault(_)
                     | EngineError::Io(_)),
                 ) => {
                     tracing::warn!(table = table.name, %error, "failed to import a snapshot; using those of the other replicas");
