@@ -260,6 +260,21 @@ impl LogIndex {
         Ok(replay)
     }
 
+    /// Returns the full names of those of `tables` that are restored only up to [their cut](Self::transaction_cut).
+    pub fn rounded_tables(
+        &self,
+        manifest: &Manifest,
+        catalog: &Metadata,
+        tables: impl Iterator<Item = TableId>,
+    ) -> Vec<String> {
+        let cut = self.transaction_cut(manifest, catalog, tables);
+        cut.iter()
+            .flat_map(TransactionCut::rounded_tables)
+            .filter_map(|id| catalog.table_by_id(id))
+            .map(|table| table.full_name())
+            .collect()
+    }
+
     /// Returns the cut for a restore of `tables`, or `None` if none of them has been transactional since the backup
     /// started. `catalog` is the schema at the time to restore.
     pub fn transaction_cut(

@@ -23,6 +23,7 @@ mod codec;
 mod constraint;
 mod describe;
 mod dropped_columns;
+mod entry_description;
 mod error;
 mod feed;
 mod history;
@@ -36,6 +37,7 @@ mod movement;
 mod node;
 mod options;
 mod placement;
+mod policy_change;
 mod purge;
 mod quorum;
 mod ring;
@@ -73,6 +75,7 @@ pub use describe::{
     quoted_text, view_where_cql,
 };
 pub use dropped_columns::DroppedColumns;
+pub use entry_description::{describe_entry, event_kind};
 pub use error::Refused;
 pub use feed::{EarlierTtl, Feed, FeedChange, FeedMetadata, Retention, log_table};
 pub use history::{Ancestry, History, HistoryMark, PeerClaim, PeerHistories, RESTART_HOLD};
@@ -92,6 +95,7 @@ pub use options::{
     FeedOptions, Property, RateLimit, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy,
     TableConsistency, TableOptions, TransactionalMode, check_staleness_bound, staleness_bound,
 };
+pub use policy_change::{PolicyChange, consistency_warnings};
 pub use quorate_ring::ReplicationStrategy;
 pub use quorum::QuorumPolicy;
 pub use ring::{PendingReplicas, Replica, ReplicaSet, TokenRing};

@@ -80,6 +80,24 @@ impl Transformation {
             other => other,
         }
     }
+
+    /// Returns whether writes to some tables are paused from this entry until a later one.
+    pub const fn pauses_writes(&self) -> bool {
+        matches!(
+            self,
+            Self::Schema(SchemaChange::PrepareTruncate { .. })
+                | Self::Drain(DrainChange::Start { .. } | DrainChange::Advance { .. })
+        )
+    }
+
+    /// Returns whether clients may be waiting for this entry, so that its proposer does not first ask the other nodes
+    /// for newer entries.
+    pub const fn is_urgent(&self) -> bool {
+        matches!(
+            self,
+            Self::Schema(SchemaChange::FinishTruncate { .. }) | Self::Drain(_) | Self::Feed(_)
+        )
+    }
 }
 
 /// A change to the cluster's membership or to a node's attributes.

@@ -110,6 +110,13 @@ impl Accepted {
             .map(|(_, outcome)| *outcome)
     }
 
+    /// Returns the result that the proposal keeps for a request, if the proposal is decided.
+    pub fn into_kept_result(self, request: RequestId) -> Option<KeptResult> {
+        let state = self.transactions.filter(|_| self.is_decided)?;
+        let mut results = state.results.0.into_iter();
+        results.find(|result| result.request == request)
+    }
+
     /// Returns the time of the proposal in microseconds. A Finish that continues the round of its Lock has a version
     /// that is later than its ballot.
     pub fn micros(&self) -> u64 {

@@ -9,6 +9,7 @@ mod changes;
 mod failure;
 mod markers;
 mod memory;
+mod schema_events;
 mod shedding;
 mod throttle;
 

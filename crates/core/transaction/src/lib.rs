@@ -33,6 +33,7 @@ mod coordinator;
 pub mod limits;
 mod markers;
 mod resolver;
+mod rows;
 #[cfg(test)]
 mod tests;
 
@@ -40,3 +41,4 @@ pub use call::{Call, Failure, Replies, Reply};
 pub use coordinator::{Action, Coordinator, Member, Outcome, time_of_retry};
 pub use markers::{Cleanup, Marker, MarkerCopy, MarkerSet};
 pub use resolver::Resolver;
+pub use rows::decode_rows;

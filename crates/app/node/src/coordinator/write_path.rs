@@ -30,7 +30,7 @@ use futures_util::future::join_all;
 use in_flight::WriteKind;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_coordinator::write::WritePlan;
-use quorate_coordinator::{Receipt, is_past_gc_grace};
+use quorate_coordinator::{Receipt, check_mode, is_past_gc_grace};
 use quorate_data::counter::may_delete;
 use quorate_data::{EncodedMutation, Mutation};
 use quorate_lwt::accept::{has_no_local_replica, needs_quorum_too};
@@ -97,30 +97,6 @@ pub(crate) struct PlannedWrite {
     /// Whether the write awaits all live replicas. Any of them may lead the next increment, and would lose it in a
     /// shard that the others have deleted.
     deletes_counters: bool,
-}
-
-/// Returns the error for a request that was planned under another transactional mode, and has written nothing. The
-/// executor plans such a statement again.
-#[cold]
-pub(crate) fn mode_has_changed(table: &TableSchema) -> RequestError {
-    RequestError::Overloaded(format!(
-        "the transactional_mode of table {} changed during the request; retry",
-        table.full_name()
-    ))
-}
-
-/// Rejects a new plain write to a transactional table, which would bypass the locks.
-#[inline]
-fn check_mode(metadata: &Metadata, mutation: &Mutation) -> Result<(), RequestError> {
-    if !metadata.transactions.is_used {
-        return Ok(());
-    }
-    match metadata.table_by_id(mutation.table) {
-        Some(table) if table.is_transactional() && !mutation.has_paxos_state() => {
-            Err(mode_has_changed(table))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Coordinates writes, including logged batches and the view entries that a write requires.

@@ -290,12 +290,7 @@ impl Acceptor {
             return Some(cached);
         }
         let accepted = read_state(replica, primary).await.ok()?.state.accepted?;
-        let state = accepted.transactions.filter(|_| accepted.is_decided)?;
-        state
-            .results
-            .0
-            .into_iter()
-            .find(|result| result.request == request)
+        accepted.into_kept_result(request)
     }
 
     /// Makes a restart count as the end of the running movement, if there is one. The node may stop after it has stored

@@ -278,23 +278,6 @@ fn shortfall(
     (!tally.is_satisfied()).then(|| tally.numbers())
 }
 
-/// Decodes the replies to the reads of a transaction's partitions.
-pub(crate) fn decode_rows(encoded: &[Vec<Bytes>]) -> Result<Vec<Vec<DataReply>>, RequestError> {
-    let decode = |replies: &Vec<Bytes>| {
-        replies
-            .iter()
-            .cloned()
-            .map(DataReply::decode)
-            .collect::<Result<_, _>>()
-    };
-    let rows: Result<_, _> = encoded.iter().map(decode).collect();
-    rows.map_err(|corruption| {
-        RequestError::Server(format!(
-            "cannot decode the rows of a transaction: {corruption}"
-        ))
-    })
-}
-
 /// Converts statements to the form in which another node can bind them.
 pub(crate) fn to_wire_statements(statements: &Statements) -> Vec<Statement> {
     let value = |value: &BoundValue| match value {

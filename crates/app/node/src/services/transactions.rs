@@ -14,14 +14,14 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::session::Session;
-use crate::coordinator::write_path::{Writer, mode_has_changed};
+use crate::coordinator::write_path::Writer;
 use crate::metrics::{Samples, catalogue};
 use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use futures_util::future::{join_all, select};
 use quorate_cluster::{Level, Metadata, Setting};
 use quorate_coordinator::{
-    Guarantee, PartitionReceipt, PartitionRole, Receipt, TransactionReceipt,
+    Guarantee, PartitionReceipt, PartitionRole, Receipt, TransactionReceipt, mode_has_changed,
 };
 use quorate_data::paxos_state::{Commit, KeptResult, PaxosInstance, RequestId, Step, StepResult};
 use quorate_data::read::ExpiryWindow;

@@ -17,7 +17,7 @@ use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
 use quorate_cluster::{
-    Change, DrainChange, Metadata, NodeChange, Refused, SchemaChange, Transformation, Undated,
+    Change, Metadata, NodeChange, Refused, Transformation, Undated,
 };
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_paxos::{Action, Proposer, Reply, Request};
@@ -169,19 +169,8 @@ impl<W: World> MetadataService<W> {
         let mut round_timeout = ROUND_TIMEOUT;
         let guard = self.lock_proposer(deadline).await?;
         // Writes are paused between these two entries, so a node that hangs must not delay the way from one to the other.
-        let pauses_writes = matches!(
-            transformation,
-            Transformation::Schema(SchemaChange::PrepareTruncate { .. })
-                | Transformation::Drain(DrainChange::Start { .. } | DrainChange::Advance { .. })
-        );
-        if !has_confirmed_drain(&self.context)
-            && !matches!(
-                transformation,
-                Transformation::Schema(SchemaChange::FinishTruncate { .. })
-                    | Transformation::Drain(_)
-                    | Transformation::Feed(_)
-            )
-        {
+        let pauses_writes = transformation.pauses_writes();
+        if !has_confirmed_drain(&self.context) && !transformation.is_urgent() {
             self.catch_up_with_responsive().await;
         }
         loop {

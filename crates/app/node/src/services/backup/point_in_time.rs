@@ -8,7 +8,7 @@ use super::status::StatusService;
 use super::{ArchiveReader, BackupError};
 use crate::World;
 use crate::context::NodeContext;
-use quorate_backup::{Manifest, TransactionCut};
+use quorate_backup::Manifest;
 use quorate_cluster::{BackupChange, LogReplay, Metadata, Selection};
 use std::sync::Arc;
 
@@ -227,15 +227,7 @@ impl<W: World> PointInTime<W> {
             selection,
         )?;
         let tables = replay.since.keys().copied();
-        let cut = found
-            .index
-            .transaction_cut(manifest, &found.catalog, tables);
-        let rounded_tables = cut
-            .iter()
-            .flat_map(TransactionCut::rounded_tables)
-            .filter_map(|id| found.catalog.table_by_id(id))
-            .map(|table| table.full_name())
-            .collect();
+        let rounded_tables = found.index.rounded_tables(manifest, &found.catalog, tables);
         Ok(PlannedReplay {
             catalog: found.catalog.catalog(&scope, |_| true),
             replay,

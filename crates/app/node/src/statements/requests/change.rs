@@ -13,12 +13,9 @@ use crate::services::movement::MovementService;
 use crate::statements::access::{authored, change_failure};
 use futures_util::future::select;
 use quorate_cluster::SchemaChange::{AlterKeyspace, AlterTable};
-use quorate_cluster::{
-    Change, Metadata, RoutineKind, RoutineName, TableChange, TableConsistency, TransactionalMode,
-    Transformation,
-};
+use quorate_cluster::{Change, Metadata, PolicyChange, Transformation, consistency_warnings};
 use quorate_query::SchemaPlan;
-use quorate_request::{Outcome, Response, SchemaChange, SchemaChangeKind, SchemaTarget};
+use quorate_request::{Outcome, Response, SchemaChange};
 use quorate_types::{Epoch, RequestError, TableId};
 use std::pin::pin;
 use std::sync::Arc;
@@ -86,13 +83,9 @@ impl<W: World> SchemaChanger<W> {
             Transformation::Schema(AlterTable {
                 keyspace,
                 table,
-                change: TableChange::SetOptions(options),
+                change,
                 ..
-            }) if options.contains_key(TableConsistency::NAME)
-                || options.contains_key(TransactionalMode::NAME) =>
-            {
-                Some((keyspace.clone(), table.clone()))
-            }
+            }) if change.sets_policy() => Some((keyspace.clone(), table.clone())),
             _ => None,
         };
         let replication_of = match &transformation {
@@ -147,18 +140,8 @@ impl<W: World> SchemaChanger<W> {
             }
             _ => None,
         });
-        let outcome = match schema_change(&change) {
-            None => Outcome::Void,
-            Some((change, keyspace, target)) => {
-                let epoch = metadata.epoch;
-                Outcome::SchemaChange(SchemaChange {
-                    change,
-                    keyspace: keyspace.to_owned(),
-                    target,
-                    epoch,
-                })
-            }
-        };
+        let outcome =
+            SchemaChange::of(&change, metadata.epoch).map_or(Outcome::Void, Outcome::SchemaChange);
         Ok(Response {
             warnings,
             ..Response::from(outcome)
@@ -177,104 +160,18 @@ impl<W: World> SchemaChanger<W> {
             .deadline(self.context.config.write_timeout)
             .remaining(self.context.now())
             / 2;
-        let is_running = |metadata: &Metadata| {
-            // Enabling a mode takes a second movement.
-            metadata.transactions.pending_mode(table).is_some()
-                && metadata.has_policy_movement(table)
-                || metadata
-                    .movement
-                    .as_ref()
-                    .is_some_and(|current| current.id == movement)
-        };
+        let change = PolicyChange { table, movement };
         let ended = async {
             let mut seen = self.context.changes.last();
-            while is_running(&self.context.current_metadata()) {
+            while change.is_running(&self.context.current_metadata()) {
                 seen = self.context.changes.after(seen).await;
             }
         };
         select(pin!(ended), pin!(self.context.world.sleep(timeout))).await;
         let metadata = self.context.current_metadata();
-        if metadata.queue.has_table(table) {
-            return Ok(metadata);
+        match change.abort_message(&metadata) {
+            Some(message) => Err(RequestError::Invalid(message)),
+            None => Ok(metadata),
         }
-        if metadata.transactions.pending_mode(table).is_some()
-            && !metadata.has_policy_movement(table)
-            && let Some(table) = metadata.table_by_id(table)
-        {
-            return Err(RequestError::Invalid(table.aborted_mode_message()));
-        }
-        if metadata.layout.aborted == movement {
-            return Err(RequestError::Invalid(
-                "The consistency or transactional_mode option was not changed, because its movement was aborted; any other options of the statement were applied"
-                    .to_owned(),
-            ));
-        }
-        Ok(metadata)
     }
-}
-
-/// Returns the warnings about the consistency option of a created or altered table, even if it is still pending.
-fn consistency_warnings(
-    before: &Metadata,
-    after: &Metadata,
-    change: &Change,
-) -> Option<Vec<String>> {
-    let (Change::TableCreated { keyspace, name, .. } | Change::TableAltered { keyspace, name, .. }) =
-        change
-    else {
-        return None;
-    };
-    let option_in = |metadata: &Metadata| {
-        let table = metadata.table(keyspace, name).ok()?;
-        let pending = metadata
-            .movement
-            .as_ref()
-            // The option that applies while a mode is being enabled is not the user's.
-            .filter(|_| metadata.transactions.pending_mode(table.id).is_none())
-            .and_then(|movement| movement.consistency.get(&table.id));
-        let queued = metadata.queue.consistency.get(&table.id);
-        Some(*queued.or(pending).unwrap_or(&table.options.consistency))
-    };
-    let strategy = &after.keyspace(keyspace).ok()?.replication;
-    Some(option_in(after)?.warnings(&option_in(before).unwrap_or_default(), strategy))
-}
-
-/// Returns the schema change event that clients receive for a change.
-fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarget)> {
-    use SchemaChangeKind::{Created, Dropped, Updated};
-    let table = |name: &String| SchemaTarget::Table(name.clone());
-    let user_type = |name: &String| SchemaTarget::Type(name.clone());
-    let routine =
-        |kind: &RoutineKind, name: &RoutineName| SchemaTarget::Routine(*kind, name.clone());
-    Some(match change {
-        // These changes affect nothing that drivers cache.
-        Change::None
-        | Change::Nodes
-        | Change::Roles
-        | Change::TableTruncated { .. }
-        | Change::TruncatePrepared(_)
-        | Change::TruncateCancelled(_)
-        | Change::Backups
-        | Change::CaughtUp
-        | Change::Settings
-        | Change::Drain(_)
-        | Change::Feeds
-        | Change::JobStarted(_)
-        | Change::Restored
-        | Change::ViewBuilt => {
-            return None;
-        }
-        Change::KeyspaceCreated(name) => (Created, name, SchemaTarget::Keyspace),
-        Change::KeyspaceAltered(name) => (Updated, name, SchemaTarget::Keyspace),
-        Change::KeyspaceDropped { name, .. } => (Dropped, name, SchemaTarget::Keyspace),
-        Change::TableCreated { keyspace, name, .. } => (Created, keyspace, table(name)),
-        Change::TableAltered { keyspace, name, .. } => (Updated, keyspace, table(name)),
-        Change::TableDropped { keyspace, name, .. } => (Dropped, keyspace, table(name)),
-        Change::RoutineCreated(kind, name) => (Created, &name.keyspace, routine(kind, name)),
-        Change::RoutineReplaced(kind, name) => (Updated, &name.keyspace, routine(kind, name)),
-        Change::RoutineDropped(kind, name) => (Dropped, &name.keyspace, routine(kind, name)),
-        Change::TypeCreated { keyspace, name } => (Created, keyspace, user_type(name)),
-        Change::TypeAltered { keyspace, name } => (Updated, keyspace, user_type(name)),
-        Change::TypeDropped { keyspace, name } => (Dropped, keyspace, user_type(name)),
-    })
 }

@@ -14,7 +14,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::read_path::ReadRequest;
 use crate::services::lwt::{
-    ClientRequestId, ROUND_READ_BYTES, SerialRequest, Statements, decode_rows, to_wire_statements,
+    ClientRequestId, ROUND_READ_BYTES, SerialRequest, Statements, to_wire_statements,
 };
 use crate::services::transactions::{
     Completed, ExpiryCheck, TransactionRequest, TransactionService, applied_without_result,
@@ -30,6 +30,7 @@ use quorate_query::{
     ResultSet, RowPlan, SelectExecution, SelectPlan, Transaction, TransactionPartition,
 };
 use quorate_request::{Outcome, Reservation, Response};
+use quorate_transaction::decode_rows;
 use quorate_transaction::Member;
 use quorate_transaction::limits::READ_BYTES_MAX;
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};

@@ -8,7 +8,6 @@ use crate::context::live_settings::violation_message;
 use crate::context::value_sizes::largest_value;
 use crate::coordinator::change_entries::tag_changes;
 use crate::replica::acceptor::unix_micros;
-use crate::services::lwt::decode_rows;
 use crate::services::lwt::request::QueuedRequest;
 use quorate_cluster::{Guardrail, Level, Metadata};
 use quorate_data::paxos_state::{Answer, Commit, Step};
@@ -20,6 +19,7 @@ use quorate_lwt::evaluate::{
 };
 use quorate_lwt::steps::own_timestamp;
 use quorate_query::{Context, Plan, RowPlan, Transaction, TransactionPartition};
+use quorate_transaction::decode_rows;
 use quorate_transaction::limits::{READ_BYTES_MAX, check_written, horizon, record_bytes_max};
 use quorate_types::{ConsistencyLevel, Deadline, RequestError, WriteTimestamp};
 use std::sync::OnceLock;
