@@ -66,6 +66,9 @@ pub(super) fn update_late(
 
 /// Tells the consumers of change feeds which writes belong to one transaction.
 pub(crate) fn tag_changes(metadata: &Metadata, commit: &Commit, mutations: &mut [Mutation]) {
+    if metadata.feeds.by_table.is_empty() {
+        return;
+    }
     let written = mutations
         .iter()
         .filter(|mutation| !mutation.entries.is_empty());

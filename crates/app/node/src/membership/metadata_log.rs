@@ -26,6 +26,7 @@ mod recovery;
 mod renewal;
 mod votes;
 
+pub use drain::DrainError;
 pub use errors::{CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, NewerFormat};
 pub(crate) use fetch::TransferTimeout;
 pub use fetch::fetch_snapshot;
@@ -106,18 +107,9 @@ pub enum CommitError {
         secs = RESTART_HOLD.as_secs()
     )]
     Unconfirmed(String),
-    /// The transactions on a table could not be drained. Nothing was changed.
-    #[error(
-        "the change must wait for the unfinished transactions on a table, which needs a majority of the replicas of \
-         their partitions; nothing was changed, so start the nodes that are down and retry ({0})"
-    )]
-    NotDrained(RequestError),
-    /// The replicas of a table are up, but its transactions have not ended in time. Nothing was changed.
-    #[error(
-        "the change must wait for the unfinished transactions on a table, and they did not end in time; nothing was \
-         changed, so check system_views.transaction_locks and `quorate admin doctor`, and retry"
-    )]
-    DrainTimedOut,
+    /// The change needs a drain, which has failed. Nothing was changed.
+    #[error(transparent)]
+    Drain(DrainError),
     /// The described fork prevents the change. Nothing was written.
     #[error("{0}")]
     Forked(String),
@@ -167,9 +159,9 @@ impl From<CommitError> for RequestError {
                 Refused::Unauthorized(message) => Self::Unauthorized(message),
                 undrained @ Refused::NeedsDrain(_) => Self::Overloaded(undrained.to_string()),
             },
-            CommitError::NotDrained(unavailable) => unavailable,
+            CommitError::Drain(DrainError::NoMajority(unavailable)) => unavailable,
             // This is the one kind of error that is definite, temporary, and shown with its message by every driver.
-            CommitError::DrainTimedOut
+            CommitError::Drain(DrainError::TimedOut)
             | CommitError::Unconfirmed(_)
             | CommitError::NoMajority {
                 is_proposed: false, ..

@@ -119,10 +119,7 @@ impl<W: World> Adoption<'_, W> {
         self.record_losses(&adopted, &kept, &discarded).await?;
         self.discard_progress(&kept, shared).await?;
         self.discard_hints().await?;
-        if self.own.transactions.is_used {
-            // The kept tables may have locks, whose markers the next step drops (MK2).
-            markers::persist_incomplete(self.world, true).await?;
-        }
+        markers::prepare_to_drop(self.world, self.own).await?;
         self.discard_tables(&adopted, kept, shared).await?;
         replace_stored(self.world, self.own, &adopted).await?;
         self.world

@@ -259,8 +259,19 @@ fn read_marker(entry: &Entry) -> Option<PaxosInstance> {
     })
 }
 
+/// Must precede dropping the table of markers, because the tables that remain may have locks (**MK2**).
+pub(crate) async fn prepare_to_drop<W: World>(
+    world: &W,
+    metadata: &Metadata,
+) -> Result<(), BlobError> {
+    if metadata.transactions.is_used {
+        persist_incomplete(world, true).await?;
+    }
+    Ok(())
+}
+
 /// Records durably whether the tables must be scanned for missing markers (**MK2**).
-pub(crate) async fn persist_incomplete<W: World>(
+async fn persist_incomplete<W: World>(
     world: &W,
     is_incomplete: bool,
 ) -> Result<(), BlobError> {

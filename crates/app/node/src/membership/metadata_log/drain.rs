@@ -32,6 +32,23 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The time for which the other nodes can object after majorities have confirmed.
 const OBJECTION_TIME: Duration = Duration::from_millis(100);
 
+/// The reason why the transactions on a table were not drained.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DrainError {
+    /// Too few replicas of a table are up.
+    #[error(
+        "the change must wait for the unfinished transactions on a table, which needs a majority of the replicas of \
+         their partitions; nothing was changed, so start the nodes that are down and retry ({0})"
+    )]
+    NoMajority(RequestError),
+    /// The replicas of a table are up, but its transactions have not ended in time.
+    #[error(
+        "the change must wait for the unfinished transactions on a table, and they did not end in time; nothing was \
+         changed, so check system_views.transaction_locks and `quorate admin doctor`, and retry"
+    )]
+    TimedOut,
+}
+
 type Committed = Result<(Change, Arc<Metadata>), CommitError>;
 
 /// The drains that tasks of this process are running. An ID is unset until the drain's first entry is committed.
@@ -110,7 +127,7 @@ pub(super) async fn commit_after_drain<W: World>(
             {
                 tables = needed;
             }
-            Err(CommitError::DrainTimedOut) if !deadline.has_passed(context.now()) => {}
+            Err(CommitError::Drain(DrainError::TimedOut)) if !deadline.has_passed(context.now()) => {}
             committed => return committed,
         }
     }
@@ -183,7 +200,7 @@ impl<W: World> Drain<'_, W> {
             }
             if deadline.has_passed(context.now()) {
                 check_majorities(&metadata, self.tables, context.liveness_check())?;
-                return Err(CommitError::DrainTimedOut);
+                return Err(CommitError::Drain(DrainError::TimedOut));
             }
             context.world.sleep(PAUSE).await;
         }
@@ -291,12 +308,12 @@ fn check_majorities(
 ) -> Result<(), CommitError> {
     match metadata.lacking_majority(tables, counts) {
         None => Ok(()),
-        Some((required, alive)) => Err(CommitError::NotDrained(RequestError::Unavailable {
+        Some((required, alive)) => Err(CommitError::Drain(DrainError::NoMajority(RequestError::Unavailable {
             level: ConsistencyLevel::Serial,
             required,
             alive,
             datacenter: None,
-        })),
+        }))),
     }
 }
 

@@ -55,7 +55,7 @@ impl BackupError {
     pub(super) const fn is_not_drained(&self) -> bool {
         matches!(
             self,
-            Self::Commit(CommitError::NotDrained(_) | CommitError::DrainTimedOut)
+            Self::Commit(CommitError::Drain(_))
                 | Self::Refused(Refused::NeedsDrain(_))
         )
     }

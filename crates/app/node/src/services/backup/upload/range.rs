@@ -1,5 +1,6 @@
 //! Uploads one token range: only the changed rows where the previous backup can be continued, and otherwise all rows.
 
+use super::snapshot::check_needs_no_snapshot;
 use super::sources::{Sources, Visits};
 use super::{BackupTask, Finished, TABLE_WORK_MIN, share, version};
 use crate::World;
@@ -359,20 +360,8 @@ impl<'j, W: World> RangeUpload<'j, W> {
             .replicas_in(table.id, range.end())
             .filter(|_| is_undivided && self.task.can_read(&metadata, table));
         let replicas = replicas.ok_or(BackupError::Interrupted)?;
-        // Pages that were planned before the mode took effect hold no transaction, so finished parts remain valid.
-        let mut periods = metadata
-            .transactions
-            .periods
-            .get(&table.id)
-            .into_iter()
-            .flatten();
-        if self.task.snapshot_of(table).is_none()
-            && periods.any(|period| period.from > self.worker.id)
-        {
-            return Err(BackupError::invalid(format!(
-                "{} became transactional during the backup, which could therefore hold parts of transactions; start the backup again",
-                table.full_name()
-            )));
+        if self.task.snapshot_of(table).is_none() {
+            check_needs_no_snapshot(&metadata, table, self.worker.id)?;
         }
         let hosts = self.worker.sources(self.task, table, &replicas)?;
         if !hosts.contains(&context.me()) || context.fence.covers(table.id) {

@@ -7,11 +7,28 @@ use crate::context::NodeContext;
 use crate::services::backup::status::NodeReports;
 use crate::services::backup::{BackupError, Worker};
 use quorate_cluster::{Metadata, ReplicaSet, SavedTable, SnapshotCopy};
-use quorate_types::{HostId, ProtocolBug, TableId};
+use quorate_types::{Epoch, HostId, ProtocolBug, TableId};
 use std::collections::BTreeMap;
 
 /// The age of a job up to which it waits for live replicas to import their exports, although the others would suffice.
 const IMPORT_WAIT_SECS: u32 = 60;
+
+/// Fails if a table that is not in the snapshot of `job` has become transactional since the job started.
+pub(super) fn check_needs_no_snapshot(
+    metadata: &Metadata,
+    table: &SavedTable,
+    job: Epoch,
+) -> Result<(), BackupError> {
+    // Pages that were planned before the mode took effect hold no transaction, so finished parts remain valid.
+    let periods = metadata.transactions.periods.get(&table.id);
+    if periods.is_some_and(|periods| periods.iter().any(|period| period.from > job)) {
+        return Err(BackupError::invalid(format!(
+            "{} became transactional during the backup, which could therefore hold parts of transactions; start the backup again",
+            table.full_name()
+        )));
+    }
+    Ok(())
+}
 
 /// The snapshot of a backup job, and the nodes that could read it at the start of a pass. The choice of replicas stays
 /// the same throughout the pass, so all pages of a partition have the same writes.

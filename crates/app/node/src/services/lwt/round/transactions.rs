@@ -190,7 +190,7 @@ impl<W: World> Rounds<W> {
             )));
         }
         self.check_view_entries(metadata, &mutations)?;
-        if is_transaction && !metadata.feeds.by_table.is_empty() {
+        if is_transaction {
             tag_changes(metadata, commit, &mut mutations);
         }
         let keeps_result = metadata.level >= Level::KEPT_RESULTS && !mutations.is_empty();
