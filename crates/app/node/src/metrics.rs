@@ -10,6 +10,7 @@ mod table_tally;
 mod totals;
 
 pub(crate) use sampler::{SampleTicket, Sampler};
+pub(crate) use samples::MetricSource;
 pub use samples::Samples;
 pub(crate) use totals::{RequestLatencies, Totals};
 

@@ -3,12 +3,10 @@
 use crate::context::NodeContext;
 use crate::membership::readiness::ReadinessProbe;
 use crate::metrics::catalogue;
-use crate::metrics::samples::{LabeledValues, Samples};
+use crate::metrics::samples::{LabeledValues, MetricSource, Samples};
 use crate::services::backup::BackupService;
-use crate::services::feed::FeedService;
 use crate::services::movement_progress::CopyProgress;
 use crate::services::repair::RepairService;
-use crate::services::transactions::TransactionService;
 use crate::statements::system_tables::SystemTables;
 use crate::{Condition, World};
 use quorate_cluster::{Keyspace, Level, ReplicaSet, RepositoryState};
@@ -25,8 +23,7 @@ pub(crate) struct MetricsReader<W: World> {
     readiness_probe: Arc<ReadinessProbe<W>>,
     repairer: Arc<RepairService<W>>,
     backups: Arc<BackupService<W>>,
-    transactions: Arc<TransactionService<W>>,
-    feeds: Arc<FeedService<W>>,
+    sources: Vec<Arc<dyn MetricSource>>,
     system_tables: Arc<SystemTables<W>>,
 }
 
@@ -36,8 +33,7 @@ impl<W: World> MetricsReader<W> {
         readiness_probe: &Arc<ReadinessProbe<W>>,
         repairer: &Arc<RepairService<W>>,
         backups: &Arc<BackupService<W>>,
-        transactions: &Arc<TransactionService<W>>,
-        feeds: &Arc<FeedService<W>>,
+        sources: Vec<Arc<dyn MetricSource>>,
         system_tables: &Arc<SystemTables<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -45,8 +41,7 @@ impl<W: World> MetricsReader<W> {
             readiness_probe: readiness_probe.clone(),
             repairer: repairer.clone(),
             backups: backups.clone(),
-            transactions: transactions.clone(),
-            feeds: feeds.clone(),
+            sources,
             system_tables: system_tables.clone(),
         })
     }
@@ -74,8 +69,9 @@ impl<W: World> MetricsReader<W> {
         self.read_cluster(samples);
         self.read_keyspaces(samples);
         self.read_backups(samples);
-        self.transactions.write_metrics(samples);
-        self.feeds.write_metrics(samples);
+        for source in &self.sources {
+            source.write_metrics(samples);
+        }
         if let Some(lag) = context.lag.delivery_lag().lag {
             samples.put(&catalogue::REPLICA_LAG, &[], lag.as_secs_f64());
         }

@@ -6,6 +6,12 @@ use quorate_engine::Distribution;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+/// A service that samples its own gauges.
+pub(crate) trait MetricSource: Send + Sync {
+    /// Adds the service's series to `samples`.
+    fn write_metrics(&self, samples: &mut Samples);
+}
+
 /// The samples of one scrape.
 #[derive(Debug, Default)]
 pub struct Samples {

@@ -170,8 +170,7 @@ impl<W: World> Services<W> {
             &base.readiness_probe,
             &data.repairer,
             &data.backups,
-            &data.transactions,
-            &data.feeds,
+            vec![data.transactions.clone(), data.feeds.clone()],
             &system_tables,
         );
         let reports = ReportService::new(
@@ -351,7 +350,7 @@ impl<W: World> DataServices<W> {
             &progress_tracker,
             &comparer,
             &verifier,
-            &feeds,
+            feeds.clone(),
             &views,
         );
         let recovery = RecoveryService::new(
@@ -360,7 +359,7 @@ impl<W: World> DataServices<W> {
             &base.gossiper,
             &base.replica,
             &counter_service,
-            &feeds,
+            feeds.clone(),
             &comparer,
         );
         Self {

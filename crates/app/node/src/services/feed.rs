@@ -34,11 +34,13 @@ use crate::coordinator::read_path::{Freshness, ReadRequest, Reader};
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::write_path::Writer;
 use crate::membership::metadata_log::MetadataService;
-use crate::metrics::Samples;
+use crate::metrics::{MetricSource, Samples};
 use crate::replica::LocalReplica;
 use crate::replica::acceptor::unix_micros;
 use crate::replica::storage_error::StorageError;
 use crate::services::lwt::LwtService;
+use crate::services::movement::LeaveListener;
+use crate::services::recovery::LossListener;
 use consumer::waiter::PageWaiter;
 use drain::OutboxDrain;
 use futures_util::future::BoxFuture;
@@ -159,56 +161,11 @@ impl<W: World> FeedService<W> {
         jobs.spawn("feed ID watermarks", &self.id_watermarks, IdWatermarks::run);
     }
 
-    /// Tries once to hand over the outboxes of this node, which has left the ring. Later writes would overtake their
-    /// changes while it waits for [`Self::before_leave`].
-    pub(crate) async fn begin_leave(&self) {
-        let _ = self.outboxes.hand_over().await;
-    }
-
-    /// Hands over the outboxes until that succeeds, and records it. `last_logged` is the time of the caller's last
-    /// message about a wait.
-    pub(crate) async fn before_leave(&self, last_logged: &mut Option<Monotonic>) {
-        while let Err(error) = self.outboxes.hand_over().await {
-            let message = format!(
-                "this node has left the ring and is still handing over unpublished changes; do not stop it yet: {error}"
-            );
-            self.context.status.log_wait(last_logged, message);
-            self.context.world.sleep(HANDOVER_PAUSE).await;
-            // The replicas may have changed.
-            self.metadata_service.catch_up().await;
-        }
-        self.records.confirm_handover().await;
-    }
-
-    /// Discards the published changes of the fenced tables, and durably notes that unpublished ones may be lost.
-    pub(crate) async fn before_lifting_fence(&self) -> Result<(), StorageError> {
-        let metadata = self.context.current_metadata();
-        let mut tables: BTreeSet<TableId> = metadata.feeds.by_table.keys().copied().collect();
-        tables.retain(|table| self.context.fence.covers(*table));
-        self.outboxes.discard_published(&tables).await?;
-        Ok(self.losses.note_loss(&self.context.world, tables).await?)
-    }
-
-    /// Durably notes that a table may have lost unpublished changes, if it has a feed.
-    pub(crate) async fn note_loss(&self, table: TableId) -> Result<(), BlobError> {
-        if self.context.peek().feed_of(table).is_none() {
-            return Ok(());
-        }
-        let tables = BTreeSet::from([table]);
-        self.losses.note_loss(&self.context.world, tables).await
-    }
-
     /// Returns this node's part of the feeds' section of a report. `node` is the address under which it appears there.
     pub(crate) fn report(&self, query: &ReportQuery, node: &str) -> Vec<FeedReport> {
         let mut reports = self.status.reports(node);
         reports.retain(|feed| query.selects(&feed.keyspace, &feed.table));
         reports
-    }
-
-    /// Adds the counters and gauges of the feeds to `samples`.
-    pub(crate) fn write_metrics(&self, samples: &mut Samples) {
-        // No metric contains the node's address.
-        metrics::write(&self.status.reports(""), samples);
     }
 
     fn now_micros(&self) -> u64 {
@@ -264,6 +221,63 @@ impl<W: World> FeedService<W> {
             freshness: Freshness::default(),
         };
         Box::pin(async move { Ok(self.reader.read(&request, command).await?.0) })
+    }
+}
+
+impl<W: World> LeaveListener for FeedService<W> {
+    /// Tries once to hand over the outboxes. Later writes would overtake their changes while the node waits for
+    /// `before_leave`.
+    fn begin_leave(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _ = self.outboxes.hand_over().await;
+        })
+    }
+
+    /// Hands over the outboxes until that succeeds, and records it.
+    fn before_leave<'a>(&'a self, last_logged: &'a mut Option<Monotonic>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            while let Err(error) = self.outboxes.hand_over().await {
+                let message = format!(
+                    "this node has left the ring and is still handing over unpublished changes; do not stop it yet: {error}"
+                );
+                self.context.status.log_wait(last_logged, message);
+                self.context.world.sleep(HANDOVER_PAUSE).await;
+                // The replicas may have changed.
+                self.metadata_service.catch_up().await;
+            }
+            self.records.confirm_handover().await;
+        })
+    }
+}
+
+impl<W: World> LossListener for FeedService<W> {
+    /// Discards the published changes of the fenced tables, and durably notes that unpublished ones may be lost.
+    fn before_lifting_fence(&self) -> BoxFuture<'_, Result<(), StorageError>> {
+        Box::pin(async move {
+            let metadata = self.context.current_metadata();
+            let mut tables: BTreeSet<TableId> = metadata.feeds.by_table.keys().copied().collect();
+            tables.retain(|table| self.context.fence.covers(*table));
+            self.outboxes.discard_published(&tables).await?;
+            Ok(self.losses.note_loss(&self.context.world, tables).await?)
+        })
+    }
+
+    /// Durably notes that a table may have lost unpublished changes, if it has a feed.
+    fn note_loss(&self, table: TableId) -> BoxFuture<'_, Result<(), BlobError>> {
+        Box::pin(async move {
+            if self.context.peek().feed_of(table).is_none() {
+                return Ok(());
+            }
+            let tables = BTreeSet::from([table]);
+            self.losses.note_loss(&self.context.world, tables).await
+        })
+    }
+}
+
+impl<W: World> MetricSource for FeedService<W> {
+    fn write_metrics(&self, samples: &mut Samples) {
+        // No metric contains the node's address.
+        metrics::write(&self.status.reports(""), samples);
     }
 }
 

@@ -31,21 +31,20 @@ use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use crate::replica::cleanup::CleanupState;
 use crate::replica::storage_error::StorageError;
-use crate::services::feed::FeedService;
 use crate::services::movement_progress::ProgressTracker;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use crate::services::verify::Verifier;
 use crate::services::views::ViewService;
 use crate::{Condition, World};
 use error::MovementError;
-use futures_util::future::{Either, select};
+use futures_util::future::{BoxFuture, Either, select};
 use quorate_cluster::{
     Assignment, Metadata, MissingParticipants, Movement, MovementChange, MovementStep, ReplicaSet,
     TableSchema, Takeovers, Transformation,
 };
 use quorate_engine::prelude::*;
 use quorate_types::sync::lock;
-use quorate_types::{Epoch, HostId, RequestError, TokenRange};
+use quorate_types::{Epoch, HostId, Monotonic, RequestError, TokenRange};
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
@@ -65,6 +64,16 @@ fn has_ended(movement: Epoch) -> RequestError {
     ))
 }
 
+/// Hands over data that a leaving node has besides its rows, hints and batches.
+pub(crate) trait LeaveListener: Send + Sync {
+    /// Called as soon as this node has left the ring.
+    fn begin_leave(&self) -> BoxFuture<'_, ()>;
+
+    /// Called after all hints and batches are delivered. The node retires only after this completes. `last_logged` is
+    /// the time of the last message about a wait.
+    fn before_leave<'a>(&'a self, last_logged: &'a mut Option<Monotonic>) -> BoxFuture<'a, ()>;
+}
+
 /// Plans range movements and performs this node's part of them.
 pub struct MovementService<W: World> {
     context: Arc<NodeContext<W>>,
@@ -76,7 +85,7 @@ pub struct MovementService<W: World> {
     progress_tracker: Arc<ProgressTracker<W>>,
     comparer: Arc<RangeComparer<W>>,
     verifier: Verifier<W>,
-    feeds: Arc<FeedService<W>>,
+    leave_listener: Arc<dyn LeaveListener>,
     views: Arc<ViewService<W>>,
     /// Whether this node has left the cluster and delivered all its hints and batches.
     has_retired: AtomicBool,
@@ -99,7 +108,7 @@ impl<W: World> MovementService<W> {
         progress_tracker: &Arc<ProgressTracker<W>>,
         comparer: &Arc<RangeComparer<W>>,
         verifier: &Verifier<W>,
-        feeds: &Arc<FeedService<W>>,
+        leave_listener: Arc<dyn LeaveListener>,
         views: &Arc<ViewService<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -112,7 +121,7 @@ impl<W: World> MovementService<W> {
             progress_tracker: progress_tracker.clone(),
             comparer: comparer.clone(),
             verifier: verifier.clone(),
-            feeds: feeds.clone(),
+            leave_listener,
             views: views.clone(),
             has_retired: AtomicBool::new(false),
             stalls: liveness::Stalls::default(),
@@ -241,7 +250,7 @@ impl<W: World> MovementService<W> {
 
     /// Stops serving clients after a delay, and waits until all hints, batches and changes are delivered.
     pub(crate) async fn retire(&self) {
-        self.feeds.begin_leave().await;
+        self.leave_listener.begin_leave().await;
         if self.context.status.is_serving() {
             self.context.world.sleep(RETIREMENT_PAUSE).await;
             self.context.status.stop_serving();
@@ -270,7 +279,7 @@ impl<W: World> MovementService<W> {
             self.hint_store.hints().dispatch_soon();
             self.context.world.sleep(RETRY_PAUSE).await;
         }
-        self.feeds.before_leave(&mut last_logged).await;
+        self.leave_listener.before_leave(&mut last_logged).await;
         while let Err(error) = handover::hand_over(self).await {
             let message = format!(
                 "this node has left the ring and has yet to hand over its rows; do not stop it yet: {error}"

@@ -25,6 +25,7 @@ pub(crate) use watermark::discard_if_outdated;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::fence::Cause;
+use crate::context::world::BlobError;
 use crate::membership::gossip::Gossiper;
 use crate::membership::metadata_log::{MetadataService, VoteRecovery, engine_snapshots};
 use crate::replica::LocalReplica;
@@ -32,9 +33,9 @@ use crate::replica::markers::MarkerStore;
 use crate::replica::storage_error::StorageError;
 use crate::services::backup::invalidate_restore_checkpoint;
 use crate::services::counters::CounterService;
-use crate::services::feed::FeedService;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use error::RecoveryError;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use quorate_engine::prelude::*;
 use quorate_gossip::Generation;
@@ -51,6 +52,15 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The number of ranges that are repaired at once. Their pages of small rows must fit into the queue of writes.
 const RANGES_AT_ONCE: usize = 3;
 
+/// Records the loss of data that is stored with a table, but that no repair brings back.
+pub(crate) trait LossListener: Send + Sync {
+    /// Called after the fenced tables have been repaired. The fence stays until this succeeds.
+    fn before_lifting_fence(&self) -> BoxFuture<'_, Result<(), StorageError>>;
+
+    /// Called before and after a table's corrupt files are discarded without a fence.
+    fn note_loss(&self, table: TableId) -> BoxFuture<'_, Result<(), BlobError>>;
+}
+
 /// The state of the recovery task.
 pub(crate) struct Recovery<W: World> {
     service: Arc<RecoveryService<W>>,
@@ -64,7 +74,7 @@ pub(crate) struct RecoveryService<W: World> {
     gossiper: Arc<Gossiper<W>>,
     replica: Arc<LocalReplica<W>>,
     counter_service: Arc<CounterService<W>>,
-    feeds: Arc<FeedService<W>>,
+    loss_listener: Arc<dyn LossListener>,
     comparer: Arc<RangeComparer<W>>,
     epoch_at_start: Epoch,
 }
@@ -76,7 +86,7 @@ impl<W: World> RecoveryService<W> {
         gossiper: &Arc<Gossiper<W>>,
         replica: &Arc<LocalReplica<W>>,
         counter_service: &Arc<CounterService<W>>,
-        feeds: &Arc<FeedService<W>>,
+        loss_listener: Arc<dyn LossListener>,
         comparer: &Arc<RangeComparer<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -85,7 +95,7 @@ impl<W: World> RecoveryService<W> {
             gossiper: gossiper.clone(),
             replica: replica.clone(),
             counter_service: counter_service.clone(),
-            feeds: feeds.clone(),
+            loss_listener,
             comparer: comparer.clone(),
             epoch_at_start: context.epoch(),
         })
@@ -370,7 +380,7 @@ impl<W: World> Recovery<W> {
             .loss_store
             .persist(&service.context.world)
             .await?;
-        service.feeds.before_lifting_fence().await?;
+        service.loss_listener.before_lifting_fence().await?;
         MarkerStore(&service.context).note_loss().await?;
         service.context.engine().flush(None).await?;
         replica.acceptor().assume_lost_promises(replica).await?;

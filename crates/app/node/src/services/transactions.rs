@@ -15,7 +15,7 @@ use crate::context::NodeContext;
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::session::Session;
 use crate::coordinator::write_path::Writer;
-use crate::metrics::{Samples, catalogue};
+use crate::metrics::{MetricSource, Samples, catalogue};
 use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use futures_util::future::{join_all, select};
@@ -105,17 +105,6 @@ impl<W: World> TransactionService<W> {
         let jobs = self.context.jobs();
         jobs.spawn("overdue locks", self, Self::resolve_overdue_locks);
         jobs.spawn("transaction markers", self, Self::follow_markers);
-    }
-
-    /// Adds the gauges of this replica's locks to `samples`.
-    pub(crate) fn write_metrics(&self, samples: &mut Samples) {
-        let mut locks = self.context.markers.open();
-        locks.retain(|marker| marker.lock.is_some());
-        samples.put(&catalogue::TRANSACTION_LOCKS, &[], locks.len() as f64);
-        let now = self.context.now();
-        let oldest = locks.iter().map(|marker| now.since(marker.since)).max();
-        let age = oldest.unwrap_or_default().as_secs_f64();
-        samples.put(&catalogue::TRANSACTION_LOCK_AGE, &[], age);
     }
 
     /// Runs a transaction. If the future is dropped, a resolver removes its locks.
@@ -266,6 +255,19 @@ impl<W: World> TransactionService<W> {
                 .send_step(serial, identity, call.request, statements),
         )
         .await
+    }
+}
+
+impl<W: World> MetricSource for TransactionService<W> {
+    /// Adds the gauges of this replica's locks to `samples`.
+    fn write_metrics(&self, samples: &mut Samples) {
+        let mut locks = self.context.markers.open();
+        locks.retain(|marker| marker.lock.is_some());
+        samples.put(&catalogue::TRANSACTION_LOCKS, &[], locks.len() as f64);
+        let now = self.context.now();
+        let oldest = locks.iter().map(|marker| now.since(marker.since)).max();
+        let age = oldest.unwrap_or_default().as_secs_f64();
+        samples.put(&catalogue::TRANSACTION_LOCK_AGE, &[], age);
     }
 }
 

@@ -88,9 +88,9 @@ impl<W: World> Recovery<W> {
         if damaged.is_empty() {
             // Every row was readable, so the table needs no fence. Its outboxes may be lost all the same. The first note
             // survives a crash, and the second follows the loss.
-            service.feeds.note_loss(table).await?;
+            service.loss_listener.note_loss(table).await?;
             context.engine().discard_damage(table, damaged).await?;
-            return Ok(service.feeds.note_loss(table).await?);
+            return Ok(service.loss_listener.note_loss(table).await?);
         }
         if self.can_rebuild(table) {
             for range in &damaged {
