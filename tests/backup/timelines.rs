@@ -44,6 +44,7 @@ pub(crate) async fn switch_disks(cluster: &mut Cluster, nodes: u8) -> anyhow::Re
     cluster.wait_until_ready().await
 }
 
+/// **TML1**.
 #[test]
 fn the_log_backups_and_pruning_of_another_copy_change_no_restore() -> anyhow::Result<()> {
     let repository = TestRepository::new()?;

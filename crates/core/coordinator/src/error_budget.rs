@@ -73,6 +73,7 @@ mod tests {
         misses
     }
 
+    /// **EBU1**.
     #[test]
     fn misses_never_exceed_the_objective() {
         assert_eq!(misses_in(1_000, 999_000), 0);

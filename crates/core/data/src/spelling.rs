@@ -185,6 +185,17 @@ mod tests {
     }
 
     #[test]
+    fn element_spelling_needs_the_timestamp_of_its_owner() {
+        let element = |at| at_path(&[7], live(1, at, b"v"));
+        let spelling = element_cell(&element(2), Bytes::from_static(b"7.0"));
+        let spellings = [spelling.as_ref()];
+        for (at, expected) in [(1, None), (2, Some(&b"7.0"[..])), (3, None)] {
+            let owner = element(at);
+            assert_eq!(of_element(&spellings, &owner.as_ref()), expected, "SPL2");
+        }
+    }
+
+    #[test]
     fn row_keeps_only_its_newest_key_spellings() {
         let writes: Vec<Row> = (0..200_u8)
             .map(|number| {

@@ -114,11 +114,11 @@ fn leading_ids(line: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns whether a word consists of one or two capitals and a number.
+/// Returns whether a word consists of one to three capitals and a number.
 fn is_id(word: &str) -> bool {
     let digits = word.trim_start_matches(|c: char| c.is_ascii_uppercase());
     let letters = word.len() - digits.len();
-    (1..=2).contains(&letters) && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
+    (1..=3).contains(&letters) && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
 }
 
 #[cfg(test)]
@@ -151,6 +151,14 @@ mod tests {
     fn undefined_invariant_id_is_reported() {
         let found = findings(&[("a.rs", "// See (**QX7**).\nlet x = \"**Q1**\";\n")]);
         assert_eq!(found, ["a.rs:1: no invariant has the id `QX7`"]);
+    }
+
+    #[test]
+    fn id_may_have_three_letters() {
+        let definition = ("a.rs", "//! * **TML1** One.\n");
+        assert!(findings(&[definition]).concat().contains("nothing checks"));
+        let test = ("a/tests.rs", "/// **TML1**.\n");
+        assert_eq!(findings(&[definition, test]), [""; 0]);
     }
 
     #[test]

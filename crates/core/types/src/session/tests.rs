@@ -81,6 +81,7 @@ fn damaged_and_oversized_tokens_are_rejected() {
     );
 }
 
+/// **SES1**.
 #[test]
 fn slice_read_keeps_the_sets_that_it_does_not_imply() {
     let after_read_from = |holders: &[u32]| {
