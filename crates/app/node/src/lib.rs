@@ -31,9 +31,9 @@ pub use context::liveness::Liveness;
 pub use context::world::{BlobError, DiskId, World};
 pub use membership::departure::may_erase_data_directory;
 pub use membership::metadata_log::{
-    CommitError, CorruptLog, DrainError, EntryError, InvalidEntry, LoadError, LogWriteError, MetadataService,
-    NewerFormat, Renewal, RenewalError, check_format, engine_snapshots, engine_tables,
-    fetch_snapshot, knows_cluster, recorded_metadata,
+    CommitError, CorruptLog, DrainError, EntryError, InvalidEntry, LoadError, LogWriteError,
+    MetadataService, NewerFormat, Renewal, RenewalError, check_format, engine_snapshots,
+    engine_tables, fetch_snapshot, knows_cluster, recorded_metadata,
 };
 pub use membership::readiness::NotReady;
 pub use node::startup::{StartError, check_membership};

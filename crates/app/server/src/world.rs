@@ -210,6 +210,7 @@ impl World for RealWorld {
 
     async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), BlobError> {
         let written = self.blobs.persist(name, bytes.to_vec()).await;
-        written.map_err(|error| BlobError::write(name, &error).with_disk_fault(is_disk_fault(&error)))
+        written
+            .map_err(|error| BlobError::write(name, &error).with_disk_fault(is_disk_fault(&error)))
     }
 }

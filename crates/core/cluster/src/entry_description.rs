@@ -269,7 +269,10 @@ mod tests {
             name: "ada".to_owned(),
             if_exists: false,
         });
-        assert_eq!(describe_entry(Some(&request), &Change::Roles), "dropped role ada");
+        assert_eq!(
+            describe_entry(Some(&request), &Change::Roles),
+            "dropped role ada"
+        );
         let created = Change::KeyspaceCreated("shop".to_owned());
         assert_eq!(describe_entry(None, &created), "created keyspace shop");
     }

@@ -90,8 +90,8 @@ impl Transformation {
         )
     }
 
-    /// Returns whether clients may be waiting for this entry, so that its proposer does not first ask the other nodes
-    /// for newer entries.
+    /// Returns whether a node that hangs must not delay this entry. Its proposer then does not first ask the other
+    /// nodes for newer entries.
     pub const fn is_urgent(&self) -> bool {
         matches!(
             self,

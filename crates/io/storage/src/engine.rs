@@ -36,8 +36,8 @@ use quorate_engine::journal::{ChangePage, Cursor, Visit};
 use quorate_engine::prelude::*;
 use quorate_engine::{
     DiskAdmission, EngineError, FileGarbage, Hint, HintPosition, HintSummary, IndexState,
-    Ingestion, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest,
-    StoredSnapshot, SweepReport, TableStats, WriteMark,
+    Ingestion, LargePartition, LogPage, PurgePolicy, ReadOrigin, SnapshotRequest, StoredSnapshot,
+    SweepReport, TableStats, WriteMark,
 };
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};

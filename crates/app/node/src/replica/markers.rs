@@ -271,10 +271,7 @@ pub(crate) async fn prepare_to_drop<W: World>(
 }
 
 /// Records durably whether the tables must be scanned for missing markers (**MK2**).
-async fn persist_incomplete<W: World>(
-    world: &W,
-    is_incomplete: bool,
-) -> Result<(), BlobError> {
+async fn persist_incomplete<W: World>(world: &W, is_incomplete: bool) -> Result<(), BlobError> {
     let bytes = Bytes::from_static(if is_incomplete { &[1] } else { &[] });
     world.persist_blob(state_files::MARKERS.name, bytes).await
 }

@@ -127,7 +127,8 @@ pub(super) async fn commit_after_drain<W: World>(
             {
                 tables = needed;
             }
-            Err(CommitError::Drain(DrainError::TimedOut)) if !deadline.has_passed(context.now()) => {}
+            Err(CommitError::Drain(DrainError::TimedOut))
+                if !deadline.has_passed(context.now()) => {}
             committed => return committed,
         }
     }
@@ -308,12 +309,14 @@ fn check_majorities(
 ) -> Result<(), CommitError> {
     match metadata.lacking_majority(tables, counts) {
         None => Ok(()),
-        Some((required, alive)) => Err(CommitError::Drain(DrainError::NoMajority(RequestError::Unavailable {
-            level: ConsistencyLevel::Serial,
-            required,
-            alive,
-            datacenter: None,
-        }))),
+        Some((required, alive)) => Err(CommitError::Drain(DrainError::NoMajority(
+            RequestError::Unavailable {
+                level: ConsistencyLevel::Serial,
+                required,
+                alive,
+                datacenter: None,
+            },
+        ))),
     }
 }
 

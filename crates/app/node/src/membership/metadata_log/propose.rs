@@ -16,9 +16,7 @@ use crate::context::peer_calls::PeerCalls;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
-use quorate_cluster::{
-    Change, Metadata, NodeChange, Refused, Transformation, Undated,
-};
+use quorate_cluster::{Change, Metadata, NodeChange, Refused, Transformation, Undated};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_paxos::{Action, Proposer, Reply, Request};
 use quorate_types::{Ballot, Deadline, Epoch, HostId};

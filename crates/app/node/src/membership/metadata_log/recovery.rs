@@ -70,7 +70,11 @@ impl<W: World> MetadataService<W> {
         super::majority::check_can_decide(&context.peers, &deciders, false)?;
         tracing::warn!(
             epoch = recovered.epoch.0,
-            lost = lost.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+            lost = lost
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(", "),
             "forced metadata recovery: removing the lost nodes from the metadata replicas"
         );
         self.install_state(&recovered.encode(), Some(metadata.epoch))

@@ -55,8 +55,7 @@ impl BackupError {
     pub(super) const fn is_not_drained(&self) -> bool {
         matches!(
             self,
-            Self::Commit(CommitError::Drain(_))
-                | Self::Refused(Refused::NeedsDrain(_))
+            Self::Commit(CommitError::Drain(_)) | Self::Refused(Refused::NeedsDrain(_))
         )
     }
 

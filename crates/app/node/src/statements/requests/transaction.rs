@@ -30,9 +30,8 @@ use quorate_query::{
     ResultSet, RowPlan, SelectExecution, SelectPlan, Transaction, TransactionPartition,
 };
 use quorate_request::{Outcome, Reservation, Response};
-use quorate_transaction::decode_rows;
-use quorate_transaction::Member;
 use quorate_transaction::limits::READ_BYTES_MAX;
+use quorate_transaction::{Member, decode_rows};
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
 use repetition::id_of_timestamp;
 use std::collections::BTreeMap;
