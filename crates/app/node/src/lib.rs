@@ -22,7 +22,7 @@ mod statements;
 mod testing;
 
 pub use admin::consistency::{Collected, ConsistencyAdmin};
-pub use admin::operations::{Admin, HintTarget, NodeStatus};
+pub use admin::operations::{Admin, HintTarget, NodeStatus, OutOfService};
 pub use admin::reports::ReportService;
 pub use context::Identity;
 pub use context::condition::Condition;
@@ -31,9 +31,9 @@ pub use context::liveness::Liveness;
 pub use context::world::{BlobError, DiskId, World};
 pub use membership::departure::may_erase_data_directory;
 pub use membership::metadata_log::{
-    CommitError, CorruptLog, EntryError, InvalidEntry, LoadError, LogWriteError, MetadataService,
-    NewerFormat, Renewal, RenewalError, check_format, engine_snapshots, engine_tables,
-    fetch_snapshot, knows_cluster, recorded_metadata,
+    CommitError, CorruptLog, DrainError, EntryError, InvalidEntry, LoadError, LogWriteError,
+    MetadataService, NewerFormat, Renewal, RenewalError, check_format, engine_snapshots,
+    engine_tables, fetch_snapshot, knows_cluster, recorded_metadata,
 };
 pub use membership::readiness::NotReady;
 pub use node::startup::{StartError, check_membership};

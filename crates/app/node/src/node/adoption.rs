@@ -54,6 +54,17 @@ pub(super) enum AdoptionError {
     Storage(#[from] StorageError),
 }
 
+impl AdoptionError {
+    pub(super) fn is_disk_fault(&self) -> bool {
+        match self {
+            Self::Blob(error) => error.is_disk_fault(),
+            Self::Engine(error) => error.is_disk_fault(),
+            Self::Storage(error) => error.is_disk_fault(),
+            Self::NoAnswer(_) | Self::NotMember | Self::LastCopy { .. } | Self::Corrupt(_) => false,
+        }
+    }
+}
+
 /// The state of a node that has not started its services yet.
 pub(super) struct Adoption<'a, W: World> {
     pub(super) world: &'a W,
@@ -108,10 +119,7 @@ impl<W: World> Adoption<'_, W> {
         self.record_losses(&adopted, &kept, &discarded).await?;
         self.discard_progress(&kept, shared).await?;
         self.discard_hints().await?;
-        if self.own.transactions.is_used {
-            // The kept tables may have locks, whose markers the next step drops (MK2).
-            markers::persist_incomplete(self.world, true).await?;
-        }
+        markers::prepare_to_drop(self.world, self.own).await?;
         self.discard_tables(&adopted, kept, shared).await?;
         replace_stored(self.world, self.own, &adopted).await?;
         self.world

@@ -259,11 +259,19 @@ fn read_marker(entry: &Entry) -> Option<PaxosInstance> {
     })
 }
 
-/// Records durably whether the tables must be scanned for missing markers (**MK2**).
-pub(crate) async fn persist_incomplete<W: World>(
+/// Must precede dropping the table of markers, because the tables that remain may have locks (**MK2**).
+pub(crate) async fn prepare_to_drop<W: World>(
     world: &W,
-    is_incomplete: bool,
+    metadata: &Metadata,
 ) -> Result<(), BlobError> {
+    if metadata.transactions.is_used {
+        persist_incomplete(world, true).await?;
+    }
+    Ok(())
+}
+
+/// Records durably whether the tables must be scanned for missing markers (**MK2**).
+async fn persist_incomplete<W: World>(world: &W, is_incomplete: bool) -> Result<(), BlobError> {
     let bytes = Bytes::from_static(if is_incomplete { &[1] } else { &[] });
     world.persist_blob(state_files::MARKERS.name, bytes).await
 }

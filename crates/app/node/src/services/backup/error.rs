@@ -55,8 +55,7 @@ impl BackupError {
     pub(super) const fn is_not_drained(&self) -> bool {
         matches!(
             self,
-            Self::Commit(CommitError::NotDrained(_) | CommitError::DrainTimedOut)
-                | Self::Refused(Refused::NeedsDrain(_))
+            Self::Commit(CommitError::Drain(_)) | Self::Refused(Refused::NeedsDrain(_))
         )
     }
 
@@ -69,6 +68,7 @@ impl BackupError {
                 EngineError::DiskFull(_)
                     | EngineError::Corrupt { .. }
                     | EngineError::CorruptStore(_)
+                    | EngineError::DiskFault(_)
                     | EngineError::Io(_)
             ),
             Self::Commit(_)
