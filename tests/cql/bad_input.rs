@@ -421,17 +421,15 @@ fn invalid_bind_values_fail_with_the_correct_code() -> anyhow::Result<()> {
         let rows =
             rows_of(execute(&node, "SELECT * FROM shop.carts WHERE user = 7", Vec::new()).await?);
         assert_eq!(rows.len(), 0, "something of what was refused was written");
-        // The gRPC layer itself rejects a message above the size limit.
         let values = vec![
             integer(7),
             integer(1),
             integer(1),
             text("x".repeat(80 << 20)),
         ];
-        let refusal = execute(&node, INSERT, values).await.unwrap_err();
-        if refusal.detail.is_some() {
-            problems.push(format!("a message of 80 MiB got {refusal}"));
-        }
+        let answer = execute(&node, INSERT, values).await;
+        let wrong = problem(answer, INVALID, "Request is too big");
+        problems.extend(wrong.map(|wrong| format!("a message of 80 MiB: {wrong}")));
         assert_no_problems(&problems);
         check_still_serving(cluster).await
     })

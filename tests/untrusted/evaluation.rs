@@ -88,7 +88,7 @@ fn statements_that_outgrow_memory_are_refused() -> anyhow::Result<()> {
             &format!("SELECT [{} b] FROM k.t", "b,".repeat(2_000)),
             &format!(
                 r#"INSERT INTO k.t JSON '{{"k": 1, "l": [{}1]}}'"#,
-                "1,".repeat(1_000_000)
+                "1,".repeat(1_900_000)
             ),
             &maxima,
         ] {
@@ -195,7 +195,7 @@ fn load(table: &str, values: Vec<Vec<u8>>) -> proto::LoadRequest {
 #[test]
 fn load_rejects_only_the_row_that_outgrows_memory() -> anyhow::Result<()> {
     with_node(Setup::nodes(1), async |cluster| {
-        let request = load("t", [1, 1_000_000, 1_000].map(integer_list).to_vec());
+        let request = load("t", [1, 1_900_000, 1_000].map(integer_list).to_vec());
         let rejected = cluster
             .direct(1)?
             .service

@@ -95,16 +95,20 @@ impl FeedScript {
             from != sequencer && pulls_outboxes(request)
                 || [from, to].contains(&sequencer) && is_metadata(request)
         });
+        // The stream is idle by the time that the statement stops waiting for the sequencer, so the write must not wait.
+        let write_later = async {
+            for _ in 0..100 {
+                let select = "SELECT c FROM ks.feed_plain WHERE k = 0";
+                if self.execute(second, select).await? == 0 {
+                    return self.write(second, Quorum).await;
+                }
+                self.runner.sleep(PASSES / 10).await;
+            }
+            Err("the table was not truncated".to_owned())
+        };
         // The statement takes effect, but may report the node that has not confirmed it.
-        drop(self.execute(second, TRUNCATE).await);
-        if self
-            .execute(second, "SELECT c FROM ks.feed_plain WHERE k = 0")
-            .await?
-            > 0
-        {
-            return Err("the table was not truncated".to_owned());
-        }
-        self.write(second, Quorum).await?;
+        let (_, written) = join(self.execute(second, TRUNCATE), write_later).await;
+        written?;
         self.runner.sleep(2 * MOMENT).await;
         self.check(Vec::new()).await
     }
