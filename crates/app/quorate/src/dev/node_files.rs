@@ -248,7 +248,6 @@ impl NodeFiles {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
 
     /// Some state files are written only in rare situations, so no test with a real node would notice a missing name.
     #[test]
