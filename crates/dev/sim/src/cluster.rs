@@ -94,7 +94,7 @@ pub enum NoAnswer {
 
 /// Returns the host ID of a node, which is the same for every seed. `disk` is 0 for its first disk, and a
 /// replacement disk gives it a new identity. The IDs are not consecutive, so that each leader can continue its rounds.
-fn host_id(index: NodeIndex, disk: u128) -> HostId {
+pub(crate) fn host_id(index: NodeIndex, disk: u128) -> HostId {
     HostId(Uuid::from_u128(
         0x5100_0000_4000_8000 << 64 | disk << 32 | ((index as u128 + 1) * 2),
     ))

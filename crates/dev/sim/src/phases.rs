@@ -406,7 +406,13 @@ fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
         if let Some(table) = metadata.truncating.keys().next() {
             return Err(format!("table {table} is still paused for a TRUNCATE"));
         }
-        if let Some(owed) = metadata.absences.handovers.first() {
+        // No operator removes the former identity of a node that has lost its disk.
+        let is_lost = |host| {
+            let mut lost = cluster.indices().filter(|index| !cluster.is_member(*index));
+            lost.any(|index| crate::cluster::host_id(index, 0) == host)
+        };
+        let mut handovers = metadata.absences.handovers.iter();
+        if let Some(owed) = handovers.find(|owed| !is_lost(owed.host)) {
             return Err(format!("node {} still owes a handover", owed.host));
         }
         if !node.movements().has_cleaned_up() {

@@ -1,6 +1,6 @@
 //! Waits for the nodes to agree on membership and metadata.
 
-use super::Cluster;
+use super::{Cluster, host_id};
 use quorate_cluster::Metadata;
 use quorate_node::{Condition, Node};
 use quorate_request::Frontend;
@@ -87,10 +87,11 @@ pub(crate) fn check_converged(cluster: &Cluster) -> Result<(), String> {
 }
 
 /// Counts the nodes that lost their disk at an address that the others did not know yet. Each appears as an
-/// additional node, and correctly waits to join while its former identity is down.
+/// additional node, which joins if a majority can do without its former identity.
 fn unrecognized_nodes(cluster: &Cluster, metadata: &Metadata) -> usize {
     let others = cluster.indices().filter(|index| !cluster.is_member(*index));
+    let is_present = |host| metadata.present_nodes().any(|node| node.host_id == host);
     others
-        .filter(|index| metadata.waiting.contains_key(&cluster.host(*index)))
+        .filter(|index| is_present(cluster.host(*index)) && is_present(host_id(*index, 0)))
         .count()
 }

@@ -8,6 +8,7 @@ use crate::workload::topology::remove_node;
 use futures_util::future::join;
 use quorate_feed::Start;
 use quorate_internode::PeerRequest;
+use quorate_request::Frontend;
 use quorate_types::ConsistencyLevel::{One, Quorum};
 use std::time::Duration;
 
@@ -90,10 +91,13 @@ impl FeedScript {
         let network = self.cluster.network();
         self.write(second, Quorum).await?;
         self.runner.sleep(PASSES).await;
+        // The sequencer learns that writes are paused, so the truncation follows while its stream is still awake.
+        let node = self.cluster.node(sequencer).ok_or("the node is down")?;
+        let before = node.metadata().epoch;
         network.drop_if(move |from, to, request| {
+            let is_cut = [from, to].contains(&sequencer) && is_metadata(request);
             // No other node may take over.
-            from != sequencer && pulls_outboxes(request)
-                || [from, to].contains(&sequencer) && is_metadata(request)
+            from != sequencer && pulls_outboxes(request) || is_cut && node.metadata().epoch > before
         });
         // The stream is idle by the time that the statement stops waiting for the sequencer, so the write must not wait.
         let write_later = async {
