@@ -105,7 +105,7 @@ pub(crate) const fn index_of(host: HostId) -> NodeIndex {
     (host.0.as_u128() as u32 / 2 - 1) as NodeIndex
 }
 
-fn address(index: NodeIndex, incarnation: u64) -> Endpoint {
+pub(crate) fn address(index: NodeIndex, incarnation: u64) -> Endpoint {
     Endpoint {
         host: format!("10.0.{incarnation}.{}", index + 1),
         port: 7000,

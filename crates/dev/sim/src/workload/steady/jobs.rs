@@ -105,7 +105,11 @@ impl Job {
             })
         };
         let has_replicas = if self == Self::Join {
-            group.iter().any(|node| *node < plan.seeds)
+            // A seed is an address, which two nodes may have exchanged.
+            let mut seeds = metadata.present_nodes().filter(|node| {
+                (0..plan.seeds).any(|seed| node.internode == crate::cluster::address(seed, 0))
+            });
+            seeds.any(|node| group.contains(&index_of(node.host_id)))
                 && metadata.keyspaces.values().all(|keyspace| covers(keyspace))
         } else {
             metadata
