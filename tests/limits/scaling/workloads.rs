@@ -263,14 +263,14 @@ pub(super) const DIMENSIONS: &[Dimension] = &[
                     keys,
                 )
             }),
+            // The client repeats the whole list for each page, so the number of pages must not grow with it.
             operation("rows", LINEAR, |keys, _| {
-                read(
-                    &format!(
-                        "SELECT v FROM k.t WHERE k = 0 AND c IN ({})",
-                        numbers(0..keys)
-                    ),
-                    keys,
-                )
+                let list = numbers(0..keys);
+                vec![Action::Read {
+                    cql: format!("SELECT v FROM k.t WHERE k = 0 AND c IN ({list})"),
+                    page_size: keys as u32 / 2,
+                    rows: keys,
+                }]
             }),
         ],
     },
