@@ -63,7 +63,9 @@ mod copy {
     mod layout;
     mod open;
     mod options;
+    mod parts;
     mod record;
+    mod record_source;
     mod row;
     mod separators;
     mod values;
