@@ -99,7 +99,10 @@ async fn expect_equal(cluster: &Cluster, table: &str) -> anyhow::Result<()> {
     let node = cluster.direct(3)?;
     let select = |table: &str| format!("SELECT k, c, s, n, WRITETIME(v) FROM {table}");
     let found = node.read_all_pages(&select(table), One, 5_000).await?;
-    ensure!(found == node.read_all_pages(&select("shop.t"), All, 5_000).await?);
+    let expected = node.read_all_pages(&select("shop.t"), All, 5_000).await?;
+    let missing: Vec<_> = expected.iter().filter(|row| !found.contains(row)).collect();
+    let extra: Vec<_> = found.iter().filter(|row| !expected.contains(row)).collect();
+    ensure!(found == expected, "missing: {missing:?}; extra: {extra:?}");
     Ok(())
 }
 

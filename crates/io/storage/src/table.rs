@@ -11,7 +11,7 @@ use crate::non_row_tokens::NonRowTokens;
 use crate::outbox_state::Outboxes;
 use crate::queue_share::QueueShare;
 use crate::write_tracker::WriteTracker;
-use quorate_cluster::TableSchema;
+use quorate_cluster::{SnapshotCopy, TableSchema};
 use quorate_data::reconcile::Versions;
 use quorate_data::skip_index::SkipIndex;
 use quorate_types::sync::{IgnorePoison, lock};
@@ -389,11 +389,11 @@ impl Table {
     }
 }
 
-/// Returns whether a table has a static column, or may have dropped one.
+/// Returns whether a table has a static column, or may have dropped one. The columns of a snapshot's copy are unknown.
 fn allows_static_rows(schema: &TableSchema) -> bool {
     let may_have_dropped_one =
         !schema.clustering().is_empty() && !schema.dropped_columns.is_empty();
-    may_have_dropped_one || !schema.statics().is_empty()
+    may_have_dropped_one || !schema.statics().is_empty() || SnapshotCopy::may_have_id(schema.id)
 }
 
 /// The column family of a table.
