@@ -46,7 +46,7 @@ use bytes::Bytes;
 use cache::ShardCache;
 use errors::IncrementError;
 use futures_util::future::{Either, join_all, select};
-use quorate_cluster::{Level, Replica};
+use quorate_cluster::{Level, Replica, ReplicaSet};
 use quorate_coordinator::{Answer, Receipt, Tally};
 use quorate_data::counter::Increments;
 use quorate_data::counter::operation::{AGE_MAX_MICROS, AHEAD_MAX_MICROS, Attempt};
@@ -517,19 +517,26 @@ fn leaders<'p, W: World>(
             silence.is_uninformed(replica.host_id), // CO4
             service.context.health.is_impaired(replica.host_id),
             silence.contains(replica.host_id),
-            links.has_faults() && !reaches_level(links, replica.host_id, planned),
+            links.has_faults()
+                && !reaches_level(links, replica.host_id, replicas.as_ref(), planned),
             replica.datacenter != *here,
         )
     });
     leaders
 }
 
-/// Returns whether a leader reaches enough replicas for the level of an increment.
+/// Returns whether a leader reaches enough replicas for the level of an increment. They may include some that are down
+/// for this node.
 #[cold]
-fn reaches_level(links: &Links, leader: HostId, planned: &PlannedWrite) -> bool {
+fn reaches_level(
+    links: &Links,
+    leader: HostId,
+    replicas: Option<&ReplicaSet>,
+    planned: &PlannedWrite,
+) -> bool {
     let mut tally = Tally::new(&planned.plan.block_for);
-    let contacts = planned.plan.contacts.iter();
-    for replica in contacts.filter(|replica| links.reaches(leader, replica.host_id)) {
+    let replicas = replicas.into_iter().flat_map(ReplicaSet::all);
+    for replica in replicas.filter(|replica| links.reaches(leader, replica.host_id)) {
         tally.count(replica);
     }
     tally.is_satisfied()
