@@ -7,7 +7,7 @@ use crate::topology::Topology;
 use crate::watch::Watch;
 use anyhow::{Context, ensure};
 use quorate_client::Access;
-use quorate_tests::proto::{MovementRequest, MovementResponse};
+use quorate_tests::proto::{Consistency, MovementRequest, MovementResponse};
 use quorate_tests::{Cluster, Direct, SUPERUSER, SUPERUSER_PASSWORD, until};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +18,9 @@ use tokio::sync::{Mutex, MutexGuard, OnceCell};
 
 /// The keyspace in which each of the first nodes is a replica of all rows.
 pub(crate) const KEYSPACE: &str = "m";
+
+/// The table that a condition creates before it isolates a node.
+pub(crate) const ISOLATION_TABLE: &str = "isolation";
 
 /// The time within which a cluster must reach a state that it reaches by itself.
 pub(crate) const STATE_TIMEOUT: Duration = Duration::from_mins(3);
@@ -226,7 +229,7 @@ impl Site {
         Ok(())
     }
 
-    /// Waits until each node whose own requests reach no other node treats the others as down.
+    /// Waits until each node whose own requests reach no other node answers `Unavailable` for [`ISOLATION_TABLE`].
     pub(crate) async fn wait_for_isolated_nodes(&self) -> anyhow::Result<()> {
         let (cuts, live) = (self.topology().cuts, self.live_nodes());
         for &node in &live {
@@ -235,8 +238,13 @@ impl Site {
                 continue;
             }
             until("the node knows it is isolated", STATE_TIMEOUT, async || {
-                let members = self.client(node, None)?.status().await?.nodes;
-                ensure!(members.iter().filter(|member| member.up).count() == 1);
+                let select = format!("SELECT k FROM {KEYSPACE}.{ISOLATION_TABLE} WHERE k = 0");
+                let client = self.client(node, None)?;
+                let read = client
+                    .execute(&select, Vec::new(), Consistency::Quorum)
+                    .await;
+                let error = read.err().context("the read succeeded")?;
+                ensure!(error.to_string().contains("Cannot achieve"), "{error}");
                 Ok(())
             })
             .await?;

@@ -206,6 +206,10 @@ impl<W: World> CatchUpService<W> {
         let (context, me) = (&self.context, self.context.me());
         while let Some(rest) = *left {
             let metadata = context.current_metadata();
+            // A starting node may have just learned of a further reason, whose work must precede this repair.
+            if metadata.catch_up.record(table, me).map(|now| now.epoch) != Some(behind.epoch) {
+                return Err(PeerFailure::stale());
+            }
             let Some((part, set)) = first_part(&metadata, table, rest) else {
                 *left = None;
                 break;
