@@ -226,7 +226,24 @@ async fn lose_two_of_five_replicas(cluster: &mut Cluster) -> anyhow::Result<Stri
     insert(cluster, 1, 0..50).await?;
     expect_rows_at_all(cluster, 50).await?;
     let dead = host_id(cluster, 5).await?;
+    let names = [
+        host_id(cluster, 4).await?,
+        cluster.host(4),
+        dead.clone(),
+        cluster.host(5),
+    ];
     cluster.kill(4)?;
+    // The order of the joins can make both nodes metadata replicas. The first is then replaced.
+    until("a metadata majority survives node 5", WAIT, async || {
+        let output = cluster.admin(1, &["describecluster"]).await?;
+        let mut lines = output.lines();
+        let line = lines.find(|line| line.starts_with("Metadata replicas"));
+        let is_listed =
+            |node: &[String]| line.is_some_and(|line| node.iter().any(|name| line.contains(name)));
+        ensure!(!names.chunks(2).all(is_listed), "{output}");
+        Ok(())
+    })
+    .await?;
     cluster.kill(5)?;
     cluster.wait_until_ready().await?;
     Ok(dead)

@@ -8,7 +8,9 @@ use super::{RangeComparer, RepairSession, RepairTrigger};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use futures_util::future::try_join_all;
+use futures_util::stream::FuturesUnordered;
 use quorate_cluster::ReplicaSet;
 use quorate_data::read::merge_replies;
 use quorate_data::{DataReply, Entry, Position, ReadCommand, ReadTarget};
@@ -17,6 +19,9 @@ use quorate_repair::ceiling::{lower_to_ceiling, newest_after};
 use quorate_types::{FailureReason, HostId, TableId, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
+
+/// A range with unseen data spends two write timeouts waiting, so ranges overlap. Each holds a page of every replica.
+const RANGES_AT_ONCE: usize = 8;
 
 /// Entries by partition key.
 type Partitions = Vec<(Bytes, Vec<Entry>)>;
@@ -57,6 +62,7 @@ async fn lower_where<W: World>(
 ) -> Result<(), PeerFailure> {
     let (context, me) = (&comparer.context, comparer.context.me());
     let metadata = context.current_metadata();
+    let mut searches = FuturesUnordered::new();
     for (range, set) in metadata.ranges_by_id(table) {
         // CU5
         let is_stranded = set.is_natural(me) && metadata.catch_up.is_stranded(table, &set);
@@ -74,9 +80,12 @@ async fn lower_where<W: World>(
             read_only: Vec::new(),
             trigger: RepairTrigger::CatchUp,
         };
-        lower_unseen_writes(&session, range).await?;
+        if searches.len() >= RANGES_AT_ONCE {
+            searches.try_next().await?;
+        }
+        searches.push(async move { lower_unseen_writes(&session, range).await });
     }
-    Ok(())
+    searches.try_collect().await
 }
 
 /// Lowers this node's unseen data in a range that it does not serve, and that has a single replica set.
