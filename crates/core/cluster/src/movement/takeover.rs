@@ -80,7 +80,12 @@ impl Metadata {
             .find(|host| liveness.down_for(**host) > DOWNTIME_MAX && !is_up(**host));
         let (absent, by) = if let Some(absent) = absent {
             (*absent, self.substitute(*absent, is_up)?)
-        } else if self.movement.is_none() && replicas.iter().all(|host| is_up(*host)) {
+        } else if self.movement.is_none()
+            // During a partial partition, a new set could take the majority away from some node.
+            && replicas
+                .iter()
+                .all(|host| is_up(*host) && !liveness.has_broken_link(*host))
+        {
             self.better_spread(|host| liveness.up_for(host) > UPTIME_MIN)?
         } else {
             return None;
