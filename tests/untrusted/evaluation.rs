@@ -193,9 +193,9 @@ fn load(table: &str, values: Vec<Vec<u8>>) -> proto::LoadRequest {
 }
 
 #[test]
-fn load_rejects_only_the_row_that_outgrows_memory() -> anyhow::Result<()> {
+fn load_rejects_only_the_row_that_outgrows_a_write() -> anyhow::Result<()> {
     with_node(Setup::nodes(1), async |cluster| {
-        let request = load("t", [1, 1_900_000, 1_000].map(integer_list).to_vec());
+        let request = load("t", [1, 1_000_000, 1_000].map(integer_list).to_vec());
         let rejected = cluster
             .direct(1)?
             .service
@@ -203,8 +203,9 @@ fn load_rejects_only_the_row_that_outgrows_memory() -> anyhow::Result<()> {
             .await?
             .into_inner()
             .rejected;
+        let limit = "a write can have at most";
         ensure!(
-            matches!(&rejected[..], [only] if only.row == 1 && only.reason.contains(TOO_LARGE)),
+            matches!(&rejected[..], [only] if only.row == 1 && only.reason.contains(limit)),
             "{rejected:?}"
         );
         Ok(())
