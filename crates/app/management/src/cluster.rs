@@ -69,8 +69,18 @@ impl<W: World> AdminApi<W> {
         let text =
             |loss: Option<MajorityLoss>| loss.map(|loss| loss.to_string()).unwrap_or_default();
         (
-            text(metadata.check_stop(me, is_available).err()),
-            text(metadata.check_drain(me, is_available, has_failed).err()),
+            text(
+                metadata
+                    .topology()
+                    .check_stop(&metadata.metadata_replicas, me, is_available)
+                    .err(),
+            ),
+            text(
+                metadata
+                    .topology()
+                    .check_drain(&metadata.metadata_replicas, me, is_available, has_failed)
+                    .err(),
+            ),
         )
     }
 
@@ -109,7 +119,7 @@ impl<W: World> AdminApi<W> {
         let metadata = self.node.current_metadata();
         let mut before = i64::MIN;
         let mut tokens = Vec::new();
-        for (token, owner) in metadata.ring().entries() {
+        for (token, owner) in metadata.placements.ring().entries() {
             let share = TokenRange::new(before, *token).map_or(0.0, TokenRange::fraction);
             before = token.value();
             let Some(node) = metadata.nodes.get(owner) else {

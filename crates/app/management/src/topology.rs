@@ -34,7 +34,10 @@ impl<W: World> AdminApi<W> {
             let table = metadata.table_by_id(*id)?;
             Some(proto::movement_response::PendingMode {
                 table: format!("{}.{}", table.keyspace, table.name),
-                repair: match (metadata.has_policy_movement(*id), table.is_transactional()) {
+                repair: match (
+                    metadata.topology().has_policy_movement(*id),
+                    table.is_transactional(),
+                ) {
                     (false, _) => 0,
                     (true, false) => 1,
                     (true, true) => 2,
@@ -49,7 +52,10 @@ impl<W: World> AdminApi<W> {
                 obstacle: obstacle.map(|error| error.to_string()).unwrap_or_default(),
             }
         });
-        let handovers = metadata.owed_handovers().into_iter();
+        let handovers = metadata
+            .absences
+            .owed_handovers(&metadata.keyspaces)
+            .into_iter();
         let handovers = handovers.filter_map(|(host, tables)| {
             Some(proto::movement_response::Handover {
                 address: metadata.nodes.get(&host)?.internode.to_string(),

@@ -190,7 +190,7 @@ impl LogIndex {
             }
         }
         let ranges = one_per_quorum.into_iter().flat_map(|((.., needs), table)| {
-            let ranges = catalog.ranges_by_id(table).into_iter();
+            let ranges = catalog.topology().ranges_by_id(table).into_iter();
             ranges.map(move |(_, replicas)| (needs, replicas))
         });
         let covered = ranges.map(|(needs, replicas)| {

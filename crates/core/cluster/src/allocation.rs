@@ -10,7 +10,7 @@
 //! The metadata log stores a join without its tokens, and each node allocates them again when it replays the entry.
 //! The result of [`allocate_tokens`] is therefore part of the data format, and must never change.
 
-use crate::{Metadata, Node, NodePosition, NodeState};
+use crate::{Node, NodePosition, NodeState, Nodes};
 use quorate_ring::balance::{Balance, Owner};
 use quorate_types::{HostId, Token, murmur3_h1};
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,13 +44,18 @@ fn owners<'a>(nodes: &[&'a Node]) -> Vec<Owner<'a>> {
 /// # Panics
 ///
 /// Panics if it allocates the wrong number of tokens, which would be a bug.
-pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> BTreeSet<Token> {
+pub fn allocate_tokens(
+    nodes: &Nodes,
+    cluster_name: &str,
+    joining: &Node,
+    num_tokens: u32,
+) -> BTreeSet<Token> {
     let num_tokens = usize::try_from(num_tokens.clamp(1, NUM_TOKENS_MAX)).unwrap_or(1);
-    let locals: Vec<&Node> = metadata
+    let locals: Vec<&Node> = nodes
         .present_nodes()
         .filter(|node| node.datacenter == joining.datacenter && !node.tokens.is_empty())
         .collect();
-    let seed = seed(metadata, joining, locals.len());
+    let seed = seed(cluster_name, joining, locals.len());
     let positions = if locals.is_empty() {
         evenly_spaced(seed, num_tokens)
     } else {
@@ -59,7 +64,7 @@ pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> 
         search(&mut balance, seed);
         balance.positions_of(locals.len())
     };
-    let mut taken: BTreeSet<Token> = metadata
+    let mut taken: BTreeSet<Token> = nodes
         .present_nodes()
         .flat_map(|node| node.tokens.iter().copied())
         .collect();
@@ -82,10 +87,10 @@ pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> 
 
 /// Returns new tokens for existing nodes that make ownership proportional to each node's number of tokens. Tokens
 /// move as little as necessary, and not at all in a datacenter that is already balanced.
-pub fn rebalanced(metadata: &Metadata) -> BTreeMap<HostId, NodePosition> {
+pub fn rebalanced(nodes: &Nodes, cluster_name: &str) -> BTreeMap<HostId, NodePosition> {
     let mut positions = BTreeMap::new();
-    for datacenter in metadata.datacenters() {
-        let members = metadata.nodes.values();
+    for datacenter in nodes.datacenters() {
+        let members = nodes.values();
         let members =
             members.filter(|node| node.state == NodeState::Normal && node.datacenter == datacenter);
         let members: Vec<&Node> = members.collect();
@@ -97,7 +102,7 @@ pub fn rebalanced(metadata: &Metadata) -> BTreeMap<HostId, NodePosition> {
         }
         let seed = members
             .first()
-            .map_or(0, |first| seed(metadata, first, members.len()));
+            .map_or(0, |first| seed(cluster_name, first, members.len()));
         let before = balance.cost();
         balance.spread();
         refine_balance(&mut balance, seed);
@@ -120,9 +125,9 @@ pub fn rebalanced(metadata: &Metadata) -> BTreeMap<HostId, NodePosition> {
 }
 
 /// Depends on names and counts only, so that clusters differ and nodes agree.
-fn seed(metadata: &Metadata, joining: &Node, local_count: usize) -> u64 {
+fn seed(cluster_name: &str, joining: &Node, local_count: usize) -> u64 {
     let mut bytes = Vec::new();
-    for text in [&metadata.cluster_name, &joining.datacenter] {
+    for text in [cluster_name, joining.datacenter.as_str()] {
         bytes.extend(text.as_bytes());
         bytes.push(0);
     }

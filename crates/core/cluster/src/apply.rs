@@ -1,5 +1,5 @@
 //! Applies transformations to the metadata. The metadata is the fold of all log entries; each submodule implements
-//! one kind of change.
+//! one kind of change. [`Metadata`] passes each entry to the part that owns it, and then lets the other parts follow.
 //!
 //! ```text
 //!   state e ──apply(transformation)──▶ state e+1, change
@@ -33,6 +33,7 @@ mod restore_schema;
 mod restore_steps;
 mod roles;
 mod routines;
+mod schema_rules;
 mod snapshots;
 mod timelines;
 mod transactions;
@@ -40,11 +41,13 @@ mod truncate;
 mod types;
 mod views;
 
+use crate::metadata::topology_of;
 use crate::{
-    BackupChange, Change, Level, Metadata, NodeChange, Refused, Routine, SchemaChange, TableSchema,
-    Transformation,
+    BackupChange, Change, Level, Metadata, NodeChange, Refused, Resource, Routine, SchemaChange,
+    TableSchema, Transformation,
 };
 use nodes::NodeUpdate;
+use schema_rules::schema_rules_of;
 use std::sync::Arc;
 
 /// The maximum encoded size of one log entry.
@@ -87,15 +90,34 @@ impl Metadata {
         let change = next.change(transformation)?;
         next.follow_feeds(self)?;
         if let Transformation::Dated { micros, .. } = transformation {
-            next.date_feeds(self, *micros)?;
+            next.feeds.date_feeds(
+                next.level,
+                next.epoch,
+                &next.keyspaces,
+                &self.keyspaces,
+                *micros,
+            )?;
         }
         next.snapshot_removed_rows(self, &change);
-        next.follow_placement();
-        next.follow_queue();
-        next.follow_absences();
-        next.follow_catch_up();
-        next.note_new_tables(self, &change);
-        let undrained = next.follow_transactions(self);
+        if next
+            .backups
+            .is_restore_misplaced(&next.keyspaces, &next.layout)
+        {
+            next.restart_restore();
+        }
+        next.queue.follow_queue(&next.keyspaces);
+        next.absences
+            .follow_absences(&next.keyspaces, next.movement.as_ref());
+        next.catch_up
+            .follow_catch_up(&next.nodes, &next.keyspaces, &next.backups);
+        next.backups
+            .note_new_tables(next.epoch, &next.keyspaces, &self.keyspaces, &change);
+        let undrained = next.transactions.follow_transactions(
+            topology_of!(next),
+            &next.backups,
+            &next.truncating,
+            (&self.keyspaces, &self.truncating),
+        );
         if requires_drain && !undrained.is_empty() {
             return Err(Refused::NeedsDrain(undrained));
         }
@@ -159,7 +181,13 @@ impl Metadata {
         match transformation {
             Transformation::Nodes(change) => self.change_nodes(change),
             Transformation::Schema(change) => self.change_schema(change),
-            Transformation::Role(change) => self.change_roles(change),
+            Transformation::Role(change) => self.roles.change_roles(
+                self.level,
+                self.epoch,
+                &self.keyspaces,
+                &self.routines,
+                change,
+            ),
             Transformation::Movement(change) => self.change_movement(change),
             Transformation::View(change) => self.change_views(change),
             Transformation::Backup(change) => self.change_backups(change),
@@ -177,7 +205,11 @@ impl Metadata {
             Transformation::CreateFirstSuperuser { name, salted_hash } => self
                 .roles
                 .create_first_superuser(self.level, self.epoch, name, salted_hash),
-            Transformation::Authored { author, asked } => self.apply_authored(author, asked),
+            Transformation::Authored { author, asked } => {
+                let change = self.change(asked)?;
+                self.roles
+                    .grant_to_author(self.level, author, asked, change)
+            }
             Transformation::Dated { undated, .. } => self.change(&undated.0),
         }
     }
@@ -192,8 +224,13 @@ impl Metadata {
             } => self.initialize(*cluster_id, cluster_name, first, *num_tokens),
             NodeChange::Join { node, num_tokens } => self.join(node, *num_tokens, None),
             NodeChange::Replace { node, dead } => self.join(node, 1, Some(*dead)),
-            NodeChange::Finalize { level } => self.finalize(*level),
-            NodeChange::Relieve { absent, by } => Ok(self.replace_metadata_replica(*absent, *by)),
+            NodeChange::Finalize { level } => self.level.finalize(&self.nodes, *level),
+            NodeChange::Relieve { absent, by } => Ok(self.metadata_replicas.exchange(
+                &self.nodes,
+                self.movement.as_ref(),
+                *absent,
+                *by,
+            )),
             NodeChange::Update {
                 host_id,
                 internode,
@@ -211,7 +248,8 @@ impl Metadata {
                     rack,
                     build,
                 };
-                self.update_node(*host_id, &update)
+                self.nodes
+                    .update_node(self.level, self.movement.as_ref(), *host_id, &update)
             }
         }
     }
@@ -223,7 +261,13 @@ impl Metadata {
                 replication,
                 durable_writes,
                 if_not_exists,
-            } => self.create_keyspace(name, replication.as_ref(), *durable_writes, *if_not_exists),
+            } => self.keyspaces.create_keyspace(
+                schema_rules_of!(self),
+                name,
+                replication.as_ref(),
+                *durable_writes,
+                *if_not_exists,
+            ),
             SchemaChange::AlterKeyspace {
                 name,
                 replication,
@@ -234,7 +278,9 @@ impl Metadata {
             SchemaChange::CreateTable {
                 definition,
                 if_not_exists,
-            } => self.create_table(definition, *if_not_exists),
+            } => self
+                .keyspaces
+                .create_table(schema_rules_of!(self), definition, *if_not_exists),
             SchemaChange::AlterTable {
                 keyspace,
                 table,
@@ -245,10 +291,10 @@ impl Metadata {
                 keyspace,
                 table,
                 if_exists,
-            } => self
-                .keyspaces
-                .check_is_not_log(keyspace, table)
-                .and_then(|()| self.drop_table(keyspace, table, *if_exists)),
+            } => {
+                self.keyspaces.check_drop_table(keyspace, table)?;
+                self.remove_table(keyspace, table, *if_exists)
+            }
             SchemaChange::CreateIndex {
                 definition,
                 if_not_exists,
@@ -279,29 +325,66 @@ impl Metadata {
                 name,
                 change,
                 if_exists,
-            } => self.alter_type(keyspace, name, change, *if_exists),
+            } => {
+                let altered = self
+                    .keyspaces
+                    .alter_type(self.level, self.epoch, keyspace, name, change, *if_exists)?;
+                if altered != Change::None {
+                    self.routines
+                        .resolve_types(&self.keyspaces)
+                        .map_err(|name| types::unknown(&name))?;
+                }
+                Ok(altered)
+            }
             SchemaChange::DropType {
                 keyspace,
                 name,
                 if_exists,
-            } => self.drop_type(keyspace, name, *if_exists),
+            } => self
+                .keyspaces
+                .drop_type(&self.routines, keyspace, name, *if_exists),
             SchemaChange::CreateRoutine {
                 routine,
                 or_replace,
                 if_not_exists,
-            } => self.create_routine(routine, *or_replace, *if_not_exists),
+            } => self.routines.create_routine(
+                self.level,
+                &self.keyspaces,
+                routine,
+                *or_replace,
+                *if_not_exists,
+            ),
             SchemaChange::DropRoutine {
                 kind,
                 name,
                 if_exists,
-            } => self.drop_routine(*kind, name, *if_exists),
-            SchemaChange::Truncate { table } => self.truncate(*table),
-            SchemaChange::PrepareTruncate { table } => self.prepare_truncate(*table),
+            } => {
+                let dropped = self.routines.drop_routine(*kind, name, *if_exists)?;
+                if dropped != Change::None {
+                    self.roles.remove_grants(
+                        |resource| matches!(resource, Resource::Function(of) if of == name),
+                    );
+                }
+                Ok(dropped)
+            }
+            SchemaChange::Truncate { table } => self.keyspaces.truncate(self.epoch, *table),
+            SchemaChange::PrepareTruncate { table } => {
+                self.truncating
+                    .prepare(self.level, self.epoch, &self.keyspaces, *table)
+            }
             SchemaChange::FinishTruncate {
                 table,
                 prepared,
                 commit,
-            } => self.finish_truncate(*table, *prepared, *commit),
+            } => {
+                if !self.truncating.finish(*table, *prepared) {
+                    Ok(Change::None)
+                } else if *commit && self.table_by_id(*table).is_some() {
+                    self.keyspaces.truncate(self.epoch, *table)
+                } else {
+                    Ok(Change::TruncateCancelled(*table))
+                }
+            }
         }
     }
 }

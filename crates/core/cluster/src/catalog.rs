@@ -4,8 +4,8 @@ mod merge;
 mod protection;
 
 use crate::{
-    BackupState, Keyspace, Keyspaces, Metadata, Refused, ReplicationStrategy, Resource, Routine,
-    SavedTable, Selection, TableSchema,
+    BackupState, Keyspace, Keyspaces, Metadata, Refused, ReplicationStrategy, Resource, Roles,
+    Routine, Routines, SavedTable, Selection, TableSchema,
 };
 use quorate_types::Token;
 use quorate_value::UserType;
@@ -27,7 +27,7 @@ impl Metadata {
         catalog.feeds = crate::FeedMetadata::default();
         catalog.catch_up = crate::CatchUp::default();
         catalog.absences = crate::Absences::default();
-        catalog.waiting.clear();
+        catalog.nodes.waiting.clear();
         catalog.truncating.clear();
         catalog.transactions = crate::TransactionMetadata {
             periods: self.transactions.periods.clone(),
@@ -44,7 +44,13 @@ impl Metadata {
         for keyspace in catalog.keyspaces.values_mut() {
             if let Some(table) = keyspace.tables.get(&selection.table) {
                 // Avoid copying and checking all other tables.
-                *keyspace = keyspace.with_tables(self.views_of(table.id).iter().chain([table]));
+                *keyspace = keyspace.with_tables(
+                    self.keyspaces
+                        .directory()
+                        .views_of(table.id)
+                        .iter()
+                        .chain([table]),
+                );
             }
             let keyspace = Arc::make_mut(keyspace);
             keyspace.tables.retain(|_, table| {
@@ -67,8 +73,9 @@ impl Metadata {
         }
         let mut roles = std::mem::take(&mut catalog.roles);
         for role in roles.values_mut().map(Arc::make_mut) {
-            role.permissions
-                .retain(|resource, _| resource.keyspace().is_none() || catalog.exists(resource));
+            role.permissions.retain(|resource, _| {
+                resource.keyspace().is_none() || catalog.objects().exists(resource)
+            });
         }
         catalog.roles = roles;
         let mut catalog = catalog.rebuilt();
@@ -83,8 +90,10 @@ impl Metadata {
     pub(crate) fn keep_absences_of(&mut self, source: &Self) {
         self.absences = source.absences.clone();
         self.catch_up.tables.clone_from(&source.catch_up.tables);
-        self.follow_absences();
-        self.follow_catch_up();
+        self.absences
+            .follow_absences(&self.keyspaces, self.movement.as_ref());
+        self.catch_up
+            .follow_catch_up(&self.nodes, &self.keyspaces, &self.backups);
     }
 
     /// Returns the catalog of all tables that is stored in the commit log archive.
@@ -101,7 +110,7 @@ impl Metadata {
         let versions = |metadata: &Self| {
             (
                 metadata.schema_epoch,
-                metadata.truncated(),
+                metadata.keyspaces.directory().truncated(),
                 metadata.layout.changed,
             )
         };
@@ -110,21 +119,6 @@ impl Metadata {
             && (versions(self) != versions(before)
                 || self.roles != before.roles
                 || jobs.any(|job| *job > before.epoch))
-    }
-
-    /// Reduces the roles of a catalog to their grants on its objects.
-    pub(crate) fn keep_only_grants(&mut self) {
-        self.roles.retain(|_, role| {
-            let role = Arc::make_mut(role);
-            role.salted_hash = None;
-            role.member_of.clear();
-            role.permissions.retain(|resource, _| {
-                resource
-                    .keyspace()
-                    .is_some_and(|name| self.keyspaces.contains_key(name))
-            });
-            !role.permissions.is_empty()
-        });
     }
 
     /// Returns the catalog for a [`RestorePlan`](crate::RestorePlan): the selected objects of `source` under their new
@@ -142,16 +136,20 @@ impl Metadata {
         let mut catalog = source.catalog(&options.selection, |_| true);
         catalog.nodes.clear();
         if !options.adds_roles {
-            catalog.keep_only_grants();
+            catalog.roles.keep_only_grants(&catalog.keyspaces);
         }
         catalog.keep_protection_of(self, options.adds_roles, warnings)?;
         if let Some(target) = &options.rename_to {
-            catalog.rename(&options.selection, target)?;
+            catalog.keyspaces.rename(&options.selection, target)?;
+            catalog
+                .routines
+                .move_to(&catalog.keyspaces, &target.keyspace)?;
+            catalog.roles.rename_resources(&options.selection, target);
         }
         if let Some(written) = &options.replication {
             for (name, keyspace) in &mut catalog.keyspaces {
                 let strategy =
-                    ReplicationStrategy::parse(name, written, &self.datacenters(), None)?;
+                    ReplicationStrategy::parse(name, written, &self.nodes.datacenters(), None)?;
                 if self
                     .keyspaces
                     .get(name)
@@ -171,7 +169,8 @@ impl Metadata {
             {
                 let replicas = |cluster: &Self| {
                     cluster
-                        .replicas_by_strategy(&keyspace.replication, Token::MAX)
+                        .placements
+                        .replicas_by_strategy(&cluster.nodes, &keyspace.replication, Token::MAX)
                         .natural
                         .len()
                 };
@@ -184,79 +183,49 @@ impl Metadata {
                 }
             }
         }
-        catalog.fit_consistency(self, warnings);
+        catalog.keyspaces.fit_consistency(&self.keyspaces, warnings);
         Ok(catalog.rebuilt())
     }
+}
 
-    /// Lowers the `consistency` options that need more replicas than their keyspaces will have in `cluster`.
-    fn fit_consistency(&mut self, cluster: &Self, warnings: &mut Vec<String>) {
-        for keyspace in self.keyspaces.values_mut().map(Arc::make_mut) {
-            let strategy = cluster
-                .keyspaces
-                .get(&keyspace.name)
-                .map_or(&keyspace.replication, |live| &live.replication);
-            for table in keyspace.tables.values_mut() {
-                let Err(reason) = table.options.consistency.check_replication(strategy) else {
-                    continue;
-                };
-                let lowered = table.options.consistency.lowered_to(strategy);
-                Arc::make_mut(table).options.consistency = lowered;
-                if table.view.is_none() {
-                    let entries: Vec<_> = lowered
-                        .to_map()
-                        .iter()
-                        .map(|(key, value)| format!("'{key}': '{value}'"))
-                        .collect();
-                    warnings.push(format!(
-                        "{} is restored with consistency = {{{}}}, because {reason}",
-                        table.full_name(),
-                        entries.join(", ")
-                    ));
-                }
-            }
-        }
-    }
-
-    fn rename(&mut self, from: &Selection, to: &Selection) -> Result<(), Refused> {
-        let keyspace = self.keyspaces.remove(&from.keyspace);
-        let Some(keyspace) = keyspace.filter(|_| from.table.is_empty() == to.table.is_empty())
-        else {
-            let message = "--as renames one keyspace to a keyspace, or one table to a table";
-            return Err(Refused::Invalid(message.to_owned()));
-        };
-        let unknown = |name| Refused::Invalid(format!("Unknown type {name}"));
-        let mut keyspace = Keyspace::clone(&keyspace);
-        keyspace.name.clone_from(&to.keyspace);
-        for user_type in keyspace.types.values_mut() {
-            *user_type = Arc::new(UserType {
-                keyspace: to.keyspace.clone(),
-                ..UserType::clone(user_type)
-            });
-        }
-        let tables = keyspace
-            .tables
-            .values()
-            .map(|table| renamed_table(table, from, to));
-        keyspace.tables = tables
-            .map(|table| (table.name.clone(), Arc::new(table)))
-            .collect();
-        keyspace.resolve_user_types(None).map_err(unknown)?;
-        self.keyspaces
-            .insert(to.keyspace.clone(), Arc::new(keyspace));
-        let routines = self.routines.values().map(|routine| Routine {
-            keyspace: to.keyspace.clone(),
+impl Routines {
+    /// Moves all routines to a keyspace.
+    fn move_to(&mut self, keyspaces: &Keyspaces, keyspace: &str) -> Result<(), Refused> {
+        let routines = self.values().map(|routine| Routine {
+            keyspace: keyspace.to_owned(),
             ..Routine::clone(routine)
         });
-        self.routines = routines
+        *self = routines
             .map(|routine| (routine.full_name(), Arc::new(routine)))
             .collect();
-        for role in self.roles.values_mut().map(Arc::make_mut) {
+        self.resolve_types(keyspaces)
+            .map_err(|name| unknown_type(&name))
+    }
+}
+
+impl Roles {
+    /// Reduces the roles of a catalog to their grants on its objects.
+    pub(crate) fn keep_only_grants(&mut self, keyspaces: &Keyspaces) {
+        self.retain(|_, role| {
+            let role = Arc::make_mut(role);
+            role.salted_hash = None;
+            role.member_of.clear();
+            role.permissions.retain(|resource, _| {
+                resource
+                    .keyspace()
+                    .is_some_and(|name| keyspaces.contains_key(name))
+            });
+            !role.permissions.is_empty()
+        });
+    }
+
+    fn rename_resources(&mut self, from: &Selection, to: &Selection) {
+        for role in self.values_mut().map(Arc::make_mut) {
             let grants = std::mem::take(&mut role.permissions).into_iter();
             role.permissions = grants
                 .map(|(resource, granted)| (renamed_resource(resource, from, to), granted))
                 .collect();
         }
-        self.resolve_routine_types().map_err(unknown)
     }
 }
 
@@ -302,6 +271,63 @@ impl Keyspaces {
         };
         Err(Refused::Invalid(message))
     }
+
+    /// Lowers the `consistency` options that need more replicas than their keyspaces will have in `cluster`.
+    fn fit_consistency(&mut self, cluster: &Self, warnings: &mut Vec<String>) {
+        for keyspace in self.values_mut().map(Arc::make_mut) {
+            let strategy = cluster
+                .get(&keyspace.name)
+                .map_or(&keyspace.replication, |live| &live.replication);
+            for table in keyspace.tables.values_mut() {
+                let Err(reason) = table.options.consistency.check_replication(strategy) else {
+                    continue;
+                };
+                let lowered = table.options.consistency.lowered_to(strategy);
+                Arc::make_mut(table).options.consistency = lowered;
+                if table.view.is_none() {
+                    let entries: Vec<_> = lowered
+                        .to_map()
+                        .iter()
+                        .map(|(key, value)| format!("'{key}': '{value}'"))
+                        .collect();
+                    warnings.push(format!(
+                        "{} is restored with consistency = {{{}}}, because {reason}",
+                        table.full_name(),
+                        entries.join(", ")
+                    ));
+                }
+            }
+        }
+    }
+
+    fn rename(&mut self, from: &Selection, to: &Selection) -> Result<(), Refused> {
+        let keyspace = self.remove(&from.keyspace);
+        let Some(keyspace) = keyspace.filter(|_| from.table.is_empty() == to.table.is_empty())
+        else {
+            let message = "--as renames one keyspace to a keyspace, or one table to a table";
+            return Err(Refused::Invalid(message.to_owned()));
+        };
+        let mut keyspace = Keyspace::clone(&keyspace);
+        keyspace.name.clone_from(&to.keyspace);
+        for user_type in keyspace.types.values_mut() {
+            *user_type = Arc::new(UserType {
+                keyspace: to.keyspace.clone(),
+                ..UserType::clone(user_type)
+            });
+        }
+        let tables = keyspace
+            .tables
+            .values()
+            .map(|table| renamed_table(table, from, to));
+        keyspace.tables = tables
+            .map(|table| (table.name.clone(), Arc::new(table)))
+            .collect();
+        keyspace
+            .resolve_user_types(None)
+            .map_err(|name| unknown_type(&name))?;
+        self.insert(to.keyspace.clone(), Arc::new(keyspace));
+        Ok(())
+    }
 }
 
 /// The objects that an operator wants to restore, and their new names.
@@ -317,6 +343,10 @@ pub struct RestoreOptions {
     pub replaces: bool,
     /// Whether missing roles are created.
     pub adds_roles: bool,
+}
+
+fn unknown_type(name: &str) -> Refused {
+    Refused::Invalid(format!("Unknown type {name}"))
 }
 
 /// Renames a table or one of its views. Indexes and views get the new table name as a prefix, so that they do not

@@ -6,8 +6,8 @@
 //!
 //! | Task | Call |
 //! |---|---|
-//! | Decide whether work can finish without some nodes | [`Metadata::check_majority`], or [`ReplicaSet::has_majority`] for one range |
-//! | Finish it without them, in the apply function of any entry | `Metadata::leave_behind` |
+//! | Decide whether work can finish without some nodes | [`CatchUp::check_majority`], or [`ReplicaSet::has_majority`] for one range |
+//! | Finish it without them, in the apply function of any entry | `CatchUp::leave_behind` |
 //! | Ask whether a node may serve a table | [`CatchUp::is_behind`] |
 //! | List a node's work | [`CatchUp::of_node`] |
 //! | Remove a record | Commit [`Transformation::CaughtUp`](crate::Transformation::CaughtUp) with [`Behind::epoch`] |
@@ -23,7 +23,9 @@
 //! * **CU5** A replica of a [stranded](CatchUp::is_stranded) range serves it only after every current replica has its
 //!   rows, and it has theirs. No transaction can run there before, so no future timestamp has to be lowered.
 
-use crate::{Access, Change, Level, Metadata, NodeState, Nodes, Refused, ReplicaSet};
+use crate::{
+    Access, BackupState, Change, Keyspaces, Level, NodeState, Nodes, Refused, ReplicaSet, Topology,
+};
 use quorate_types::{Epoch, HostId, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -205,97 +207,6 @@ impl ReplicaSet {
     }
 }
 
-impl Metadata {
-    /// Checks that each range of a table that an `absent` node replicates keeps a majority of replicas that are neither
-    /// absent nor behind (**CU1**).
-    ///
-    /// # Errors
-    /// The replicas that are absent or behind in the ranges that lack a majority.
-    pub fn check_majority(
-        &self,
-        table: TableId,
-        absent: &BTreeSet<HostId>,
-    ) -> Result<(), BTreeSet<HostId>> {
-        let has = |host| !absent.contains(&host) && !self.catch_up.is_behind(table, host);
-        let mut needed = BTreeSet::new();
-        for (_, replicas) in self.ranges_by_id(table) {
-            let hosts = || replicas.all().map(|replica| replica.host_id);
-            if hosts().any(|host| absent.contains(&host)) && !replicas.has_majority(has) {
-                needed.extend(hosts().filter(|host| !has(*host)));
-            }
-        }
-        if needed.is_empty() {
-            Ok(())
-        } else {
-            Err(needed)
-        }
-    }
-
-    /// Records that the `absent` nodes have missed work on a table, as of the entry that is being applied. Nodes that
-    /// are not replicas of the table get no record. The table must be known to [`Self::table_by_id`], so an entry that
-    /// creates it calls [`Self::rebuilt`] first. The entry must not return [`Change::None`].
-    ///
-    /// It changes nothing if it fails, which it does before [`Level::CATCH_UP`] and without a majority (**CU1**).
-    pub(crate) fn leave_behind(
-        &mut self,
-        table: TableId,
-        absent: &BTreeSet<HostId>,
-        reason: BehindReason,
-    ) -> Result<(), Refused> {
-        if absent.is_empty() {
-            return Ok(());
-        }
-        self.level
-            .require_level(Level::CATCH_UP, "Continuing without a node")?;
-        if let Err(needed) = self.check_majority(table, absent) {
-            return Err(self.nodes.lacks_majority(reason, &needed));
-        }
-        let ranges = self.ranges_by_id(table);
-        let is_replica = |host: &&HostId| ranges.iter().any(|(_, set)| set.contains(**host));
-        for host in absent.iter().filter(is_replica) {
-            self.catch_up.add(table, *host, self.epoch, reason);
-        }
-        Ok(())
-    }
-
-    /// Returns whether two nodes are behind on a table, and share a stranded range of it (**CU5**).
-    pub fn are_stranded_together(&self, table: TableId, hosts: [HostId; 2]) -> bool {
-        let catch_up = &self.catch_up;
-        hosts.iter().all(|host| catch_up.is_behind(table, *host))
-            && self.ranges_by_id(table).iter().any(|(_, set)| {
-                hosts.iter().all(|host| set.is_natural(*host)) && catch_up.is_stranded(table, set)
-            })
-    }
-
-    /// Removes the records of dropped tables and of nodes that have left (**CU3**), and the parts that nobody may load.
-    pub(crate) fn follow_catch_up(&mut self) {
-        if self.backups.restore().is_none() {
-            self.catch_up.left_out.clear();
-        }
-        if self.catch_up.is_empty() && self.catch_up.late_parts.is_empty() {
-            return;
-        }
-        // The derived data may still be that of the previous epoch.
-        let keyspaces = self.keyspaces.values();
-        let tables = keyspaces.flat_map(|keyspace| keyspace.tables.values());
-        let truncated: BTreeMap<TableId, Epoch> =
-            tables.map(|table| (table.id, table.truncated)).collect();
-        let nodes = &self.nodes;
-        self.catch_up.retain(|table, host| {
-            let node = nodes.get(&host);
-            truncated.contains_key(&table) && node.is_some_and(|node| node.state != NodeState::Left)
-        });
-        let records = &self.catch_up.tables;
-        self.catch_up.late_parts.retain(|table, part| {
-            let mut records = records.get(table).into_iter().flat_map(BTreeMap::values);
-            records.any(|behind| behind.reasons.contains(&BehindReason::Restore))
-                && truncated
-                    .get(table)
-                    .is_some_and(|epoch| *epoch <= part.published)
-        });
-    }
-}
-
 impl Nodes {
     /// Returns the error for work that cannot finish without some of the `needed` nodes.
     pub fn lacks_majority(&self, reason: BehindReason, needed: &BTreeSet<HostId>) -> Refused {
@@ -335,13 +246,115 @@ impl CatchUp {
         self.retain(|table, other| other != host || !done.contains(&table));
         Change::CaughtUp
     }
+
+    /// Checks that each range of a table that an `absent` node replicates keeps a majority of replicas that are neither
+    /// absent nor behind (**CU1**).
+    ///
+    /// # Errors
+    /// The replicas that are absent or behind in the ranges that lack a majority.
+    pub fn check_majority(
+        &self,
+        topology: Topology<'_>,
+        table: TableId,
+        absent: &BTreeSet<HostId>,
+    ) -> Result<(), BTreeSet<HostId>> {
+        let has = |host| !absent.contains(&host) && !self.is_behind(table, host);
+        let mut needed = BTreeSet::new();
+        for (_, replicas) in topology.ranges_by_id(table) {
+            let hosts = || replicas.all().map(|replica| replica.host_id);
+            if hosts().any(|host| absent.contains(&host)) && !replicas.has_majority(has) {
+                needed.extend(hosts().filter(|host| !has(*host)));
+            }
+        }
+        if needed.is_empty() {
+            Ok(())
+        } else {
+            Err(needed)
+        }
+    }
+
+    /// Records that the `absent` nodes have missed work on a table, as of the entry that is being applied. Nodes that
+    /// are not replicas of the table get no record. The table must be known to `Keyspaces::table_by_id`, so an entry
+    /// that creates it calls `Metadata::rebuilt` first. The entry must not return [`Change::None`].
+    ///
+    /// It changes nothing if it fails, which it does before [`Level::CATCH_UP`] and without a majority (**CU1**).
+    pub(crate) fn leave_behind(
+        &mut self,
+        topology: Topology<'_>,
+        table: TableId,
+        absent: &BTreeSet<HostId>,
+        reason: BehindReason,
+    ) -> Result<(), Refused> {
+        if absent.is_empty() {
+            return Ok(());
+        }
+        topology
+            .level
+            .require_level(Level::CATCH_UP, "Continuing without a node")?;
+        if let Err(needed) = self.check_majority(topology, table, absent) {
+            return Err(topology.nodes.lacks_majority(reason, &needed));
+        }
+        let ranges = topology.ranges_by_id(table);
+        let is_replica = |host: &&HostId| ranges.iter().any(|(_, set)| set.contains(**host));
+        for host in absent.iter().filter(is_replica) {
+            self.add(table, *host, topology.epoch, reason);
+        }
+        Ok(())
+    }
+
+    /// Returns whether two nodes are behind on a table, and share a stranded range of it (**CU5**).
+    pub fn are_stranded_together(
+        &self,
+        topology: Topology<'_>,
+        table: TableId,
+        hosts: [HostId; 2],
+    ) -> bool {
+        hosts.iter().all(|host| self.is_behind(table, *host))
+            && topology.ranges_by_id(table).iter().any(|(_, set)| {
+                hosts.iter().all(|host| set.is_natural(*host)) && self.is_stranded(table, set)
+            })
+    }
+
+    /// Removes the records of dropped tables and of nodes that have left (**CU3**), and the parts that nobody may load.
+    pub(crate) fn follow_catch_up(
+        &mut self,
+        nodes: &Nodes,
+        keyspaces: &Keyspaces,
+        backups: &BackupState,
+    ) {
+        if backups.restore().is_none() {
+            self.left_out.clear();
+        }
+        if self.is_empty() && self.late_parts.is_empty() {
+            return;
+        }
+        // The derived data may still be that of the previous epoch.
+        let tables = keyspaces
+            .values()
+            .flat_map(|keyspace| keyspace.tables.values());
+        let truncated: BTreeMap<TableId, Epoch> =
+            tables.map(|table| (table.id, table.truncated)).collect();
+        self.retain(|table, host| {
+            let node = nodes.get(&host);
+            truncated.contains_key(&table) && node.is_some_and(|node| node.state != NodeState::Left)
+        });
+        let records = &self.tables;
+        self.late_parts.retain(|table, part| {
+            let mut records = records.get(table).into_iter().flat_map(BTreeMap::values);
+            records.any(|behind| behind.reasons.contains(&BehindReason::Restore))
+                && truncated
+                    .get(table)
+                    .is_some_and(|epoch| *epoch <= part.published)
+        });
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::topology_of;
     use crate::testing::{applied, cluster, create_keyspace, create_table, definition, table};
-    use crate::{SchemaChange, Transformation};
+    use crate::{Metadata, SchemaChange, Transformation};
     use uuid::Uuid;
 
     fn host(number: u128) -> HostId {
@@ -365,15 +378,28 @@ mod tests {
         let (mut metadata, id) = three_replicas();
         let (second, third) = ([host(2)].into(), [host(3)].into());
         metadata
-            .leave_behind(id, &third, BehindReason::Restore)
+            .catch_up
+            .leave_behind(topology_of!(metadata), id, &third, BehindReason::Restore)
             .unwrap();
         assert!(metadata.catch_up.is_behind(id, host(3)));
-        assert_eq!(metadata.check_majority(id, &third), Ok(()));
         assert_eq!(
-            metadata.check_majority(id, &second),
+            metadata
+                .catch_up
+                .check_majority(metadata.topology(), id, &third),
+            Ok(())
+        );
+        assert_eq!(
+            metadata
+                .catch_up
+                .check_majority(metadata.topology(), id, &second),
             Err([host(2), host(3)].into())
         );
-        let refused = metadata.leave_behind(id, &second, BehindReason::ModeChange);
+        let refused = metadata.catch_up.leave_behind(
+            topology_of!(metadata),
+            id,
+            &second,
+            BehindReason::ModeChange,
+        );
         assert!(refused.unwrap_err().to_string().contains("10.0.0.2"), "CU1");
         assert!(!metadata.catch_up.is_behind(id, host(2)));
         assert_eq!(Metadata::decode(&metadata.encode()).unwrap(), metadata);
@@ -382,17 +408,25 @@ mod tests {
     #[test]
     fn range_is_stranded_only_while_no_replica_can_catch_up() {
         let (mut metadata, id) = three_replicas();
-        let (_, set) = metadata.ranges_by_id(id).remove(0);
+        let (_, set) = metadata.topology().ranges_by_id(id).remove(0);
         let epoch = metadata.epoch;
         for number in 1..=3 {
             assert!(!metadata.catch_up.is_stranded(id, &set));
-            assert!(!metadata.are_stranded_together(id, [host(1), host(2)]));
+            assert!(!metadata.catch_up.are_stranded_together(
+                metadata.topology(),
+                id,
+                [host(1), host(2)]
+            ));
             metadata
                 .catch_up
                 .add(id, host(number), epoch, BehindReason::Restore);
         }
         assert!(metadata.catch_up.is_stranded(id, &set), "CU5");
-        assert!(metadata.are_stranded_together(id, [host(1), host(2)]));
+        assert!(metadata.catch_up.are_stranded_together(
+            metadata.topology(),
+            id,
+            [host(1), host(2)]
+        ));
         metadata
             .catch_up
             .add(id, host(3), epoch, BehindReason::LatePart);
@@ -409,11 +443,13 @@ mod tests {
         };
         let first = metadata.epoch;
         metadata
-            .leave_behind(id, &third, BehindReason::Restore)
+            .catch_up
+            .leave_behind(topology_of!(metadata), id, &third, BehindReason::Restore)
             .unwrap();
         metadata.epoch = first.next();
         metadata
-            .leave_behind(id, &third, BehindReason::ModeChange)
+            .catch_up
+            .leave_behind(topology_of!(metadata), id, &third, BehindReason::ModeChange)
             .unwrap();
         assert_eq!(
             metadata.catch_up.record(id, host(3)).unwrap().reasons.len(),
@@ -433,7 +469,13 @@ mod tests {
     fn records_vanish_with_their_table() {
         let (mut metadata, id) = three_replicas();
         metadata
-            .leave_behind(id, &[host(3)].into(), BehindReason::ViewBuild)
+            .catch_up
+            .leave_behind(
+                topology_of!(metadata),
+                id,
+                &[host(3)].into(),
+                BehindReason::ViewBuild,
+            )
             .unwrap();
         let drop = Transformation::Schema(SchemaChange::DropTable {
             keyspace: "k".to_owned(),

@@ -80,11 +80,8 @@ impl Metadata {
         for keyspace in rest.keyspaces.values_mut() {
             *keyspace = keyspace.with_tables([]);
         }
-        rest.encode_without_sections().len() + self.encoded_len_of_tables()
-    }
-
-    pub(crate) fn encode_without_sections(&self) -> Bytes {
-        self.write_without_sections().finish()
+        rest.write_without_sections().finish().len()
+            + self.keyspaces.encoded_len_of_tables(self.level)
     }
 
     fn write_without_sections(&self) -> Writer {
@@ -98,16 +95,16 @@ impl Metadata {
         self.metadata_replicas.write(&mut out);
         wire::write_all(self.roles.values(), &mut out);
         self.movement.write(&mut out);
-        self.waiting.write(&mut out);
+        self.nodes.waiting.write(&mut out);
         self.layout.write(&mut out);
         if self.level >= Level::INDEXES {
-            indexes::write(self, &mut out);
+            indexes::write(&self.keyspaces, &mut out);
         }
         if self.level >= Level::ROUTINES {
             wire::write_all(self.routines.values(), &mut out);
         }
         if self.level >= Level::VIEWS {
-            views::write(self, &mut out);
+            views::write(&self.keyspaces, &mut out);
         }
         if self.level >= Level::PREPARED_TRUNCATE {
             self.truncating.write(&mut out);
@@ -127,24 +124,24 @@ impl Metadata {
         metadata.schema_epoch.0 = Coded::read(reader)?;
         metadata.cluster_id = Coded::read(reader)?;
         metadata.cluster_name = Coded::read(reader)?;
-        metadata.nodes = wire::read_keyed(reader, |node: &Node| node.host_id)?.into();
-        metadata.keyspaces = wire::read_keyed(reader, schema::name_of)?.into();
-        metadata.metadata_replicas = Coded::read(reader)?;
+        metadata.nodes.by_id = wire::read_keyed(reader, |node: &Node| node.host_id)?;
+        metadata.keyspaces.by_name = wire::read_keyed(reader, schema::name_of)?;
+        metadata.metadata_replicas.0 = Coded::read(reader)?;
         metadata.roles = wire::read_keyed(reader, roles::name_of)?.into();
         metadata.movement = Coded::read(reader)?;
-        metadata.waiting = Coded::read(reader)?;
+        metadata.nodes.waiting = Coded::read(reader)?;
         metadata.layout = Coded::read(reader)?;
         if level >= Level::INDEXES {
-            indexes::read(&mut metadata, reader)?;
+            indexes::read(&mut metadata.keyspaces, reader)?;
         }
         if level >= Level::ROUTINES {
-            routines::read_into(&mut metadata, reader)?;
+            metadata.routines = routines::read(&metadata.keyspaces, reader)?;
         }
         if level >= Level::VIEWS {
-            views::read(&mut metadata, reader)?;
+            views::read(&mut metadata.keyspaces, reader)?;
         }
         if level >= Level::PREPARED_TRUNCATE {
-            metadata.truncating = Coded::read(reader)?;
+            metadata.truncating.0 = Coded::read(reader)?;
         }
         sections::read(&mut metadata, reader)?;
         reader.finish()?;
@@ -267,13 +264,14 @@ fn versioned(bytes: &[u8]) -> Result<(Level, Reader<'_>), CorruptMetadata> {
 
 /// Checks the invariants that span nodes and tables (**MC2**).
 fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
-    for host_id in &metadata.metadata_replicas {
+    for host_id in &metadata.metadata_replicas.0 {
         if !metadata.nodes.contains_key(host_id) {
             return corrupt(format!("metadata replica {host_id} is not a known node"));
         }
     }
     // A replacement node shares the tokens of the node that it replaces, so check each layout separately.
-    for nodes in [&metadata.nodes, &metadata.pending_nodes()] {
+    let pending = metadata.nodes.pending_nodes(metadata.movement.as_ref());
+    for nodes in [&metadata.nodes, &pending] {
         let mut tokens = BTreeSet::new();
         let nodes = nodes.values().filter(|node| node.state.owns_ranges());
         for token in nodes.flat_map(|node| &node.tokens) {
@@ -299,9 +297,9 @@ fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
     if metadata.level < Level::RATE_LIMITS && metadata.keyspaces.has_rate_limits() {
         return corrupt(format!("a rate limit at format level {}", metadata.level));
     }
-    feeds::check(metadata)?;
-    consistency::check(metadata)?;
-    roles::check(metadata)
+    feeds::check(&metadata.feeds)?;
+    consistency::check(metadata.topology())?;
+    roles::check(&metadata.roles)
 }
 
 coded_struct!(Node {

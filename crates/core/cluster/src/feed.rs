@@ -6,7 +6,7 @@ mod retention;
 
 pub use retention::{EarlierTtl, Retention};
 
-use crate::{Keyspaces, Level, Metadata, TableSchema};
+use crate::{Keyspaces, Level, Metadata, TableSchema, Topology};
 use quorate_data::change::FeedId;
 use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -136,6 +136,14 @@ impl Metadata {
             })
     }
 
+    /// Returns whether a TRUNCATE may discard a change that was planned at `epoch` and enters an outbox only now.
+    pub fn may_discard_changes(&self, table: TableId, epoch: Epoch) -> bool {
+        (self.truncating.contains_key(&table) || self.is_outdated(table, epoch))
+            && self.feed_of(table).is_some()
+    }
+}
+
+impl Topology<'_> {
     /// Returns whether the nodes that satisfy `has` are a read quorum throughout a range of a table, in each datacenter in
     /// which one is up. A part of the range is exempt if all its replicas are down.
     pub fn has_read_quorums(
@@ -145,10 +153,11 @@ impl Metadata {
         has: impl Fn(HostId) -> bool,
         is_up: impl Fn(HostId) -> bool,
     ) -> bool {
-        if self.present_nodes().all(|node| has(node.host_id)) {
+        if self.nodes.present_nodes().all(|node| has(node.host_id)) {
             return true;
         }
         let mut sets = self
+            .placements
             .parts_of(range)
             .filter_map(|part| self.replicas_in(table, part.end()));
         sets.all(|set| {
@@ -162,12 +171,6 @@ impl Metadata {
                     && scopes()
                         .all(|scope| is_met(scope) || !set.intersects_write_quorums(scope, &is_up))
         })
-    }
-
-    /// Returns whether a TRUNCATE may discard a change that was planned at `epoch` and enters an outbox only now.
-    pub fn may_discard_changes(&self, table: TableId, epoch: Epoch) -> bool {
-        (self.truncating.contains_key(&table) || self.is_outdated(table, epoch))
-            && self.feed_of(table).is_some()
     }
 }
 

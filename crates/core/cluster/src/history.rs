@@ -62,6 +62,22 @@ impl History {
             .rfind(is_shared)
             .map_or(Epoch::NONE, |mark| mark.epoch)
     }
+
+    #[cold]
+    fn ancestry_of_other(&self, epoch: Epoch, mark: HistoryMark) -> Ancestry {
+        if mark.epoch > epoch {
+            return Ancestry::Ahead;
+        }
+        let is_included = match self.hash_at(mark.epoch) {
+            Some(hash) => hash == mark.hash,
+            None => mark.hash == 0 || self.0.len() >= MARKS_MAX,
+        };
+        if is_included {
+            Ancestry::Included
+        } else {
+            Ancestry::Forked
+        }
+    }
 }
 
 impl Metadata {
@@ -101,23 +117,7 @@ impl Metadata {
         if mark == self.mark() {
             Ancestry::Included
         } else {
-            self.ancestry_of_other(mark)
-        }
-    }
-
-    #[cold]
-    fn ancestry_of_other(&self, mark: HistoryMark) -> Ancestry {
-        if mark.epoch > self.epoch {
-            return Ancestry::Ahead;
-        }
-        let is_included = match self.history.hash_at(mark.epoch) {
-            Some(hash) => hash == mark.hash,
-            None => mark.hash == 0 || self.history.0.len() >= MARKS_MAX,
-        };
-        if is_included {
-            Ancestry::Included
-        } else {
-            Ancestry::Forked
+            self.history.ancestry_of_other(self.epoch, mark)
         }
     }
 
@@ -126,9 +126,23 @@ impl Metadata {
         self.ancestry(other.mark()) == Ancestry::Forked
             || other.ancestry(self.mark()) == Ancestry::Forked
     }
+}
 
-    /// Returns whether rows that were stored under `table`, a schema from another history, mean the same in this
-    /// state. `shared` is the last epoch that the histories have in common.
+impl Keyspaces {
+    fn column_identities(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        for table in self.base_tables() {
+            out.extend(table.id.0.as_bytes());
+            for column in table.columns() {
+                out.extend(column.id.0.to_be_bytes());
+                out.extend(column.name.as_bytes());
+            }
+        }
+        out
+    }
+
+    /// Returns whether rows that were stored under `table`, a schema from another history, mean the same in these
+    /// keyspaces. `shared` is the last epoch that the histories have in common.
     pub fn can_keep_rows_of(&self, table: &TableSchema, shared: Epoch) -> bool {
         let Some(own) = self.table_by_id(table.id) else {
             return false;
@@ -157,19 +171,5 @@ impl Metadata {
                 .any(|other| other.id == dropped.id)
         });
         has_same_columns && has_same_drops
-    }
-}
-
-impl Keyspaces {
-    fn column_identities(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        for table in self.base_tables() {
-            out.extend(table.id.0.as_bytes());
-            for column in table.columns() {
-                out.extend(column.id.0.to_be_bytes());
-                out.extend(column.name.as_bytes());
-            }
-        }
-        out
     }
 }

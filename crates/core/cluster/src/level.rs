@@ -18,7 +18,7 @@
 //! * **LV1** At a level, bytes and decisions are those of the first build of that level.
 //! * **LV2** No member of a cluster is known to run a build that is older than the cluster's level.
 
-use crate::{Change, Metadata, Refused};
+use crate::{Change, Nodes, Refused};
 use std::fmt;
 
 /// Between the version and the level in the name of a build.
@@ -172,25 +172,6 @@ impl fmt::Display for Level {
     }
 }
 
-impl Metadata {
-    pub(crate) fn finalize(&mut self, level: Level) -> Result<Change, Refused> {
-        if level <= self.level {
-            return Ok(Change::None);
-        }
-        if let Some(old) = self
-            .present_nodes()
-            .find(|node| Level::of_build(&node.build) < level)
-        {
-            return Err(Refused::Node(format!(
-                "node {} runs version {}, which cannot read format level {level}: upgrade it first, or remove it from the cluster",
-                old.internode, old.build
-            )));
-        }
-        self.level = level;
-        Ok(Change::Nodes)
-    }
-}
-
 impl Level {
     /// Rejects the use of a feature before the cluster has reached its format level.
     pub fn require_level(self, level: Level, feature: &str) -> Result<(), Refused> {
@@ -212,13 +193,30 @@ impl Level {
             "the cluster is at format level {self}, which version {build} cannot read: upgrade this node"
         )))
     }
+
+    pub(crate) fn finalize(&mut self, nodes: &Nodes, level: Level) -> Result<Change, Refused> {
+        if level <= *self {
+            return Ok(Change::None);
+        }
+        if let Some(old) = nodes
+            .present_nodes()
+            .find(|node| Level::of_build(&node.build) < level)
+        {
+            return Err(Refused::Node(format!(
+                "node {} runs version {}, which cannot read format level {level}: upgrade it first, or remove it from the cluster",
+                old.internode, old.build
+            )));
+        }
+        *self = level;
+        Ok(Change::Nodes)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{cluster_of, node};
-    use crate::{Node, NodeChange, Transformation};
+    use crate::{Metadata, Node, NodeChange, Transformation};
 
     const FINALIZE: Transformation = Transformation::Nodes(NodeChange::Finalize {
         level: Level::NEWEST,

@@ -7,8 +7,9 @@
 //! transport, rows and failure detection are handled elsewhere; the crate uses no clock or randomness.
 //! The [`Planner`] turns an operator's request into the transformation that starts a range movement.
 //!
-//! [`Metadata`] consists of parts, such as [`Nodes`], [`Keyspaces`], [`Roles`] and [`BackupState`]. A rule that needs only
-//! one part is a method of that part, and takes the format level and the epoch as parameters if it needs them.
+//! [`Metadata`] consists of parts, such as [`Nodes`], [`Keyspaces`], [`Roles`] and [`BackupState`]. A part has its own
+//! queries and applies its own entries, and takes read-only references to the other parts that it needs. The README
+//! lists them.
 //!
 //! Start with [`Metadata`], then [`Transformation`], then [`TableSchema`] and [`ReplicaSet`].
 
@@ -83,14 +84,14 @@ pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;
 pub use majority_loss::MajorityLoss;
-pub use metadata::{Metadata, Missing};
+pub use metadata::{Metadata, Placements, Topology};
 pub use movement::{
     AbsenceWatch, Absences, Access, Assignment, LayoutChange, LayoutEpochs, LivenessView,
     MissedRanges, MissingParticipants, Movement, MovementPlan, MovementQueue, MovementStep,
-    NodePlan, NodePosition, PendingJoin, PlanError, PlannedChange, Planner, PolicyShortfall,
+    NodePlan, NodePosition, Participants, PlanError, PlannedChange, Planner, PolicyShortfall,
     QueueBackoff, QueuedChange, SILENCE, Takeovers,
 };
-pub use node::{Node, NodeState, Nodes};
+pub use node::{MetadataReplicas, Node, NodeState, Nodes, PendingJoin};
 pub use options::{
     FeedOptions, Property, RateLimit, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy,
     TableConsistency, TableOptions, TransactionalMode, check_staleness_bound, staleness_bound,
@@ -99,11 +100,11 @@ pub use policy_change::{PolicyChange, consistency_warnings};
 pub use quorate_ring::ReplicationStrategy;
 pub use quorum::QuorumPolicy;
 pub use ring::{PendingReplicas, Replica, ReplicaSet, TokenRing};
-pub use role::{Login, Resource, Role, Roles, SaltedHash, ShaCrypt};
+pub use role::{Login, Objects, Resource, Role, Roles, SaltedHash, ShaCrypt};
 pub use routine::{Routine, RoutineBody, RoutineKind, RoutineName, Routines};
 pub use schema::{
-    Column, ColumnKind, DroppedColumn, Keyspace, Keyspaces, Mask, SYSTEM_KEYSPACES, TableSchema,
-    is_replicated_system_keyspace, is_system_keyspace,
+    Column, ColumnKind, DroppedColumn, Keyspace, Keyspaces, Mask, Missing, SYSTEM_KEYSPACES,
+    TableDirectory, TableSchema, Truncations, is_replicated_system_keyspace, is_system_keyspace,
 };
 pub use schema_diff::changed_tables;
 pub use settings::{

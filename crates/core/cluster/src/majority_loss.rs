@@ -1,6 +1,6 @@
 //! Decides whether stopping or decommissioning a node would take away a majority that other failures have left.
 
-use crate::{Access, Metadata, Nodes};
+use crate::{Access, MetadataReplicas, Movement, Nodes, Topology};
 use quorate_types::HostId;
 use std::collections::BTreeSet;
 
@@ -16,7 +16,29 @@ pub struct MajorityLoss {
 
 const METADATA_LOG: &str = "the metadata log";
 
-impl Metadata {
+impl MetadataReplicas {
+    /// Checks that a majority of the metadata replicas is up after the `leaving` nodes have left.
+    pub(crate) fn check_majority_without(
+        &self,
+        nodes: &Nodes,
+        movement: Option<&Movement>,
+        leaving: &BTreeSet<HostId>,
+        is_up: impl Fn(HostId) -> bool,
+    ) -> Result<(), MajorityLoss> {
+        let replicas: Vec<HostId> = self
+            .without(nodes, movement, leaving)
+            .iter()
+            .copied()
+            .collect();
+        let up = replicas.iter().filter(|host| is_up(**host)).count();
+        if up < replicas.len() && up <= replicas.len() / 2 {
+            return Err(nodes.majority_loss(METADATA_LOG.to_owned(), &replicas, &is_up));
+        }
+        Ok(())
+    }
+}
+
+impl Topology<'_> {
     /// Checks that `host` can stop without taking the last quorum, or the last replica, of a token range or of the
     /// metadata log. A quorum that needs `host` even in a healthy cluster does not count, because waiting cannot help.
     ///
@@ -24,10 +46,13 @@ impl Metadata {
     /// The first such loss.
     pub fn check_stop(
         &self,
+        metadata_replicas: &MetadataReplicas,
         host: HostId,
         is_available: impl Fn(HostId) -> bool,
     ) -> Result<(), MajorityLoss> {
-        self.check_drain(host, &is_available, |other| !is_available(other))
+        self.check_drain(metadata_replicas, host, &is_available, |other| {
+            !is_available(other)
+        })
     }
 
     /// Like [`Self::check_stop`], but only for replica sets with a node that `has_failed`. An operator who has stopped
@@ -37,11 +62,17 @@ impl Metadata {
     /// The first such loss.
     pub fn check_drain(
         &self,
+        metadata_replicas: &MetadataReplicas,
         host: HostId,
         is_available: impl Fn(HostId) -> bool,
         has_failed: impl Fn(HostId) -> bool,
     ) -> Result<(), MajorityLoss> {
-        if !is_available(host) || self.present_nodes().all(|node| is_available(node.host_id)) {
+        if !is_available(host)
+            || self
+                .nodes
+                .present_nodes()
+                .all(|node| is_available(node.host_id))
+        {
             return Ok(());
         }
         let is_lost = |replicas: &[HostId], quorum: usize| {
@@ -77,32 +108,13 @@ impl Metadata {
                 }
             }
         }
-        let replicas: Vec<HostId> = self.metadata_replicas.iter().copied().collect();
+        let replicas: Vec<HostId> = metadata_replicas.iter().copied().collect();
         if is_lost(&replicas, replicas.len() / 2 + 1) {
             return Err(self.nodes.majority_loss(
                 METADATA_LOG.to_owned(),
                 &replicas,
                 &is_available,
             ));
-        }
-        Ok(())
-    }
-
-    /// Checks that a majority of the metadata replicas is up after the `leaving` nodes have left.
-    pub(crate) fn check_metadata_majority_without(
-        &self,
-        leaving: &BTreeSet<HostId>,
-        is_up: impl Fn(HostId) -> bool,
-    ) -> Result<(), MajorityLoss> {
-        let replicas: Vec<HostId> = self
-            .metadata_replicas_without(leaving)
-            .into_iter()
-            .collect();
-        let up = replicas.iter().filter(|host| is_up(**host)).count();
-        if up < replicas.len() && up <= replicas.len() / 2 {
-            return Err(self
-                .nodes
-                .majority_loss(METADATA_LOG.to_owned(), &replicas, &is_up));
         }
         Ok(())
     }
@@ -127,6 +139,7 @@ impl Nodes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Metadata;
     use crate::testing::{applied, cluster, create_keyspace, create_table, definition};
     use uuid::Uuid;
 
@@ -148,9 +161,18 @@ mod tests {
 
     #[test]
     fn stop_is_refused_only_if_other_failures_make_it_harmful() {
-        assert_eq!(replicated(2).check_stop(host(1), |_| true), Ok(()));
+        let two = replicated(2);
+        assert_eq!(
+            two.topology()
+                .check_stop(&two.metadata_replicas, host(1), |_| true),
+            Ok(())
+        );
         for nodes in [2, 3] {
-            let loss = replicated(nodes).check_stop(host(1), |one| one != host(2));
+            let metadata = replicated(nodes);
+            let loss =
+                metadata
+                    .topology()
+                    .check_stop(&metadata.metadata_replicas, host(1), |one| one != host(2));
             let loss = loss.unwrap_err();
             assert_eq!(loss.subject, "keyspace k");
             assert!(loss.to_string().contains("10.0.0.2"), "{loss}");
@@ -160,7 +182,13 @@ mod tests {
     #[test]
     fn drain_is_refused_only_if_a_missing_node_has_failed() {
         let check = |failed| {
-            replicated(3).check_drain(host(1), |one| one == host(1), |one| one == host(failed))
+            let metadata = replicated(3);
+            metadata.topology().check_drain(
+                &metadata.metadata_replicas,
+                host(1),
+                |one| one == host(1),
+                |one| one == host(failed),
+            )
         };
         assert_eq!(check(9), Ok(()));
         assert_eq!(check(2).unwrap_err().subject, "keyspace k");
@@ -171,12 +199,18 @@ mod tests {
         let metadata = replicated(5);
         let mut replicas = metadata.metadata_replicas.iter().copied();
         let (down, needed) = (replicas.next().unwrap(), replicas.next().unwrap());
-        let loss = metadata.check_stop(needed, |one| one != down).unwrap_err();
+        let loss = metadata
+            .topology()
+            .check_stop(&metadata.metadata_replicas, needed, |one| one != down)
+            .unwrap_err();
         assert_eq!(loss.subject, METADATA_LOG);
         let mut hosts = metadata.nodes.keys().copied();
         let spare = hosts.find(|one| !metadata.metadata_replicas.contains(one));
         assert_eq!(
-            metadata.check_stop(spare.unwrap(), |one| one != down),
+            metadata
+                .topology()
+                .check_stop(&metadata.metadata_replicas, spare.unwrap(), |one| one
+                    != down),
             Ok(())
         );
     }
@@ -185,7 +219,13 @@ mod tests {
     fn decommission_keeps_a_majority_of_the_metadata_replicas() {
         let leaving = [host(1)].into();
         let check = |nodes, down| {
-            replicated(nodes).check_metadata_majority_without(&leaving, |one| one != host(down))
+            let metadata = replicated(nodes);
+            metadata.metadata_replicas.check_majority_without(
+                &metadata.nodes,
+                None,
+                &leaving,
+                |one| one != host(down),
+            )
         };
         assert_eq!(check(3, 9), Ok(()));
         assert_eq!(check(3, 2).unwrap_err().subject, METADATA_LOG);

@@ -1,26 +1,36 @@
-//! Lets a part of the metadata that consists of one map have methods of its own, and still be used as that map.
+//! Lets a part of the metadata that is chiefly one map have methods of its own, and still be used as that map.
 
-/// Implements dereferencing, conversion and iteration for a tuple struct around a `BTreeMap<$key, $value>`.
+/// Implements dereferencing, conversion and iteration for a tuple struct around a `BTreeMap<$key, $value>`. A
+/// struct with further fields names that of its map, and gets no conversions.
 macro_rules! impl_map_part {
     ($part:ty, $key:ty, $value:ty) => {
+        impl_map_part!($part, $key, $value, 0);
+
+        impl From<BTreeMap<$key, $value>> for $part {
+            fn from(map: BTreeMap<$key, $value>) -> Self {
+                Self(map)
+            }
+        }
+
+        impl FromIterator<($key, $value)> for $part {
+            fn from_iter<I: IntoIterator<Item = ($key, $value)>>(entries: I) -> Self {
+                Self(entries.into_iter().collect())
+            }
+        }
+    };
+    ($part:ty, $key:ty, $value:ty, $map:tt) => {
         impl std::ops::Deref for $part {
             type Target = BTreeMap<$key, $value>;
 
             #[inline]
             fn deref(&self) -> &Self::Target {
-                &self.0
+                &self.$map
             }
         }
 
         impl std::ops::DerefMut for $part {
             fn deref_mut(&mut self) -> &mut Self::Target {
-                &mut self.0
-            }
-        }
-
-        impl From<BTreeMap<$key, $value>> for $part {
-            fn from(map: BTreeMap<$key, $value>) -> Self {
-                Self(map)
+                &mut self.$map
             }
         }
 
@@ -29,7 +39,7 @@ macro_rules! impl_map_part {
             type IntoIter = std::collections::btree_map::Iter<'a, $key, $value>;
 
             fn into_iter(self) -> Self::IntoIter {
-                self.0.iter()
+                self.$map.iter()
             }
         }
 
@@ -38,13 +48,7 @@ macro_rules! impl_map_part {
             type IntoIter = std::collections::btree_map::IterMut<'a, $key, $value>;
 
             fn into_iter(self) -> Self::IntoIter {
-                self.0.iter_mut()
-            }
-        }
-
-        impl FromIterator<($key, $value)> for $part {
-            fn from_iter<I: IntoIterator<Item = ($key, $value)>>(entries: I) -> Self {
-                Self(entries.into_iter().collect())
+                self.$map.iter_mut()
             }
         }
     };

@@ -41,7 +41,7 @@ pub use absence::{Absences, MissedRanges};
 pub use estimate::{MovementPlan, NodePlan};
 pub use excusal::AbsenceWatch;
 pub use liveness::{LivenessView, SILENCE};
-pub use participants::{MissingParticipants, PolicyShortfall};
+pub use participants::{MissingParticipants, Participants, PolicyShortfall};
 pub use plan_error::PlanError;
 pub use planner::{LayoutChange, PlannedChange, Planner};
 pub use queue::{MovementQueue, QueueBackoff, QueuedChange};
@@ -49,7 +49,7 @@ pub use takeover::{Assignment, Takeovers};
 
 use crate::{
     Keyspace, Metadata, NodeState, Nodes, PendingReplicas, Replica, ReplicaSet,
-    ReplicationStrategy, TableConsistency,
+    ReplicationStrategy, TableConsistency, Topology,
 };
 use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,15 +103,6 @@ pub struct NodePosition {
     pub rack: String,
     /// The ends of the ranges it owns.
     pub tokens: BTreeSet<Token>,
-}
-
-/// A node that is waiting to join with the next movement.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PendingJoin {
-    /// How many tokens it gets, unless it brings some.
-    pub num_tokens: u32,
-    /// The dead node whose tokens it gets.
-    pub replaces: Option<HostId>,
 }
 
 /// The epochs of the last placement changes. A request planned earlier may name the wrong replicas.
@@ -172,12 +163,6 @@ impl ReplicaSet {
 }
 
 impl Metadata {
-    /// Returns whether the current movement changes the quorum policy or the `transactional_mode` of a table.
-    pub fn has_policy_movement(&self, table: TableId) -> bool {
-        let movement = self.movement.as_ref();
-        movement.is_some_and(|movement| movement.consistency.contains_key(&table))
-    }
-
     /// Returns whether `host` must reject a request for a table because its plan, made at `epoch`, is stale
     /// (**MV2**).
     pub fn is_plan_stale(
@@ -205,7 +190,14 @@ impl Metadata {
         if epoch < table.truncated {
             return true;
         }
-        if access == Access::Write && self.views_since(table.id, epoch).next().is_some() {
+        if access == Access::Write
+            && self
+                .keyspaces
+                .directory()
+                .views_since(table.id, epoch)
+                .next()
+                .is_some()
+        {
             return true; // VW2
         }
         // The write lacks its entry for the outbox.
@@ -230,7 +222,9 @@ impl Metadata {
             Access::Write => epoch < layout.writes,
         };
         let keyspace = self.keyspaces.get(&table.keyspace);
-        is_old || !keyspace.is_some_and(|keyspace| self.asks(host, access, keyspace, range()))
+        is_old
+            || !keyspace
+                .is_some_and(|keyspace| self.topology().asks(host, access, keyspace, range()))
     }
 
     /// Returns whether a replica with this metadata may serve a request that was planned under `next`, the following
@@ -252,19 +246,20 @@ impl Metadata {
                 || self
                     .table_by_id(table)
                     .is_some_and(|schema| next.table_by_id(table) == Some(schema)))
-            && next.views_since(table, self.epoch).next().is_none()
+            && next
+                .keyspaces
+                .directory()
+                .views_since(table, self.epoch)
+                .next()
+                .is_none()
             && (access == Access::Read || saved.all(|saved| saved.id != table))
     }
+}
 
-    /// Returns whether requests for every token of the range are sent to `host`.
-    fn asks(&self, host: HostId, access: Access, keyspace: &Keyspace, range: TokenRange) -> bool {
-        self.parts_of(range)
-            .all(|part| self.replicas(keyspace, part.end()).asks(host, access))
-    }
-
-    /// Returns the nodes as they will be when the current movement completes.
-    pub(crate) fn pending_nodes(&self) -> Nodes {
-        let mut nodes = self.nodes.clone();
+impl Nodes {
+    /// Returns the nodes as they will be when `movement` completes.
+    pub(crate) fn pending_nodes(&self, movement: Option<&Movement>) -> Self {
+        let mut nodes = self.clone();
         for node in nodes.values_mut() {
             match node.state {
                 NodeState::Joining if !self.waiting.contains_key(&node.host_id) => {
@@ -277,9 +272,8 @@ impl Metadata {
                 NodeState::Joining | NodeState::Normal | NodeState::Left => {}
             }
         }
-        let positions = self
-            .movement
-            .iter()
+        let positions = movement
+            .into_iter()
             .flat_map(|movement| &movement.positions);
         for (host_id, position) in positions {
             if let Some(node) = nodes.get_mut(host_id) {
@@ -291,13 +285,34 @@ impl Metadata {
     }
 
     /// Returns whether the node is in this datacenter and rack, or will be when the current movement completes.
-    pub fn is_in_rack(&self, host_id: HostId, datacenter: &str, rack: &str) -> bool {
+    pub fn is_in_rack(
+        &self,
+        movement: Option<&Movement>,
+        host_id: HostId,
+        datacenter: &str,
+        rack: &str,
+    ) -> bool {
         let position = |movement: &Movement| Some(movement.positions.get(&host_id)?.rack == rack);
-        let will_be_in_rack = self.movement.as_ref().and_then(position);
-        let node = self.nodes.get(&host_id);
+        let will_be_in_rack = movement.and_then(position);
+        let node = self.get(&host_id);
         node.is_some_and(|node| {
             node.datacenter == datacenter && (node.rack == rack || will_be_in_rack == Some(true))
         })
+    }
+}
+
+impl Topology<'_> {
+    /// Returns whether the current movement changes the quorum policy or the `transactional_mode` of a table.
+    pub fn has_policy_movement(&self, table: TableId) -> bool {
+        self.movement
+            .is_some_and(|movement| movement.consistency.contains_key(&table))
+    }
+
+    /// Returns whether requests for every token of the range are sent to `host`.
+    fn asks(&self, host: HostId, access: Access, keyspace: &Keyspace, range: TokenRange) -> bool {
+        self.placements
+            .parts_of(range)
+            .all(|part| self.replicas(keyspace, part.end()).asks(host, access))
     }
 
     /// The ranges of a keyspace that move.
@@ -320,8 +335,8 @@ impl Metadata {
     }
 
     /// Returns the nodes that have work in the current step, counting only keyspaces that have tables.
-    pub(crate) fn participants(&self) -> BTreeSet<HostId> {
-        let Some(movement) = &self.movement else {
+    pub(crate) fn nodes_with_work(&self) -> BTreeSet<HostId> {
+        let Some(movement) = self.movement else {
             return BTreeSet::new();
         };
         let keyspaces = self.keyspaces.values();

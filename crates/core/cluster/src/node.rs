@@ -8,9 +8,54 @@ use std::fmt;
 
 /// All nodes of a cluster, including those that have left.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Nodes(BTreeMap<HostId, Node>);
+pub struct Nodes {
+    pub(crate) by_id: BTreeMap<HostId, Node>,
+    /// The nodes that will join with the next movement.
+    pub waiting: BTreeMap<HostId, PendingJoin>,
+}
 
-impl_map_part!(Nodes, HostId, Node);
+impl_map_part!(Nodes, HostId, Node, by_id);
+
+impl Nodes {
+    /// Returns all nodes that have not left, including those that are joining or leaving.
+    pub fn present_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.values().filter(|node| node.state != NodeState::Left)
+    }
+
+    /// The datacenters of the present nodes.
+    pub fn datacenters(&self) -> BTreeSet<String> {
+        self.present_nodes()
+            .map(|node| node.datacenter.clone())
+            .collect()
+    }
+}
+
+/// A node that is waiting to join with the next movement.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingJoin {
+    /// How many tokens it gets, unless it brings some.
+    pub num_tokens: u32,
+    /// The dead node whose tokens it gets.
+    pub replaces: Option<HostId>,
+}
+
+/// The nodes that decide the next entry of the metadata log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MetadataReplicas(pub BTreeSet<HostId>);
+
+impl std::ops::Deref for MetadataReplicas {
+    type Target = BTreeSet<HostId>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl std::ops::DerefMut for MetadataReplicas {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
+}
 
 /// One node of the cluster. The host id is its identity; the addresses are attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -26,7 +26,7 @@ impl PolicyChange {
     pub fn is_running(&self, metadata: &Metadata) -> bool {
         // Enabling a mode takes a second movement.
         metadata.transactions.pending_mode(self.table).is_some()
-            && metadata.has_policy_movement(self.table)
+            && metadata.topology().has_policy_movement(self.table)
             || metadata
                 .movement
                 .as_ref()
@@ -39,7 +39,7 @@ impl PolicyChange {
             return None;
         }
         if metadata.transactions.pending_mode(self.table).is_some()
-            && !metadata.has_policy_movement(self.table)
+            && !metadata.topology().has_policy_movement(self.table)
             && let Some(table) = metadata.table_by_id(self.table)
         {
             return Some(table.aborted_mode_message());

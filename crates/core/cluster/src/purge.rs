@@ -2,16 +2,16 @@
 //! moving. Otherwise purging needs a repair watermark (`core/repair`). Expired cells are treated alike, because
 //! they shadow older values as tombstones do.
 
-use crate::{Metadata, TableSchema, is_system_keyspace};
+use crate::{TableSchema, Topology, is_system_keyspace};
 use quorate_types::NowInSeconds;
 
-impl Metadata {
+impl Topology<'_> {
     /// Returns whether the table's tombstones may be purged without a repair.
     #[inline]
     pub fn can_purge_by_age(&self, table: &TableSchema) -> bool {
         // A dropped keyspace does not count as having single replicas. A node that owes a handover is a second one (AB1).
         self.movement.is_none()
-            && self.has_single_replicas(&table.keyspace)
+            && self.placements.has_single_replicas(&table.keyspace)
             && !self.absences.is_owed(table.id)
             || is_system_keyspace(&table.keyspace)
     }
@@ -41,7 +41,9 @@ mod tests {
         ] {
             metadata = testing::applied(&metadata, &transformation).unwrap();
         }
-        metadata.purge_by_age(&testing::table(&metadata, "t"), NowInSeconds(1_000))
+        metadata
+            .topology()
+            .purge_by_age(&testing::table(&metadata, "t"), NowInSeconds(1_000))
     }
 
     const SIMPLE: (&str, &str) = ("class", "SimpleStrategy");
@@ -75,7 +77,10 @@ mod tests {
     fn local_system_tables_are_purged_by_age() {
         let metadata = testing::cluster("purge", &[("dc1", "r1"), ("dc1", "r2")]);
         let now = NowInSeconds(1_000);
-        assert_eq!(metadata.purge_by_age(&batches_table(), now), Some(1_000));
+        assert_eq!(
+            metadata.topology().purge_by_age(&batches_table(), now),
+            Some(1_000)
+        );
     }
 
     #[test]
@@ -87,6 +92,11 @@ mod tests {
             if_exists: false,
         });
         let metadata = testing::applied(&before, &drop).unwrap();
-        assert_eq!(metadata.purge_by_age(&table, NowInSeconds(9_000_000)), None);
+        assert_eq!(
+            metadata
+                .topology()
+                .purge_by_age(&table, NowInSeconds(9_000_000)),
+            None
+        );
     }
 }

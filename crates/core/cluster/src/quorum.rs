@@ -13,7 +13,7 @@
 //!   older than that setting, unless a node still owes a handover of its range.
 
 use crate::{
-    Access, Keyspace, Metadata, PendingReplicas, Replica, ReplicaSet, TableConsistency, TableSchema,
+    Access, Keyspace, PendingReplicas, Replica, ReplicaSet, TableConsistency, TableSchema, Topology,
 };
 use quorate_types::{ConsistencyLevel, HostId, ProtocolBug, Token};
 use std::iter::once;
@@ -313,9 +313,41 @@ impl ReplicaSet {
         }
         self
     }
+
+    fn attach_policy(
+        &mut self,
+        keyspace: &Keyspace,
+        table: &TableSchema,
+        pending: Option<&TableConsistency>,
+    ) {
+        let current = &table.options.consistency;
+        if !current.has_policy() && pending.is_none() {
+            return;
+        }
+        let is_view = table.view.is_some();
+        self.policy = QuorumPolicy {
+            is_view,
+            ..current.policy(&keyspace.replication)
+        };
+        if pending.is_some() && self.next.is_none() {
+            self.next = Some(Arc::new(PendingReplicas {
+                strategy: keyspace.replication.clone(),
+                replicas: Arc::clone(&self.natural),
+                // There is nothing to stream, so the movement starts with its repair.
+                is_settling: true,
+                policy: self.policy,
+            }));
+        }
+        if let Some(next) = self.next.as_mut().map(Arc::make_mut) {
+            next.policy = QuorumPolicy {
+                is_view,
+                ..pending.unwrap_or(current).policy(&next.strategy)
+            };
+        }
+    }
 }
 
-impl Metadata {
+impl<'a> Topology<'a> {
     /// Returns the replicas of `token` with the quorum policy of `table`. The keyspace and the table must belong to
     /// this state.
     #[inline]
@@ -327,46 +359,22 @@ impl Metadata {
     ) -> ReplicaSet {
         let mut set = self.replicas(keyspace, token);
         if table.options.consistency.has_policy() || self.movement.is_some() {
-            self.attach_policy(keyspace, table, &mut set);
+            set.attach_policy(keyspace, table, self.pending_consistency(table));
         }
         if !self.absences.handovers.is_empty() {
-            let debtors = self.absences.debtors(table.id, self.range_at(token));
+            let debtors = self
+                .absences
+                .debtors(table.id, self.placements.range_at(token));
             set.policy.debtor = debtors.min_by_key(|host| set.is_natural(*host));
         }
         set
     }
 
-    fn attach_policy(&self, keyspace: &Keyspace, table: &TableSchema, set: &mut ReplicaSet) {
-        let (current, pending) = (&table.options.consistency, self.pending_consistency(table));
-        if !current.has_policy() && pending.is_none() {
-            return;
-        }
-        let is_view = table.view.is_some();
-        set.policy = QuorumPolicy {
-            is_view,
-            ..current.policy(&keyspace.replication)
-        };
-        if pending.is_some() && set.next.is_none() {
-            set.next = Some(Arc::new(PendingReplicas {
-                strategy: keyspace.replication.clone(),
-                replicas: Arc::clone(&set.natural),
-                // There is nothing to stream, so the movement starts with its repair.
-                is_settling: true,
-                policy: set.policy,
-            }));
-        }
-        if let Some(next) = set.next.as_mut().map(Arc::make_mut) {
-            next.policy = QuorumPolicy {
-                is_view,
-                ..pending.unwrap_or(current).policy(&next.strategy)
-            };
-        }
-    }
-
     /// Returns the option that the current movement will give a table or view.
-    pub fn pending_consistency(&self, table: &TableSchema) -> Option<&TableConsistency> {
+    #[inline]
+    pub fn pending_consistency(&self, table: &TableSchema) -> Option<&'a TableConsistency> {
         let base = table.view.as_ref().map_or(table.id, |view| view.base);
-        self.movement.as_ref()?.consistency.get(&base)
+        self.movement?.consistency.get(&base)
     }
 
     /// Returns one table for each combination of current and pending quorum policies in a keyspace.

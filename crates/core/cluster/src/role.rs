@@ -1,8 +1,8 @@
 //! Roles, resources and password hashes. These are plain data: `authorization` checks permissions, and `apply`
 //! changes roles.
 
-use crate::RoutineName;
 use crate::map_part::impl_map_part;
+use crate::{Keyspaces, RoutineName, Routines, is_system_keyspace};
 use quorate_types::{Epoch, Permission};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,6 +19,28 @@ const HASH_CHARS: usize = 60;
 pub struct Roles(BTreeMap<String, Arc<Role>>);
 
 impl_map_part!(Roles, String, Arc<Role>);
+
+/// Read-only references to the parts of the metadata that hold the objects on which permissions are granted.
+#[derive(Debug, Clone, Copy)]
+pub struct Objects<'a> {
+    pub(crate) keyspaces: &'a Keyspaces,
+    pub(crate) routines: &'a Routines,
+    pub(crate) roles: &'a Roles,
+}
+
+impl Roles {
+    pub(crate) fn objects<'a>(
+        &'a self,
+        keyspaces: &'a Keyspaces,
+        routines: &'a Routines,
+    ) -> Objects<'a> {
+        Objects {
+            keyspaces,
+            routines,
+            roles: self,
+        }
+    }
+}
 
 /// A user that may log in, or a set of permissions to be granted to other roles.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -256,6 +278,25 @@ impl fmt::Display for Resource {
             Self::AllFunctions => out.write_str("<all functions>"),
             Self::Functions(keyspace) => write!(out, "<all functions in {keyspace}>"),
             Self::Function(name) => write!(out, "<function {name}>"),
+        }
+    }
+}
+
+impl Objects<'_> {
+    /// Returns whether the object that a resource names exists.
+    pub fn exists(&self, resource: &Resource) -> bool {
+        match resource {
+            Resource::AllKeyspaces | Resource::AllRoles | Resource::AllFunctions => true,
+            Resource::Function(name) => self.routines.contains_key(name),
+            Resource::Keyspace(keyspace)
+            | Resource::AllTables(keyspace)
+            | Resource::Functions(keyspace) => {
+                is_system_keyspace(keyspace) || self.keyspaces.contains_key(keyspace)
+            }
+            Resource::Table { keyspace, name } => {
+                is_system_keyspace(keyspace) || self.keyspaces.table(keyspace, name).is_ok()
+            }
+            Resource::Role(name) => self.roles.contains_key(name),
         }
     }
 }

@@ -9,9 +9,14 @@
 //!   regulars by name.
 //! * **S2** A [`ColumnId`] is never given to two columns of one table, dropped ones included.
 
+mod table_directory;
+
+pub use table_directory::TableDirectory;
+
 use crate::map_part::impl_map_part;
 use crate::{
-    Constraint, DroppedColumns, IndexSchema, ReplicationStrategy, TableOptions, UserTypes, View,
+    Constraint, DroppedColumns, IndexSchema, Level, ReplicationStrategy, TableOptions, UserTypes,
+    View,
 };
 use bytes::Bytes;
 use quorate_data::ColumnId;
@@ -44,10 +49,76 @@ pub fn is_replicated_system_keyspace(name: &str) -> bool {
 }
 
 /// The users' keyspaces, by name.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Keyspaces(BTreeMap<String, Arc<Keyspace>>);
+#[derive(Debug, Clone, Default)]
+pub struct Keyspaces {
+    pub(crate) by_name: BTreeMap<String, Arc<Keyspace>>,
+    /// While an entry is applied, this lags behind `by_name` until [`Self::update_directory`] is called (**MD1**).
+    directory: Arc<TableDirectory>,
+}
 
-impl_map_part!(Keyspaces, String, Arc<Keyspace>);
+impl_map_part!(Keyspaces, String, Arc<Keyspace>, by_name);
+
+/// Ignores the directory, which follows from the keyspaces.
+impl PartialEq for Keyspaces {
+    fn eq(&self, other: &Self) -> bool {
+        self.by_name == other.by_name
+    }
+}
+
+impl Keyspaces {
+    /// The keyspace with this name.
+    #[inline]
+    pub fn keyspace(&self, name: &str) -> Result<&Arc<Keyspace>, Missing> {
+        self.get(name)
+            .ok_or_else(|| Missing::Keyspace(name.to_owned()))
+    }
+
+    /// The table with this name.
+    pub fn table(&self, keyspace: &str, name: &str) -> Result<&Arc<TableSchema>, Missing> {
+        self.keyspace(keyspace)?
+            .tables
+            .get(name)
+            .ok_or_else(|| Missing::Table(name.to_owned()))
+    }
+
+    /// The table with this id; `None` when it was dropped or is not known yet.
+    #[inline]
+    pub fn table_by_id(&self, id: TableId) -> Option<&Arc<TableSchema>> {
+        self.directory.by_id.get(&id)
+    }
+
+    /// Returns the look-ups and totals over all tables.
+    #[inline]
+    pub fn directory(&self) -> &TableDirectory {
+        &self.directory
+    }
+
+    pub(crate) fn update_directory(&mut self, level: Level) {
+        self.directory = self.directory.updated(&self.by_name, level);
+    }
+
+    /// Returns the sum of [`TableSchema::encoded_len`], even if the directory lags behind.
+    pub(crate) fn encoded_len_of_tables(&self, level: Level) -> usize {
+        self.directory.updated(&self.by_name, level).encoded_len
+    }
+}
+
+/// A keyspace or table that a statement names does not exist (CQL 0x2200).
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Missing {
+    /// No keyspace has this name.
+    #[error("keyspace {0} does not exist")]
+    Keyspace(String),
+    /// The keyspace has no table of this name.
+    #[error("table {0} does not exist")]
+    Table(String),
+}
+
+/// The tables that refuse writes because a truncation is prepared, with the epoch at which it was.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Truncations(pub BTreeMap<TableId, Epoch>);
+
+impl_map_part!(Truncations, TableId, Epoch);
 
 /// A namespace of tables that are replicated alike.
 #[derive(Debug, Clone, PartialEq)]

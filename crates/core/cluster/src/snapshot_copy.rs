@@ -1,7 +1,7 @@
 //! The hidden tables through which a backup reads its snapshot (**BK3**), and a node its late part of a restore
 //! (**CU4**). Like staging tables, they are in no keyspace.
 
-use crate::{BackupState, Metadata, TableSchema, batches_table};
+use crate::{BackupState, CatchUp, TableSchema, batches_table};
 use quorate_types::{Epoch, TableId};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -39,29 +39,6 @@ impl SnapshotCopy {
     }
 }
 
-impl Metadata {
-    /// Returns the schemas with which the engine stores the copies of all jobs and late parts. Their columns are placeholders.
-    pub fn snapshot_copy_schemas(&self) -> Vec<Arc<TableSchema>> {
-        let jobs = self.backups.jobs_with_snapshots();
-        let late = self.catch_up.late_parts.values().map(|part| SnapshotCopy {
-            id: part.copy,
-            job: part.published,
-            source: part.source,
-        });
-        let copies = jobs
-            .flat_map(|job| self.backups.snapshot_copies(job))
-            .chain(late);
-        let schemas = copies.map(|copy| {
-            let mut schema = Arc::unwrap_or_clone(batches_table());
-            schema.id = copy.id;
-            schema.name = format!("backup_{}_{}", copy.job, copy.source.0.simple());
-            schema.truncated = copy.job;
-            Arc::new(schema)
-        });
-        schemas.collect()
-    }
-}
-
 impl BackupState {
     /// Returns the copies that a job reads.
     pub fn snapshot_copies(&self, job: Epoch) -> Vec<SnapshotCopy> {
@@ -76,5 +53,24 @@ impl BackupState {
                 source: table.id,
             })
             .collect()
+    }
+
+    /// Returns the schemas with which the engine stores the copies of all jobs and late parts. Their columns are placeholders.
+    pub fn snapshot_copy_schemas(&self, catch_up: &CatchUp) -> Vec<Arc<TableSchema>> {
+        let jobs = self.jobs_with_snapshots();
+        let late = catch_up.late_parts.values().map(|part| SnapshotCopy {
+            id: part.copy,
+            job: part.published,
+            source: part.source,
+        });
+        let copies = jobs.flat_map(|job| self.snapshot_copies(job)).chain(late);
+        let schemas = copies.map(|copy| {
+            let mut schema = Arc::unwrap_or_clone(batches_table());
+            schema.id = copy.id;
+            schema.name = format!("backup_{}_{}", copy.job, copy.source.0.simple());
+            schema.truncated = copy.job;
+            Arc::new(schema)
+        });
+        schemas.collect()
     }
 }

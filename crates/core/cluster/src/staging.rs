@@ -2,7 +2,8 @@
 
 use crate::placement::RingMembers;
 use crate::{
-    BackupState, Metadata, ReplicaSet, StagingTable, TableSchema, TransactionalMode, batches_table,
+    BackupState, CatchUp, Keyspaces, ReplicaSet, StagingTable, TableSchema, Topology,
+    TransactionalMode, batches_table,
 };
 use quorate_types::{HostId, TableId, TokenRange};
 use std::sync::Arc;
@@ -44,41 +45,34 @@ impl ReplicaSet {
     }
 }
 
-impl Metadata {
-    /// Returns whether a user table, a view or a staging table has this ID.
-    pub fn stores_table(&self, id: TableId) -> bool {
-        self.table_by_id(id).is_some()
-            || self
-                .backups
-                .restore()
-                .is_some_and(|(.., state)| state.tables.iter().any(|table| table.id == id))
+impl CatchUp {
+    /// Returns whether the nodes that satisfy `has` hold every write to a table that a quorum has acknowledged.
+    /// Those that are behind on the table do not count.
+    pub fn is_covered(
+        &self,
+        topology: Topology<'_>,
+        table: TableId,
+        has: impl Fn(HostId) -> bool,
+    ) -> bool {
+        let has = |host| has(host) && !self.is_behind(table, host);
+        let ranges = topology.ranges_by_id(table);
+        ranges
+            .iter()
+            .all(|(_, replicas)| replicas.intersects_every_quorum(has))
     }
+}
 
+impl Topology<'_> {
     /// Returns the ranges of the ring with the replicas that a staging table will have when it is published.
     pub fn staging_ranges(&self, table: &StagingTable) -> Vec<(TokenRange, ReplicaSet)> {
-        let (ring, members) = (self.ring(), RingMembers::new(&self.nodes, self.ring()));
+        let ring = self.placements.ring();
+        let members = RingMembers::new(self.nodes, ring);
         let replicas =
             |range: TokenRange| members.replica_set(&table.replication, ring.index_of(range.end()));
         ring.ranges()
             .into_iter()
             .map(|range| (range, replicas(range)))
             .collect()
-    }
-
-    /// Returns the ranges and replicas of the table with this ID, or none if it does not exist.
-    pub fn ranges_by_id(&self, table: TableId) -> Vec<(TokenRange, ReplicaSet)> {
-        self.table_by_id(table)
-            .map_or_else(Vec::new, |table| self.ranges_of(table))
-    }
-
-    /// Returns whether the nodes that satisfy `has` hold every write to a table that a quorum has acknowledged.
-    /// Those that are behind on the table do not count.
-    pub fn is_covered(&self, table: TableId, has: impl Fn(HostId) -> bool) -> bool {
-        let has = |host| has(host) && !self.catch_up.is_behind(table, host);
-        let ranges = self.ranges_by_id(table);
-        ranges
-            .iter()
-            .all(|(_, replicas)| replicas.intersects_every_quorum(has))
     }
 }
 
@@ -108,5 +102,13 @@ impl BackupState {
         tables.any(|table| {
             table.id == id && table.options.transactional_mode != TransactionalMode::Off
         })
+    }
+
+    /// Returns whether a user table, a view or a staging table has this ID.
+    pub fn stores_table(&self, keyspaces: &Keyspaces, id: TableId) -> bool {
+        keyspaces.table_by_id(id).is_some()
+            || self
+                .restore()
+                .is_some_and(|(.., state)| state.tables.iter().any(|table| table.id == id))
     }
 }

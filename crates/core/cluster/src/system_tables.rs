@@ -1,6 +1,8 @@
 //! Node-local system tables, which exist in the storage engine but not in the metadata.
 
-use crate::{ColumnDefinition, Metadata, Property, TableDefinition, TableSchema};
+use crate::{
+    ColumnDefinition, Metadata, Property, TableDefinition, TableSchema, TransactionMetadata,
+};
 use quorate_data::ColumnId;
 use quorate_types::{Epoch, TableId};
 use quorate_value::Scalar;
@@ -64,11 +66,17 @@ fn local_table(id: TableId, name: &str, clustering: Option<&str>) -> Arc<TableSc
 
 /// Returns the node-local system tables that a cluster needs.
 pub fn system_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
-    let mut tables = vec![batches_table()];
-    if metadata.transactions.is_used {
-        tables.push(markers_table());
+    metadata.transactions.system_tables()
+}
+
+impl TransactionMetadata {
+    pub(crate) fn system_tables(&self) -> Vec<Arc<TableSchema>> {
+        let mut tables = vec![batches_table()];
+        if self.is_used {
+            tables.push(markers_table());
+        }
+        tables
     }
-    tables
 }
 
 #[cfg(test)]

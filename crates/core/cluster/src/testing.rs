@@ -86,12 +86,22 @@ pub(crate) fn check_derived(metadata: &Metadata) {
             .values()
             .flat_map(|keyspace| keyspace.tables.values())
     };
-    assert_eq!(metadata.table_count(), tables().count());
+    assert_eq!(
+        metadata.keyspaces.directory().table_count(),
+        tables().count()
+    );
     assert!(tables().all(|table| Arc::ptr_eq(metadata.table_by_id(table.id).unwrap(), table)));
-    let views = metadata.views().map(|(table, _)| table);
+    let views = metadata
+        .keyspaces
+        .directory()
+        .views()
+        .map(|(table, _)| table);
     assert!(views.eq(tables().filter(|table| table.view.is_some())));
     let truncated = tables().map(|table| table.truncated.0).max();
-    assert_eq!(metadata.truncated().0, truncated.unwrap_or(0));
+    assert_eq!(
+        metadata.keyspaces.directory().truncated().0,
+        truncated.unwrap_or(0)
+    );
     assert_eq!(
         metadata.encoded_len_without_sections(),
         metadata.encode_without_sections().len()

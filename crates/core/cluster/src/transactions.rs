@@ -19,7 +19,7 @@
 //! * **TD3** `BEGIN TRANSACTION` is refused until a movement has run from start to end without plain writes. Only
 //!   those that an excused node holds, or that are hinted for it, can arrive later.
 
-use crate::{Metadata, TableSchema, TransactionalMode};
+use crate::{Participants, TableSchema, Topology, TransactionalMode};
 use quorate_types::{Epoch, HostId, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,15 +146,7 @@ impl TableSchema {
     }
 }
 
-impl Metadata {
-    /// Returns the table whose mode the current movement enables. That movement needs or excuses every node, because any
-    /// node may hold hints or logged batches for the table.
-    pub fn table_gaining_mode(&self) -> Option<&TableSchema> {
-        let mut pending = self.transactions.enabling.keys();
-        let id = pending.find(|id| self.has_policy_movement(**id))?;
-        self.table_by_id(*id).map(AsRef::as_ref)
-    }
-
+impl Topology<'_> {
     /// Returns the size of a majority and the number of replicas that satisfy `has`, for the first range of these
     /// tables in which they are too few.
     pub fn lacking_majority(
@@ -164,7 +156,7 @@ impl Metadata {
     ) -> Option<(u32, u32)> {
         let names: BTreeSet<&String> = tables
             .iter()
-            .filter_map(|id| Some(&self.table_by_id(*id)?.keyspace))
+            .filter_map(|id| Some(&self.keyspaces.table_by_id(*id)?.keyspace))
             .collect();
         names
             .into_iter()
@@ -176,6 +168,16 @@ impl Metadata {
                 (replicas.natural.len() as u32 / 2 + 1, having.count() as u32)
             })
             .find(|(required, having)| having < required)
+    }
+}
+
+impl<'a> Participants<'a> {
+    /// Returns the table whose mode the current movement enables. That movement needs or excuses every node, because any
+    /// node may hold hints or logged batches for the table.
+    pub fn table_gaining_mode(&self) -> Option<&'a TableSchema> {
+        let mut pending = self.transactions.enabling.keys();
+        let id = pending.find(|id| self.topology.has_policy_movement(**id))?;
+        self.topology.keyspaces.table_by_id(*id).map(AsRef::as_ref)
     }
 }
 

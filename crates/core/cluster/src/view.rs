@@ -11,7 +11,7 @@
 //! * **VW2** No replica accepts a client's write to the base table that was planned before the view was created,
 //!   because that write has no view entries.
 
-use crate::{Metadata, Property, TableSchema};
+use crate::{Property, TableDirectory, TableSchema};
 use bytes::Bytes;
 use quorate_data::ColumnId;
 use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
@@ -180,7 +180,7 @@ impl ViewTest {
     }
 }
 
-impl Metadata {
+impl TableDirectory {
     /// Returns the views of a table that were created after `epoch`. A write planned at that epoch has no entries
     /// for them (**VW2**).
     pub fn views_since(

@@ -26,7 +26,7 @@ impl Metadata {
         }
         if let Change::TableAltered { keyspace, name, id } = change
             && self.transactions.pending_mode(*id).is_some()
-            && self.has_policy_movement(*id)
+            && self.topology().has_policy_movement(*id)
         {
             return vec![format!(
                 "Table {keyspace}.{name} is being repaired; transactions can use it when that finishes (see \
@@ -34,7 +34,7 @@ impl Metadata {
             )];
         }
         if let Change::TableAltered { keyspace, name, id } = change
-            && self.has_policy_movement(*id)
+            && self.topology().has_policy_movement(*id)
         {
             return vec![format!(
                 "Table {keyspace}.{name} is being repaired; the new consistency option takes effect when that \
@@ -45,8 +45,10 @@ impl Metadata {
         let (Change::KeyspaceCreated(name) | Change::KeyspaceAltered(name)) = change else {
             return Vec::new();
         };
-        let (Ok(keyspace), Some(latest)) = (self.keyspace(name), self.latest_replication(name))
-        else {
+        let latest = self
+            .queue
+            .latest_replication(&self.keyspaces, self.movement.as_ref(), name);
+        let (Ok(keyspace), Some(latest)) = (self.keyspace(name), latest) else {
             return Vec::new();
         };
         let mut warnings = self.nodes.too_few_nodes(name, latest);

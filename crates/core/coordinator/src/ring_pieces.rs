@@ -26,7 +26,7 @@ pub fn ring_pieces<'m>(
         None => Some(range),
         Some(after) if after.token > range.end() => None,
         Some(after) => {
-            let start = metadata.range_at(after.token).start();
+            let start = metadata.placements.range_at(after.token).start();
             TokenRange::new(start.max(range.start()), range.end())
         }
     };
@@ -49,7 +49,7 @@ impl Iterator for RingPieces<'_> {
         } = *self;
         let unread = self.unread.take()?;
         let keyspace = metadata.keyspaces.get(&table.keyspace)?;
-        let mut parts = metadata.parts_of(unread).map(|part| {
+        let mut parts = metadata.placements.parts_of(unread).map(|part| {
             (
                 part.end(),
                 metadata.table_replicas(keyspace, table, part.end()),

@@ -71,8 +71,8 @@ impl OpenRound {
         // An ordinary round that finds the continuation on a quorum would not deliver it to the other replicas.
         let needs_only_quorum = needs_only_majority(metadata, &request.instance, request.level);
         // TN1: a change feed must have only chosen proposals, and view entries precede a proposal.
-        let derives_nothing =
-            metadata.feed_of(table).is_none() && metadata.views_of(table).is_empty();
+        let derives_nothing = metadata.feed_of(table).is_none()
+            && metadata.keyspaces.directory().views_of(table).is_empty();
         now < self.until
             && metadata.epoch == self.epoch
             && needs_only_quorum

@@ -78,7 +78,9 @@ impl Change {
                 }
                 ReplicationStrategy::Local => {}
             }
-            let replicas_of = metadata.replica_lookup(&layout.strategy);
+            let replicas_of = metadata
+                .placements
+                .replica_lookup(&metadata.nodes, &layout.strategy);
             for (range, replicas) in &mut layout.ranges {
                 *replicas = replicas_of(range.end());
                 add_missing_nodes(replicas, &layout.strategy);

@@ -50,7 +50,7 @@ impl ProposalCutoff {
             0
         };
         // A table can keep a proposal from before it had a single replica. Its grace period may be zero.
-        let by_age = metadata.purge_by_age(schema, now).unwrap_or(0);
+        let by_age = metadata.topology().purge_by_age(schema, now).unwrap_or(0);
         let latest = now.0.saturating_sub(purge_delay.as_secs() as u32);
         let secs = by_repair.max(by_age).min(latest);
         (secs > 0).then(|| Self {

@@ -134,7 +134,7 @@ pub fn first_part(
     table: TableId,
     range: TokenRange,
 ) -> Option<(TokenRange, ReplicaSet)> {
-    let part = metadata.parts_of(range).next()?;
+    let part = metadata.placements.parts_of(range).next()?;
     Some((part, metadata.replicas_in(table, part.end())?))
 }
 

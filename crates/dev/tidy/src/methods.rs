@@ -17,7 +17,7 @@ const LARGE_TYPES: &[(&str, &str, usize)] = &[
     ("app/node", "RepairSession", 56),
     ("app/server", "Settings", 52),
     ("app/shell", "Session", 63),
-    ("core/cluster", "Metadata", 276),
+    ("core/cluster", "Metadata", 89),
     ("core/coordinator", "Read", 65),
     ("core/cql", "Parser", 208),
     ("core/system", "TableBuilder", 77),

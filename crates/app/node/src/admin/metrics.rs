@@ -213,8 +213,8 @@ impl<W: World> MetricsReader<W> {
         );
         for keyspace in metadata.keyspaces.values() {
             let (mut lost, mut next) = (0, 0);
-            let tables = metadata.tables_by_policy(keyspace);
-            for (range, replicas) in metadata.replica_ranges(keyspace) {
+            let tables = metadata.topology().tables_by_policy(keyspace);
+            for (range, replicas) in metadata.topology().replica_ranges(keyspace) {
                 // Minimum levels and quorum sizes can make a table need more than a majority.
                 let of_tables = tables
                     .iter()

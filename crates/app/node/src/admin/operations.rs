@@ -81,7 +81,7 @@ impl<W: World> Admin<W> {
     pub fn statuses(&self, keyspace: Option<&str>) -> Vec<NodeStatus> {
         let metadata = self.context.current_metadata();
         let keyspace = keyspace.and_then(|name| metadata.keyspaces.get(name));
-        let shares = metadata.ownership(keyspace.map(Arc::as_ref));
+        let shares = metadata.topology().ownership(keyspace.map(Arc::as_ref));
         metadata
             .present_nodes()
             .map(|node| {

@@ -27,7 +27,10 @@ fn lower_future_timestamps(
     mutation: EncodedMutation,
     created_millis: u64,
 ) -> Result<EncodedMutation, PeerFailure> {
-    let Some(ceiling) = metadata.ceiling_for(mutation.table, mutation.epoch) else {
+    let Some(ceiling) = metadata
+        .participants()
+        .ceiling_for(mutation.table, mutation.epoch)
+    else {
         return Ok(mutation);
     };
     let usual_max = created_millis

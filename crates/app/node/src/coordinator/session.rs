@@ -331,7 +331,7 @@ impl Session {
             ..Entry::default()
         };
         state.add(context, table, entry());
-        for view in metadata.views_of(table) {
+        for view in metadata.keyspaces.directory().views_of(table) {
             state.add(context, view.id, entry().for_whole_table());
         }
     }
@@ -382,7 +382,7 @@ impl Session {
         // The leader writes view entries to a quorum before it proposes the row.
         let mut quorum = quorum_of(|one| matches!(one, Guarantee::Linearizable(_)));
         let metadata = context.current_metadata();
-        for view in metadata.views_of(table) {
+        for view in metadata.keyspaces.directory().views_of(table) {
             if quorum == Quorum::Cluster
                 && metadata
                     .table_by_id(table)

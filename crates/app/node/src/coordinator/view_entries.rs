@@ -25,7 +25,7 @@ impl<W: World> Writer<W> {
         metadata: &Metadata,
         mutations: &mut Vec<Mutation>,
     ) -> Result<bool, RequestError> {
-        if !metadata.has_views() {
+        if !metadata.keyspaces.directory().has_views() {
             return Ok(false);
         }
         let view_entries = self.view_entries_of(metadata, mutations)?;
@@ -65,7 +65,10 @@ impl<W: World> Writer<W> {
         mutation: &'a Mutation,
         epoch: Epoch,
     ) -> impl Iterator<Item = Result<ViewEntry, RequestError>> + 'a {
-        let views = metadata.views_since(mutation.table, epoch);
+        let views = metadata
+            .keyspaces
+            .directory()
+            .views_since(mutation.table, epoch);
         let views = views.filter_map(|table| ViewMapping::of(metadata, table.id));
         views.flat_map(|view| {
             view.view_entries(mutation, self.context.clock.next_timestamp().micros())
@@ -75,7 +78,10 @@ impl<W: World> Writer<W> {
     /// Returns whether a mutation was planned before one of its table's views was created.
     pub(crate) fn lacks_view_entries(&self, mutation: &Mutation) -> bool {
         let metadata = self.context.peek();
-        let mut later = metadata.views_since(mutation.table, mutation.epoch);
+        let mut later = metadata
+            .keyspaces
+            .directory()
+            .views_since(mutation.table, mutation.epoch);
         later.next().is_some()
     }
 
@@ -173,11 +179,16 @@ impl<W: World> Writer<W> {
             return false;
         };
         let mut reasons = failures.iter().map(|(_, reason)| *reason);
-        if !planned.has_views() || !reasons.any(|one| one == FailureReason::IncompatibleSchema) {
+        if !planned.keyspaces.directory().has_views()
+            || !reasons.any(|one| one == FailureReason::IncompatibleSchema)
+        {
             return false;
         }
         self.metadata_service.catch_up().await;
-        let (now, mut views) = (self.context.current_metadata(), planned.views());
+        let (now, mut views) = (
+            self.context.current_metadata(),
+            planned.keyspaces.directory().views(),
+        );
         views.any(|(table, _)| now.table_by_id(table.id).is_none())
     }
 }

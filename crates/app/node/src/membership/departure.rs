@@ -59,7 +59,7 @@ fn has_handed_over(host: HostId, before: &Metadata, after: &Metadata) -> bool {
         Some(movement) => !movement.dead.contains(&host),
         // If no data has to move, the entry that starts a movement also ends it.
         None => before.keyspaces.values().all(|keyspace| {
-            let mut ranges = before.replica_ranges(keyspace).into_iter();
+            let mut ranges = before.topology().replica_ranges(keyspace).into_iter();
             keyspace.tables.is_empty() || !ranges.any(|(_, set)| set.contains(host))
         }),
     };

@@ -226,7 +226,7 @@ pub fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
     users
         .chain(system_tables(metadata))
         .chain(metadata.backups.staging_schemas())
-        .chain(metadata.snapshot_copy_schemas())
+        .chain(metadata.backups.snapshot_copy_schemas(&metadata.catch_up))
         .collect()
 }
 
@@ -794,7 +794,9 @@ impl<W: World> MetadataService<W> {
             self.context.engine().set_snapshots(snapshots).await;
         }
         // A new attempt of a restore truncates its staging tables.
-        let has_truncated = metadata.truncated() > known.truncated() || restarts_restore;
+        let has_truncated = metadata.keyspaces.directory().truncated()
+            > known.keyspaces.directory().truncated()
+            || restarts_restore;
         let changes_copies = metadata.catch_up.late_parts != known.catch_up.late_parts
             || !metadata
                 .backups
@@ -1070,7 +1072,10 @@ mod tests {
         let [first, again, other] =
             [0, 0, 1].map(|number| Arc::new(apply(&state, number).unwrap().0));
         // Each application builds a ring of its own.
-        assert!(std::ptr::eq(first.ring(), again.ring()));
+        assert!(std::ptr::eq(
+            first.placements.ring(),
+            again.placements.ring()
+        ));
         assert_ne!(first, other);
         assert!(apply(&other, 1).is_err(), "the keyspace is already dropped");
     }

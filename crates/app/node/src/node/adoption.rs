@@ -106,7 +106,7 @@ impl<W: World> Adoption<'_, W> {
             .keyspaces
             .values()
             .flat_map(|keyspace| keyspace.tables.values().cloned())
-            .partition(|table| adopted.can_keep_rows_of(table, shared));
+            .partition(|table| adopted.keyspaces.can_keep_rows_of(table, shared));
         if !self.config.lost_for_good.contains(&self.me) {
             self.check_other_copies(source, &adopted, &discarded)
                 .await?;
@@ -216,7 +216,7 @@ impl<W: World> Adoption<'_, W> {
         }
         // Repair merges this node's rows into the base table, but writes no view entries for them.
         let is_kept = |id| kept.iter().any(|table| table.id == id);
-        for (view, definition) in adopted.views() {
+        for (view, definition) in adopted.keyspaces.directory().views() {
             if definition.built_through.is_some() && is_kept(definition.base) && !is_kept(view.id) {
                 tracing::warn!(
                     view = view.full_name(),

@@ -160,7 +160,9 @@ pub fn check_membership(
         });
     }
     if let Some(joined) = metadata.nodes.get(&host_id)
-        && !metadata.is_in_rack(host_id, datacenter, rack)
+        && !metadata
+            .nodes
+            .is_in_rack(metadata.movement.as_ref(), host_id, datacenter, rack)
     {
         return Err(StartError::Moved {
             datacenter: joined.datacenter.clone(),

@@ -59,7 +59,9 @@ impl<W: World> LocalReplica<W> {
         match applied {
             Err(EngineError::Stale(_)) => Ok(()),
             Err(EngineError::UnknownTable(id))
-                if !self.context.current_metadata().stores_table(id) =>
+                if !self.context.cluster.with_metadata(|metadata| {
+                    metadata.backups.stores_table(&metadata.keyspaces, id)
+                }) =>
             {
                 Ok(())
             }

@@ -70,7 +70,7 @@ impl<W: World> LocalReplica<W> {
         }
         self.acceptor.ranges_are_moving(self, metadata).await?;
         let me = self.context.me();
-        let gained = metadata.ranges_gained_by(me);
+        let gained = metadata.topology().ranges_gained_by(me);
         if !gained.is_empty() {
             self.clear(metadata.absences.ranges_to_clear(me, movement.id, gained))
                 .await?;

@@ -79,6 +79,7 @@ impl Diversion {
         // An earlier release would not apply the writes after a downgrade.
         if is_new && streams && metadata.level >= Level::BACKUPS {
             let mut tables: BTreeSet<_> = metadata
+                .topology()
                 .ranges_gained_by(context.me())
                 .into_keys()
                 .collect();

@@ -122,7 +122,11 @@ impl<W: World> Journals<W> {
     }
 
     fn is_copy(&self, table: TableId) -> bool {
-        SnapshotCopy::may_have_id(table) && !self.context.current_metadata().stores_table(table)
+        SnapshotCopy::may_have_id(table)
+            && !self
+                .context
+                .cluster
+                .with_metadata(|metadata| metadata.backups.stores_table(&metadata.keyspaces, table))
     }
 
     fn states_of_copies(&self, copies: &[TableId]) -> BTreeMap<TableId, JournalState> {

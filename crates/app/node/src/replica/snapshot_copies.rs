@@ -43,7 +43,11 @@ impl<W: World> SnapshotCopies<W> {
     /// Returns whether a table is a copy, even if its job has ended.
     #[inline]
     pub(super) fn includes(&self, table: TableId) -> bool {
-        SnapshotCopy::may_have_id(table) && !self.context.peek().stores_table(table)
+        SnapshotCopy::may_have_id(table)
+            && !self
+                .context
+                .cluster
+                .with_metadata(|metadata| metadata.backups.stores_table(&metadata.keyspaces, table))
     }
 
     /// Returns the number of times that the fence has been raised, unless it is raised now.

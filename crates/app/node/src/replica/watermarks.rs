@@ -107,7 +107,7 @@ impl<W: World> Watermarks<W> {
             return 0; // CU4
         }
         let now = self.context.clock.now_in_seconds();
-        let by_age = metadata.purge_by_age(table, now);
+        let by_age = metadata.topology().purge_by_age(table, now);
         by_age.unwrap_or_else(|| {
             self.repair_state()
                 .watermarks
@@ -163,7 +163,7 @@ impl<W: World> Watermarks<W> {
         if self
             .context
             .cluster
-            .with_metadata(|metadata| metadata.can_purge_by_age(table))
+            .with_metadata(|metadata| metadata.topology().can_purge_by_age(table))
         {
             return grace_secs;
         }

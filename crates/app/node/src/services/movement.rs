@@ -183,7 +183,10 @@ impl<W: World> MovementService<W> {
         };
         let abort = Transformation::Movement(MovementChange::Abort { movement });
         let (change, metadata) = self.metadata_service.commit(abort).await?;
-        if !metadata.is_cancelled(movement, &change) {
+        if !metadata
+            .queue
+            .is_cancelled(&metadata.layout, movement, &change)
+        {
             return Err(has_ended(movement));
         }
         Ok(())
@@ -391,7 +394,9 @@ impl<W: World> MovementService<W> {
             }
             let compared = match self.repair_participants(&metadata, &set) {
                 Ok(hosts) => {
-                    let mut hosts = metadata.without_behind(table.id, &set, hosts);
+                    let mut hosts = metadata
+                        .participants()
+                        .without_behind(table.id, &set, hosts);
                     // Of the replicas with equal digests, the first one sends its rows.
                     let here = &self.context.identity().datacenter;
                     hosts.sort_by_key(|host| {
@@ -402,7 +407,8 @@ impl<W: World> MovementService<W> {
                     });
                     // A replica that is down may return with the rows of a corrupt block.
                     let is_complete = set.all().all(|one| {
-                        hosts.contains(&one.host_id) || metadata.is_declared_dead(one.host_id)
+                        hosts.contains(&one.host_id)
+                            || metadata.topology().is_declared_dead(one.host_id)
                     });
                     let may_skip = |host| is_complete && set.is_natural(host);
                     let session = RepairSession {
@@ -435,8 +441,11 @@ impl<W: World> MovementService<W> {
         set: &ReplicaSet,
     ) -> Result<Vec<HostId>, MovementError> {
         let context = &self.context;
-        let hosts =
-            metadata.repair_participants(set, &self.stalls.view(context), DOWN_NODE_TIMEOUT);
+        let hosts = metadata.participants().repair_participants(
+            set,
+            &self.stalls.view(context),
+            DOWN_NODE_TIMEOUT,
+        );
         hosts.map_err(|missing| match missing {
             MissingParticipants::Majority(datacenter) => MovementError::NoMajority { datacenter },
             MissingParticipants::Node(host)
@@ -476,7 +485,7 @@ impl<W: World> MovementService<W> {
             {
                 return Ok(());
             }
-            let lost = metadata.ranges_not_on(service.context.me());
+            let lost = metadata.topology().ranges_not_on(service.context.me());
             service.replica.clear(lost).await?;
             let cleared = CleanupState {
                 lost_since: metadata.layout.changed,

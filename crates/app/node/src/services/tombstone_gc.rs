@@ -117,7 +117,11 @@ impl<W: World> TombstoneGc<W> {
         let context = &self.context;
         let (metadata, now) = (context.current_metadata(), context.clock.expiry_time());
         let ages = ranges.into_iter().filter_map(|(table, range)| {
-            Some((table.id, range, metadata.purge_by_age(table, now)?))
+            Some((
+                table.id,
+                range,
+                metadata.topology().purge_by_age(table, now)?,
+            ))
         });
         self.replica
             .watermarks

@@ -1,7 +1,7 @@
 //! Ownership of clusters that grow node by node.
 
 use super::*;
-use crate::{Keyspace, NodeChange, ReplicationStrategy, Transformation, testing};
+use crate::{Keyspace, Metadata, NodeChange, ReplicationStrategy, Transformation, testing};
 use std::collections::BTreeMap;
 
 fn simple(factor: u32) -> Keyspace {
@@ -48,8 +48,8 @@ fn ownership_stays_within_a_tenth_of_the_mean_from_3_to_12_nodes() {
         let mut metadata = testing::cluster(name, &[("dc1", "r1")]);
         for count in 2..=12 {
             metadata = joined(&metadata, testing::node(count, "dc1", "r1"));
-            let primary = worst(&metadata.ownership(None));
-            let replicated = worst(&metadata.ownership(Some(&simple(3))));
+            let primary = worst(&metadata.topology().ownership(None));
+            let replicated = worst(&metadata.topology().ownership(Some(&simple(3))));
             assert!(primary < 0.1, "{name}, {count} nodes: primary {primary}");
             assert!(replicated < 0.1, "{name}, {count} nodes: {replicated}");
         }
@@ -64,7 +64,7 @@ fn ownership_stays_even_over_racks() {
         let rack = format!("r{}", count % 3);
         metadata = joined(&metadata, testing::node(count + 1, "dc1", &rack));
         if count % 3 == 2 {
-            let replicated = worst(&metadata.ownership(Some(&keyspace)));
+            let replicated = worst(&metadata.topology().ownership(Some(&keyspace)));
             assert!(replicated < 0.1, "{} nodes: {replicated}", count + 1);
         }
     }
@@ -76,14 +76,20 @@ fn each_datacenter_is_balanced_for_itself() {
         .map(|index| (if index % 2 == 0 { "dc1" } else { "dc2" }, "r1"))
         .collect();
     let metadata = testing::cluster("two", &places);
-    let shares = metadata.ownership(Some(&network(&[("dc1", 3), ("dc2", 3)])));
+    let shares = metadata
+        .topology()
+        .ownership(Some(&network(&[("dc1", 3), ("dc2", 3)])));
     assert!(worst(&shares) < 0.1, "{shares:?}");
 }
 
 #[test]
 fn rebalancing_evens_ownership_after_nodes_leave() {
     let mut metadata = testing::cluster("gone", &[("dc1", "r1"); 8]);
-    assert_eq!(rebalanced(&metadata).len(), 0, "it is even enough");
+    assert_eq!(
+        rebalanced(&metadata.nodes, &metadata.cluster_name).len(),
+        0,
+        "it is even enough"
+    );
     for number in [2, 5, 7] {
         let host = HostId(uuid::Uuid::from_u128(number));
         let leave = Transformation::Movement(crate::MovementChange::Start {
@@ -93,23 +99,31 @@ fn rebalancing_evens_ownership_after_nodes_leave() {
         });
         metadata = testing::applied(&metadata, &leave).unwrap();
     }
-    let before = worst(&metadata.ownership(None));
+    let before = worst(&metadata.topology().ownership(None));
     assert!(before > 0.1, "{before}");
-    let positions = rebalanced(&metadata);
-    assert_eq!(positions, rebalanced(&metadata));
+    let positions = rebalanced(&metadata.nodes, &metadata.cluster_name);
+    assert_eq!(
+        positions,
+        rebalanced(&metadata.nodes, &metadata.cluster_name)
+    );
     let reposition = Transformation::Movement(crate::MovementChange::Reposition {
         positions,
         planned: metadata.epoch,
     });
     let even = testing::applied(&metadata, &reposition).unwrap();
     for keyspace in [None, Some(&simple(3))] {
-        let after = worst(&even.ownership(keyspace));
+        let after = worst(&even.topology().ownership(keyspace));
         assert!(after < 0.06, "{after}");
     }
     // Tokens moved, but no node got an entirely new part of the ring.
-    let pairs = metadata.ring().entries().iter().zip(even.ring().entries());
+    let pairs = metadata
+        .placements
+        .ring()
+        .entries()
+        .iter()
+        .zip(even.placements.ring().entries());
     let same = pairs.filter(|(old, new)| old.1 == new.1).count();
-    assert!(same * 3 > even.ring().len(), "{same}");
+    assert!(same * 3 > even.placements.ring().len(), "{same}");
 }
 
 /// The search alone has few steps on a large ring.
@@ -125,14 +139,14 @@ fn a_large_ring_is_evened_out_too() {
         late: BTreeSet::new(),
     });
     metadata = testing::applied(&metadata, &leave).unwrap();
-    let before = worst(&metadata.ownership(None));
+    let before = worst(&metadata.topology().ownership(None));
     let reposition = Transformation::Movement(crate::MovementChange::Reposition {
-        positions: rebalanced(&metadata),
+        positions: rebalanced(&metadata.nodes, &metadata.cluster_name),
         planned: metadata.epoch,
     });
     let even = testing::applied(&metadata, &reposition).unwrap();
     for keyspace in [None, Some(&simple(3))] {
-        let after = worst(&even.ownership(keyspace));
+        let after = worst(&even.topology().ownership(keyspace));
         assert!(after < 0.1 && after < before / 2.0, "{before} {after}");
     }
 }
@@ -146,6 +160,7 @@ fn a_node_with_twice_the_tokens_owns_twice_as_much() {
     });
     let shares: Vec<f64> = testing::applied(&metadata, &join)
         .unwrap()
+        .topology()
         .ownership(None)
         .into_values()
         .collect();
@@ -156,7 +171,7 @@ fn a_node_with_twice_the_tokens_owns_twice_as_much() {
 fn the_first_node_is_spaced_evenly_and_clusters_differ() {
     let tokens = |name: &str| -> Vec<i64> {
         let metadata = testing::cluster(name, &[("dc1", "r1")]);
-        let entries = metadata.ring().entries().iter();
+        let entries = metadata.placements.ring().entries().iter();
         entries.map(|(token, _)| token.value()).collect()
     };
     let one = tokens("one");
@@ -175,7 +190,8 @@ fn allocation_returns_exact_count_of_unused_tokens() {
         let mut metadata = Metadata::empty("counts");
         for number in 1..=4 {
             let node = testing::node(number, "dc1", "r1");
-            let tokens = allocate_tokens(&metadata, &node, num_tokens);
+            let tokens =
+                allocate_tokens(&metadata.nodes, &metadata.cluster_name, &node, num_tokens);
             assert_eq!(tokens.len(), num_tokens as usize);
             metadata = testing::applied(
                 &metadata,
@@ -191,7 +207,10 @@ fn allocation_returns_exact_count_of_unused_tokens() {
                 },
             )
             .unwrap();
-            assert_eq!(metadata.ring().len(), (num_tokens * number) as usize);
+            assert_eq!(
+                metadata.placements.ring().len(),
+                (num_tokens * number) as usize
+            );
         }
     }
 }
@@ -211,7 +230,7 @@ fn initial_splits_keep_primary_ownership_within_a_tenth() {
             ..joining
         };
         metadata = joined(&metadata, node);
-        let primary = worst(&metadata.ownership(None));
+        let primary = worst(&metadata.topology().ownership(None));
         assert!(primary < 0.1, "{number} nodes: {primary}");
     }
 }

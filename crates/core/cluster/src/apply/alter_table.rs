@@ -5,10 +5,13 @@ use super::compatible_types::can_replace;
 use super::indexes::check_unindexed;
 use super::invalid;
 use super::keyspaces::{check_modifiable, missing_table};
+use super::schema_rules::schema_rules_of;
+use crate::metadata::topology_of;
 use crate::schema::TableHead;
 use crate::{
-    Change, Column, ColumnDefinition, ColumnKind, Constraint, DroppedColumn, Level, Metadata,
-    Movement, Property, Refused, TableChange, TableConsistency, TableSchema, TransactionalMode,
+    Change, Column, ColumnDefinition, ColumnKind, Constraint, DroppedColumn, Keyspace, Level,
+    Metadata, Movement, Property, Refused, TableChange, TableConsistency, TableSchema,
+    TransactionalMode,
 };
 use quorate_data::ColumnId;
 use quorate_value::{CqlType, Scalar};
@@ -36,63 +39,12 @@ impl Metadata {
             );
         }
         let old = Arc::clone(old);
-        let mut editor = TableEditor {
-            head: old.head(),
-            columns: old
-                .columns()
-                .iter()
-                .map(|column| (column.name.clone(), column.clone()))
-                .collect(),
-            old: &old,
-        };
-        match change {
-            TableChange::AddColumns {
-                columns,
-                if_not_exists,
-            } => editor.add(
-                self,
-                &within.resolve_columns(columns, self.level)?,
-                *if_not_exists,
-            )?,
-            TableChange::DropColumns {
-                names,
-                if_exists,
-                at_micros,
-            } => editor.drop(names, *if_exists, *at_micros)?,
-            TableChange::RenameColumns { renames, if_exists } => {
-                editor.rename(renames, *if_exists)?;
-            }
-            TableChange::SetOptions(properties) => {
-                self.level.check_rate_limit(properties)?;
-                self.level.check_feed_option(properties)?;
-                editor.set_options(properties)?;
-            }
-            TableChange::ConstrainColumn {
-                name,
-                constraints,
-                if_exists,
-            } => editor.constrain(name, constraints, *if_exists)?,
-            TableChange::MaskColumn {
-                name,
-                mask,
-                if_exists,
-            } => match editor.columns.get_mut(name) {
-                Some(column) => column.mask.clone_from(mask),
-                None if *if_exists => {}
-                None => {
-                    return invalid(format!(
-                        "Column with name '{name}' doesn't exist on table '{table}'"
-                    ));
-                }
-            },
-        }
-        let mut altered = TableSchema::new(editor.head, editor.columns.into_values().collect());
-        self.level.check_constraints(&altered)?;
+        let mut altered = within.altered_table(self.level, &old, change)?;
         let old_queue = self.queue.clone();
         let pending = if let TableChange::SetOptions(properties) = change {
             self.defer_options(&old, &mut altered, properties)?
         } else {
-            self.check_transactional_mode(&altered, &BTreeMap::new())?;
+            schema_rules_of!(self).check_transactional_mode(&altered, &BTreeMap::new())?;
             None
         };
         if altered == *old && pending.is_none() && self.queue == old_queue {
@@ -104,7 +56,8 @@ impl Metadata {
             name: table.to_owned(),
             id: altered.id,
         };
-        self.alter_views_of(&altered, change)?;
+        self.keyspaces
+            .alter_views_of(self.epoch, &altered, change)?;
         self.keyspaces.put_table(altered);
         if let Some(pending) = pending {
             self.move_ranges(Movement {
@@ -122,16 +75,26 @@ impl Metadata {
         altered: &mut TableSchema,
         properties: &BTreeMap<String, Property>,
     ) -> Result<Option<TableConsistency>, Refused> {
-        self.check_transactional_mode(altered, properties)?;
+        schema_rules_of!(self).check_transactional_mode(altered, properties)?;
         let sets_mode = properties.contains_key(TransactionalMode::NAME);
         if sets_mode {
             self.queue.modes.remove(&old.id);
         }
         if !properties.contains_key(TableConsistency::NAME) {
-            if sets_mode {
-                return self.defer_transactional_mode(old, altered);
+            if !sets_mode {
+                return Ok(None);
             }
-            return Ok(None);
+            let wanted = altered.options.transactional_mode;
+            let pending = self.queue.defer_transactional_mode(
+                topology_of!(self),
+                &self.transactions,
+                old,
+                altered,
+            )?;
+            if pending.is_some() {
+                self.transactions.enabling.insert(old.id, wanted);
+            }
+            return Ok(pending);
         }
         self.queue.consistency.remove(&old.id);
         if altered.is_transactional() && !old.is_transactional() {
@@ -139,12 +102,80 @@ impl Metadata {
                 "Set transactional_mode and consistency in separate statements, because each needs its own repair",
             );
         }
-        if self.transactions.pending_mode(old.id).is_some() && (sets_mode || !self.must_queue()?) {
-            self.check_no_movement()?;
+        if self.transactions.pending_mode(old.id).is_some()
+            && (sets_mode || !Movement::must_queue(self.level, self.movement.as_ref())?)
+        {
+            Movement::check_none(self.movement.as_ref())?;
             return invalid(old.aborted_mode_message());
         }
-        self.check_consistency(altered, properties)?;
-        self.defer_consistency(old, altered)
+        schema_rules_of!(self).check_consistency(&self.keyspaces, altered, properties)?;
+        self.queue
+            .defer_consistency(topology_of!(self), &self.transactions, old, altered)
+    }
+}
+
+impl Keyspace {
+    /// Returns a table of this keyspace with `change` applied, as if no option needed a repair first.
+    fn altered_table(
+        &self,
+        level: Level,
+        old: &TableSchema,
+        change: &TableChange,
+    ) -> Result<TableSchema, Refused> {
+        let mut editor = TableEditor {
+            head: old.head(),
+            columns: old
+                .columns()
+                .iter()
+                .map(|column| (column.name.clone(), column.clone()))
+                .collect(),
+            old,
+        };
+        match change {
+            TableChange::AddColumns {
+                columns,
+                if_not_exists,
+            } => editor.add(
+                level,
+                &self.resolve_columns(columns, level)?,
+                *if_not_exists,
+            )?,
+            TableChange::DropColumns {
+                names,
+                if_exists,
+                at_micros,
+            } => editor.drop(names, *if_exists, *at_micros)?,
+            TableChange::RenameColumns { renames, if_exists } => {
+                editor.rename(renames, *if_exists)?;
+            }
+            TableChange::SetOptions(properties) => {
+                level.check_rate_limit(properties)?;
+                level.check_feed_option(properties)?;
+                editor.set_options(properties)?;
+            }
+            TableChange::ConstrainColumn {
+                name,
+                constraints,
+                if_exists,
+            } => editor.constrain(name, constraints, *if_exists)?,
+            TableChange::MaskColumn {
+                name,
+                mask,
+                if_exists,
+            } => match editor.columns.get_mut(name) {
+                Some(column) => column.mask.clone_from(mask),
+                None if *if_exists => {}
+                None => {
+                    return invalid(format!(
+                        "Column with name '{name}' doesn't exist on table '{}'",
+                        old.name
+                    ));
+                }
+            },
+        }
+        let altered = TableSchema::new(editor.head, editor.columns.into_values().collect());
+        level.check_constraints(&altered)?;
+        Ok(altered)
     }
 }
 
@@ -159,7 +190,7 @@ struct TableEditor<'a> {
 impl TableEditor<'_> {
     fn add(
         &mut self,
-        metadata: &Metadata,
+        level: Level,
         added: &[ColumnDefinition],
         if_not_exists: bool,
     ) -> Result<(), Refused> {
@@ -181,7 +212,7 @@ impl TableEditor<'_> {
                 }
                 return invalid(format!("Column with name '{}' already exists", column.name));
             }
-            self.check_addable(metadata, column, last_dropped.get(&column.name).copied())?;
+            self.check_addable(level, column, last_dropped.get(&column.name).copied())?;
             let id = self.head.next_column_id;
             let Some(next) = id.0.checked_add(1) else {
                 return invalid(format!(
@@ -206,7 +237,7 @@ impl TableEditor<'_> {
 
     fn check_addable(
         &self,
-        metadata: &Metadata,
+        level: Level,
         column: &ColumnDefinition,
         last_dropped: Option<&DroppedColumn>,
     ) -> Result<(), Refused> {
@@ -217,7 +248,7 @@ impl TableEditor<'_> {
             );
         }
         if let Some(dropped) = last_dropped {
-            check_compatible(metadata, column, dropped)?;
+            check_compatible(level, column, dropped)?;
         }
         let full_name = self.old.full_name();
         match (self.old.is_counter(), column.cql_type == Scalar::Counter) {
@@ -333,7 +364,7 @@ fn kind_of(column: &ColumnDefinition) -> ColumnKind {
 
 /// Checks that a column may take the name of a dropped one.
 fn check_compatible(
-    metadata: &Metadata,
+    level: Level,
     column: &ColumnDefinition,
     dropped: &DroppedColumn,
 ) -> Result<(), Refused> {
@@ -352,7 +383,7 @@ fn check_compatible(
     }
     if dropped.cql_type != new_type {
         // Older builds refuse this log entry, and all nodes must decide alike (LV1).
-        metadata.level.require_level(
+        level.require_level(
             Level::COMPATIBLE_TYPES,
             "Adding a dropped column again with another type",
         )?;

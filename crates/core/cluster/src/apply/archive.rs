@@ -1,36 +1,9 @@
 //! Turns the commit log archive on and off, and records the origin of new tables for point-in-time restores.
 
 use super::invalid;
-use crate::{Archive, BackupState, Change, Metadata, Refused};
+use crate::{Archive, BackupState, Change, Keyspaces, Refused};
 use quorate_types::Epoch;
 use std::collections::BTreeMap;
-
-impl Metadata {
-    pub(super) fn note_new_tables(&mut self, before: &Self, change: &Change) {
-        let Some(mut archive) = self
-            .backups
-            .archive
-            .take_if(|_| matches!(change, Change::TableCreated { .. } | Change::Restored))
-        else {
-            return;
-        };
-        for tables in [&mut archive.created, &mut archive.restored] {
-            tables.retain(|id, _| before.table_by_id(*id).is_some());
-        }
-        for table in self
-            .keyspaces
-            .base_tables()
-            .filter(|table| before.table_by_id(table.id).is_none())
-        {
-            if *change == Change::Restored {
-                archive.restored.insert(table.id, table.truncated);
-            } else {
-                archive.created.insert(table.id, self.epoch);
-            }
-        }
-        self.backups.archive = Some(archive);
-    }
-}
 
 impl BackupState {
     pub(super) fn set_archive(
@@ -60,5 +33,34 @@ impl BackupState {
             }
         }
         Ok(Change::Backups)
+    }
+
+    pub(super) fn note_new_tables(
+        &mut self,
+        epoch: Epoch,
+        keyspaces: &Keyspaces,
+        before: &Keyspaces,
+        change: &Change,
+    ) {
+        let Some(mut archive) = self
+            .archive
+            .take_if(|_| matches!(change, Change::TableCreated { .. } | Change::Restored))
+        else {
+            return;
+        };
+        for tables in [&mut archive.created, &mut archive.restored] {
+            tables.retain(|id, _| before.table_by_id(*id).is_some());
+        }
+        for table in keyspaces
+            .base_tables()
+            .filter(|table| before.table_by_id(table.id).is_none())
+        {
+            if *change == Change::Restored {
+                archive.restored.insert(table.id, table.truncated);
+            } else {
+                archive.created.insert(table.id, epoch);
+            }
+        }
+        self.archive = Some(archive);
     }
 }

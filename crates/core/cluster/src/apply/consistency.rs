@@ -2,17 +2,19 @@
 //! range movement without streaming, and takes effect when the table has been repaired.
 
 use super::invalid;
+use super::schema_rules::SchemaRules;
 use crate::{
-    Keyspace, Level, Metadata, Property, Refused, ReplicationStrategy, TableConsistency,
-    TableSchema,
+    Keyspace, Keyspaces, Level, Movement, MovementQueue, Property, Refused, ReplicationStrategy,
+    TableConsistency, TableSchema, Topology, TransactionMetadata,
 };
-use quorate_types::{ProtocolBug, TableId};
+use quorate_types::{Epoch, ProtocolBug, TableId};
 use std::collections::BTreeMap;
 
-impl Metadata {
+impl SchemaRules<'_> {
     /// Checks the option of a table or view to which `properties` have been applied.
     pub(super) fn check_consistency(
         &self,
+        keyspaces: &Keyspaces,
         table: &TableSchema,
         properties: &BTreeMap<String, Property>,
     ) -> Result<(), Refused> {
@@ -21,13 +23,11 @@ impl Metadata {
         }
         self.level
             .require_level(Level::CONSISTENCY, "The consistency option")?;
-        let current = self
-            .keyspaces
+        let current = keyspaces
             .get(&table.keyspace)
             .map(|keyspace| &keyspace.replication);
         let pending = self
             .movement
-            .as_ref()
             .and_then(|movement| movement.replication.get(&table.keyspace));
         current
             .into_iter()
@@ -47,52 +47,65 @@ impl Metadata {
             .values()
             .filter(|table| table.view.is_none())
         {
+            let pending = self
+                .movement
+                .and_then(|movement| movement.consistency.get(&table.id));
             std::iter::once(&table.options.consistency)
-                .chain(self.pending_consistency(table))
+                .chain(pending)
                 .chain(self.queue.consistency.get(&table.id))
                 .try_for_each(|option| check_replication(table, option, strategy))?;
         }
         Ok(())
     }
+}
 
+impl MovementQueue {
     /// Keeps the option of `old` in `altered` if the new one needs a repair first. Queues the new one, or returns it
     /// if its movement can start now.
     pub(super) fn defer_consistency(
         &mut self,
+        topology: Topology<'_>,
+        transactions: &TransactionMetadata,
         old: &TableSchema,
         altered: &mut TableSchema,
     ) -> Result<Option<TableConsistency>, Refused> {
         let (current, wanted) = (old.options.consistency, altered.options.consistency);
-        let pending = self.pending_consistency(old);
+        let pending = topology.pending_consistency(old);
         let keeps_minimum = current.min_write_level == wanted.min_write_level
             || ProtocolBug::TrustMinimumEarly.is_injected();
         if pending.is_none() && keeps_minimum && current.read_quorum == wanted.read_quorum {
             return Ok(None);
         }
         altered.options.consistency = current;
-        if pending == Some(&wanted) && self.transactions.pending_mode(old.id).is_none() {
+        if pending == Some(&wanted) && transactions.pending_mode(old.id).is_none() {
             // The statement was repeated.
             return Ok(None);
         }
-        if self.must_queue()? {
-            self.queue.consistency.insert(old.id, wanted);
+        if Movement::must_queue(topology.level, topology.movement)? {
+            self.consistency.insert(old.id, wanted);
             return Ok(None);
         }
         Ok(Some(wanted))
     }
+}
 
+impl Keyspaces {
     /// Sets the option of a table and its views at the end of a movement.
-    pub(super) fn install_consistency(&mut self, base: TableId, consistency: &TableConsistency) {
+    pub(super) fn install_consistency(
+        &mut self,
+        epoch: Epoch,
+        base: TableId,
+        consistency: &TableConsistency,
+    ) {
         let tables = self
             .table_by_id(base)
             .into_iter()
-            .chain(self.views_of(base));
+            .chain(self.directory().views_of(base));
         let tables: Vec<TableSchema> = tables.map(|table| TableSchema::clone(table)).collect();
         for mut table in tables {
-            (table.options.consistency, table.epoch) = (*consistency, self.epoch);
-            self.keyspaces.put_table(table);
+            (table.options.consistency, table.epoch) = (*consistency, epoch);
+            self.put_table(table);
         }
-        self.schema_epoch = self.epoch;
     }
 }
 

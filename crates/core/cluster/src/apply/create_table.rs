@@ -1,11 +1,12 @@
 //! CREATE TABLE: validates a table definition and builds its schema.
 
 use super::keyspaces::check_modifiable;
+use super::schema_rules::SchemaRules;
 use super::{invalid, is_plain_name};
 use crate::schema::TableHead;
 use crate::{
-    Change, Column, ColumnDefinition, ColumnKind, DroppedColumns, Keyspace, Keyspaces, Metadata,
-    Property, Refused, TableDefinition, TableOptions, TableSchema, system_tables,
+    Change, Column, ColumnDefinition, ColumnKind, DroppedColumns, Keyspace, Keyspaces, Property,
+    Refused, TableDefinition, TableOptions, TableSchema,
 };
 use quorate_data::ColumnId;
 use quorate_types::{Epoch, TableId};
@@ -21,53 +22,18 @@ const LEGACY_TABLES_MAX: usize = 1_000;
 /// A table's name is at most this long.
 const TABLE_NAME_CHARS_MAX: usize = 222;
 
-impl Metadata {
-    pub(super) fn create_table(
-        &mut self,
-        definition: &TableDefinition,
-        if_not_exists: bool,
-    ) -> Result<Change, Refused> {
-        check_modifiable(&definition.keyspace)?;
-        let keyspace = self.keyspaces.keyspace_of(definition)?;
-        if keyspace.tables.contains_key(&definition.name) {
-            if if_not_exists {
-                return Ok(Change::None);
-            }
-            return Err(Refused::AlreadyExists {
-                keyspace: definition.keyspace.clone(),
-                table: Some(definition.name.clone()),
-            });
-        }
-        self.check_table_limit()?;
-        self.add_table(definition)
-    }
-
-    /// Adds a table whose name is not in use, regardless of the limit on the number of tables.
-    pub(super) fn add_table(&mut self, definition: &TableDefinition) -> Result<Change, Refused> {
-        let keyspace = self.keyspaces.keyspace_of(definition)?;
-        let definition = TableDefinition {
-            columns: keyspace.resolve_columns(&definition.columns, self.level)?,
-            ..definition.clone()
-        };
-        let table = self.new_table(&definition)?;
-        self.level.check_constraints(&table)?;
-        self.check_id_is_free(table.id)?;
-        let change = Change::TableCreated {
-            keyspace: table.keyspace.clone(),
-            name: table.name.clone(),
-            id: table.id,
-        };
-        self.keyspaces.put_table(table);
-        Ok(change)
-    }
-
+impl SchemaRules<'_> {
     /// Builds the schema of a new table or view. One with an explicit ID counts as truncated at its creation, because a
     /// node may still store the rows of a dropped table with that ID.
-    pub(super) fn new_table(&self, definition: &TableDefinition) -> Result<TableSchema, Refused> {
+    pub(super) fn new_table(
+        &self,
+        keyspaces: &Keyspaces,
+        definition: &TableDefinition,
+    ) -> Result<TableSchema, Refused> {
         let mut table = TableSchema::from_definition(definition, self.epoch)?;
         self.level.check_rate_limit(&definition.options)?;
         self.level.check_feed_option(&definition.options)?;
-        self.check_consistency(&table, &definition.options)?;
+        self.check_consistency(keyspaces, &table, &definition.options)?;
         self.check_transactional_mode(&table, &definition.options)?;
         if self.level >= crate::Level::BACKUPS && definition.options.contains_key("id") {
             table.truncated = self.epoch;
@@ -75,13 +41,13 @@ impl Metadata {
         Ok(table)
     }
 
-    pub(super) fn check_table_limit(&self) -> Result<(), Refused> {
+    pub(super) fn check_table_limit(&self, keyspaces: &Keyspaces) -> Result<(), Refused> {
         let limit = if self.level < crate::Level::MANY_TABLES {
             LEGACY_TABLES_MAX
         } else {
             TABLES_MAX
         };
-        if self.table_count() >= limit {
+        if keyspaces.directory().table_count() >= limit {
             return invalid(format!(
                 "Cannot create the table: the cluster has reached the limit of {limit} tables"
             ));
@@ -90,14 +56,22 @@ impl Metadata {
     }
 
     /// Rejects an ID that is in use, because two tables with one ID would share their rows.
-    pub(super) fn check_id_is_free(&self, id: TableId) -> Result<(), Refused> {
+    pub(super) fn check_id_is_free(
+        &self,
+        keyspaces: &Keyspaces,
+        id: TableId,
+    ) -> Result<(), Refused> {
         if id.is_feed_log() && self.level >= crate::Level::FEEDS {
             return invalid(format!(
                 "Table id {id} is reserved for the log of a change feed"
             ));
         }
-        let own = [system_tables(self), self.backups.staging_schemas()].concat();
-        let mut others = own.iter().chain(self.table_by_id(id));
+        let own = [
+            self.transactions.system_tables(),
+            self.backups.staging_schemas(),
+        ]
+        .concat();
+        let mut others = own.iter().chain(keyspaces.table_by_id(id));
         match others.find(|other| other.id == id) {
             None => Ok(()),
             Some(other) => invalid(format!(
@@ -124,6 +98,50 @@ impl Keyspaces {
         Arc::make_mut(keyspace)
             .tables
             .insert(table.name.clone(), Arc::new(table));
+    }
+
+    pub(super) fn create_table(
+        &mut self,
+        rules: SchemaRules<'_>,
+        definition: &TableDefinition,
+        if_not_exists: bool,
+    ) -> Result<Change, Refused> {
+        check_modifiable(&definition.keyspace)?;
+        let keyspace = self.keyspace_of(definition)?;
+        if keyspace.tables.contains_key(&definition.name) {
+            if if_not_exists {
+                return Ok(Change::None);
+            }
+            return Err(Refused::AlreadyExists {
+                keyspace: definition.keyspace.clone(),
+                table: Some(definition.name.clone()),
+            });
+        }
+        rules.check_table_limit(self)?;
+        self.add_table(rules, definition)
+    }
+
+    /// Adds a table whose name is not in use, regardless of the limit on the number of tables.
+    pub(super) fn add_table(
+        &mut self,
+        rules: SchemaRules<'_>,
+        definition: &TableDefinition,
+    ) -> Result<Change, Refused> {
+        let keyspace = self.keyspace_of(definition)?;
+        let definition = TableDefinition {
+            columns: keyspace.resolve_columns(&definition.columns, rules.level)?,
+            ..definition.clone()
+        };
+        let table = rules.new_table(self, &definition)?;
+        rules.level.check_constraints(&table)?;
+        rules.check_id_is_free(self, table.id)?;
+        let change = Change::TableCreated {
+            keyspace: table.keyspace.clone(),
+            name: table.name.clone(),
+            id: table.id,
+        };
+        self.put_table(table);
+        Ok(change)
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::invalid;
 use crate::{
-    BackupChange, BackupState, Change, FinishedJob, Job, JobOutcome, Level, Metadata, Refused,
-    RepositoryState, SavedTable, Schedule, Task,
+    BackupChange, BackupState, Change, FinishedJob, Job, JobOutcome, Keyspaces, Level, Metadata,
+    Refused, RepositoryState, SavedTable, Schedule, TableSchema, Task, Topology,
 };
 use quorate_types::Epoch;
 use std::collections::BTreeSet;
@@ -32,25 +32,27 @@ impl Metadata {
                 ttl_secs,
             } => self.create_snapshot(name, selection, *now_secs, *ttl_secs),
             BackupChange::DateSnapshots { times } => Ok(self.backups.date_snapshots(times)),
-            BackupChange::DropSnapshots { epochs } => self.drop_snapshots(epochs),
+            BackupChange::DropSnapshots { epochs } => {
+                self.backups.drop_snapshots(&self.catch_up, epochs)
+            }
             BackupChange::StartJob { job, failure } => {
                 self.start_job(Job::clone(job), failure.clone())
             }
-            BackupChange::PauseJob { job, is_paused } => match self.backups.jobs.get_mut(job) {
-                None => invalid(format!("job {job} is not running")),
-                Some(job) if job.is_paused == *is_paused => Ok(Change::None),
-                Some(job) => {
-                    Arc::make_mut(job).is_paused = *is_paused;
-                    Ok(Change::Backups)
-                }
-            },
+            BackupChange::PauseJob { job, is_paused } => self.backups.pause_job(*job, *is_paused),
             BackupChange::FinishJob {
                 job,
                 outcome,
                 message,
                 now_secs,
             } => Ok(self.finish_job(*job, *outcome, message, *now_secs)),
-            BackupChange::ReportRestore { report } => Ok(self.report_restore(report)),
+            BackupChange::ReportRestore { report } => {
+                let reported = self
+                    .backups
+                    .reported_restore(self.movement.as_ref(), report);
+                Ok(reported.map_or(Change::None, |(job, plan, state)| {
+                    self.advance_restore(job, &plan, state, report.now_secs)
+                }))
+            }
             BackupChange::RestartRestore { attempt }
                 if self.backups.restore_attempt() == Some(*attempt) =>
             {
@@ -66,7 +68,15 @@ impl Metadata {
             BackupChange::BeginTimeline { timeline } => {
                 self.lineage.begin_timeline(self.level, *timeline)
             }
-            BackupChange::CloseGap { job } => self.close_gap(job),
+            BackupChange::CloseGap { .. }
+                if !self.backups.jobs.is_empty() || self.backups.archive.is_none() =>
+            {
+                Ok(Change::None)
+            }
+            BackupChange::CloseGap { job } => {
+                self.lineage.note_backup_start(self.level, job, true)?;
+                self.start_job(Job::clone(job), None)
+            }
             BackupChange::SetArchive {
                 repository,
                 keep_secs,
@@ -80,16 +90,17 @@ impl Metadata {
             BackupChange::SetSchedule {
                 repository,
                 schedule,
-            } => self.set_schedule(repository, schedule.as_ref()),
+            } => self
+                .backups
+                .set_schedule(&self.keyspaces, repository, schedule.as_ref()),
         }
     }
 
-    pub(super) fn start_job(
-        &mut self,
-        mut job: Job,
-        mut failure: Option<String>,
-    ) -> Result<Change, Refused> {
-        self.give_way_to(&job);
+    fn start_job(&mut self, mut job: Job, mut failure: Option<String>) -> Result<Change, Refused> {
+        if let Some(id) = self.backups.job_that_gives_way(&self.lineage, &job) {
+            let message = format!("this automatic backup gave way to job {}", self.epoch);
+            self.finish_job(id, JobOutcome::Cancelled, &message, job.started_secs);
+        }
         if let Some(other) = self.backups.conflicting_job(&job.task) {
             return invalid(format!(
                 "job {other} is still running; wait for it, or cancel it with `quorate admin job cancel {other}`"
@@ -118,9 +129,13 @@ impl Metadata {
                     checked?;
                 }
                 *tables = self.keyspaces.saved_tables(selection);
-                self.check_backup_datacenters(tables, datacenters)?;
-                if failure.is_none() {
-                    self.snapshot_for_backup(selection, job.started_secs);
+                self.topology()
+                    .check_backup_datacenters(tables, datacenters)?;
+                // BK3.
+                if failure.is_none() && self.keyspaces.has_transactional_tables(selection) {
+                    let catalog = self.catalog(selection, TableSchema::is_transactional);
+                    self.backups
+                        .add_backup_snapshot(self.epoch, catalog, job.started_secs);
                 }
             }
             Task::Restore { plan, state } => *state = self.begin_restore(plan)?,
@@ -139,6 +154,26 @@ impl Metadata {
         Ok(Change::JobStarted(self.epoch))
     }
 
+    pub(super) fn finish_job(
+        &mut self,
+        id: Epoch,
+        outcome: JobOutcome,
+        message: &str,
+        now_secs: u32,
+    ) -> Change {
+        let ended = self
+            .backups
+            .end_job(self.level, self.epoch, id, outcome, message, now_secs);
+        let Some(job) = ended else {
+            return Change::None;
+        };
+        self.lineage
+            .note_backup_end(self.cluster_id, &self.history, &job, outcome, now_secs);
+        Change::Backups
+    }
+}
+
+impl Topology<'_> {
     /// Checks that the datacenters to which a backup is limited have a replica of every row.
     fn check_backup_datacenters(
         &self,
@@ -151,7 +186,11 @@ impl Metadata {
         self.level
             .require_level(Level::PACKED_BACKUPS, "A backup from some datacenters")?;
         for name in datacenters {
-            if !self.present_nodes().any(|node| *node.datacenter == **name) {
+            if !self
+                .nodes
+                .present_nodes()
+                .any(|node| *node.datacenter == **name)
+            {
                 return invalid(format!("the cluster has no datacenter '{name}'"));
             }
         }
@@ -176,71 +215,6 @@ impl Metadata {
             }
         }
         Ok(())
-    }
-
-    pub(super) fn finish_job(
-        &mut self,
-        id: Epoch,
-        outcome: JobOutcome,
-        message: &str,
-        now_secs: u32,
-    ) -> Change {
-        let Some(job) = self.backups.jobs.remove(&id) else {
-            return Change::None;
-        };
-        if self.backups.snapshot_of_job(id).is_some() {
-            Arc::make_mut(&mut self.backups.snapshots).remove(&id);
-        }
-        self.note_backup_end(&job, outcome, now_secs);
-        if self.backups.history.len() >= HISTORY_MAX {
-            self.backups.history.pop_first();
-        }
-        let finished = FinishedJob {
-            kind: job.task.kind().to_owned(),
-            subject: job.task.subject(),
-            started_secs: job.started_secs,
-            ended_secs: now_secs.max(job.started_secs),
-            outcome,
-            message: message.chars().take(MESSAGE_CHARS_MAX).collect(),
-        };
-        self.backups.history.insert(id, Arc::new(finished));
-        // If another job is in the way, the next scheduled backup is verified and followed by pruning instead.
-        if let Some(task) = self.backups.record_outcome(self.level, &job, outcome)
-            && self.backups.conflicting_job(&task).is_none()
-        {
-            let next = Job {
-                task,
-                started_secs: now_secs,
-                is_scheduled: true,
-                is_paused: false,
-            };
-            self.backups.jobs.insert(self.epoch, Arc::new(next));
-        }
-        Change::Backups
-    }
-
-    fn set_schedule(
-        &mut self,
-        repository: &str,
-        schedule: Option<&Schedule>,
-    ) -> Result<Change, Refused> {
-        let Some(schedule) = schedule else {
-            // The results go too, so that a retired repository raises no alerts.
-            let removed = self.backups.repositories.remove(repository);
-            return Ok(removed.map_or(Change::None, |_| Change::Backups));
-        };
-        if schedule.every_secs < EVERY_SECS_MIN {
-            return invalid("the interval of a backup schedule must be at least one minute");
-        }
-        self.keyspaces
-            .check_selection(&schedule.selection, "the cluster")?;
-        let state = self
-            .backups
-            .repositories
-            .entry(repository.to_owned())
-            .or_default();
-        state.schedule = Some(schedule.clone());
-        Ok(Change::Backups)
     }
 }
 
@@ -297,6 +271,78 @@ impl BackupState {
         level.require_level(Level::BACKUP_CHOICE, "The coverage alert")?;
         let state = self.repositories.entry(repository.to_owned()).or_default();
         set_alert(state, RepositoryState::COVERAGE, is_lacking);
+        Ok(Change::Backups)
+    }
+
+    fn pause_job(&mut self, id: Epoch, is_paused: bool) -> Result<Change, Refused> {
+        match self.jobs.get_mut(&id) {
+            None => invalid(format!("job {id} is not running")),
+            Some(job) if job.is_paused == is_paused => Ok(Change::None),
+            Some(job) => {
+                Arc::make_mut(job).is_paused = is_paused;
+                Ok(Change::Backups)
+            }
+        }
+    }
+
+    /// Moves a job to the history, and starts the one that follows it in a schedule. Returns the job if it was running.
+    fn end_job(
+        &mut self,
+        level: Level,
+        epoch: Epoch,
+        id: Epoch,
+        outcome: JobOutcome,
+        message: &str,
+        now_secs: u32,
+    ) -> Option<Arc<Job>> {
+        let job = self.jobs.remove(&id)?;
+        if self.snapshot_of_job(id).is_some() {
+            Arc::make_mut(&mut self.snapshots).remove(&id);
+        }
+        if self.history.len() >= HISTORY_MAX {
+            self.history.pop_first();
+        }
+        let finished = FinishedJob {
+            kind: job.task.kind().to_owned(),
+            subject: job.task.subject(),
+            started_secs: job.started_secs,
+            ended_secs: now_secs.max(job.started_secs),
+            outcome,
+            message: message.chars().take(MESSAGE_CHARS_MAX).collect(),
+        };
+        self.history.insert(id, Arc::new(finished));
+        // If another job is in the way, the next scheduled backup is verified and followed by pruning instead.
+        if let Some(task) = self.record_outcome(level, &job, outcome)
+            && self.conflicting_job(&task).is_none()
+        {
+            let next = Job {
+                task,
+                started_secs: now_secs,
+                is_scheduled: true,
+                is_paused: false,
+            };
+            self.jobs.insert(epoch, Arc::new(next));
+        }
+        Some(job)
+    }
+
+    fn set_schedule(
+        &mut self,
+        keyspaces: &Keyspaces,
+        repository: &str,
+        schedule: Option<&Schedule>,
+    ) -> Result<Change, Refused> {
+        let Some(schedule) = schedule else {
+            // The results go too, so that a retired repository raises no alerts.
+            let removed = self.repositories.remove(repository);
+            return Ok(removed.map_or(Change::None, |_| Change::Backups));
+        };
+        if schedule.every_secs < EVERY_SECS_MIN {
+            return invalid("the interval of a backup schedule must be at least one minute");
+        }
+        keyspaces.check_selection(&schedule.selection, "the cluster")?;
+        let state = self.repositories.entry(repository.to_owned()).or_default();
+        state.schedule = Some(schedule.clone());
         Ok(Change::Backups)
     }
 }

@@ -1,12 +1,14 @@
 //! CREATE, ALTER and DROP KEYSPACE, and dropping tables.
 
 use super::movements::no_replica_left;
+use super::schema_rules::{SchemaRules, schema_rules_of};
 use super::{invalid, is_plain_name};
 use crate::placement::RingMembers;
 use crate::warnings::lost_replicas;
 use crate::{
-    Change, Keyspace, Level, Metadata, Movement, Refused, ReplicationStrategy, Resource,
-    SchemaChange, Transformation, is_replicated_system_keyspace, is_system_keyspace,
+    Change, Keyspace, Keyspaces, Level, Metadata, Movement, Placements, Refused,
+    ReplicationStrategy, Resource, SchemaChange, Transformation, is_replicated_system_keyspace,
+    is_system_keyspace,
 };
 use quorate_ring::InvalidReplication;
 use std::collections::BTreeMap;
@@ -16,6 +18,18 @@ use std::sync::Arc;
 const KEYSPACE_NAME_CHARS_MAX: usize = 48;
 /// The system keyspaces that have no data.
 const VIRTUAL_KEYSPACES: [&str; 2] = ["system_views", "system_virtual_schema"];
+
+/// The way in which ALTER KEYSPACE changes a strategy.
+enum ReplicationPlan {
+    /// The keyspace has the strategy, or is moving to it.
+    Keep,
+    /// No data has to move.
+    Set,
+    /// A movement can start now.
+    Move,
+    /// The movement must wait for the current one.
+    Queue,
+}
 
 /// Rejects changes to a system keyspace.
 pub(super) fn check_modifiable(keyspace: &str) -> Result<(), Refused> {
@@ -33,49 +47,6 @@ pub(super) fn check_modifiable(keyspace: &str) -> Result<(), Refused> {
 }
 
 impl Metadata {
-    pub(super) fn create_keyspace(
-        &mut self,
-        name: &str,
-        replication: Option<&BTreeMap<String, String>>,
-        durable_writes: bool,
-        if_not_exists: bool,
-    ) -> Result<Change, Refused> {
-        check_modifiable(name)?;
-        let Some(replication) = replication else {
-            return invalid("Missing mandatory option 'replication'");
-        };
-        if self.keyspaces.contains_key(name) {
-            if if_not_exists {
-                return Ok(Change::None);
-            }
-            return Err(Refused::AlreadyExists {
-                keyspace: name.to_owned(),
-                table: None,
-            });
-        }
-        if !is_plain_name(name) {
-            return invalid(format!(
-                "Keyspace name must not be empty and must contain alphanumeric or underscore characters only (got \"{name}\")"
-            ));
-        }
-        if name.len() > KEYSPACE_NAME_CHARS_MAX {
-            return invalid(format!(
-                "Keyspace name must not be more than {KEYSPACE_NAME_CHARS_MAX} characters long (got {} characters for \"{name}\")",
-                name.len()
-            ));
-        }
-        let replication = self.parse_replication(name, replication)?;
-        let keyspace = Keyspace {
-            name: name.to_owned(),
-            replication,
-            durable_writes,
-            types: BTreeMap::new(),
-            tables: BTreeMap::new(),
-        };
-        self.keyspaces.insert(name.to_owned(), Arc::new(keyspace));
-        Ok(Change::KeyspaceCreated(name.to_owned()))
-    }
-
     pub(super) fn alter_keyspace(
         &mut self,
         name: &str,
@@ -85,7 +56,7 @@ impl Metadata {
     ) -> Result<Change, Refused> {
         if is_replicated_system_keyspace(name) {
             if let Some(written) = replication {
-                ReplicationStrategy::parse(name, written, &self.datacenters(), None)?;
+                ReplicationStrategy::parse(name, written, &self.nodes.datacenters(), None)?;
             }
             // No-ops never enter the metadata log, so nodes of earlier releases never see this.
             return Ok(Change::None);
@@ -102,9 +73,19 @@ impl Metadata {
         }
         let mut pending = None;
         if let Some(written) = replication {
-            let strategy = self.parse_replication(name, written)?;
+            let strategy =
+                schema_rules_of!(self).parse_replication(&self.keyspaces, name, written)?;
             self.queue.replication.remove(name);
-            pending = self.defer_replication(&mut altered, strategy)?;
+            let plan =
+                schema_rules_of!(self).plan_replication(&self.placements, &altered, &strategy)?;
+            match plan {
+                ReplicationPlan::Keep => {}
+                ReplicationPlan::Set => altered.replication = strategy,
+                ReplicationPlan::Move => pending = Some(strategy),
+                ReplicationPlan::Queue => {
+                    self.queue.replication.insert(name.to_owned(), strategy);
+                }
+            }
         }
         if altered == *old && pending.is_none() && self.queue == old_queue {
             return Ok(Change::None);
@@ -117,71 +98,6 @@ impl Metadata {
             })?;
         }
         Ok(Change::KeyspaceAltered(name.to_owned()))
-    }
-
-    /// Gives `keyspace` the strategy if no data has to move. Otherwise queues the strategy, or returns it if its
-    /// movement can start now.
-    fn defer_replication(
-        &mut self,
-        keyspace: &mut Keyspace,
-        strategy: ReplicationStrategy,
-    ) -> Result<Option<ReplicationStrategy>, Refused> {
-        let movement = self.movement.as_ref();
-        let moving_to = movement.and_then(|movement| movement.replication.get(&keyspace.name));
-        if moving_to.is_none() && strategy == keyspace.replication {
-            return Ok(None);
-        }
-        let must_queue = self.must_queue()?;
-        if moving_to == Some(&strategy) {
-            // The statement was repeated.
-            return Ok(None);
-        }
-        // Behind the running change, this one would have to stream copies that the running one is about to delete.
-        let loses = |from| moving_to.is_some_and(|to| !lost_replicas(from, to).is_empty());
-        if loses(&keyspace.replication) && loses(&strategy) {
-            self.check_no_movement()?;
-        }
-        self.check_quorums(keyspace, &strategy)?;
-        let has_tables = !keyspace.tables.is_empty();
-        // A running movement would overwrite the strategy even of a keyspace whose tables have been dropped.
-        if must_queue && (has_tables || moving_to.is_some()) {
-            if has_tables && strategy.total_factor() == 0 {
-                return Err(no_replica_left(&keyspace.name));
-            }
-            self.queue
-                .replication
-                .insert(keyspace.name.clone(), strategy);
-            return Ok(None);
-        }
-        // Under a quorum policy, even a strategy with the same replicas may have other quorums.
-        let mut tables = keyspace.tables.values();
-        let has_policy = tables.any(|table| table.options.consistency.has_policy());
-        let members = RingMembers::new(&self.nodes, self.ring());
-        let stays = !has_policy && members.has_same_placement(&keyspace.replication, &strategy);
-        if has_tables && !stays {
-            return Ok(Some(strategy));
-        }
-        keyspace.replication = strategy;
-        Ok(None)
-    }
-
-    /// Parses the replication map of CREATE or ALTER KEYSPACE by the rules of the cluster's level (**LV1**).
-    fn parse_replication(
-        &self,
-        name: &str,
-        written: &BTreeMap<String, String>,
-    ) -> Result<ReplicationStrategy, InvalidReplication> {
-        let parse = if self.level >= Level::KEPT_FACTORS {
-            ReplicationStrategy::parse
-        } else {
-            ReplicationStrategy::parse_before_level_6
-        };
-        parse(
-            name,
-            written,
-            &self.datacenters(),
-            self.latest_replication(name),
-        )
     }
 
     /// Rewrites the replication map of a statement that the cluster's level would apply by older rules, so that it has
@@ -203,10 +119,14 @@ impl Metadata {
             && let Ok(strategy) = ReplicationStrategy::parse(
                 name,
                 written,
-                &self.datacenters(),
-                self.latest_replication(name),
+                &self.nodes.datacenters(),
+                self.queue
+                    .latest_replication(&self.keyspaces, self.movement.as_ref(), name),
             )
-            && self.parse_replication(name, written).as_ref() != Ok(&strategy)
+            && schema_rules_of!(self)
+                .parse_replication(&self.keyspaces, name, written)
+                .as_ref()
+                != Ok(&strategy)
         {
             *written = strategy.options();
         }
@@ -238,19 +158,6 @@ impl Metadata {
         })
     }
 
-    pub(super) fn drop_table(
-        &mut self,
-        keyspace: &str,
-        table: &str,
-        if_exists: bool,
-    ) -> Result<Change, Refused> {
-        check_modifiable(keyspace)?;
-        if let Ok(found) = self.table(keyspace, table) {
-            self.check_no_views(found)?;
-        }
-        self.remove_table(keyspace, table, if_exists)
-    }
-
     /// Takes a table or view out of its keyspace.
     pub(super) fn remove_table(
         &mut self,
@@ -279,6 +186,126 @@ impl Metadata {
                 })
             }
         }
+    }
+}
+
+impl Keyspaces {
+    pub(super) fn create_keyspace(
+        &mut self,
+        rules: SchemaRules<'_>,
+        name: &str,
+        replication: Option<&BTreeMap<String, String>>,
+        durable_writes: bool,
+        if_not_exists: bool,
+    ) -> Result<Change, Refused> {
+        check_modifiable(name)?;
+        let Some(replication) = replication else {
+            return invalid("Missing mandatory option 'replication'");
+        };
+        if self.contains_key(name) {
+            if if_not_exists {
+                return Ok(Change::None);
+            }
+            return Err(Refused::AlreadyExists {
+                keyspace: name.to_owned(),
+                table: None,
+            });
+        }
+        if !is_plain_name(name) {
+            return invalid(format!(
+                "Keyspace name must not be empty and must contain alphanumeric or underscore characters only (got \"{name}\")"
+            ));
+        }
+        if name.len() > KEYSPACE_NAME_CHARS_MAX {
+            return invalid(format!(
+                "Keyspace name must not be more than {KEYSPACE_NAME_CHARS_MAX} characters long (got {} characters for \"{name}\")",
+                name.len()
+            ));
+        }
+        let replication = rules.parse_replication(self, name, replication)?;
+        let keyspace = Keyspace {
+            name: name.to_owned(),
+            replication,
+            durable_writes,
+            types: BTreeMap::new(),
+            tables: BTreeMap::new(),
+        };
+        self.insert(name.to_owned(), Arc::new(keyspace));
+        Ok(Change::KeyspaceCreated(name.to_owned()))
+    }
+
+    pub(super) fn check_drop_table(&self, keyspace: &str, table: &str) -> Result<(), Refused> {
+        self.check_is_not_log(keyspace, table)?;
+        check_modifiable(keyspace)?;
+        if let Ok(found) = self.table(keyspace, table) {
+            self.directory().check_no_views(found)?;
+        }
+        Ok(())
+    }
+}
+
+impl SchemaRules<'_> {
+    /// Parses the replication map of CREATE or ALTER KEYSPACE by the rules of the cluster's level (**LV1**).
+    fn parse_replication(
+        &self,
+        keyspaces: &Keyspaces,
+        name: &str,
+        written: &BTreeMap<String, String>,
+    ) -> Result<ReplicationStrategy, InvalidReplication> {
+        let parse = if self.level >= Level::KEPT_FACTORS {
+            ReplicationStrategy::parse
+        } else {
+            ReplicationStrategy::parse_before_level_6
+        };
+        parse(
+            name,
+            written,
+            &self.nodes.datacenters(),
+            self.queue
+                .latest_replication(keyspaces, self.movement, name),
+        )
+    }
+
+    /// Decides how a keyspace gets a new strategy.
+    fn plan_replication(
+        &self,
+        placements: &Placements,
+        keyspace: &Keyspace,
+        strategy: &ReplicationStrategy,
+    ) -> Result<ReplicationPlan, Refused> {
+        let movement = self.movement;
+        let moving_to = movement.and_then(|movement| movement.replication.get(&keyspace.name));
+        if moving_to.is_none() && *strategy == keyspace.replication {
+            return Ok(ReplicationPlan::Keep);
+        }
+        let must_queue = Movement::must_queue(self.level, movement)?;
+        if moving_to == Some(strategy) {
+            // The statement was repeated.
+            return Ok(ReplicationPlan::Keep);
+        }
+        // Behind the running change, this one would have to stream copies that the running one is about to delete.
+        let loses = |from| moving_to.is_some_and(|to| !lost_replicas(from, to).is_empty());
+        if loses(&keyspace.replication) && loses(strategy) {
+            Movement::check_none(movement)?;
+        }
+        self.check_quorums(keyspace, strategy)?;
+        let has_tables = !keyspace.tables.is_empty();
+        // A running movement would overwrite the strategy even of a keyspace whose tables have been dropped.
+        if must_queue && (has_tables || moving_to.is_some()) {
+            if has_tables && strategy.total_factor() == 0 {
+                return Err(no_replica_left(&keyspace.name));
+            }
+            return Ok(ReplicationPlan::Queue);
+        }
+        // Under a quorum policy, even a strategy with the same replicas may have other quorums.
+        let mut tables = keyspace.tables.values();
+        let has_policy = tables.any(|table| table.options.consistency.has_policy());
+        let members = RingMembers::new(self.nodes, placements.ring());
+        let stays = !has_policy && members.has_same_placement(&keyspace.replication, strategy);
+        if has_tables && !stays {
+            return Ok(ReplicationPlan::Move);
+        }
+        Ok(ReplicationPlan::Set)
     }
 }
 

@@ -4,9 +4,9 @@
 //! effect at once, a role has no creation epoch, and there are no limits on the size of the schema.
 
 use super::invalid;
-use crate::allocation::allocate_tokens;
+use super::schema_rules::schema_rules_of;
 use crate::{
-    Change, LegacyEntry, Level, Metadata, Node, NodeChange, NodeState, Refused,
+    Change, Keyspaces, LegacyEntry, Level, Metadata, Node, NodeChange, Nodes, Refused,
     ReplicationStrategy, SchemaChange, Transformation, is_legacy_cluster,
 };
 use quorate_types::Epoch;
@@ -45,19 +45,28 @@ impl Metadata {
     fn change_legacy(&mut self, transformation: &Transformation) -> Result<Change, Refused> {
         match transformation {
             Transformation::Nodes(NodeChange::Join { node, num_tokens }) => {
-                self.join_at_once(node, *num_tokens)
+                self.nodes
+                    .join_at_once(self.level, &self.cluster_name, node, *num_tokens)?;
+                self.metadata_replicas
+                    .choose(&self.nodes, self.movement.as_ref());
+                Ok(Change::Nodes)
             }
             Transformation::Schema(SchemaChange::AlterKeyspace {
                 name,
                 replication,
                 durable_writes,
                 ..
-            }) => self.alter_keyspace_at_once(name, replication.as_ref(), *durable_writes),
+            }) => self.keyspaces.alter_keyspace_at_once(
+                &self.nodes,
+                name,
+                replication.as_ref(),
+                *durable_writes,
+            ),
             Transformation::Schema(SchemaChange::CreateTable { definition, .. }) => {
                 if self.table(&definition.keyspace, &definition.name).is_ok() {
                     return invalid(format!("Table '{}' already exists", definition.name));
                 }
-                self.add_table(definition)
+                self.keyspaces.add_table(schema_rules_of!(self), definition)
             }
             Transformation::Authored { author, asked } => {
                 let change = self.change_legacy(asked)?;
@@ -67,33 +76,38 @@ impl Metadata {
             unchanged => self.change(unchanged),
         }
     }
+}
 
-    fn join_at_once(&mut self, node: &Node, num_tokens: u32) -> Result<Change, Refused> {
-        if self.nodes.is_empty() || self.nodes.contains_key(&node.host_id) {
+impl Nodes {
+    fn join_at_once(
+        &mut self,
+        level: Level,
+        cluster_name: &str,
+        node: &Node,
+        num_tokens: u32,
+    ) -> Result<(), Refused> {
+        if self.is_empty() || self.contains_key(&node.host_id) {
             return Err(Refused::Node(format!(
                 "node {} cannot join: the cluster is empty, or the node is already a member",
                 node.host_id
             )));
         }
-        self.nodes.check_new(self.level, node, num_tokens)?;
-        let mut joined = node.clone();
-        joined.state = NodeState::Normal;
-        if joined.tokens.is_empty() {
-            joined.tokens = allocate_tokens(self, node, num_tokens);
-        }
-        self.nodes.insert(joined.host_id, joined);
-        self.choose_metadata_replicas();
-        Ok(Change::Nodes)
+        self.check_new(level, node, num_tokens)?;
+        self.add_normal(cluster_name, node, num_tokens);
+        Ok(())
     }
+}
 
+impl Keyspaces {
     fn alter_keyspace_at_once(
         &mut self,
+        nodes: &Nodes,
         name: &str,
         replication: Option<&BTreeMap<String, String>>,
         durable_writes: Option<bool>,
     ) -> Result<Change, Refused> {
-        let datacenters = self.datacenters();
-        let Some(keyspace) = self.keyspaces.get_mut(name).map(Arc::make_mut) else {
+        let datacenters = nodes.datacenters();
+        let Some(keyspace) = self.get_mut(name).map(Arc::make_mut) else {
             return invalid(format!("Keyspace '{name}' doesn't exist"));
         };
         if let Some(options) = replication {

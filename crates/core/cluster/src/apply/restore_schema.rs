@@ -3,8 +3,12 @@
 use super::create_table::{TABLES_MAX, check_name};
 use super::feeds::has_replicas_in;
 use super::invalid;
+use super::schema_rules::{SchemaRules, schema_rules_of};
 use super::types::unknown;
-use crate::{Keyspace, Level, Metadata, Refused, Resource, RestorePlan, Role, TableSchema};
+use crate::{
+    Keyspace, Keyspaces, Level, Metadata, Objects, Placements, Refused, Resource, RestorePlan,
+    Role, Roles, Routines, TableSchema,
+};
 use quorate_types::Epoch;
 use quorate_value::{CqlType, UserType};
 use std::collections::BTreeMap;
@@ -28,8 +32,11 @@ impl Metadata {
         for role in catalog.roles.values() {
             self.level.check_hash(role.salted_hash.as_ref())?;
         }
+        let rules = schema_rules_of!(self);
         for saved in catalog.keyspaces.values() {
-            let mut keyspace = self.keyspace_for(saved)?;
+            let mut keyspace = self
+                .keyspaces
+                .keyspace_for(rules, &self.placements, saved)?;
             add_types(&mut keyspace, saved)?;
             if plan.replaces {
                 keyspace.tables.retain(|name, table| {
@@ -41,19 +48,19 @@ impl Metadata {
                 });
             }
             for table in saved.tables.values() {
-                let mut table = self.restored_table(table, plan, attempt);
+                let mut table = plan.restored_table(self.epoch, table, attempt);
                 // The table gets a new feed, and this cluster may have other datacenters.
                 table
                     .options
                     .cdc_datacenter
                     .take_if(|name| !has_replicas_in(&keyspace.replication, name));
-                self.check_id_is_free(table.id)?;
+                rules.check_id_is_free(&self.keyspaces, table.id)?;
                 self.level.check_constraints(&table)?;
-                self.check_transactional_mode(&table, &BTreeMap::new())?;
+                rules.check_transactional_mode(&table, &BTreeMap::new())?;
                 check_names_are_free(&keyspace, &table)?;
                 keyspace.tables.insert(table.name.clone(), Arc::new(table));
             }
-            self.check_quorums(&keyspace, &keyspace.replication)?;
+            rules.check_quorums(&keyspace, &keyspace.replication)?;
             keyspace
                 .resolve_user_types(None)
                 .map_err(|name| unknown(&name))?;
@@ -65,22 +72,41 @@ impl Metadata {
             .values()
             .map(|keyspace| keyspace.tables.len())
             .sum();
-        if tables > TABLES_MAX.max(before.table_count()) {
+        if tables > TABLES_MAX.max(before.keyspaces.directory().table_count()) {
             return invalid(format!(
                 "the restore would exceed the limit of {TABLES_MAX} tables"
             ));
         }
         // The start of a restore tries this method, and so finds a conflict with a log table early.
         self.clone().follow_feeds(&before)?;
-        self.add_routines(&catalog)?;
-        self.add_roles_and_grants(&before, &catalog, plan.adds_roles);
+        self.routines
+            .add_missing(&self.keyspaces, &catalog.routines)?;
+        if plan.adds_roles {
+            self.roles.add_missing(self.epoch, &catalog.roles);
+        }
+        let is_own = catalog.cluster_id == self.cluster_id;
+        self.roles.restore_grants(
+            &self.keyspaces,
+            &self.routines,
+            before.objects(),
+            &catalog.roles,
+            is_own,
+            plan.adds_roles,
+        );
         self.check_size(&before)
     }
+}
 
+impl Keyspaces {
     /// Returns a copy of the live keyspace with this name, which is created if it is missing.
-    fn keyspace_for(&mut self, saved: &Keyspace) -> Result<Keyspace, Refused> {
+    fn keyspace_for(
+        &mut self,
+        rules: SchemaRules<'_>,
+        placements: &Placements,
+        saved: &Keyspace,
+    ) -> Result<Keyspace, Refused> {
         let (name, options) = (&saved.name, saved.replication.options());
-        match self.create_keyspace(name, Some(&options), saved.durable_writes, true) {
+        match self.create_keyspace(rules, name, Some(&options), saved.durable_writes, true) {
             Err(Refused::Config(why)) => {
                 return invalid(format!(
                     "{why}; use --replication to choose the replication of keyspace {name}"
@@ -91,10 +117,10 @@ impl Metadata {
         let keyspace = self
             .keyspace(name)
             .map_err(|missing| Refused::Invalid(missing.to_string()))?;
-        let ranges = self.ring().ranges();
-        let first = ranges
-            .first()
-            .map(|range| self.replicas_by_strategy(&keyspace.replication, range.end()));
+        let ranges = placements.ring().ranges();
+        let first = ranges.first().map(|range| {
+            placements.replicas_by_strategy(rules.nodes, &keyspace.replication, range.end())
+        });
         if !saved.tables.is_empty() && first.is_none_or(|replicas| replicas.natural.is_empty()) {
             return invalid(format!(
                 "keyspace {name} would have no replicas in this cluster"
@@ -102,39 +128,33 @@ impl Metadata {
         }
         Ok(Keyspace::clone(keyspace))
     }
+}
 
+impl RestorePlan {
     /// Returns a table with a new identity. Its indexes and views are built again.
-    fn restored_table(
-        &self,
-        saved: &TableSchema,
-        plan: &RestorePlan,
-        attempt: Epoch,
-    ) -> TableSchema {
+    fn restored_table(&self, epoch: Epoch, saved: &TableSchema, attempt: Epoch) -> TableSchema {
         let mut table = saved.clone();
-        (table.id, table.epoch, table.truncated) = (plan.new_id(saved.id), self.epoch, attempt);
+        (table.id, table.epoch, table.truncated) = (self.new_id(saved.id), epoch, attempt);
         for (id, index) in (1..).zip(&mut table.indexes) {
             index.id = Epoch(id);
         }
         if let Some(view) = table.view.as_mut().map(Arc::make_mut) {
-            (view.base, view.created, view.built_through) =
-                (plan.new_id(view.base), self.epoch, None);
+            (view.base, view.created, view.built_through) = (self.new_id(view.base), epoch, None);
         }
         table
     }
+}
 
+impl Routines {
     /// Adds the routines that are missing. Existing ones stay as they are.
-    fn add_routines(&mut self, catalog: &Self) -> Result<(), Refused> {
-        for (name, routine) in &catalog.routines {
-            self.routines
-                .entry(name.clone())
-                .or_insert_with(|| routine.clone());
+    fn add_missing(&mut self, keyspaces: &Keyspaces, saved: &Self) -> Result<(), Refused> {
+        for (name, routine) in saved {
+            self.entry(name.clone()).or_insert_with(|| routine.clone());
         }
-        self.resolve_routine_types()
+        self.resolve_types(keyspaces)
             .map_err(|name| unknown(&name))?;
-        for (name, routine) in &self.routines {
-            if catalog.routines.contains_key(name)
-                && self.routines.return_type_of(routine)? != routine.returns
-            {
+        for (name, routine) in &*self {
+            if saved.contains_key(name) && self.return_type_of(routine)? != routine.returns {
                 return invalid(format!(
                     "aggregate {name} does not match the functions that exist now"
                 ));
@@ -142,36 +162,46 @@ impl Metadata {
         }
         Ok(())
     }
+}
 
-    /// Restores grants only where the role or the resource is new, so that no revoked permission returns.
-    fn add_roles_and_grants(&mut self, before: &Self, catalog: &Self, adds_roles: bool) {
-        if adds_roles {
-            for (name, saved) in &catalog.roles {
-                let role = Role {
-                    created: self.epoch,
-                    permissions: BTreeMap::new(),
-                    ..Role::clone(saved)
-                };
-                self.roles
-                    .entry(name.clone())
-                    .or_insert_with(|| Arc::new(role));
-            }
+impl Roles {
+    /// Adds the roles that are missing, without their grants.
+    fn add_missing(&mut self, epoch: Epoch, saved: &Self) {
+        for (name, saved) in saved {
+            let role = Role {
+                created: epoch,
+                permissions: BTreeMap::new(),
+                ..Role::clone(saved)
+            };
+            self.entry(name.clone()).or_insert_with(|| Arc::new(role));
         }
-        for (name, saved) in &catalog.roles {
+    }
+
+    /// Restores grants only where the role or the resource is new, so that no revoked permission returns. `is_own`
+    /// says whether the `saved` roles come from this cluster.
+    fn restore_grants(
+        &mut self,
+        keyspaces: &Keyspaces,
+        routines: &Routines,
+        before: Objects<'_>,
+        saved: &Self,
+        is_own: bool,
+        adds_roles: bool,
+    ) {
+        let roles = self.clone();
+        let after = roles.objects(keyspaces, routines);
+        for (name, saved) in saved {
             let live = before.roles.get(name);
-            let is_same = catalog.cluster_id == self.cluster_id
-                && live.is_some_and(|live| live.created == saved.created);
+            let is_same = is_own && live.is_some_and(|live| live.created == saved.created);
             for (resource, permissions) in &saved.permissions {
                 let is_new = live.is_none() || !before.exists(resource);
-                if (is_same || adds_roles) && is_new && self.exists(resource) {
-                    self.roles
-                        .grant_unchecked(name, resource, permissions.iter().copied());
+                if (is_same || adds_roles) && is_new && after.exists(resource) {
+                    self.grant_unchecked(name, resource, permissions.iter().copied());
                 }
             }
         }
         // A replaced table may have had views that the restored one lacks (RL2).
-        let after = self.clone();
-        self.roles.remove_grants(|resource| {
+        self.remove_grants(|resource| {
             matches!(resource, Resource::Table { .. }) && !after.exists(resource)
         });
     }

@@ -8,8 +8,8 @@
 
 use super::invalid;
 use crate::{
-    Change, Level, Metadata, Refused, Resource, Role, RoleChange, Roles, SaltedHash,
-    Transformation, is_system_keyspace,
+    Change, Keyspaces, Level, Objects, Refused, Resource, Role, RoleChange, Roles, Routines,
+    SaltedHash, Transformation, is_system_keyspace,
 };
 use quorate_types::{Epoch, Permission};
 use std::collections::BTreeSet;
@@ -22,105 +22,10 @@ struct RoleUpdate<'a> {
     salted_hash: Option<&'a SaltedHash>,
 }
 
-impl Metadata {
-    pub(super) fn change_roles(&mut self, change: &RoleChange) -> Result<Change, Refused> {
-        match change {
-            RoleChange::Create {
-                name,
-                can_login,
-                is_superuser,
-                salted_hash,
-                if_not_exists,
-            } => {
-                let role = Role {
-                    name: name.clone(),
-                    can_login: *can_login,
-                    is_superuser: *is_superuser,
-                    salted_hash: salted_hash.clone(),
-                    ..Role::default()
-                };
-                self.roles
-                    .create_role(self.level, self.epoch, role, *if_not_exists)
-            }
-            RoleChange::Alter {
-                name,
-                can_login,
-                is_superuser,
-                salted_hash,
-                if_exists,
-            } => {
-                let update = RoleUpdate {
-                    can_login: *can_login,
-                    is_superuser: *is_superuser,
-                    salted_hash: salted_hash.as_ref(),
-                };
-                self.roles.alter_role(self.level, name, &update, *if_exists)
-            }
-            RoleChange::Drop { name, if_exists } => self.roles.drop_role(name, *if_exists),
-            RoleChange::GrantRole { role, grantee } => self.roles.grant_role(role, grantee),
-            RoleChange::RevokeRole { role, grantee } => self.roles.revoke_role(role, grantee),
-            RoleChange::GrantPermissions {
-                role,
-                resource,
-                permissions,
-            } => self.grant_permissions(role, resource, permissions),
-            RoleChange::RevokePermissions {
-                role,
-                resource,
-                permissions,
-            } => self.revoke_permissions(role, resource, permissions),
-        }
-    }
-
-    fn grant_permissions(
-        &mut self,
-        role: &str,
-        resource: &Resource,
-        permissions: &BTreeSet<Permission>,
-    ) -> Result<Change, Refused> {
-        self.check_applicable(role, resource, permissions)?;
-        check_system_grant(resource, permissions)?;
-        Ok(self
-            .roles
-            .grant_unchecked(role, resource, permissions.iter().copied()))
-    }
-
-    fn revoke_permissions(
-        &mut self,
-        role: &str,
-        resource: &Resource,
-        permissions: &BTreeSet<Permission>,
-    ) -> Result<Change, Refused> {
-        self.check_applicable(role, resource, permissions)?;
-        let held = self.roles.get_mut(role).filter(|found| {
-            let held = found.permissions.get(resource);
-            held.is_some_and(|held| !held.is_disjoint(permissions))
-        });
-        let Some(found) = held else {
-            return Ok(Change::None);
-        };
-        let granted = &mut Arc::make_mut(found).permissions;
-        let left = granted.remove(resource).unwrap_or_default();
-        let left: BTreeSet<Permission> = left.difference(permissions).copied().collect();
-        if !left.is_empty() {
-            granted.insert(resource.clone(), left);
-        }
-        Ok(Change::Roles)
-    }
-
-    /// Applies a transformation on behalf of `author`, who gets every permission on an object that it creates.
-    pub(super) fn apply_authored(
-        &mut self,
-        author: &str,
-        asked: &Transformation,
-    ) -> Result<Change, Refused> {
-        let change = self.change(asked)?;
-        self.roles
-            .grant_to_author(self.level, author, asked, change)
-    }
-
+impl Objects<'_> {
     fn check_applicable(
         &self,
+        level: Level,
         role: &str,
         resource: &Resource,
         permissions: &BTreeSet<Permission>,
@@ -129,13 +34,13 @@ impl Metadata {
             return invalid(format!("Role {role} doesn't exist"));
         }
         if resource.is_of_functions() {
-            self.level.check_routines_level()?;
+            level.check_routines_level()?;
         }
         if !self.exists(resource) {
             return invalid(format!("Resource {resource} doesn't exist"));
         }
         if let Resource::Table { keyspace, name } = resource
-            && let Ok(table) = self.table(keyspace, name)
+            && let Ok(table) = self.keyspaces.table(keyspace, name)
             && let Some(base) = table.feed_base_name()
         {
             return invalid(format!(
@@ -150,23 +55,6 @@ impl Metadata {
             ));
         }
         Ok(())
-    }
-
-    /// Returns whether the object that a resource names exists.
-    pub fn exists(&self, resource: &Resource) -> bool {
-        match resource {
-            Resource::AllKeyspaces | Resource::AllRoles | Resource::AllFunctions => true,
-            Resource::Function(name) => self.routines.contains_key(name),
-            Resource::Keyspace(keyspace)
-            | Resource::AllTables(keyspace)
-            | Resource::Functions(keyspace) => {
-                is_system_keyspace(keyspace) || self.keyspaces.contains_key(keyspace)
-            }
-            Resource::Table { keyspace, name } => {
-                is_system_keyspace(keyspace) || self.table(keyspace, name).is_ok()
-            }
-            Resource::Role(name) => self.roles.contains_key(name),
-        }
     }
 }
 
@@ -384,6 +272,100 @@ impl Roles {
     fn check_roles(&self, names: &[&str]) -> Result<(), Refused> {
         let missing = names.iter().find(|name| !self.contains_key(**name));
         missing.map_or(Ok(()), |name| invalid(format!("{name} doesn't exist")))
+    }
+
+    pub(super) fn change_roles(
+        &mut self,
+        level: Level,
+        epoch: Epoch,
+        keyspaces: &Keyspaces,
+        routines: &Routines,
+        change: &RoleChange,
+    ) -> Result<Change, Refused> {
+        match change {
+            RoleChange::Create {
+                name,
+                can_login,
+                is_superuser,
+                salted_hash,
+                if_not_exists,
+            } => {
+                let role = Role {
+                    name: name.clone(),
+                    can_login: *can_login,
+                    is_superuser: *is_superuser,
+                    salted_hash: salted_hash.clone(),
+                    ..Role::default()
+                };
+                self.create_role(level, epoch, role, *if_not_exists)
+            }
+            RoleChange::Alter {
+                name,
+                can_login,
+                is_superuser,
+                salted_hash,
+                if_exists,
+            } => {
+                let update = RoleUpdate {
+                    can_login: *can_login,
+                    is_superuser: *is_superuser,
+                    salted_hash: salted_hash.as_ref(),
+                };
+                self.alter_role(level, name, &update, *if_exists)
+            }
+            RoleChange::Drop { name, if_exists } => self.drop_role(name, *if_exists),
+            RoleChange::GrantRole { role, grantee } => self.grant_role(role, grantee),
+            RoleChange::RevokeRole { role, grantee } => self.revoke_role(role, grantee),
+            RoleChange::GrantPermissions {
+                role,
+                resource,
+                permissions,
+            } => {
+                self.objects(keyspaces, routines).check_applicable(
+                    level,
+                    role,
+                    resource,
+                    permissions,
+                )?;
+                check_system_grant(resource, permissions)?;
+                Ok(self.grant_unchecked(role, resource, permissions.iter().copied()))
+            }
+            RoleChange::RevokePermissions {
+                role,
+                resource,
+                permissions,
+            } => {
+                self.objects(keyspaces, routines).check_applicable(
+                    level,
+                    role,
+                    resource,
+                    permissions,
+                )?;
+                Ok(self.revoke_permissions(role, resource, permissions))
+            }
+        }
+    }
+
+    fn revoke_permissions(
+        &mut self,
+        role: &str,
+        resource: &Resource,
+        permissions: &BTreeSet<Permission>,
+    ) -> Change {
+        let held = self.get_mut(role).filter(|found| {
+            let held = found.permissions.get(resource);
+            held.is_some_and(|held| !held.is_disjoint(permissions))
+        });
+        let Some(found) = held else {
+            return Change::None;
+        };
+        let granted = &mut Arc::make_mut(found).permissions;
+        let left = granted.remove(resource).unwrap_or_default();
+        let left: BTreeSet<Permission> = left.difference(permissions).copied().collect();
+        if !left.is_empty() {
+            granted.insert(resource.clone(), left);
+        }
+        Change::Roles
     }
 }
 

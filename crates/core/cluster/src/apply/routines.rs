@@ -10,8 +10,7 @@ use super::keyspaces::check_modifiable;
 use super::types::unknown;
 use super::{first_routines, invalid, is_plain_name};
 use crate::{
-    Change, Level, Metadata, Refused, Resource, Routine, RoutineBody, RoutineKind, RoutineName,
-    Routines,
+    Change, Keyspaces, Level, Refused, Routine, RoutineBody, RoutineKind, RoutineName, Routines,
 };
 use quorate_value::CqlType;
 use std::collections::BTreeSet;
@@ -23,100 +22,6 @@ const SIGNATURE_BYTES_MAX: usize = 4 << 10;
 const OVERLOADS_MAX: usize = 32;
 /// The maximum total size of all modules, as written in their statements.
 const MODULES_BYTES_MAX: usize = 8 << 20;
-
-impl Metadata {
-    pub(super) fn create_routine(
-        &mut self,
-        written: &Routine,
-        or_replace: bool,
-        if_not_exists: bool,
-    ) -> Result<Change, Refused> {
-        self.level.check_routines_level()?;
-        check_modifiable(&written.keyspace)?;
-        let Some(keyspace) = self.keyspaces.get(&written.keyspace) else {
-            return invalid(format!("Keyspace '{}' doesn't exist", written.keyspace));
-        };
-        let resolved = written.with_resolved_types(&keyspace.types);
-        let mut routine = resolved.map_err(|name| unknown(&name))?;
-        check_declaration(&routine, self.level)?;
-        routine.returns = self.routines.return_type_of(&routine)?;
-        let (name, kind) = (routine.full_name(), routine.kind());
-        let (title, short) = (kind.title(), &routine.name);
-        let change = match self.routines.get(&name) {
-            None if self.routines.overloads(&name.keyspace, short).count() >= OVERLOADS_MAX => {
-                return invalid(format!(
-                    "At most {OVERLOADS_MAX} functions and aggregates may be called '{short}'"
-                ));
-            }
-            None => Change::RoutineCreated(kind, name.clone()),
-            Some(old) if old.kind() != kind => {
-                return invalid(match kind {
-                    RoutineKind::Function => {
-                        format!("Function '{short}' cannot replace an aggregate")
-                    }
-                    RoutineKind::Aggregate => {
-                        format!("Aggregate '{short}' cannot replace a function")
-                    }
-                });
-            }
-            Some(_) if if_not_exists => return Ok(Change::None),
-            Some(_) if !or_replace => return invalid(format!("{title} '{short}' already exists")),
-            Some(old) if **old == routine => return Ok(Change::None),
-            Some(old) => {
-                check_replacement(old, &routine)?;
-                Change::RoutineReplaced(kind, name.clone())
-            }
-        };
-        self.routines.insert(name, Arc::new(routine));
-        let bytes: usize = self.routines.values().map(|one| one.body_bytes()).sum();
-        if bytes > MODULES_BYTES_MAX {
-            return invalid(format!(
-                "The bodies of all functions would take {bytes} bytes, at most {MODULES_BYTES_MAX} are allowed"
-            ));
-        }
-        Ok(change)
-    }
-
-    pub(super) fn drop_routine(
-        &mut self,
-        kind: RoutineKind,
-        name: &RoutineName,
-        if_exists: bool,
-    ) -> Result<Change, Refused> {
-        check_modifiable(&name.keyspace)?;
-        if self.routines.get(name).is_none_or(|old| old.kind() != kind) {
-            if if_exists {
-                return Ok(Change::None);
-            }
-            return invalid(format!("{} '{name}' doesn't exist", kind.title()));
-        }
-        // RT1.
-        let routines = self.routines.routines_in(&name.keyspace);
-        if let Some(users) = first_routines(routines.filter(|one| one.called().contains(name))) {
-            return invalid(format!(
-                "Function '{name}' is still referenced by aggregates {users}"
-            ));
-        }
-        self.routines.remove(name);
-        self.roles
-            .remove_grants(|resource| matches!(resource, Resource::Function(of) if of == name));
-        Ok(Change::RoutineDropped(kind, name.clone()))
-    }
-
-    /// Resolves all routines against the current user types (**RT2**). The error is the name of a missing keyspace
-    /// or type.
-    pub(crate) fn resolve_routine_types(&mut self) -> Result<(), String> {
-        for routine in self.routines.values_mut() {
-            let keyspace = self.keyspaces.get(&routine.keyspace);
-            let resolved =
-                routine.with_resolved_types(&keyspace.ok_or(&routine.keyspace)?.types)?;
-            if resolved != **routine {
-                *routine = Arc::new(resolved);
-            }
-        }
-        Ok(())
-    }
-}
 
 impl Level {
     pub(super) fn check_routines_level(self) -> Result<(), Refused> {
@@ -177,6 +82,98 @@ impl Routines {
             return invalid(format!("Invalid value for INITCOND of type {state_type}"));
         }
         Ok(returns.clone())
+    }
+
+    pub(super) fn create_routine(
+        &mut self,
+        level: Level,
+        keyspaces: &Keyspaces,
+        written: &Routine,
+        or_replace: bool,
+        if_not_exists: bool,
+    ) -> Result<Change, Refused> {
+        level.check_routines_level()?;
+        check_modifiable(&written.keyspace)?;
+        let Some(keyspace) = keyspaces.get(&written.keyspace) else {
+            return invalid(format!("Keyspace '{}' doesn't exist", written.keyspace));
+        };
+        let resolved = written.with_resolved_types(&keyspace.types);
+        let mut routine = resolved.map_err(|name| unknown(&name))?;
+        check_declaration(&routine, level)?;
+        routine.returns = self.return_type_of(&routine)?;
+        let (name, kind) = (routine.full_name(), routine.kind());
+        let (title, short) = (kind.title(), &routine.name);
+        let change = match self.get(&name) {
+            None if self.overloads(&name.keyspace, short).count() >= OVERLOADS_MAX => {
+                return invalid(format!(
+                    "At most {OVERLOADS_MAX} functions and aggregates may be called '{short}'"
+                ));
+            }
+            None => Change::RoutineCreated(kind, name.clone()),
+            Some(old) if old.kind() != kind => {
+                return invalid(match kind {
+                    RoutineKind::Function => {
+                        format!("Function '{short}' cannot replace an aggregate")
+                    }
+                    RoutineKind::Aggregate => {
+                        format!("Aggregate '{short}' cannot replace a function")
+                    }
+                });
+            }
+            Some(_) if if_not_exists => return Ok(Change::None),
+            Some(_) if !or_replace => return invalid(format!("{title} '{short}' already exists")),
+            Some(old) if **old == routine => return Ok(Change::None),
+            Some(old) => {
+                check_replacement(old, &routine)?;
+                Change::RoutineReplaced(kind, name.clone())
+            }
+        };
+        self.insert(name, Arc::new(routine));
+        let bytes: usize = self.values().map(|one| one.body_bytes()).sum();
+        if bytes > MODULES_BYTES_MAX {
+            return invalid(format!(
+                "The bodies of all functions would take {bytes} bytes, at most {MODULES_BYTES_MAX} are allowed"
+            ));
+        }
+        Ok(change)
+    }
+
+    pub(super) fn drop_routine(
+        &mut self,
+        kind: RoutineKind,
+        name: &RoutineName,
+        if_exists: bool,
+    ) -> Result<Change, Refused> {
+        check_modifiable(&name.keyspace)?;
+        if self.get(name).is_none_or(|old| old.kind() != kind) {
+            if if_exists {
+                return Ok(Change::None);
+            }
+            return invalid(format!("{} '{name}' doesn't exist", kind.title()));
+        }
+        // RT1.
+        let routines = self.routines_in(&name.keyspace);
+        if let Some(users) = first_routines(routines.filter(|one| one.called().contains(name))) {
+            return invalid(format!(
+                "Function '{name}' is still referenced by aggregates {users}"
+            ));
+        }
+        self.remove(name);
+        Ok(Change::RoutineDropped(kind, name.clone()))
+    }
+
+    /// Resolves all routines against the current user types (**RT2**). The error is the name of a missing keyspace
+    /// or type.
+    pub(crate) fn resolve_types(&mut self, keyspaces: &Keyspaces) -> Result<(), String> {
+        for routine in self.values_mut() {
+            let keyspace = keyspaces.get(&routine.keyspace);
+            let resolved =
+                routine.with_resolved_types(&keyspace.ok_or(&routine.keyspace)?.types)?;
+            if resolved != **routine {
+                *routine = Arc::new(resolved);
+            }
+        }
+        Ok(())
     }
 }
 

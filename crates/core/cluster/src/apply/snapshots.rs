@@ -2,7 +2,8 @@
 
 use super::invalid;
 use crate::{
-    BackupState, Change, Level, Metadata, Refused, Selection, Snapshot, SnapshotCause, TableSchema,
+    BackupState, CatchUp, Change, Keyspaces, Level, Metadata, Refused, Selection, Snapshot,
+    SnapshotCause,
 };
 use quorate_types::Epoch;
 use std::cmp::Reverse;
@@ -28,51 +29,12 @@ impl Metadata {
         now_secs: u32,
         ttl_secs: Option<u32>,
     ) -> Result<Change, Refused> {
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if !(1..=NAME_BYTES_MAX).contains(&name.len())
-            || !name.bytes().all(is_allowed)
-            || name.starts_with(AUTOMATIC_PREFIX)
-        {
-            return invalid(format!(
-                "a snapshot name must have 1 to {NAME_BYTES_MAX} letters, digits, dots, hyphens or underscores, and must not start with '{AUTOMATIC_PREFIX}'"
-            ));
-        }
-        if self.backups.snapshot_named(name).is_some() {
-            return invalid(format!("snapshot {name} already exists"));
-        }
+        self.backups.check_snapshot_name(name)?;
         self.keyspaces.check_selection(selection, "the cluster")?;
         let mut catalog = self.catalog(selection, |_| true);
         catalog.keep_absences_of(self);
-        let snapshot = Snapshot {
-            name: name.to_owned(),
-            created_secs: Some(now_secs),
-            ttl_secs,
-            ..self.snapshot_of(catalog, SnapshotCause::Manual)
-        };
-        Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
-        if self.backups.has_too_many_snapshots(true) {
-            return invalid(format!(
-                "the limit of {SNAPSHOTS_MAX} manual snapshots, or {CATALOG_BYTES_MAX} bytes of their schemas, is reached; drop a snapshot first"
-            ));
-        }
-        Ok(Change::Backups)
-    }
-
-    /// Takes the snapshot of a backup that starts in this entry, if its selection has transactional tables (**BK3**).
-    pub(super) fn snapshot_for_backup(&mut self, selection: &Selection, now_secs: u32) {
-        let is_needed = self.keyspaces.base_tables().any(|table| {
-            table.is_transactional() && selection.includes(&table.keyspace, &table.name)
-        });
-        if !is_needed {
-            return;
-        }
-        let catalog = self.catalog(selection, TableSchema::is_transactional);
-        let snapshot = Snapshot {
-            created_secs: Some(now_secs),
-            ttl_secs: None,
-            ..self.snapshot_of(catalog, SnapshotCause::Backup)
-        };
-        Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
+        self.backups
+            .add_manual_snapshot(self.epoch, catalog, name, now_secs, ttl_secs)
     }
 
     /// Takes an automatic snapshot of the tables of `before` whose rows `change` removes.
@@ -109,76 +71,16 @@ impl Metadata {
             return;
         }
         catalog.keep_absences_of(before);
-        let snapshot = self.snapshot_of(catalog, cause);
-        Arc::make_mut(&mut self.backups.snapshots).insert(self.epoch, Arc::new(snapshot));
-        while self.backups.has_too_many_snapshots(false)
-            && let Some(oldest) = self.snapshot_to_evict()
-        {
-            Arc::make_mut(&mut self.backups.snapshots).remove(&oldest);
-        }
+        self.backups
+            .add_automatic_snapshot(self.epoch, &self.catch_up, catalog, cause);
     }
+}
 
-    fn snapshot_of(&self, mut catalog: Self, cause: SnapshotCause) -> Snapshot {
-        catalog.keep_only_grants();
-        Snapshot {
-            name: format!("{AUTOMATIC_PREFIX}{}", self.epoch),
-            cause,
-            created_secs: None,
-            ttl_secs: Some(AUTOMATIC_TTL_SECS),
-            tables: catalog.keyspaces.saved_tables(&Selection::default()),
-            catalog: catalog.encode(),
-        }
-    }
-
-    /// Returns the oldest automatic snapshot of the table that has the most. A table that is truncated all the time
-    /// therefore cannot displace the snapshots of others.
-    fn snapshot_to_evict(&self) -> Option<Epoch> {
-        let mut candidates: Vec<_> = self
-            .backups
-            .snapshots
-            .range(..self.epoch)
-            .filter(|(epoch, snapshot)| {
-                snapshot.cause != SnapshotCause::Manual
-                    && !self.backups.is_in_use(**epoch)
-                    && !self.catch_up.needs_snapshot(**epoch)
-            })
-            .map(|(epoch, snapshot)| {
-                let table = snapshot.tables.first();
-                (table.map(|table| (&table.name, &table.keyspace)), *epoch)
-            })
-            .collect();
-        candidates.sort();
-        candidates
-            .chunk_by(|(table, _), (next, _)| table == next)
-            .filter_map(|of_table| Some((Reverse(of_table.len()), of_table.first()?.1)))
-            .min()
-            .map(|(_, oldest)| oldest)
-    }
-
-    pub(super) fn drop_snapshots(&mut self, epochs: &BTreeSet<Epoch>) -> Result<Change, Refused> {
-        let mut change = Change::None;
-        for epoch in epochs {
-            if self.backups.snapshot_of_job(*epoch).is_some() {
-                return invalid(format!(
-                    "backup job {epoch} is reading this snapshot, and drops it when it ends; wait for the job, or cancel it"
-                ));
-            }
-            if self.backups.is_in_use(*epoch) {
-                return invalid("a restore is reading this snapshot; wait for it, or cancel it");
-            }
-            if self.catch_up.needs_snapshot(*epoch) {
-                return invalid(
-                    "a node that missed a restore has yet to load its part of this snapshot; start, replace or remove the nodes that `quorate admin status` shows as behind",
-                );
-            }
-            if Arc::make_mut(&mut self.backups.snapshots)
-                .remove(epoch)
-                .is_some()
-            {
-                change = Change::Backups;
-            }
-        }
-        Ok(change)
+impl Keyspaces {
+    pub(super) fn has_transactional_tables(&self, selection: &Selection) -> bool {
+        self.base_tables().any(|table| {
+            table.is_transactional() && selection.includes(&table.keyspace, &table.name)
+        })
     }
 }
 
@@ -205,5 +107,133 @@ impl BackupState {
             }
         }
         change
+    }
+
+    fn check_snapshot_name(&self, name: &str) -> Result<(), Refused> {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if !(1..=NAME_BYTES_MAX).contains(&name.len())
+            || !name.bytes().all(is_allowed)
+            || name.starts_with(AUTOMATIC_PREFIX)
+        {
+            return invalid(format!(
+                "a snapshot name must have 1 to {NAME_BYTES_MAX} letters, digits, dots, hyphens or underscores, and must not start with '{AUTOMATIC_PREFIX}'"
+            ));
+        }
+        if self.snapshot_named(name).is_some() {
+            return invalid(format!("snapshot {name} already exists"));
+        }
+        Ok(())
+    }
+
+    fn add_manual_snapshot(
+        &mut self,
+        epoch: Epoch,
+        catalog: Metadata,
+        name: &str,
+        now_secs: u32,
+        ttl_secs: Option<u32>,
+    ) -> Result<Change, Refused> {
+        let snapshot = Snapshot {
+            name: name.to_owned(),
+            created_secs: Some(now_secs),
+            ttl_secs,
+            ..snapshot_of(epoch, catalog, SnapshotCause::Manual)
+        };
+        Arc::make_mut(&mut self.snapshots).insert(epoch, Arc::new(snapshot));
+        if self.has_too_many_snapshots(true) {
+            return invalid(format!(
+                "the limit of {SNAPSHOTS_MAX} manual snapshots, or {CATALOG_BYTES_MAX} bytes of their schemas, is reached; drop a snapshot first"
+            ));
+        }
+        Ok(Change::Backups)
+    }
+
+    /// Adds the snapshot of a backup that starts in the entry with this epoch (**BK3**).
+    pub(super) fn add_backup_snapshot(&mut self, epoch: Epoch, catalog: Metadata, now_secs: u32) {
+        let snapshot = Snapshot {
+            created_secs: Some(now_secs),
+            ttl_secs: None,
+            ..snapshot_of(epoch, catalog, SnapshotCause::Backup)
+        };
+        Arc::make_mut(&mut self.snapshots).insert(epoch, Arc::new(snapshot));
+    }
+
+    fn add_automatic_snapshot(
+        &mut self,
+        epoch: Epoch,
+        catch_up: &CatchUp,
+        catalog: Metadata,
+        cause: SnapshotCause,
+    ) {
+        let snapshot = snapshot_of(epoch, catalog, cause);
+        Arc::make_mut(&mut self.snapshots).insert(epoch, Arc::new(snapshot));
+        while self.has_too_many_snapshots(false)
+            && let Some(oldest) = self.snapshot_to_evict(epoch, catch_up)
+        {
+            Arc::make_mut(&mut self.snapshots).remove(&oldest);
+        }
+    }
+
+    /// Returns the oldest automatic snapshot of the table that has the most. A table that is truncated all the time
+    /// therefore cannot displace the snapshots of others.
+    fn snapshot_to_evict(&self, epoch: Epoch, catch_up: &CatchUp) -> Option<Epoch> {
+        let mut candidates: Vec<_> = self
+            .snapshots
+            .range(..epoch)
+            .filter(|(epoch, snapshot)| {
+                snapshot.cause != SnapshotCause::Manual
+                    && !self.is_in_use(**epoch)
+                    && !catch_up.needs_snapshot(**epoch)
+            })
+            .map(|(epoch, snapshot)| {
+                let table = snapshot.tables.first();
+                (table.map(|table| (&table.name, &table.keyspace)), *epoch)
+            })
+            .collect();
+        candidates.sort();
+        candidates
+            .chunk_by(|(table, _), (next, _)| table == next)
+            .filter_map(|of_table| Some((Reverse(of_table.len()), of_table.first()?.1)))
+            .min()
+            .map(|(_, oldest)| oldest)
+    }
+
+    pub(super) fn drop_snapshots(
+        &mut self,
+        catch_up: &CatchUp,
+        epochs: &BTreeSet<Epoch>,
+    ) -> Result<Change, Refused> {
+        let mut change = Change::None;
+        for epoch in epochs {
+            if self.snapshot_of_job(*epoch).is_some() {
+                return invalid(format!(
+                    "backup job {epoch} is reading this snapshot, and drops it when it ends; wait for the job, or cancel it"
+                ));
+            }
+            if self.is_in_use(*epoch) {
+                return invalid("a restore is reading this snapshot; wait for it, or cancel it");
+            }
+            if catch_up.needs_snapshot(*epoch) {
+                return invalid(
+                    "a node that missed a restore has yet to load its part of this snapshot; start, replace or remove the nodes that `quorate admin status` shows as behind",
+                );
+            }
+            if Arc::make_mut(&mut self.snapshots).remove(epoch).is_some() {
+                change = Change::Backups;
+            }
+        }
+        Ok(change)
+    }
+}
+
+fn snapshot_of(epoch: Epoch, mut catalog: Metadata, cause: SnapshotCause) -> Snapshot {
+    catalog.roles.keep_only_grants(&catalog.keyspaces);
+    Snapshot {
+        name: format!("{AUTOMATIC_PREFIX}{epoch}"),
+        cause,
+        created_secs: None,
+        ttl_secs: Some(AUTOMATIC_TTL_SECS),
+        tables: catalog.keyspaces.saved_tables(&Selection::default()),
+        catalog: catalog.encode(),
     }
 }

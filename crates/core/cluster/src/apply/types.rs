@@ -7,25 +7,71 @@ use super::keyspaces::check_modifiable;
 use super::{first_names, first_routines, invalid};
 use crate::user_types::resolve;
 use crate::{
-    Change, ColumnDefinition, Keyspace, Keyspaces, Level, Metadata, Refused, TableSchema,
+    Change, ColumnDefinition, Keyspace, Keyspaces, Level, Refused, Routines, TableSchema,
     TypeChange, UserTypes,
 };
+use quorate_types::Epoch;
 use quorate_value::{CqlType, Scalar, UserType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-impl Metadata {
+impl Keyspaces {
+    pub(super) fn create_type(
+        &mut self,
+        level: Level,
+        keyspace: &str,
+        name: &str,
+        fields: &[(String, CqlType)],
+        if_not_exists: bool,
+    ) -> Result<Change, Refused> {
+        check_modifiable(keyspace)?;
+        let found = self.keyspace_to_change(keyspace)?;
+        if found.types.contains_key(name) {
+            if if_not_exists {
+                return Ok(Change::None);
+            }
+            return invalid(format!("A user type with name '{name}' already exists"));
+        }
+        let mut names = BTreeSet::new();
+        if let Some((twice, _)) = fields.iter().find(|(field, _)| !names.insert(field)) {
+            return invalid(format!("Duplicate field name '{twice}' in type '{name}'"));
+        }
+        let fields = fields.iter().map(|(field, of)| {
+            let of = field_type(&found.types, of)?;
+            Ok((field.clone(), of))
+        });
+        let made = UserType {
+            keyspace: keyspace.to_owned(),
+            name: name.to_owned(),
+            fields: fields.collect::<Result<_, Refused>>()?,
+        };
+        check_size(level, &made)?;
+        found.types.insert(name.to_owned(), Arc::new(made));
+        Ok(Change::TypeCreated {
+            keyspace: keyspace.to_owned(),
+            name: name.to_owned(),
+        })
+    }
+
+    /// Returns a keyspace for modification, or an error if it does not exist.
+    fn keyspace_to_change(&mut self, name: &str) -> Result<&mut Keyspace, Refused> {
+        match self.get_mut(name) {
+            Some(keyspace) => Ok(Arc::make_mut(keyspace)),
+            None => invalid(format!("Keyspace '{name}' doesn't exist")),
+        }
+    }
+
     pub(super) fn alter_type(
         &mut self,
+        level: Level,
+        epoch: Epoch,
         keyspace: &str,
         name: &str,
         change: &TypeChange,
         if_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(keyspace)?;
-        let level = self.level;
-        let epoch = self.epoch;
-        let found = self.keyspaces.get_mut(keyspace).map(Arc::make_mut);
+        let found = self.get_mut(keyspace).map(Arc::make_mut);
         let found = found.and_then(|found| Some((found.types.get(name).cloned()?, found)));
         let Some((old, found)) = found else {
             return missing(if_exists, format!("Type {keyspace}.{name} doesn't exist"));
@@ -95,8 +141,6 @@ impl Metadata {
             .types
             .values()
             .try_for_each(|of| check_size(level, of))?;
-        self.resolve_routine_types()
-            .map_err(|name| unknown(&name))?;
         Ok(Change::TypeAltered {
             keyspace: keyspace.to_owned(),
             name: name.to_owned(),
@@ -105,16 +149,17 @@ impl Metadata {
 
     pub(super) fn drop_type(
         &mut self,
+        routines: &Routines,
         keyspace: &str,
         name: &str,
         if_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(keyspace)?;
-        let routines = first_routines(self.routines.routines_in(keyspace).filter(|routine| {
+        let routines = first_routines(routines.routines_in(keyspace).filter(|routine| {
             let mut types = routine.types();
             types.any(|of| of.any(&|of| is_named(of, name)))
         }));
-        let found = self.keyspaces.get_mut(keyspace).map(Arc::make_mut);
+        let found = self.get_mut(keyspace).map(Arc::make_mut);
         let found = found.filter(|found| found.types.contains_key(name));
         let Some(found) = found else {
             return missing(if_exists, format!("Type '{keyspace}.{name}' doesn't exist"));
@@ -146,53 +191,6 @@ impl Metadata {
             keyspace: keyspace.to_owned(),
             name: name.to_owned(),
         })
-    }
-}
-
-impl Keyspaces {
-    pub(super) fn create_type(
-        &mut self,
-        level: Level,
-        keyspace: &str,
-        name: &str,
-        fields: &[(String, CqlType)],
-        if_not_exists: bool,
-    ) -> Result<Change, Refused> {
-        check_modifiable(keyspace)?;
-        let found = self.keyspace_to_change(keyspace)?;
-        if found.types.contains_key(name) {
-            if if_not_exists {
-                return Ok(Change::None);
-            }
-            return invalid(format!("A user type with name '{name}' already exists"));
-        }
-        let mut names = BTreeSet::new();
-        if let Some((twice, _)) = fields.iter().find(|(field, _)| !names.insert(field)) {
-            return invalid(format!("Duplicate field name '{twice}' in type '{name}'"));
-        }
-        let fields = fields.iter().map(|(field, of)| {
-            let of = field_type(&found.types, of)?;
-            Ok((field.clone(), of))
-        });
-        let made = UserType {
-            keyspace: keyspace.to_owned(),
-            name: name.to_owned(),
-            fields: fields.collect::<Result<_, Refused>>()?,
-        };
-        check_size(level, &made)?;
-        found.types.insert(name.to_owned(), Arc::new(made));
-        Ok(Change::TypeCreated {
-            keyspace: keyspace.to_owned(),
-            name: name.to_owned(),
-        })
-    }
-
-    /// Returns a keyspace for modification, or an error if it does not exist.
-    fn keyspace_to_change(&mut self, name: &str) -> Result<&mut Keyspace, Refused> {
-        match self.get_mut(name) {
-            Some(keyspace) => Ok(Arc::make_mut(keyspace)),
-            None => invalid(format!("Keyspace '{name}' doesn't exist")),
-        }
     }
 }
 

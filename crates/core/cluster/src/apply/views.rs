@@ -2,10 +2,12 @@
 
 use super::consistency::check_inherited;
 use super::invalid;
+use super::schema_rules::{SchemaRules, schema_rules_of};
+use crate::metadata::topology_of;
 use crate::{
     BehindReason, Change, Column, ColumnDefinition, ColumnKind, Keyspaces, Level, Metadata,
-    Property, Refused, TableChange, TableConsistency, TableDefinition, TableSchema, View,
-    ViewChange, ViewDefinition, ViewTest,
+    Property, Refused, TableChange, TableConsistency, TableDefinition, TableDirectory, TableSchema,
+    View, ViewChange, ViewDefinition, ViewTest,
 };
 use quorate_types::{Epoch, HostId, TableId, Token};
 use quorate_value::CqlType;
@@ -33,14 +35,26 @@ impl Metadata {
             ViewChange::Create {
                 definition,
                 if_not_exists,
-            } => self.create_view(definition, *if_not_exists),
+            } => {
+                let created = self.keyspaces.create_view(
+                    schema_rules_of!(self),
+                    definition,
+                    *if_not_exists,
+                )?;
+                if created != Change::None {
+                    self.catch_up.renew_late_parts(definition.base, self.epoch);
+                }
+                Ok(created)
+            }
             ViewChange::Alter {
                 keyspace,
                 name,
                 options,
                 if_exists,
             } => match self.keyspaces.view_named(keyspace, name) {
-                Some(view) => self.alter_view(&view, options),
+                Some(view) => self
+                    .keyspaces
+                    .alter_view(schema_rules_of!(self), &view, options),
                 None => missing_view(keyspace, name, *if_exists),
             },
             ViewChange::Drop {
@@ -65,70 +79,31 @@ impl Metadata {
         }
     }
 
-    fn create_view(
+    /// Records the progress of a view build. Two nodes may build concurrently, so the furthest progress wins.
+    fn record_build_progress(
         &mut self,
-        definition: &ViewDefinition,
-        if_not_exists: bool,
+        id: TableId,
+        created: Epoch,
+        through: Token,
+        absent: &BTreeSet<HostId>,
     ) -> Result<Change, Refused> {
-        let name = &definition.name;
-        let Some(base) = self.table_by_id(definition.base).cloned() else {
-            return invalid(format!("The base table of '{name}' has been dropped"));
+        let Some(mut table) = self.table_by_id(id).map(|table| TableSchema::clone(table)) else {
+            return Ok(Change::None);
         };
-        let keyspace = base.keyspace.clone();
-        match self.table(&keyspace, name).map(|known| &known.view) {
-            Err(_) => {}
-            Ok(None) => {
-                return invalid(format!(
-                    "Cannot create materialized view '{name}' - a table with the same name already exists"
-                ));
+        match &mut table.view {
+            Some(view) if view.created == created && view.built_through < Some(through) => {
+                Arc::make_mut(view).built_through = Some(through);
             }
-            Ok(Some(_)) if if_not_exists => return Ok(Change::None),
-            Ok(Some(_)) => {
-                let table = Some(name.clone());
-                return Err(Refused::AlreadyExists { keyspace, table });
-            }
+            Some(_) | None => return Ok(Change::None),
         }
-        self.check_base(&base, name)?;
-        let selected = selected_columns(definition, &base)?;
-        check_key(definition, &base, &selected)?;
-        check_conditions(definition, &base)?;
-        let table = table_definition(definition, &base, &selected);
-        let table = self.new_table(&table)?;
-        super::transactions::check_view_has_no_mode(&table)?;
-        if definition.options.contains_key(TableConsistency::NAME) {
-            check_inherited(&table, &base.options.consistency)?;
-        }
-        if table.options.default_time_to_live > 0 {
-            return invalid(format!(
-                "Cannot set default_time_to_live for a materialized view. {EXPIRES_WITH_BASE}"
-            ));
-        }
-        check_grace(&table, "a materialized view")?;
-        self.check_table_limit()?;
-        self.check_id_is_free(table.id)?;
-        let mut head = table.head();
-        head.next_column_id = base.next_column_id;
-        head.options.consistency = base.options.consistency;
-        head.view = Some(Arc::new(View {
-            base: base.id,
-            base_name: base.name.clone(),
-            created: self.epoch,
-            has_all_columns: definition.selected.is_none(),
-            conditions: definition.conditions.clone(),
-            built_through: None,
-        }));
-        let columns = table.columns().iter();
-        let columns = columns.filter_map(|own| Some(as_kind(base.column(&own.name)?, own.kind)));
-        self.keyspaces
-            .put_table(TableSchema::new(head, columns.collect()));
-        self.catch_up.renew_late_parts(base.id, self.epoch);
-        Ok(Change::TableCreated {
-            keyspace,
-            name: table.name.clone(),
-            id: table.id,
-        })
+        self.catch_up
+            .leave_behind(topology_of!(self), id, absent, BehindReason::ViewBuild)?;
+        self.keyspaces.put_table(table);
+        Ok(Change::ViewBuilt)
     }
+}
 
+impl TableDirectory {
     fn check_base(&self, base: &TableSchema, name: &str) -> Result<(), Refused> {
         if base.is_counter() {
             return invalid("Materialized views are not supported on counter tables");
@@ -156,58 +131,6 @@ impl Metadata {
         Ok(())
     }
 
-    fn alter_view(
-        &mut self,
-        view: &TableSchema,
-        options: &BTreeMap<String, Property>,
-    ) -> Result<Change, Refused> {
-        let mut altered = view.clone();
-        altered.options = view.options.with(options)?;
-        self.level.check_rate_limit(options)?;
-        self.level.check_feed_option(options)?;
-        self.check_consistency(&altered, options)?;
-        self.check_transactional_mode(&altered, options)?;
-        check_inherited(&altered, &view.options.consistency)?;
-        check_grace(&altered, "a materialized view")?;
-        if altered.options.default_time_to_live > 0 {
-            return invalid(format!(
-                "Forbidden default_time_to_live detected for a materialized view. {EXPIRES_WITH_BASE} default_time_to_live must be set to zero, see CASSANDRA-12868 for more information"
-            ));
-        }
-        if altered == *view {
-            return Ok(Change::None);
-        }
-        altered.epoch = self.epoch;
-        self.keyspaces.put_table(altered);
-        Ok(Change::TableAltered {
-            keyspace: view.keyspace.clone(),
-            name: view.name.clone(),
-            id: view.id,
-        })
-    }
-
-    /// Records the progress of a view build. Two nodes may build concurrently, so the furthest progress wins.
-    fn record_build_progress(
-        &mut self,
-        id: TableId,
-        created: Epoch,
-        through: Token,
-        absent: &BTreeSet<HostId>,
-    ) -> Result<Change, Refused> {
-        let Some(mut table) = self.table_by_id(id).map(|table| TableSchema::clone(table)) else {
-            return Ok(Change::None);
-        };
-        match &mut table.view {
-            Some(view) if view.created == created && view.built_through < Some(through) => {
-                Arc::make_mut(view).built_through = Some(through);
-            }
-            Some(_) | None => return Ok(Change::None),
-        }
-        self.leave_behind(id, absent, BehindReason::ViewBuild)?;
-        self.keyspaces.put_table(table);
-        Ok(Change::ViewBuilt)
-    }
-
     /// Rejects DROP TABLE of a view, or of a table that has views.
     pub(super) fn check_no_views(&self, table: &TableSchema) -> Result<(), Refused> {
         if table.view.is_some() {
@@ -225,14 +148,116 @@ impl Metadata {
             names.join(", ")
         ))
     }
+}
+
+impl Keyspaces {
+    fn view_named(&self, keyspace: &str, name: &str) -> Option<Arc<TableSchema>> {
+        let table = self.table(keyspace, name).ok()?;
+        table.view.is_some().then(|| Arc::clone(table))
+    }
+
+    fn create_view(
+        &mut self,
+        rules: SchemaRules<'_>,
+        definition: &ViewDefinition,
+        if_not_exists: bool,
+    ) -> Result<Change, Refused> {
+        let name = &definition.name;
+        let Some(base) = self.table_by_id(definition.base).cloned() else {
+            return invalid(format!("The base table of '{name}' has been dropped"));
+        };
+        let keyspace = base.keyspace.clone();
+        match self.table(&keyspace, name).map(|known| &known.view) {
+            Err(_) => {}
+            Ok(None) => {
+                return invalid(format!(
+                    "Cannot create materialized view '{name}' - a table with the same name already exists"
+                ));
+            }
+            Ok(Some(_)) if if_not_exists => return Ok(Change::None),
+            Ok(Some(_)) => {
+                let table = Some(name.clone());
+                return Err(Refused::AlreadyExists { keyspace, table });
+            }
+        }
+        self.directory().check_base(&base, name)?;
+        let selected = selected_columns(definition, &base)?;
+        check_key(definition, &base, &selected)?;
+        check_conditions(definition, &base)?;
+        let table = table_definition(definition, &base, &selected);
+        let table = rules.new_table(self, &table)?;
+        super::transactions::check_view_has_no_mode(&table)?;
+        if definition.options.contains_key(TableConsistency::NAME) {
+            check_inherited(&table, &base.options.consistency)?;
+        }
+        if table.options.default_time_to_live > 0 {
+            return invalid(format!(
+                "Cannot set default_time_to_live for a materialized view. {EXPIRES_WITH_BASE}"
+            ));
+        }
+        check_grace(&table, "a materialized view")?;
+        rules.check_table_limit(self)?;
+        rules.check_id_is_free(self, table.id)?;
+        let mut head = table.head();
+        head.next_column_id = base.next_column_id;
+        head.options.consistency = base.options.consistency;
+        head.view = Some(Arc::new(View {
+            base: base.id,
+            base_name: base.name.clone(),
+            created: rules.epoch,
+            has_all_columns: definition.selected.is_none(),
+            conditions: definition.conditions.clone(),
+            built_through: None,
+        }));
+        let columns = table.columns().iter();
+        let columns = columns.filter_map(|own| Some(as_kind(base.column(&own.name)?, own.kind)));
+        self.put_table(TableSchema::new(head, columns.collect()));
+        Ok(Change::TableCreated {
+            keyspace,
+            name: table.name.clone(),
+            id: table.id,
+        })
+    }
+
+    fn alter_view(
+        &mut self,
+        rules: SchemaRules<'_>,
+        view: &TableSchema,
+        options: &BTreeMap<String, Property>,
+    ) -> Result<Change, Refused> {
+        let mut altered = view.clone();
+        altered.options = view.options.with(options)?;
+        rules.level.check_rate_limit(options)?;
+        rules.level.check_feed_option(options)?;
+        rules.check_consistency(self, &altered, options)?;
+        rules.check_transactional_mode(&altered, options)?;
+        check_inherited(&altered, &view.options.consistency)?;
+        check_grace(&altered, "a materialized view")?;
+        if altered.options.default_time_to_live > 0 {
+            return invalid(format!(
+                "Forbidden default_time_to_live detected for a materialized view. {EXPIRES_WITH_BASE} default_time_to_live must be set to zero, see CASSANDRA-12868 for more information"
+            ));
+        }
+        if altered == *view {
+            return Ok(Change::None);
+        }
+        altered.epoch = rules.epoch;
+        self.put_table(altered);
+        Ok(Change::TableAltered {
+            keyspace: view.keyspace.clone(),
+            name: view.name.clone(),
+            id: view.id,
+        })
+    }
 
     /// Propagates an ALTER TABLE to the table's views (**VW1**), or rejects it if the views cannot follow.
     pub(super) fn alter_views_of(
         &mut self,
+        epoch: Epoch,
         base: &TableSchema,
         change: &TableChange,
     ) -> Result<(), Refused> {
-        let views = self.views_of(base.id).to_vec();
+        let views = self.directory().views_of(base.id).to_vec();
         let Some(old) = self.table_by_id(base.id).filter(|_| !views.is_empty()) else {
             return Ok(());
         };
@@ -254,19 +279,11 @@ impl Metadata {
                 Some(as_kind(column, kind))
             });
             let mut head = table.head();
-            (head.epoch, head.next_column_id) = (self.epoch, base.next_column_id);
+            (head.epoch, head.next_column_id) = (epoch, base.next_column_id);
             head.options.consistency = base.options.consistency;
-            self.keyspaces
-                .put_table(TableSchema::new(head, columns.collect()));
+            self.put_table(TableSchema::new(head, columns.collect()));
         }
         Ok(())
-    }
-}
-
-impl Keyspaces {
-    fn view_named(&self, keyspace: &str, name: &str) -> Option<Arc<TableSchema>> {
-        let table = self.table(keyspace, name).ok()?;
-        table.view.is_some().then(|| Arc::clone(table))
     }
 }
 

@@ -43,7 +43,9 @@ impl Metadata {
                     .or_insert_with(|| routine.clone());
             }
         }
-        self.resolve_routine_types().map_err(conflict)?;
+        self.routines
+            .resolve_types(&self.keyspaces)
+            .map_err(conflict)?;
         self.epoch = self.epoch.min(older.epoch);
         self.level = self.level.max(older.level);
 
@@ -58,14 +60,15 @@ impl Metadata {
             // A role that was dropped and created again must not inherit the grants of its predecessor.
             if adds_roles || older.cluster_id != self.cluster_id || role.created == saved.created {
                 for (resource, permissions) in &saved.permissions {
-                    if !newer.exists(resource) && resource.keyspace().is_some() {
+                    if !newer.objects().exists(resource) && resource.keyspace().is_some() {
                         role.permissions
                             .insert(resource.clone(), permissions.clone());
                     }
                 }
             }
-            role.permissions
-                .retain(|resource, _| resource.keyspace().is_none() || self.exists(resource));
+            role.permissions.retain(|resource, _| {
+                resource.keyspace().is_none() || self.objects().exists(resource)
+            });
         }
         self.roles = roles;
         Ok(self.rebuilt())

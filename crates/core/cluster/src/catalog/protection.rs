@@ -6,9 +6,10 @@
 
 use super::renamed_resource;
 use crate::{
-    Column, Mask, Metadata, Refused, Resource, Roles, Selection, SnapshotCause, TableSchema,
+    Column, Keyspaces, Mask, Metadata, Objects, Refused, Resource, Roles, Selection, SnapshotCause,
+    TableSchema,
 };
-use quorate_types::Permission;
+use quorate_types::{Epoch, Permission};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ impl Metadata {
         let mut unknown: BTreeSet<Resource> = self
             .roles
             .granted_objects()
-            .filter(|resource| !live.exists(resource))
+            .filter(|resource| !live.objects().exists(resource))
             .cloned()
             .collect();
         for (&epoch, snapshot) in live.backups.snapshots.iter() {
@@ -52,10 +53,10 @@ impl Metadata {
                     .iter()
                     .any(|table| self.keyspaces.contains_key(&table.keyspace))
             {
-                let later = live.snapshot_catalog(epoch)?;
+                let later = live.backups.snapshot_catalog(epoch)?;
                 self.follow_protection(&later, live, warnings);
                 unknown.retain(|resource| {
-                    !(later.exists(resource)
+                    !(later.objects().exists(resource)
                         && (drops_keyspace || matches!(resource, Resource::Table { .. })))
                 });
             }
@@ -91,7 +92,7 @@ impl Metadata {
             self.follow_protection(later, later, warnings);
         }
         if limits_roles && let Some(newest) = catalogs.last() {
-            self.limit_roles_to(newest, warnings);
+            self.roles.limit_to(newest.objects(), true, warnings);
         }
     }
 
@@ -105,55 +106,8 @@ impl Metadata {
     ) {
         self.follow_protection(successor, successor, warnings);
         if limits_roles {
-            self.limit_roles_to(successor, warnings);
-        }
-    }
-
-    fn limit_roles_to(&mut self, later: &Self, warnings: &mut Vec<String>) {
-        for (name, role) in &mut self.roles {
-            let Some(newer) = later.roles.get(name) else {
-                // Another cluster may never have had the role.
-                if later.cluster_id == self.cluster_id {
-                    warnings.push(recreates(name));
-                }
-                continue;
-            };
-            let role = Arc::make_mut(role);
-            let mut lost: Vec<_> = role
-                .member_of
-                .extract_if(.., |parent| !newer.member_of.contains(parent))
-                .map(|parent| format!("the role {parent}"))
-                .collect();
-            if role.is_superuser && !newer.is_superuser {
-                role.is_superuser = false;
-                lost.push("SUPERUSER".to_owned());
-            }
-            if role.can_login && !newer.can_login {
-                role.can_login = false;
-                lost.push("LOGIN".to_owned());
-            }
-            // The change of the password may be what the operator wants to undo.
-            if later.cluster_id == self.cluster_id && role.salted_hash != newer.salted_hash {
-                warnings.push(format!(
-                    "the password of role {name} has changed since; --roles creates it with the former one"
-                ));
-            }
-            role.permissions.retain(|resource, permissions| {
-                // The DROP of an object also removes its grants, which is no revocation.
-                if later.exists(resource) {
-                    let held = newer.permissions.get(resource);
-                    let revoked = names(permissions.extract_if(.., |permission| {
-                        held.is_none_or(|held| !held.contains(permission))
-                    }));
-                    if !revoked.is_empty() {
-                        lost.push(format!("{revoked} on {resource}"));
-                    }
-                }
-                !permissions.is_empty()
-            });
-            warnings.extend(lost.iter().map(|right| {
-                format!("role {name} does not regain {right}, which it has lost since")
-            }));
+            let is_own = successor.cluster_id == self.cluster_id;
+            self.roles.limit_to(successor.objects(), is_own, warnings);
         }
     }
 
@@ -164,8 +118,44 @@ impl Metadata {
         live: &Self,
         warnings: &mut Vec<String>,
     ) {
-        self.follow_revocations(later, live, warnings);
-        for keyspace in self.keyspaces.values_mut().map(Arc::make_mut) {
+        self.roles.follow_revocations(
+            &self.keyspaces,
+            (later.objects(), later.epoch),
+            &live.roles,
+            warnings,
+        );
+        self.keyspaces.follow_masks(&later.keyspaces, warnings);
+    }
+}
+
+impl Resource {
+    /// Returns the name that this object of `keyspaces` has in a later state, if it exists there.
+    fn successor(&self, keyspaces: &Keyspaces, later: Objects<'_>) -> Option<Self> {
+        let keyspace = keyspaces.get(self.keyspace()?)?;
+        if later.exists(self) {
+            return Some(self.clone());
+        }
+        if let Self::Table { name, .. } = self {
+            let table = later.keyspaces.table_by_id(keyspace.tables.get(name)?.id)?;
+            return Some(Self::table(&table.keyspace, &table.name));
+        }
+        let table = keyspace
+            .tables
+            .values()
+            .find_map(|table| later.keyspaces.table_by_id(table.id))?;
+        let original = renamed_resource(
+            self.clone(),
+            &Selection::of_text(&keyspace.name),
+            &Selection::of_text(&table.keyspace),
+        );
+        later.exists(&original).then_some(original)
+    }
+}
+
+impl Keyspaces {
+    /// Applies the masks of a later state.
+    fn follow_masks(&mut self, later: &Self, warnings: &mut Vec<String>) {
+        for keyspace in self.values_mut().map(Arc::make_mut) {
             let bases: Vec<_> = keyspace
                 .tables
                 .values()
@@ -199,19 +189,85 @@ impl Metadata {
         }
     }
 
-    fn follow_revocations(&mut self, later: &Self, live: &Self, warnings: &mut Vec<String>) {
-        let mut roles = std::mem::take(&mut self.roles);
-        for (name, role) in &mut roles {
+    /// Returns the tables that continue a saved one: that with its name, and that with its ID. They differ if the
+    /// restore renames the table.
+    fn successors(&self, saved: &TableSchema) -> impl Iterator<Item = &Arc<TableSchema>> {
+        self.table(&saved.keyspace, &saved.name)
+            .ok()
+            .into_iter()
+            .chain(self.table_by_id(saved.id))
+    }
+}
+
+impl Roles {
+    fn granted_objects(&self) -> impl Iterator<Item = &Resource> {
+        self.values().flat_map(|role| role.permissions.keys())
+    }
+
+    /// Removes the rights that the roles have lost in a `later` state. `is_own` says whether that is of the same
+    /// cluster.
+    fn limit_to(&mut self, later: Objects<'_>, is_own: bool, warnings: &mut Vec<String>) {
+        for (name, role) in self {
+            let Some(newer) = later.roles.get(name) else {
+                // Another cluster may never have had the role.
+                if is_own {
+                    warnings.push(recreates(name));
+                }
+                continue;
+            };
+            let role = Arc::make_mut(role);
+            let mut lost: Vec<_> = role
+                .member_of
+                .extract_if(.., |parent| !newer.member_of.contains(parent))
+                .map(|parent| format!("the role {parent}"))
+                .collect();
+            if role.is_superuser && !newer.is_superuser {
+                role.is_superuser = false;
+                lost.push("SUPERUSER".to_owned());
+            }
+            if role.can_login && !newer.can_login {
+                role.can_login = false;
+                lost.push("LOGIN".to_owned());
+            }
+            // The change of the password may be what the operator wants to undo.
+            if is_own && role.salted_hash != newer.salted_hash {
+                warnings.push(format!(
+                    "the password of role {name} has changed since; --roles creates it with the former one"
+                ));
+            }
+            role.permissions.retain(|resource, permissions| {
+                // The DROP of an object also removes its grants, which is no revocation.
+                if later.exists(resource) {
+                    let held = newer.permissions.get(resource);
+                    let revoked = names(permissions.extract_if(.., |permission| {
+                        held.is_none_or(|held| !held.contains(permission))
+                    }));
+                    if !revoked.is_empty() {
+                        lost.push(format!("{revoked} on {resource}"));
+                    }
+                }
+                !permissions.is_empty()
+            });
+            warnings.extend(lost.iter().map(|right| {
+                format!("role {name} does not regain {right}, which it has lost since")
+            }));
+        }
+    }
+
+    fn follow_revocations(
+        &mut self,
+        keyspaces: &Keyspaces,
+        (later, later_epoch): (Objects<'_>, Epoch),
+        live: &Self,
+        warnings: &mut Vec<String>,
+    ) {
+        for (name, role) in self {
             // A state says nothing about a role that did not exist in it.
-            if live
-                .roles
-                .get(name)
-                .is_none_or(|role| role.created > later.epoch)
-            {
+            if live.get(name).is_none_or(|role| role.created > later_epoch) {
                 continue;
             }
             Arc::make_mut(role).permissions.retain(|resource, permissions| {
-                let Some(successor) = self.resource_in(later, resource) else {
+                let Some(successor) = resource.successor(keyspaces, later) else {
                     return true;
                 };
                 let held = later.roles.get(name).and_then(|role| role.permissions.get(&successor));
@@ -222,44 +278,6 @@ impl Metadata {
                 !permissions.is_empty()
             });
         }
-        self.roles = roles;
-    }
-
-    /// Returns the tables that continue a saved one: that with its name, and that with its ID. They differ if the
-    /// restore renames the table.
-    fn successors(&self, saved: &TableSchema) -> impl Iterator<Item = &Arc<TableSchema>> {
-        self.table(&saved.keyspace, &saved.name)
-            .ok()
-            .into_iter()
-            .chain(self.table_by_id(saved.id))
-    }
-
-    /// Returns the name that an object of this catalog has in a later state, if it exists there.
-    fn resource_in(&self, later: &Self, resource: &Resource) -> Option<Resource> {
-        let keyspace = self.keyspaces.get(resource.keyspace()?)?;
-        if later.exists(resource) {
-            return Some(resource.clone());
-        }
-        if let Resource::Table { name, .. } = resource {
-            let table = later.table_by_id(keyspace.tables.get(name)?.id)?;
-            return Some(Resource::table(&table.keyspace, &table.name));
-        }
-        let table = keyspace
-            .tables
-            .values()
-            .find_map(|table| later.table_by_id(table.id))?;
-        let original = renamed_resource(
-            resource.clone(),
-            &Selection::of_text(&keyspace.name),
-            &Selection::of_text(&table.keyspace),
-        );
-        later.exists(&original).then_some(original)
-    }
-}
-
-impl Roles {
-    fn granted_objects(&self) -> impl Iterator<Item = &Resource> {
-        self.values().flat_map(|role| role.permissions.keys())
     }
 }
 

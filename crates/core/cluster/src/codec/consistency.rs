@@ -3,19 +3,19 @@
 
 use super::wire::{Coded, Reader, Writer};
 use super::{CorruptMetadata, corrupt};
-use crate::{Level, Metadata, TableConsistency};
+use crate::{Level, TableConsistency, Topology};
 use std::collections::BTreeMap;
 
 /// Checks that a state has no consistency options before the format level that introduces them.
-pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
-    let is_set = metadata.keyspaces.base_tables().any(|table| {
+pub(super) fn check(topology: Topology<'_>) -> Result<(), CorruptMetadata> {
+    let is_set = topology.keyspaces.base_tables().any(|table| {
         table.options.consistency != TableConsistency::default()
-            || metadata.pending_consistency(table).is_some()
+            || topology.pending_consistency(table).is_some()
     });
-    if is_set && metadata.level < Level::CONSISTENCY {
+    if is_set && topology.level < Level::CONSISTENCY {
         return corrupt(format!(
             "a consistency option at format level {}",
-            metadata.level
+            topology.level
         ));
     }
     Ok(())

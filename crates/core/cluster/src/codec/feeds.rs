@@ -2,7 +2,7 @@
 
 use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
-use crate::{EarlierTtl, Feed, FeedChange, FeedMetadata, FeedOptions, Level, Metadata};
+use crate::{EarlierTtl, Feed, FeedChange, FeedMetadata, FeedOptions, Level};
 use quorate_data::change::FeedId;
 
 /// The times of the feeds follow the other fields, if any feed has one. The section must therefore end its input.
@@ -85,9 +85,8 @@ coded_enum!(FeedChange, "feed change" {
     86 => RaiseIdWatermarks { watermarks },
 });
 
-pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
-    metadata
-        .feeds
+pub(super) fn check(feeds: &FeedMetadata) -> Result<(), CorruptMetadata> {
+    feeds
         .by_table
         .values()
         .try_for_each(|feed| check_streams(feed.id.streams))

@@ -2,18 +2,15 @@
 
 use super::wire::{Coded, Reader, Writer, coded_struct};
 use super::{CorruptMetadata, corrupt};
-use crate::{IndexDefinition, IndexSchema, IndexTarget, Metadata};
+use crate::{IndexDefinition, IndexSchema, IndexTarget, Keyspaces};
 use quorate_types::TableId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 type ByTable = BTreeMap<TableId, Vec<IndexSchema>>;
 
-pub(super) fn write(metadata: &Metadata, out: &mut Writer) {
-    let tables = metadata
-        .keyspaces
-        .values()
-        .flat_map(|of| of.tables.values());
+pub(super) fn write(keyspaces: &Keyspaces, out: &mut Writer) {
+    let tables = keyspaces.values().flat_map(|of| of.tables.values());
     let indexed = tables.filter(|table| !table.indexes.is_empty());
     let all: ByTable = indexed
         .map(|table| (table.id, table.indexes.clone()))
@@ -23,11 +20,11 @@ pub(super) fn write(metadata: &Metadata, out: &mut Writer) {
 
 /// Reads the index section and attaches the indexes to their tables.
 pub(super) fn read(
-    metadata: &mut Metadata,
+    keyspaces: &mut Keyspaces,
     reader: &mut Reader<'_>,
 ) -> Result<(), CorruptMetadata> {
     let mut all = ByTable::read(reader)?;
-    let keyspaces = metadata.keyspaces.values_mut();
+    let keyspaces = keyspaces.values_mut();
     for table in keyspaces.flat_map(|keyspace| Arc::make_mut(keyspace).tables.values_mut()) {
         let Some(indexes) = all.remove(&table.id) else {
             continue;

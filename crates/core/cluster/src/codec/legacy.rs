@@ -39,9 +39,9 @@ pub(super) fn snapshot(bytes: &[u8]) -> Decoded<Metadata> {
     metadata.schema_epoch = Coded::read(reader)?;
     metadata.cluster_name = Coded::read(reader)?;
     metadata.cluster_id = cluster_id(&metadata.cluster_name);
-    metadata.nodes = read_keyed(reader, |node: &Node| node.host_id)?.into();
-    metadata.keyspaces = read_keyed_with(reader, keyspace, schema::name_of)?.into();
-    metadata.metadata_replicas = Coded::read(reader)?;
+    metadata.nodes.by_id = read_keyed(reader, |node: &Node| node.host_id)?;
+    metadata.keyspaces.by_name = read_keyed_with(reader, keyspace, schema::name_of)?;
+    metadata.metadata_replicas.0 = Coded::read(reader)?;
     if version == VERSION_WITH_ROLES {
         metadata.roles = read_keyed_with(reader, role, roles::name_of)?.into();
     }

@@ -2,7 +2,7 @@
 
 use super::wire::{Coded, Reader, Writer, coded_struct};
 use super::{CorruptMetadata, corrupt};
-use crate::{Metadata, Resource, Role, SaltedHash};
+use crate::{Resource, Role, Roles, SaltedHash};
 use quorate_types::Permission;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -119,13 +119,13 @@ impl Coded for Resource {
 }
 
 /// Checks the invariants that span roles: granted roles exist, no role is its own member, and no grant is empty.
-pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
+pub(super) fn check(roles: &Roles) -> Result<(), CorruptMetadata> {
     let mut checked: BTreeSet<&str> = BTreeSet::new();
-    for role in metadata.roles.values() {
+    for role in roles.values() {
         if let Some(missing) = role
             .member_of
             .iter()
-            .find(|name| !metadata.roles.contains_key(*name))
+            .find(|name| !roles.contains_key(*name))
         {
             return corrupt(format!(
                 "role {} is a member of unknown role {missing}",
@@ -137,9 +137,9 @@ pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
         }
     }
     // Repeatedly mark the roles whose granted roles are all marked. Any that remain depend on a cycle.
-    while checked.len() < metadata.roles.len() {
+    while checked.len() < roles.len() {
         let before = checked.len();
-        for role in metadata.roles.values() {
+        for role in roles.values() {
             if role
                 .member_of
                 .iter()

@@ -2,7 +2,7 @@
 
 use super::wire::{Coded, Reader, Writer, coded_struct, read_keyed};
 use super::{CorruptMetadata, corrupt};
-use crate::{Metadata, Routine, RoutineBody, RoutineKind, RoutineName};
+use crate::{Keyspaces, Routine, RoutineBody, RoutineKind, RoutineName, Routines};
 use std::sync::Arc;
 
 coded_struct!(RoutineName {
@@ -20,22 +20,23 @@ coded_struct!(Routine {
 });
 
 /// Reads the routines of a snapshot whose keyspaces have already been read.
-pub(super) fn read_into(
-    metadata: &mut Metadata,
+pub(super) fn read(
+    keyspaces: &Keyspaces,
     reader: &mut Reader<'_>,
-) -> Result<(), CorruptMetadata> {
-    metadata.routines = read_keyed(reader, |routine: &Arc<Routine>| routine.full_name())?.into();
-    if let Err(name) = metadata.resolve_routine_types() {
+) -> Result<Routines, CorruptMetadata> {
+    let mut routines: Routines =
+        read_keyed(reader, |routine: &Arc<Routine>| routine.full_name())?.into();
+    if let Err(name) = routines.resolve_types(keyspaces) {
         return corrupt(format!(
             "a function or aggregate refers to unknown type {name}"
         ));
     }
-    for (name, routine) in &metadata.routines {
-        if metadata.routines.return_type_of(routine).as_ref() != Ok(&routine.returns) {
+    for (name, routine) in &routines {
+        if routines.return_type_of(routine).as_ref() != Ok(&routine.returns) {
             return corrupt(format!("aggregate {name} does not match its functions"));
         }
     }
-    Ok(())
+    Ok(routines)
 }
 
 impl Coded for Arc<Routine> {

@@ -109,11 +109,11 @@ fn a_snapshot_reads_back_with_everything_derived() {
     let read = Metadata::decode(&metadata.encode()).unwrap();
     assert_eq!(read, metadata);
     assert_eq!(read.encode(), metadata.encode());
-    assert_eq!(read.ring(), metadata.ring());
+    assert_eq!(read.placements.ring(), metadata.placements.ring());
     let keyspace = metadata.keyspace("k").unwrap();
     assert_eq!(
-        read.replica_ranges(keyspace),
-        metadata.replica_ranges(keyspace)
+        read.topology().replica_ranges(keyspace),
+        metadata.topology().replica_ranges(keyspace)
     );
     for table in keyspace.tables.values() {
         assert_eq!(read.table_by_id(table.id), Some(table));
@@ -165,7 +165,7 @@ fn contradicting_states_are_refused() {
         "MC2"
     );
     let doubled = contradiction(|metadata| {
-        let token = metadata.ring().entries()[0].0;
+        let token = metadata.placements.ring().entries()[0].0;
         for node in metadata.nodes.values_mut() {
             node.tokens.insert(token);
         }
@@ -562,7 +562,7 @@ proptest! {
             metadata.nodes.insert(node.host_id, node);
         }
         let hosts: Vec<HostId> = metadata.nodes.keys().copied().collect();
-        metadata.metadata_replicas =
+        metadata.metadata_replicas.0 =
             replicas.iter().filter_map(|index| hosts.get(*index)).copied().collect();
         for (number, (keyspace, keys, clusterings, others)) in definitions.into_iter().enumerate() {
             let keyspace = format!("k{keyspace}");
@@ -675,4 +675,10 @@ fn the_documented_legacy_entry_is_read() {
     // TRUNCATE became an entry later.
     let truncate = [[1, 22].as_slice(), &[0; 16]].concat();
     assert!(crate::LegacyEntry::decode(&truncate).is_err());
+}
+
+impl Metadata {
+    pub(crate) fn encode_without_sections(&self) -> Bytes {
+        self.write_without_sections().finish()
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::wire::{Coded, Reader, Writer, coded_struct};
 use super::{CorruptMetadata, corrupt};
-use crate::{Metadata, TableSchema, View, ViewCondition, ViewDefinition, ViewTest};
+use crate::{Keyspaces, TableSchema, View, ViewCondition, ViewDefinition, ViewTest};
 use quorate_types::TableId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ const TESTS: [ViewTest; 8] = [
 ];
 
 /// Writes the view section of a snapshot.
-pub(super) fn write(metadata: &Metadata, out: &mut Writer) {
-    let keyspaces = metadata.keyspaces.values();
+pub(super) fn write(keyspaces: &Keyspaces, out: &mut Writer) {
+    let keyspaces = keyspaces.values();
     let tables = keyspaces.flat_map(|keyspace| keyspace.tables.values());
     let views = tables.filter_map(|table| Some((table.id, table.view.as_deref()?.clone())));
     views.collect::<BTreeMap<_, _>>().write(out);
@@ -29,11 +29,11 @@ pub(super) fn write(metadata: &Metadata, out: &mut Writer) {
 
 /// Reads [`write`], and makes views of the tables that it names.
 pub(super) fn read(
-    metadata: &mut Metadata,
+    keyspaces: &mut Keyspaces,
     reader: &mut Reader<'_>,
 ) -> Result<(), CorruptMetadata> {
     let mut views: BTreeMap<TableId, View> = Coded::read(reader)?;
-    for keyspace in metadata.keyspaces.values_mut() {
+    for keyspace in keyspaces.values_mut() {
         let tables = &mut Arc::make_mut(keyspace).tables;
         for table in tables.values_mut() {
             Arc::make_mut(table).view = views.remove(&table.id).map(Arc::new);

@@ -87,7 +87,7 @@ fn a_legacy_change_of_replication_starts_no_movement() {
 fn legacy_entries_may_exceed_the_limit_on_tables() {
     let tables = (0..1_001).map(|number| create_table(&format!("t{number}")));
     let state = apply_all(three_nodes(), tables);
-    assert_eq!(state.table_count(), 1_001);
+    assert_eq!(state.keyspaces.directory().table_count(), 1_001);
     assert!(state.apply(&create_table("more")).is_err());
 }
 

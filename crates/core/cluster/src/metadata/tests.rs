@@ -16,6 +16,7 @@ fn the_ring_is_left_exclusive_and_right_inclusive_and_wraps() {
     );
     let owner = |token| {
         metadata
+            .placements
             .ring()
             .owner(Token::new(token))
             .unwrap()
@@ -42,8 +43,8 @@ fn the_ring_is_left_exclusive_and_right_inclusive_and_wraps() {
 fn an_empty_state_has_one_range_and_no_owner() {
     let metadata = Metadata::empty("none");
     assert_eq!(metadata.ranges(), [TokenRange::FULL]);
-    assert_eq!(metadata.ring().owner(Token::MIN), None);
-    assert!(metadata.ownership(None).is_empty());
+    assert_eq!(metadata.placements.ring().owner(Token::MIN), None);
+    assert!(metadata.topology().ownership(None).is_empty());
 }
 
 proptest! {
@@ -58,7 +59,7 @@ proptest! {
             start = range.end().value();
         }
         prop_assert_eq!(start, i64::MAX);
-        let total: f64 = metadata.ownership(None).values().sum();
+        let total: f64 = metadata.topology().ownership(None).values().sum();
         prop_assert!((total - 1.0).abs() < 1e-9);
     }
 }
@@ -157,10 +158,10 @@ fn ownership_of_a_keyspace_counts_every_replica() {
     );
     let metadata = applied(&metadata, &create).unwrap();
     let keyspace = metadata.keyspace("k").unwrap();
-    for share in metadata.ownership(Some(keyspace)).values() {
+    for share in metadata.topology().ownership(Some(keyspace)).values() {
         assert!((share - 1.0).abs() < 1e-9);
     }
-    for (range, set) in metadata.replica_ranges(keyspace) {
+    for (range, set) in metadata.topology().replica_ranges(keyspace) {
         assert_eq!(set.natural.len(), 3, "{range}");
     }
 }

@@ -12,7 +12,7 @@
 //!   its handover.
 
 use super::ranges::{add_range, without};
-use crate::{BehindReason, Metadata, TableSchema};
+use crate::{BehindReason, CatchUp, Keyspaces, Movement, Participants, TableSchema, Topology};
 use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -135,6 +135,102 @@ impl Absences {
         }
         self.handovers.len() + self.gains.len() < count
     }
+
+    /// Returns the nodes that owe a handover, each with the full names of the tables.
+    pub fn owed_handovers(&self, keyspaces: &Keyspaces) -> BTreeMap<HostId, BTreeSet<String>> {
+        let mut owed: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for handover in &self.handovers {
+            let tables = handover
+                .tables
+                .iter()
+                .filter_map(|id| keyspaces.table_by_id(*id));
+            owed.entry(handover.host)
+                .or_default()
+                .extend(tables.map(|table| table.full_name()));
+        }
+        owed
+    }
+
+    /// Returns whether a table that `host` has to hand over has a view that was created after `epoch`.
+    pub fn has_missed_view(&self, keyspaces: &Keyspaces, host: HostId, epoch: Epoch) -> bool {
+        let handovers = self.handovers.iter();
+        handovers
+            .filter(|handover| handover.host == host)
+            .flat_map(|handover| &handover.tables)
+            .any(|table| {
+                keyspaces
+                    .directory()
+                    .views_since(*table, epoch)
+                    .next()
+                    .is_some()
+            })
+    }
+
+    /// Removes the records of movements that have ended, and of tables that were dropped or lost their mode.
+    pub(crate) fn follow_absences(&mut self, keyspaces: &Keyspaces, movement: Option<&Movement>) {
+        if movement.is_none() {
+            self.excused.clear();
+        }
+        if *self == Self::default() {
+            return;
+        }
+        // The derived data may still be that of the previous epoch.
+        let modes: BTreeMap<TableId, bool> = keyspaces
+            .values()
+            .flat_map(|keyspace| keyspace.tables.values())
+            .map(|table| (table.id, table.is_transactional()))
+            .collect();
+        for records in [&mut self.handovers, &mut self.gains] {
+            records.retain_mut(|record| {
+                record.tables.retain(|table| modes.contains_key(table));
+                !record.tables.is_empty()
+            });
+        }
+        let mut ceilings = std::mem::take(&mut self.ceilings);
+        ceilings.retain(|table, _| modes.get(table) == Some(&true) || self.is_owed(*table));
+        self.ceilings = ceilings;
+    }
+
+    /// Returns the ceiling of a transactional table, if it has one.
+    pub fn ceiling_of(&self, keyspaces: &Keyspaces, table: TableId) -> Option<i64> {
+        let ceiling = self.ceilings.get(&table)?;
+        keyspaces
+            .table_by_id(table)?
+            .is_transactional()
+            .then_some(*ceiling)
+    }
+
+    /// Returns the ceiling if `host` has yet to hand over a part of a range, and so may have plain writes there that no
+    /// transaction has seen.
+    pub fn ceiling_on(
+        &self,
+        keyspaces: &Keyspaces,
+        host: HostId,
+        table: TableId,
+        range: TokenRange,
+    ) -> Option<i64> {
+        let ceiling = self.ceiling_of(keyspaces, table)?;
+        let mut debtors = self.debtors(table, range);
+        debtors.any(|debtor| debtor == host).then_some(ceiling)
+    }
+
+    /// Returns the ceiling if `host` is behind, and may have plain writes in a range that no transaction has seen. It
+    /// can have them without owing a handover, because a write that failed may have reached only this node.
+    pub fn ceiling_while_behind(
+        &self,
+        keyspaces: &Keyspaces,
+        catch_up: &CatchUp,
+        host: HostId,
+        table: TableId,
+        range: TokenRange,
+    ) -> Option<i64> {
+        let behind = catch_up.record(table, host)?;
+        if behind.reasons.contains(&BehindReason::ModeChange) {
+            self.ceiling_of(keyspaces, table)
+        } else {
+            self.ceiling_on(keyspaces, host, table, range)
+        }
+    }
 }
 
 /// Adds the ranges of one table. Tables with the same ranges share a record.
@@ -161,28 +257,14 @@ fn add_record(
     }
 }
 
-impl Metadata {
-    /// Returns the nodes that owe a handover, each with the full names of the tables.
-    pub fn owed_handovers(&self) -> BTreeMap<HostId, BTreeSet<String>> {
-        let mut owed: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for handover in &self.absences.handovers {
-            let tables = handover
-                .tables
-                .iter()
-                .filter_map(|id| self.table_by_id(*id));
-            owed.entry(handover.host)
-                .or_default()
-                .extend(tables.map(|table| table.full_name()));
-        }
-        owed
-    }
-
+impl Topology<'_> {
     /// Returns, for the catalog of a snapshot, the ranges of a table that make up the [late part](crate::LatePart) of
     /// `host`. Its rows in other ranges are on a majority, or may be leftovers whose tombstones have been purged.
     pub fn late_ranges(&self, table: TableId, host: HostId) -> Vec<TokenRange> {
         let mut ranges = Vec::new();
         // A transactional table has no acknowledged write that a majority lacks, except in a handover.
         if self
+            .keyspaces
             .table_by_id(table)
             .is_some_and(|table| !table.is_transactional())
         {
@@ -192,7 +274,7 @@ impl Metadata {
                 }
             }
         }
-        let absences = &self.absences;
+        let absences = self.absences;
         for owed in &absences.handovers {
             if owed.host == host && owed.tables.contains(&table) {
                 ranges = without(&ranges, &owed.ranges);
@@ -207,26 +289,19 @@ impl Metadata {
         }
         ranges
     }
+}
 
-    /// Returns whether a table that `host` has to hand over has a view that was created after `epoch`.
-    pub fn has_missed_view(&self, host: HostId, epoch: Epoch) -> bool {
-        let handovers = self.absences.handovers.iter();
-        handovers
-            .filter(|handover| handover.host == host)
-            .flat_map(|handover| &handover.tables)
-            .any(|table| self.views_since(*table, epoch).next().is_some())
-    }
-
+impl Participants<'_> {
     /// Returns what `host` misses of a table if the current movement ends without it and the excused nodes.
     pub(super) fn missed_by(&self, host: HostId, table: &TableSchema) -> Missed {
-        let is_present = |other| other != host && !self.absences.is_excused(other);
+        let is_present = |other| other != host && !self.topology.absences.is_excused(other);
         let gains_mode = self
             .table_gaining_mode()
             .is_some_and(|gaining| gaining.id == table.id);
         // Every write to these tables is on a majority, where the repair finds it.
         let has_only_quorum_writes = table.is_transactional() || table.id.is_feed_log();
         let mut missed = Missed::default();
-        for (range, set) in self.ranges_of(table) {
+        for (range, set) in self.topology.ranges_of(table) {
             if set.next.is_none() || !set.contains(host) {
                 continue;
             }
@@ -236,7 +311,7 @@ impl Metadata {
                 continue;
             }
             let loses = set.losing().any(|replica| replica.host_id == host);
-            if !loses && !gains_mode && self.policy_shortfall(&set, is_present).is_none() {
+            if !loses && !gains_mode && self.topology.policy_shortfall(&set, is_present).is_none() {
                 continue;
             }
             if !loses {
@@ -253,18 +328,19 @@ impl Metadata {
         missed
     }
 
-    /// Records the work of the excused nodes as the current movement ends. Returns the nodes that must catch up.
-    pub(crate) fn record_absences(&mut self) -> LeftBehind {
+    /// Returns the records with the work of the excused nodes as the current movement ends, and the nodes that must
+    /// catch up.
+    pub(crate) fn absences_at_end(&self) -> (Absences, LeftBehind) {
         let mut behind = LeftBehind::new();
-        let Some(movement) = &self.movement else {
-            return behind;
+        let mut absences = self.topology.absences.clone();
+        let Some(movement) = self.topology.movement else {
+            return (absences, behind);
         };
-        let mut absences = self.absences.clone();
         for host in &movement.dead {
             absences.remove(*host, movement.id);
         }
-        for host in self.absences.excused.keys().copied() {
-            let keyspaces = self.keyspaces.values();
+        for host in self.topology.absences.excused.keys().copied() {
+            let keyspaces = self.topology.keyspaces.values();
             for table in keyspaces.flat_map(|keyspace| keyspace.tables.values()) {
                 let missed = self.missed_by(host, table);
                 let absence = (host, movement.id);
@@ -275,9 +351,9 @@ impl Metadata {
                 }
             }
         }
-        if let Some(micros) = self.absences.excused.values().min().copied() {
+        if let Some(micros) = self.topology.absences.excused.values().min().copied() {
             let gaining = self.table_gaining_mode().map(|table| table.id);
-            let keyspaces = self.keyspaces.values();
+            let keyspaces = self.topology.keyspaces.values();
             for table in keyspaces.flat_map(|keyspace| keyspace.tables.values()) {
                 let gains_mode = gaining == Some(table.id);
                 if !table.is_transactional() && (gains_mode || absences.is_owed(table.id)) {
@@ -287,72 +363,18 @@ impl Metadata {
                 }
             }
         }
-        self.absences = absences;
-        behind
-    }
-
-    /// Removes the records of movements that have ended, and of tables that were dropped or lost their mode.
-    pub(crate) fn follow_absences(&mut self) {
-        if self.movement.is_none() {
-            self.absences.excused.clear();
-        }
-        if self.absences == Absences::default() {
-            return;
-        }
-        // The derived data may still be that of the previous epoch.
-        let keyspaces = self.keyspaces.values();
-        let modes: BTreeMap<TableId, bool> = keyspaces
-            .flat_map(|keyspace| keyspace.tables.values())
-            .map(|table| (table.id, table.is_transactional()))
-            .collect();
-        let absences = &mut self.absences;
-        for records in [&mut absences.handovers, &mut absences.gains] {
-            records.retain_mut(|record| {
-                record.tables.retain(|table| modes.contains_key(table));
-                !record.tables.is_empty()
-            });
-        }
-        let mut ceilings = std::mem::take(&mut absences.ceilings);
-        ceilings.retain(|table, _| modes.get(table) == Some(&true) || absences.is_owed(*table));
-        absences.ceilings = ceilings;
-    }
-
-    /// Returns the ceiling of a transactional table, if it has one.
-    pub fn ceiling_of(&self, table: TableId) -> Option<i64> {
-        let ceiling = self.absences.ceilings.get(&table)?;
-        self.table_by_id(table)?
-            .is_transactional()
-            .then_some(*ceiling)
-    }
-
-    /// Returns the ceiling if `host` has yet to hand over a part of a range, and so may have plain writes there that no
-    /// transaction has seen.
-    pub fn ceiling_on(&self, host: HostId, table: TableId, range: TokenRange) -> Option<i64> {
-        let ceiling = self.ceiling_of(table)?;
-        let mut debtors = self.absences.debtors(table, range);
-        debtors.any(|debtor| debtor == host).then_some(ceiling)
-    }
-
-    /// Returns the ceiling if `host` is behind, and may have plain writes in a range that no transaction has seen. It
-    /// can have them without owing a handover, because a write that failed may have reached only this node.
-    pub fn ceiling_while_behind(
-        &self,
-        host: HostId,
-        table: TableId,
-        range: TokenRange,
-    ) -> Option<i64> {
-        let behind = self.catch_up.record(table, host)?;
-        if behind.reasons.contains(&BehindReason::ModeChange) {
-            self.ceiling_of(table)
-        } else {
-            self.ceiling_on(host, table, range)
-        }
+        (absences, behind)
     }
 
     /// Returns the timestamp to which a plain write that was planned at `epoch` must be lowered, if the table became
     /// transactional afterwards without some node.
     pub fn ceiling_for(&self, table: TableId, epoch: Epoch) -> Option<i64> {
-        let ceiling = self.ceiling_of(table)?;
+        let Topology {
+            absences,
+            keyspaces,
+            ..
+        } = self.topology;
+        let ceiling = absences.ceiling_of(keyspaces, table)?;
         let period = self.transactions.periods.get(&table)?.last()?;
         (epoch < period.from).then_some(ceiling)
     }

@@ -52,7 +52,7 @@ impl MovementPlan {
         };
         let mut plan = Self::default();
         for keyspace in next.keyspaces.values() {
-            let ranges = next.replica_ranges(keyspace);
+            let ranges = next.topology().replica_ranges(keyspace);
             plan.ranges += ranges.len() as u64;
             let mine = ranges.iter().filter(|(_, set)| set.is_natural(me));
             let share: f64 = mine.map(|(range, _)| range.fraction()).sum();

@@ -1,7 +1,7 @@
 //! Decides which nodes a range movement may go on without, and when. `absence.rs` records the consequences.
 
 use super::{LivenessView, SILENCE};
-use crate::{Level, Metadata, MovementStep, NodeState, ReplicaSet, TableSchema};
+use crate::{Level, Metadata, MovementStep, NodeState, Participants, ReplicaSet, TableSchema};
 use quorate_types::{HostId, Monotonic};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,48 +60,58 @@ impl AbsenceWatch {
             .map(|(host, _)| *host)
             .find(|host| {
                 !metadata.absences.is_excused(*host)
-                    && metadata.is_awaited(*host)
-                    && metadata.can_excuse(*host, &is_up)
+                    && metadata.participants().is_awaited(*host)
+                    && metadata.participants().can_excuse(*host, &is_up)
             })
     }
 }
 
-impl Metadata {
+impl Participants<'_> {
     /// Returns whether the current movement would wait for a node if only that node were down.
     fn is_awaited(&self, host: HostId) -> bool {
         let needs_host = |set: ReplicaSet| {
             set.gaining()
                 .chain(set.losing())
                 .any(|replica| replica.host_id == host)
-                || self.policy_shortfall(&set, |other| other != host).is_some()
+                || self
+                    .topology
+                    .policy_shortfall(&set, |other| other != host)
+                    .is_some()
         };
         self.table_gaining_mode().is_some()
             || self
+                .topology
                 .keyspaces
                 .values()
-                .flat_map(|keyspace| self.moving_sets(keyspace))
+                .flat_map(|keyspace| self.topology.moving_sets(keyspace))
                 .any(needs_host)
     }
 
     /// Returns whether the current movement can finish without `host`, if the nodes that satisfy `is_up` take part.
     pub(crate) fn can_excuse(&self, host: HostId, is_up: &impl Fn(HostId) -> bool) -> bool {
         // A node that joins in this movement is its purpose, and has nothing to return to.
-        let is_member = self
-            .nodes
-            .get(&host)
-            .is_some_and(|node| node.state.owns_ranges() || self.waiting.contains_key(&host));
-        if self.level < Level::ABSENCES || !is_member || self.is_declared_dead(host) {
+        let is_member = self.topology.nodes.get(&host).is_some_and(|node| {
+            node.state.owns_ranges() || self.topology.nodes.waiting.contains_key(&host)
+        });
+        if self.topology.level < Level::ABSENCES
+            || !is_member
+            || self.topology.is_declared_dead(host)
+        {
             return false;
         }
         let is_present = |other| other != host && is_up(other);
         let can_repair = |set: &ReplicaSet| {
             !set.contains(host)
                 || self.datacenter_without_majority(set, is_present).is_none()
-                    && self.needed_by_current_policy(set, is_present).is_none()
+                    && self
+                        .topology
+                        .needed_by_current_policy(set, is_present)
+                        .is_none()
         };
-        self.keyspaces.values().all(|keyspace| {
-            self.moving_sets(keyspace).iter().all(can_repair)
+        self.topology.keyspaces.values().all(|keyspace| {
+            self.topology.moving_sets(keyspace).iter().all(can_repair)
                 && self
+                    .topology
                     .tables_by_policy(keyspace)
                     .into_iter()
                     .all(|table| self.can_leave_behind(host, table, &is_present))
@@ -118,9 +128,9 @@ impl Metadata {
         if self.missed_by(host, table).behind.is_none() {
             return true;
         }
-        let mut behind: Vec<HostId> = self.absences.excused.keys().copied().collect();
+        let mut behind: Vec<HostId> = self.topology.absences.excused.keys().copied().collect();
         behind.retain(|other| self.missed_by(*other, table).behind.is_some());
-        self.ranges_of(table).iter().all(|(_, set)| {
+        self.topology.ranges_of(table).iter().all(|(_, set)| {
             let replicas = set
                 .next
                 .as_ref()

@@ -2,7 +2,9 @@
 
 use super::{LivenessView, PlanError};
 use crate::quorum::Side;
-use crate::{Access, Level, Metadata, MovementStep, Replica, ReplicaSet};
+use crate::{
+    Access, CatchUp, Level, MovementStep, Replica, ReplicaSet, Topology, TransactionMetadata,
+};
 use quorate_types::{ConsistencyLevel, HostId, ProtocolBug, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +32,16 @@ pub struct PolicyShortfall<'s> {
     pub missing: &'s Arc<Replica>,
 }
 
-impl Metadata {
+/// Read-only references to the parts of the metadata that determine which nodes a movement needs, and what the
+/// absence of the others implies.
+#[derive(Debug, Clone, Copy)]
+pub struct Participants<'a> {
+    pub(crate) topology: Topology<'a>,
+    pub(crate) transactions: &'a TransactionMetadata,
+    pub(crate) catch_up: &'a CatchUp,
+}
+
+impl Topology<'_> {
     /// Checks that the replicas that are up intersect every set of replicas that a quorum policy accepts for a read
     /// or a write. The caller checks for majorities in addition. Replicas that are declared dead are never required.
     pub fn policy_shortfall<'s>(
@@ -118,10 +129,12 @@ impl Metadata {
 
     /// Returns whether the current movement treats a node as dead.
     pub fn is_declared_dead(&self, host: HostId) -> bool {
-        let movement = self.movement.as_ref();
-        movement.is_some_and(|movement| movement.dead.contains(&host))
+        self.movement
+            .is_some_and(|movement| movement.dead.contains(&host))
     }
+}
 
+impl Participants<'_> {
     /// Returns a datacenter with too few live replicas for repair. Repair needs a majority of both the current
     /// and the pending replicas, except for those that are declared dead. It needs none in a datacenter that the
     /// movement does not affect.
@@ -138,7 +151,9 @@ impl Metadata {
                 hosts.push(replica.host_id);
             }
             for (datacenter, hosts) in by_datacenter {
-                let remaining = hosts.iter().filter(|host| !self.is_declared_dead(**host));
+                let remaining = hosts
+                    .iter()
+                    .filter(|host| !self.topology.is_declared_dead(**host));
                 let up = hosts.iter().filter(|host| is_up(**host)).count();
                 if up < (hosts.len() / 2 + 1).min(remaining.count())
                     && !self.can_move_without(set, datacenter, &is_up)
@@ -158,14 +173,14 @@ impl Metadata {
         datacenter: &str,
         is_up: &impl Fn(HostId) -> bool,
     ) -> bool {
-        let (Some(movement), Some(next)) = (&self.movement, &set.next) else {
+        let (Some(movement), Some(next)) = (self.topology.movement, &set.next) else {
             return false;
         };
         let is_majority = |side: &[Arc<Replica>]| {
             2 * side.iter().filter(|one| is_up(one.host_id)).count() > side.len()
         };
         let mut changing = set.gaining().chain(set.losing());
-        self.level >= Level::ABSENCES
+        self.topology.level >= Level::ABSENCES
             && movement.consistency.is_empty()
             && self.table_gaining_mode().is_none()
             && changing.all(|one| *one.datacenter != *datacenter)
@@ -179,23 +194,29 @@ impl Metadata {
         is_up: impl Fn(HostId) -> bool,
     ) -> Result<(), PlanError> {
         let excusable: BTreeSet<HostId> = self
+            .topology
+            .nodes
             .present_nodes()
             .map(|node| node.host_id)
             .filter(|host| !is_up(*host) && self.can_excuse(*host, &is_up))
             .collect();
-        let is_excused = |host| excusable.contains(&host) || self.absences.is_excused(host);
+        let is_excused =
+            |host| excusable.contains(&host) || self.topology.absences.is_excused(host);
         if self.table_gaining_mode().is_some()
             && let Some(node) = self
+                .topology
+                .nodes
                 .present_nodes()
                 .find(|node| !is_up(node.host_id) && !is_excused(node.host_id))
         {
             let address = node.internode.clone();
             return Err(PlanError::PolicyNeedsNode { address });
         }
-        let is_missing =
-            |one: &&Arc<Replica>| !is_up(one.host_id) && !self.is_declared_dead(one.host_id);
-        for keyspace in self.keyspaces.values() {
-            for set in self.moving_sets(keyspace) {
+        let is_missing = |one: &&Arc<Replica>| {
+            !is_up(one.host_id) && !self.topology.is_declared_dead(one.host_id)
+        };
+        for keyspace in self.topology.keyspaces.values() {
+            for set in self.topology.moving_sets(keyspace) {
                 let missing = set
                     .gaining()
                     .chain(set.losing())
@@ -203,11 +224,12 @@ impl Metadata {
                 let lacks_majority = self.datacenter_without_majority(&set, &is_up).is_some();
                 let missing =
                     missing.or_else(|| set.all().filter(|_| lacks_majority).find(is_missing));
-                let missing = missing.or_else(|| self.needed_by_policy(&set, &is_up, &is_excused));
+                let missing =
+                    missing.or_else(|| self.topology.needed_by_policy(&set, &is_up, &is_excused));
                 let Some(address) = missing.map(|one| one.address.clone()) else {
                     continue;
                 };
-                return Err(match &self.movement {
+                return Err(match self.topology.movement {
                     Some(movement) if !movement.consistency.is_empty() => {
                         PlanError::PolicyNeedsNode { address }
                     }
@@ -236,13 +258,13 @@ impl Metadata {
         if let Some(datacenter) = self.datacenter_without_majority(set, is_up) {
             return Err(MissingParticipants::Majority(Arc::clone(datacenter)));
         }
-        let is_excused = |host| self.absences.is_excused(host);
-        if let Some(needed) = self.needed_by_policy(set, &is_up, &is_excused) {
+        let is_excused = |host| self.topology.absences.is_excused(host);
+        if let Some(needed) = self.topology.needed_by_policy(set, &is_up, &is_excused) {
             return Err(MissingParticipants::Node(needed.host_id));
         }
         let is_given_up = |host| {
-            self.is_declared_dead(host)
-                || self.level < Level::ABSENCES && liveness.down_for(host) > down_timeout
+            self.topology.is_declared_dead(host)
+                || self.topology.level < Level::ABSENCES && liveness.down_for(host) > down_timeout
         };
         let losing = set.losing().filter(|one| !is_given_up(one.host_id));
         let mut needed = set.gaining().chain(losing);
@@ -262,7 +284,7 @@ impl Metadata {
         set: &ReplicaSet,
         hosts: Vec<HostId>,
     ) -> Vec<HostId> {
-        let is_excused = |host| self.absences.is_excused(host);
+        let is_excused = |host| self.topology.absences.is_excused(host);
         let is_needed = |host| {
             let mut changing = set.gaining().chain(set.losing());
             !is_excused(host)
@@ -272,7 +294,10 @@ impl Metadata {
         ready.retain(|host| !self.catch_up.is_behind(table, *host) || is_needed(*host));
         let is_ready = |host| ready.contains(&host);
         let suffices = self.datacenter_without_majority(set, is_ready).is_none()
-            && self.needed_by_policy(set, &is_ready, &is_excused).is_none();
+            && self
+                .topology
+                .needed_by_policy(set, &is_ready, &is_excused)
+                .is_none();
         if suffices { ready } else { hosts }
     }
 
@@ -286,17 +311,18 @@ impl Metadata {
     /// therefore waits for a replica that can load its part.
     pub fn repairs_while_behind(&self, table: TableId, host: HostId) -> bool {
         // A new policy or mode relies on the work of catching up.
-        let is_repairing = self.movement.as_ref().is_some_and(|movement| {
+        let is_repairing = self.topology.movement.is_some_and(|movement| {
             movement.step == MovementStep::Settling && movement.consistency.is_empty()
         });
-        let is_source =
-            |other| !self.is_declared_dead(other) && !self.catch_up.is_behind(table, other);
+        let is_source = |other| {
+            !self.topology.is_declared_dead(other) && !self.catch_up.is_behind(table, other)
+        };
         let loads_part = |set: &ReplicaSet| {
             self.catch_up.late_parts.contains_key(&table) && self.will_catch_up(table, host, set)
         };
         is_repairing
             && self.catch_up.is_behind(table, host)
-            && self.ranges_by_id(table).iter().any(|(_, set)| {
+            && self.topology.ranges_by_id(table).iter().any(|(_, set)| {
                 set.contains(host) && !set.has_current_majority(is_source) && !loads_part(set)
             })
     }
@@ -310,7 +336,8 @@ impl Metadata {
         };
         let replicas = || set.natural.iter().map(|replica| replica.host_id);
         let sources: Vec<HostId> = replicas().filter(|other| is_ready(*other, &[])).collect();
-        !replicas().any(|replica| self.is_declared_dead(replica)) && is_ready(host, &sources)
+        !replicas().any(|replica| self.topology.is_declared_dead(replica))
+            && is_ready(host, &sources)
     }
 }
 

@@ -5,8 +5,8 @@
 
 use super::{LivenessView, PlanError, SILENCE};
 use crate::{
-    Metadata, MovementChange, Node, NodeChange, NodePosition, NodeState, PendingJoin, Refused,
-    SchemaChange, Transformation, rebalanced,
+    LayoutEpochs, Metadata, Movement, MovementChange, Node, NodeChange, NodePosition, NodeState,
+    PendingJoin, Refused, SchemaChange, Transformation, rebalanced,
 };
 use quorate_types::{Endpoint, Epoch, HostId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,7 +92,8 @@ impl<L: LivenessView> Planner<'_, L> {
     ) -> Result<PlannedChange, PlanError> {
         let next = metadata.preview(&entry).map(|(next, _)| next);
         if let Ok(next) = &next {
-            next.check_participants_are_up(|host| self.is_up(host))?;
+            next.participants()
+                .check_participants_are_up(|host| self.is_up(host))?;
         }
         Ok(PlannedChange { entry, next })
     }
@@ -134,8 +135,14 @@ impl<L: LivenessView> Planner<'_, L> {
         let dead = if are_dead || hosts.is_empty() {
             hosts.clone()
         } else {
-            self.metadata
-                .check_metadata_majority_without(hosts, |host| self.is_up(host))?;
+            let Metadata {
+                metadata_replicas,
+                nodes,
+                movement,
+                ..
+            } = self.metadata;
+            metadata_replicas
+                .check_majority_without(nodes, movement.as_ref(), hosts, |host| self.is_up(host))?;
             BTreeSet::new()
         };
         Ok(self.start(self.metadata, hosts.clone(), dead))
@@ -151,7 +158,7 @@ impl<L: LivenessView> Planner<'_, L> {
     }
 
     fn rebalance(&self) -> Result<Transformation, PlanError> {
-        let positions = rebalanced(self.metadata);
+        let positions = rebalanced(&self.metadata.nodes, &self.metadata.cluster_name);
         if positions.is_empty() {
             return Err(PlanError::AlreadyBalanced);
         }
@@ -169,7 +176,7 @@ impl<L: LivenessView> Planner<'_, L> {
         factors: &BTreeMap<String, u32>,
     ) -> Result<Transformation, PlanError> {
         // The log would queue the change, but a plan describes a movement that starts now.
-        self.metadata.check_no_movement()?;
+        Movement::check_none(self.metadata.movement.as_ref())?;
         for (datacenter, factor) in factors {
             let nodes = self.metadata.present_nodes();
             let nodes = nodes.filter(|node| node.datacenter == *datacenter).count();
@@ -206,7 +213,7 @@ impl<L: LivenessView> Planner<'_, L> {
                     .replaces
                     .is_some_and(|replaced| !self.is_gone(replaced))
         };
-        let late = metadata.waiting.iter().filter(is_late);
+        let late = metadata.nodes.waiting.iter().filter(is_late);
         let late = late.map(|(host, _)| *host).collect();
         Transformation::Movement(MovementChange::Start {
             leaving,
@@ -228,13 +235,12 @@ impl<L: LivenessView> Planner<'_, L> {
     }
 }
 
-impl Metadata {
+impl LayoutEpochs {
     /// Checks that a plan made at the epoch `planned` can still be applied.
-    pub fn check_plan_epoch(&self, planned: Epoch) -> Result<(), PlanError> {
-        let current = self.epoch;
+    pub fn check_plan_epoch(&self, current: Epoch, planned: Epoch) -> Result<(), PlanError> {
         if planned > current {
             return Err(PlanError::FutureEpoch { planned, current });
         }
-        Ok(self.layout.check_planned(planned)?)
+        Ok(self.check_planned(planned)?)
     }
 }

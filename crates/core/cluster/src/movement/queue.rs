@@ -10,8 +10,8 @@
 
 use super::PlanError;
 use crate::{
-    Metadata, MovementChange, ReplicationStrategy, TableConsistency, TransactionalMode,
-    Transformation,
+    Keyspaces, LayoutEpochs, Metadata, Movement, MovementChange, ReplicationStrategy,
+    TableConsistency, TransactionalMode, Transformation,
 };
 use quorate_types::{Epoch, HostId, Monotonic, TableId};
 use std::collections::BTreeMap;
@@ -93,6 +93,32 @@ impl MovementQueue {
             }
         }
     }
+
+    /// Returns the strategy that a keyspace will have when its pending and queued changes have taken effect.
+    pub fn latest_replication<'a>(
+        &'a self,
+        keyspaces: &'a Keyspaces,
+        movement: Option<&'a Movement>,
+        keyspace: &str,
+    ) -> Option<&'a ReplicationStrategy> {
+        let pending = || movement?.replication.get(keyspace);
+        let current = || Some(&keyspaces.get(keyspace)?.replication);
+        self.replication
+            .get(keyspace)
+            .or_else(pending)
+            .or_else(current)
+    }
+
+    /// Returns whether a movement will not start again, after an abort that made `change`. An automatic abort may have
+    /// come first, and queued it.
+    pub fn is_cancelled(
+        &self,
+        layout: &LayoutEpochs,
+        movement: Epoch,
+        change: &crate::Change,
+    ) -> bool {
+        layout.aborted == movement && (*change != crate::Change::None || self.is_empty())
+    }
 }
 
 impl QueuedChange {
@@ -124,23 +150,6 @@ impl QueuedChange {
 }
 
 impl Metadata {
-    /// Returns the strategy that a keyspace will have when its pending and queued changes have taken effect.
-    pub fn latest_replication(&self, keyspace: &str) -> Option<&ReplicationStrategy> {
-        let pending = || self.movement.as_ref()?.replication.get(keyspace);
-        let current = || Some(&self.keyspaces.get(keyspace)?.replication);
-        self.queue
-            .replication
-            .get(keyspace)
-            .or_else(pending)
-            .or_else(current)
-    }
-
-    /// Returns whether a movement will not start again, after an abort that made `change`. An automatic abort may have
-    /// come first, and queued it.
-    pub fn is_cancelled(&self, movement: Epoch, change: &crate::Change) -> bool {
-        self.layout.aborted == movement && (*change != crate::Change::None || self.queue.is_empty())
-    }
-
     /// Returns the state in which a queued change has started, or the reason why it cannot start now.
     pub fn plan_queued(
         &self,
@@ -148,7 +157,7 @@ impl Metadata {
         is_up: impl Fn(HostId) -> bool,
     ) -> Result<Self, PlanError> {
         let (next, _) = self.preview(&change.start())?;
-        next.check_participants_are_up(is_up)?;
+        next.participants().check_participants_are_up(is_up)?;
         Ok(next)
     }
 }

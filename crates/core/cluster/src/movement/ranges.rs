@@ -1,6 +1,6 @@
 //! The ranges that a node streams, repairs or deletes in a range movement.
 
-use crate::{Metadata, MovementStep, ReplicaSet, TableSchema};
+use crate::{MovementStep, ReplicaSet, TableSchema, Topology};
 use quorate_types::{HostId, TableId, Token, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) fn without(ranges: &[TokenRange], removed: &[TokenRange]) -> Vec<Toke
     left
 }
 
-impl Metadata {
+impl Topology<'_> {
     /// Returns the ranges that `host` streams or repairs in a step, in the order of processing. Each range has a
     /// single replica set.
     pub fn assigned_ranges(

@@ -2,7 +2,7 @@
 //! replica.
 
 use super::LivenessView;
-use crate::{Metadata, MovementStep, NodeChange, NodeState};
+use crate::{Metadata, MetadataReplicas, Movement, MovementStep, NodeChange, NodeState, Nodes};
 use quorate_types::HostId;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -63,30 +63,32 @@ impl Takeovers {
     }
 }
 
-impl Metadata {
+impl MetadataReplicas {
     /// Returns the next exchange of a metadata replica, if the node `me` is the first live one. A replica that has
     /// been down for long is replaced, and the replicas spread over datacenters and racks again when nodes return.
-    pub fn metadata_replica_exchange(
+    pub fn next_exchange(
         &self,
+        nodes: &Nodes,
+        movement: Option<&Movement>,
         me: HostId,
         liveness: &impl LivenessView,
     ) -> Option<NodeChange> {
         let is_up = |host| liveness.is_up(host);
-        let replicas = &self.metadata_replicas;
+        let replicas = &self.0;
         let first = replicas.iter().find(|host| is_up(**host));
         first.filter(|host| **host == me)?;
         let absent = replicas
             .iter()
             .find(|host| liveness.down_for(**host) > DOWNTIME_MAX && !is_up(**host));
         let (absent, by) = if let Some(absent) = absent {
-            (*absent, self.substitute(*absent, is_up)?)
-        } else if self.movement.is_none()
+            (*absent, self.substitute(nodes, movement, *absent, is_up)?)
+        } else if movement.is_none()
             // During a partial partition, a new set could take the majority away from some node.
             && replicas
                 .iter()
                 .all(|host| is_up(*host) && !liveness.has_broken_link(*host))
         {
-            self.better_spread(|host| liveness.up_for(host) > UPTIME_MIN)?
+            self.better_spread(nodes, |host| liveness.up_for(host) > UPTIME_MIN)?
         } else {
             return None;
         };

@@ -127,7 +127,7 @@ fn node_is_removed_as_dead_only_after_its_heartbeats_have_stopped() {
     };
     assert_eq!(plan(&metadata, partitioned, &remove), alive);
     let next = plan(&metadata, silent, &remove).unwrap().next.unwrap();
-    assert!(next.is_declared_dead(host(4)));
+    assert!(next.topology().is_declared_dead(host(4)));
 }
 
 #[test]
@@ -182,13 +182,16 @@ fn impossible_or_empty_changes_are_rejected() {
 fn plan_expires_when_placement_changes() {
     let before = cluster(2, "1");
     let after = started(&before, &replicate(2));
-    assert_eq!(before.check_plan_epoch(before.epoch), Ok(()));
+    assert_eq!(
+        before.layout.check_plan_epoch(before.epoch, before.epoch),
+        Ok(())
+    );
     assert!(matches!(
-        before.check_plan_epoch(after.epoch),
+        before.layout.check_plan_epoch(before.epoch, after.epoch),
         Err(PlanError::FutureEpoch { .. })
     ));
     assert!(matches!(
-        after.check_plan_epoch(before.epoch),
+        after.layout.check_plan_epoch(after.epoch, before.epoch),
         Err(PlanError::Refused(_))
     ));
 }
@@ -217,7 +220,11 @@ fn estimate_extrapolates_local_data_and_checks_disk_space() {
 fn post_streaming_repair_waits_for_majorities_and_gaining_replicas() {
     let metadata = started(&cluster(4, "3"), &replicate(4));
     let (set, all) = last_range(&metadata);
-    let without = |hosts| metadata.repair_participants(&set, &down(hosts, 2 * TIMEOUT), TIMEOUT);
+    let without = |hosts| {
+        metadata
+            .participants()
+            .repair_participants(&set, &down(hosts, 2 * TIMEOUT), TIMEOUT)
+    };
     assert_eq!(without(&all[..1]), Ok(all[1..].to_vec()));
     assert_eq!(
         without(&all[..2]),
@@ -235,7 +242,9 @@ fn post_streaming_repair_leaves_out_a_replica_that_is_behind_unless_it_needs_it(
         let mut metadata = moving.clone();
         let reason = crate::BehindReason::ModeChange;
         metadata.catch_up.add(table, behind, moving.epoch, reason);
-        metadata.without_behind(table, &set, up.to_vec())
+        metadata
+            .participants()
+            .without_behind(table, &set, up.to_vec())
     };
     assert_eq!(participants(all[0], &all), all[1..]);
     assert_eq!(participants(all[1], &all[1..]), all[1..], "a majority");
@@ -250,7 +259,7 @@ fn replica_that_is_behind_repairs_only_if_dead_ones_leave_no_majority() {
     before.catch_up.add(table, host(1), epoch, reason);
     let settling = |mut metadata: Metadata| {
         while metadata.movement.as_ref().unwrap().step == MovementStep::Copying {
-            assert!(!metadata.repairs_while_behind(table, host(1)));
+            assert!(!metadata.participants().repairs_while_behind(table, host(1)));
             let waits_for = &metadata.movement.as_ref().unwrap().waits_for;
             let next = *waits_for.first().unwrap();
             metadata = report(&metadata, next);
@@ -258,12 +267,12 @@ fn replica_that_is_behind_repairs_only_if_dead_ones_leave_no_majority() {
         metadata
     };
     let growing = settling(started(&before, &replicate(4)));
-    assert!(!growing.repairs_while_behind(table, host(1)));
+    assert!(!growing.participants().repairs_while_behind(table, host(1)));
 
     let removal = plan(&before, down(&[host(2)], SILENCE), &take_out(2, true));
     let removing = settling(removal.unwrap().next.unwrap());
-    assert!(removing.repairs_while_behind(table, host(1)));
-    assert!(!removing.repairs_while_behind(table, host(3)));
+    assert!(removing.participants().repairs_while_behind(table, host(1)));
+    assert!(!removing.participants().repairs_while_behind(table, host(3)));
 }
 
 #[test]
@@ -289,7 +298,7 @@ fn leaving_replica_loads_its_late_part_before_it_repairs() {
     metadata.catch_up.late_parts.insert(table, part);
     let mut add = |number, reason| {
         metadata.catch_up.add(table, host(number), epoch, reason);
-        metadata.repairs_while_behind(table, host(1))
+        metadata.participants().repairs_while_behind(table, host(1))
     };
     let restore = crate::BehindReason::Restore;
     assert!(!add(1, restore) && !add(2, restore));
@@ -303,7 +312,11 @@ fn leaving_replica_loads_its_late_part_before_it_repairs() {
 fn post_streaming_repair_waits_for_a_losing_replica_until_the_timeout() {
     let metadata = started(&cluster(3, "3"), &replicate(2));
     let (set, all) = last_range(&metadata);
-    let after = |time| metadata.repair_participants(&set, &down(&all[2..], time), TIMEOUT);
+    let after = |time| {
+        metadata
+            .participants()
+            .repair_participants(&set, &down(&all[2..], time), TIMEOUT)
+    };
     assert_eq!(after(TIMEOUT), Err(MissingParticipants::Node(all[2])));
     assert_eq!(after(2 * TIMEOUT), Ok(all[..2].to_vec()));
 }
@@ -363,7 +376,14 @@ fn first_live_member_takes_over_repair_but_not_streaming() {
 fn first_live_metadata_replica_replaces_one_that_stays_down() {
     let metadata = cluster(8, "1");
     let replicas: Vec<HostId> = metadata.metadata_replicas.iter().copied().collect();
-    let exchange = |me, time| metadata.metadata_replica_exchange(me, &down(&replicas[..1], time));
+    let exchange = |me, time| {
+        metadata.metadata_replicas.next_exchange(
+            &metadata.nodes,
+            metadata.movement.as_ref(),
+            me,
+            &down(&replicas[..1], time),
+        )
+    };
     assert_eq!(exchange(replicas[1], SILENCE), None);
     assert_eq!(exchange(replicas[2], TIMEOUT), None);
     let Some(NodeChange::Relieve { absent, by }) = exchange(replicas[1], TIMEOUT) else {
@@ -376,10 +396,12 @@ fn first_live_metadata_replica_replaces_one_that_stays_down() {
 fn node_streams_exactly_the_ranges_that_it_did_not_have() {
     let before = cluster(3, "1");
     let moving = started(&before, &replicate(3));
-    let gained = moving.ranges_gained_by(host(1));
-    assert_eq!(gained, before.ranges_not_on(host(1)));
-    assert!(moving.ranges_not_on(host(1)).is_empty());
-    let assigned = moving.assigned_ranges(MovementStep::Copying, host(1));
+    let gained = moving.topology().ranges_gained_by(host(1));
+    assert_eq!(gained, before.topology().ranges_not_on(host(1)));
+    assert!(moving.topology().ranges_not_on(host(1)).is_empty());
+    let assigned = moving
+        .topology()
+        .assigned_ranges(MovementStep::Copying, host(1));
     assert!(!assigned.is_empty() && assigned.is_sorted_by_key(|(_, range)| range.end()));
     for (table, range) in assigned {
         assert!(
@@ -455,7 +477,7 @@ fn excused_node_catches_up_on_the_ranges_that_it_gains() {
     assert!(after.absences.excused.is_empty() && after.absences.handovers.is_empty());
     assert_eq!(
         after.absences.missed_gains(host(2), Epoch::NONE),
-        BTreeMap::from([(id, moving.ranges_gained_by(host(2)))])
+        BTreeMap::from([(id, moving.topology().ranges_gained_by(host(2)))])
     );
     assert_eq!(Metadata::decode(&after.encode()).unwrap(), after);
 }
@@ -467,7 +489,7 @@ fn excused_node_keeps_its_lost_ranges_until_it_has_handed_them_over() {
     let after = finished_without(&moving, host(2));
     let table = after.table("k", "t").unwrap().id;
     assert!(after.catch_up.is_empty());
-    let lost = after.ranges_not_on(host(2));
+    let lost = after.topology().ranges_not_on(host(2));
     let token = lost[&table][0].end();
     let set = after.replicas_in(table, token).unwrap();
     assert_eq!(set.outside_debtor(), Some(host(2)), "AB3");
@@ -504,7 +526,15 @@ fn node_that_missed_a_mode_has_a_ceiling_without_a_handover() {
     // A node that has missed only a policy may have the only other copy of a transaction.
     let reason = crate::BehindReason::PolicyChange;
     after.catch_up.add(table, host(3), moving.epoch, reason);
-    let ceiling = |number| after.ceiling_while_behind(host(number), table, TokenRange::FULL);
+    let ceiling = |number| {
+        after.absences.ceiling_while_behind(
+            &after.keyspaces,
+            &after.catch_up,
+            host(number),
+            table,
+            TokenRange::FULL,
+        )
+    };
     assert_eq!([1, 2, 3].map(ceiling), [None, Some(7), None]);
     assert_eq!(Metadata::decode(&after.encode()).unwrap(), after);
 }
@@ -518,12 +548,16 @@ fn late_part_has_the_ranges_that_a_node_owes_but_not_those_that_it_has_gained() 
         let mut catalog = after.catalog(&crate::Selection::default(), |_| true);
         catalog.keep_absences_of(&after);
         let catalog = Metadata::decode(&catalog.encode()).unwrap();
-        let late = catalog.late_ranges(table, host(2));
-        for (range, set) in moving.ranges_by_id(table) {
+        let late = catalog.topology().late_ranges(table, host(2));
+        for (range, set) in moving.topology().ranges_by_id(table) {
             let is_late = late.iter().any(|late| late.intersection(range).is_some());
             assert_eq!(is_late, set.is_natural(host(2)));
         }
-        catalog.is_covered(table, |other| [host(2), host(4)].contains(&other))
+        catalog
+            .catch_up
+            .is_covered(catalog.topology(), table, |other| {
+                [host(2), host(4)].contains(&other)
+            })
     };
     assert!(!is_covered_by_even_nodes("4", 3));
     assert!(

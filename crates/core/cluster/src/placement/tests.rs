@@ -17,7 +17,10 @@ fn network(factors: &[(&str, u32)]) -> ReplicationStrategy {
 
 /// The replicas' letters: node 1 is A.
 fn letters(metadata: &Metadata, strategy: &ReplicationStrategy, token: i64) -> String {
-    let set = metadata.replicas_by_strategy(strategy, Token::new(token));
+    let set =
+        metadata
+            .placements
+            .replicas_by_strategy(&metadata.nodes, strategy, Token::new(token));
     let letter = |host_id: HostId| char::from(b'@' + host_id.0.as_bytes()[15]).to_string();
     let letters: Vec<String> = set
         .natural

@@ -185,7 +185,11 @@ fn states(
     };
     let mut metadata = begun.ok()?.0;
     let decoded = Metadata::decode(&metadata.encode()).unwrap();
-    let ranges = |metadata: &Metadata| metadata.replica_ranges(metadata.keyspace("k").unwrap());
+    let ranges = |metadata: &Metadata| {
+        metadata
+            .topology()
+            .replica_ranges(metadata.keyspace("k").unwrap())
+    };
     assert_eq!(ranges(&metadata), ranges(&decoded));
     let (mut states, mut aborted) = (vec![before], Vec::new());
     while let Some(movement) = metadata.movement.clone() {

@@ -124,8 +124,11 @@ fn is_safe(
     let mut repairs = vec![0];
     if let Some(movement) = &during.movement {
         repairs = subsets(during, |set, is_up| {
-            during.datacenter_without_majority(set, is_up).is_none()
-                && during.policy_shortfall(set, is_up).is_none()
+            during
+                .participants()
+                .datacenter_without_majority(set, is_up)
+                .is_none()
+                && during.topology().policy_shortfall(set, is_up).is_none()
         });
         let abort = Transformation::Movement(MovementChange::Abort {
             movement: movement.id,

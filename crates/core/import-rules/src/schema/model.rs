@@ -18,7 +18,7 @@ pub(super) fn empty() -> Metadata {
 
 /// Adds a placeholder node, because a keyspace can name only datacenters that have one.
 pub(super) fn add_datacenter(metadata: &mut Metadata, name: &str) {
-    if metadata.datacenters().contains(name) {
+    if metadata.nodes.datacenters().contains(name) {
         return;
     }
     let number = metadata.nodes.len() as u16 + 1;

@@ -78,7 +78,7 @@ impl LagTracker {
 
 /// Returns the ranges of which `host` is a current replica, and those of them that have other replicas.
 fn ranges_of(host: HostId, metadata: &Metadata, keyspace: &Keyspace) -> (RangeSet, RangeSet) {
-    let mut owned = metadata.replica_ranges(keyspace);
+    let mut owned = metadata.topology().replica_ranges(keyspace);
     owned.retain(|(_, set)| set.is_natural(host));
     let shared = owned.iter().filter(|(_, set)| set.natural.len() > 1);
     (

@@ -81,7 +81,9 @@ impl SchemaPlan {
             Transformation::View(_) | Transformation::Schema(SchemaChange::DropIndex { .. }) => {
                 matches!(resource, Resource::AllTables(_))
             }
-            Transformation::Schema(SchemaChange::DropRoutine { .. }) => !metadata.exists(resource),
+            Transformation::Schema(SchemaChange::DropRoutine { .. }) => {
+                !metadata.objects().exists(resource)
+            }
             _ => false,
         };
         is_missing && !metadata.roles.is_granted(actor, *permission, resource)

@@ -217,7 +217,7 @@ impl DescribePlan {
         let mut indexes: Vec<&IndexSchema> = table.indexes.iter().collect();
         indexes.sort_by_key(|index| &index.name);
         rows.extend(indexes.into_iter().map(|index| index_row(table, index)));
-        let views = metadata.views_of(table.id).iter();
+        let views = metadata.keyspaces.directory().views_of(table.id).iter();
         rows.extend(views.filter_map(|view| self.view_row(view, table)));
         rows
     }

@@ -162,7 +162,7 @@ fn describe_protocol(
     let adding = statements
         .iter()
         .filter(|one| one.kind != StatementKind::Delete);
-    let views = adding.flat_map(|one| metadata.views_of(one.table.id));
+    let views = adding.flat_map(|one| metadata.keyspaces.directory().views_of(one.table.id));
     let views: BTreeSet<&str> = views.map(|view| view.name.as_str()).collect();
     let has_views = !views.is_empty();
     if has_views {

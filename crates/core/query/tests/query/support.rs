@@ -615,7 +615,8 @@ impl TestDb {
         command.limits.rows = command.limits.rows.min(self.reply_rows);
         let table = self.metadata.table_by_id(command.table);
         // There are no repair watermarks here, so tombstones are purged only by age.
-        let purge_before = table.and_then(|table| self.metadata.purge_by_age(table, command.now));
+        let purge_before =
+            table.and_then(|table| self.metadata.topology().purge_by_age(table, command.now));
         command.purge_before_secs = command.purge_before_secs.min(purge_before.unwrap_or(0));
         let empty = Store::default();
         let store = self.stores.get(&command.table).unwrap_or(&empty);

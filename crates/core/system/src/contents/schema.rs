@@ -134,7 +134,7 @@ pub(super) fn view_builds(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) 
 
 /// Fills `view_build_status`. Tools wait until it shows SUCCESS for every node.
 pub(super) fn view_status(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
-    let views = snapshot.metadata.views();
+    let views = snapshot.metadata.keyspaces.directory().views();
     let views = views.map(|(table, view)| (table_key(&table.keyspace, &table.name), (table, view)));
     rows.partitions(views, |rows, (table, view)| {
         let status = view.unbuilt().map_or("SUCCESS", |_| "STARTED");

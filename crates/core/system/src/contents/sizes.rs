@@ -87,7 +87,7 @@ struct PrimaryRange {
 }
 
 fn primary_ranges(metadata: &Metadata, host: HostId) -> Vec<PrimaryRange> {
-    let entries = metadata.ring().entries();
+    let entries = metadata.placements.ring().entries();
     let before = entries.last().into_iter().chain(entries);
     let mut ranges: Vec<PrimaryRange> = before
         .zip(entries)

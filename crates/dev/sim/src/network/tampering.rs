@@ -148,7 +148,11 @@ fn hide_rows_from_backup(bytes: &mut Bytes, asked: &Node<SimWorld>) {
 fn view_mutation(bytes: &Bytes, asked: &Node<SimWorld>) -> Option<Mutation> {
     let mutation = Mutation::decode(bytes.clone()).ok()?;
     let metadata = asked.current_metadata();
-    let is_of_view = metadata.views().any(|(view, _)| view.id == mutation.table);
+    let is_of_view = metadata
+        .keyspaces
+        .directory()
+        .views()
+        .any(|(view, _)| view.id == mutation.table);
     is_of_view.then_some(mutation)
 }
 

@@ -232,7 +232,7 @@ impl ScenarioRunner {
         let is_replica = |expected: bool| {
             move |cluster: &Cluster| {
                 let metadata = cluster.newest_metadata().ok_or("no node runs")?;
-                let replicas = &metadata.metadata_replicas;
+                let replicas = &metadata.metadata_replicas.0;
                 if replicas.contains(&cluster.host(REMOTE)) == expected {
                     Ok(())
                 } else {

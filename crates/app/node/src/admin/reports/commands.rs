@@ -36,7 +36,10 @@ impl<W: World> ReportService<W> {
                 .metadata_service
                 .commit(Transformation::Movement(MovementChange::Abort { movement }))
                 .await?;
-            if !metadata.is_cancelled(movement, &change) {
+            if !metadata
+                .queue
+                .is_cancelled(&metadata.layout, movement, &change)
+            {
                 return Err(not_cancellable(id));
             }
             return Ok(());

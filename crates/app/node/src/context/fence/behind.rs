@@ -37,7 +37,9 @@ impl<W: World> Fencing<W> {
     pub(crate) fn check_for_movement(&self, planned: (TableId, Epoch)) -> Result<(), PeerFailure> {
         let is_needed = || {
             let metadata = self.cluster.current_metadata();
-            metadata.repairs_while_behind(planned.0, self.cluster.me())
+            metadata
+                .participants()
+                .repairs_while_behind(planned.0, self.cluster.me())
         };
         match self.check_not_behind(planned) {
             // A coordinator that knows the record sends this node no other read, and those of clients are checked again.
@@ -57,7 +59,11 @@ impl<W: World> Fencing<W> {
     ) -> Result<(), PeerFailure> {
         let is_stranded = || {
             let metadata = self.cluster.current_metadata();
-            metadata.are_stranded_together(planned.0, [from, self.cluster.me()])
+            metadata.catch_up.are_stranded_together(
+                metadata.topology(),
+                planned.0,
+                [from, self.cluster.me()],
+            )
         };
         match self.check_for_movement(planned) {
             Err(_) if self.is_fenced_for(from, planned.0) => Ok(()),
@@ -86,7 +92,13 @@ impl<W: World> Fencing<W> {
             if replicas.is_some_and(|set| metadata.catch_up.is_stranded(command.table, &set)) {
                 return None;
             }
-            metadata.ceiling_while_behind(self.cluster.me(), command.table, tokens)
+            metadata.absences.ceiling_while_behind(
+                &metadata.keyspaces,
+                &metadata.catch_up,
+                self.cluster.me(),
+                command.table,
+                tokens,
+            )
         });
         let Some(ceiling) = ceiling else {
             return Ok(());

@@ -97,6 +97,8 @@ impl<W: World> Lag<W> {
         // No hint can be stored any more, so a write that is still to be sent or acknowledged may be lost.
         let is_writing = requests.in_flight.load(Ordering::Acquire) > 0
             || metadata
+                .keyspaces
+                .directory()
                 .views()
                 .any(|(_, view)| view.built_through != Some(Token::MAX))
             || !self.changes_in_progress().is_empty()

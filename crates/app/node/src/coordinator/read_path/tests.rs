@@ -239,7 +239,7 @@ fn scan_pieces_are_the_merged_ranges_of_the_ring() {
             let table = cluster.create_table(replicas, 60);
             let metadata = cluster.node(1).current_metadata();
             let ring = quorate_repair::merged_ranges(metadata.ranges_of(&table));
-            let token = metadata.ring().entries()[20].0.value();
+            let token = metadata.placements.ring().entries()[20].0.value();
             let bounds = [i64::MIN, token - 1, token, token + 1, i64::MAX];
             let ranges = bounds
                 .iter()

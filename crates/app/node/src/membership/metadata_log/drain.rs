@@ -307,7 +307,7 @@ fn check_majorities(
     tables: &BTreeSet<TableId>,
     counts: impl Fn(HostId) -> bool,
 ) -> Result<(), CommitError> {
-    match metadata.lacking_majority(tables, counts) {
+    match metadata.topology().lacking_majority(tables, counts) {
         None => Ok(()),
         Some((required, alive)) => Err(CommitError::Drain(DrainError::NoMajority(
             RequestError::Unavailable {

@@ -58,7 +58,7 @@ impl<W: World> MetadataService<W> {
     /// Fetches missing entries from every live metadata replica, so that a change is validated against the
     /// latest state.
     pub(crate) async fn catch_up(self: &Arc<Self>) {
-        let replicas = self.context.current_metadata().metadata_replicas.clone();
+        let replicas = self.context.current_metadata().metadata_replicas.0.clone();
         let others = replicas
             .into_iter()
             .filter(|host| *host != self.context.me() && self.context.is_peer_up(*host));
@@ -67,7 +67,7 @@ impl<W: World> MetadataService<W> {
 
     /// Like [`Self::catch_up`], but leaves out silent replicas if the others are a majority.
     async fn catch_up_with_responsive(self: &Arc<Self>) {
-        let mut replicas = self.context.current_metadata().metadata_replicas.clone();
+        let mut replicas = self.context.current_metadata().metadata_replicas.0.clone();
         let majority = replicas.len() / 2 + 1;
         replicas
             .retain(|host| self.context.is_peer_up(*host) && !self.context.silence.contains(*host));
@@ -131,7 +131,7 @@ impl<W: World> MetadataService<W> {
                 }) if has_time && !has_paused => {
                     has_paused = true;
                     // The others may have moved on without this node, which no round will now reveal.
-                    let mut others = context.current_metadata().metadata_replicas.clone();
+                    let mut others = context.current_metadata().metadata_replicas.0.clone();
                     others.remove(&context.me());
                     for host in others {
                         let service = self.clone();
@@ -270,7 +270,7 @@ impl<W: World> MetadataService<W> {
         let acceptors = if metadata.epoch == Epoch::NONE {
             BTreeSet::from([self.context.me()])
         } else {
-            metadata.metadata_replicas.clone()
+            metadata.metadata_replicas.0.clone()
         };
         let micros = u64::try_from(self.context.clock.unix_micros()).unwrap_or(0);
         let ballot = Ballot::after(attempts.seen, micros, self.context.me());

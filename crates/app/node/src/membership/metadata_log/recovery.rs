@@ -66,7 +66,7 @@ impl<W: World> MetadataService<W> {
         let least = (metadata.epoch.0 + EPOCH_JUMP_MIN).max(context.clock.unix_millis());
         let epoch = Epoch(least + context.world.random() % EPOCH_JUMP_JITTER);
         let recovered = metadata.recovered(lost, epoch);
-        let deciders = recovered.metadata_replicas.clone();
+        let deciders = recovered.metadata_replicas.0.clone();
         super::majority::check_can_decide(&context.peers, &deciders, false)?;
         tracing::warn!(
             epoch = recovered.epoch.0,

@@ -283,7 +283,7 @@ impl<W: World> Startup<W> {
             if matches!(has_moved, Either::Left(_)) || metadata.movement.is_some() {
                 continue;
             }
-            let waiting = metadata.waiting.get(&context.me());
+            let waiting = metadata.nodes.waiting.get(&context.me());
             let replaced = waiting.and_then(|waiting| waiting.replaces);
             // A node that has left needs no replacement.
             let replaced = replaced.filter(|host| !context.cluster.has_left(*host));

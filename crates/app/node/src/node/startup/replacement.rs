@@ -152,7 +152,7 @@ impl<W: World> Startup<W> {
                         .values()
                         .any(|table| !self.context.liveness_for(table.id)(host))
             };
-            let tables = metadata.tables_by_policy(keyspace).into_iter();
+            let tables = metadata.topology().tables_by_policy(keyspace).into_iter();
             tables
                 .flat_map(|table| metadata.ranges_of(table))
                 .any(|(_, set)| {
@@ -172,7 +172,7 @@ impl<W: World> Startup<W> {
     /// Removes a dead node that was still joining. It owns no ranges, so it cannot be replaced.
     async fn give_up_join_of(&self, host: HostId) -> Result<(), RequestError> {
         let metadata = self.context.current_metadata();
-        if metadata.waiting.contains_key(&host) {
+        if metadata.nodes.waiting.contains_key(&host) {
             let out = LayoutChange::TakeOut {
                 hosts: BTreeSet::from([host]),
                 are_dead: false,

@@ -336,7 +336,10 @@ impl<W: World> BackupService<W> {
                     .map(|schema| schema.full_name());
                 found.warnings.extend(partial_warning(names.collect()));
             } else {
-                found.catalog.check_covers(&tables, has)?;
+                found
+                    .catalog
+                    .catch_up
+                    .check_covers(found.catalog.topology(), &tables, has)?;
             }
             found.bytes = tables
                 .iter()
@@ -407,7 +410,7 @@ impl<W: World> BackupService<W> {
                         allows_partial,
                     },
                     description: format!("snapshot {name}"),
-                    catalog: metadata.snapshot_catalog(epoch)?,
+                    catalog: metadata.backups.snapshot_catalog(epoch)?,
                     bytes: BTreeMap::new(),
                     archived_until_secs: None,
                     provenance: Provenance::default(),
@@ -473,7 +476,7 @@ fn check_disk_space<W: World>(
 ) -> Result<(), BackupError> {
     let mut needed: BTreeMap<HostId, u64> = BTreeMap::new();
     for (table, bytes) in tables {
-        for (range, replicas) in metadata.staging_ranges(table) {
+        for (range, replicas) in metadata.topology().staging_ranges(table) {
             for replica in replicas.natural.iter() {
                 *needed.entry(replica.host_id).or_default() +=
                     (*bytes as f64 * range.fraction()) as u64;
@@ -560,7 +563,9 @@ fn check_nodes_are_up<W: World>(
     };
     let mut down = state.waits_for.clone();
     down.retain(|host| !context.is_peer_up(*host));
-    Ok(started.check_restore_without(plan, &state.tables, &down)?)
+    Ok(started
+        .backups
+        .check_restore_without(started.topology(), plan, &state.tables, &down)?)
 }
 
 pub(super) fn parse_retention(text: &str) -> Result<Retention, BackupError> {

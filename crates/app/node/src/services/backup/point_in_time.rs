@@ -197,7 +197,7 @@ impl<W: World> PointInTime<W> {
             .in_datacenters(datacenters)
             .continuation(manifest, selection, at_secs)
             .await?;
-        let known = found.catalog.datacenters();
+        let known = found.catalog.nodes.datacenters();
         if let Some(unknown) = datacenters.iter().find(|name| !known.contains(*name)) {
             return Err(BackupError::invalid(format!(
                 "the cluster had no datacenter '{unknown}' at that time"

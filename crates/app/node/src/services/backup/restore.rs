@@ -45,7 +45,10 @@ impl<W: World> Worker<W> {
     ) -> Result<(), BackupError> {
         let (world, me) = (&self.context().world, self.context().me());
         if metadata.movement.is_some()
-            || !metadata.restoring_nodes(plan, &state.tables).contains(&me)
+            || !metadata
+                .topology()
+                .restoring_nodes(plan, &state.tables)
+                .contains(&me)
             || metadata.catch_up.left_out.contains(&me)
         {
             return Ok(());

@@ -85,13 +85,15 @@ impl NodeReports {
     }
 
     fn state(&self, metadata: &Metadata, epoch: Epoch) -> Result<SnapshotState, BackupError> {
-        let catalog = metadata.snapshot_catalog(epoch)?;
+        let catalog = metadata.backups.snapshot_catalog(epoch)?;
         let is_covered = |if_unknown| {
             let mut tables = catalog.keyspaces.base_tables();
             tables.all(|table| {
-                catalog.is_covered(table.id, |host| {
-                    self.has(host, epoch, table.id).unwrap_or(if_unknown)
-                })
+                catalog
+                    .catch_up
+                    .is_covered(catalog.topology(), table.id, |host| {
+                        self.has(host, epoch, table.id).unwrap_or(if_unknown)
+                    })
             })
         };
         Ok(if is_covered(false) {

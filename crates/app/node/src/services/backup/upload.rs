@@ -241,7 +241,7 @@ impl<W: World> Worker<W> {
                             if is_later && task.is_in_snapshot(id) {
                                 continue;
                             }
-                            let placement = metadata.ranges_by_id(id);
+                            let placement = metadata.topology().ranges_by_id(id);
                             table.retain_chunks_in(&ranges_of(self.context().me(), placement));
                             upload.previous.insert(table.version, table);
                         }
@@ -269,7 +269,8 @@ impl<W: World> Worker<W> {
             .filter(|table| task.can_read(metadata, table))
         {
             let (gaps, weight) = (parts.coverage.gaps(version(table)), self.weight(table));
-            for (range, replicas) in task.placement(metadata, table).ranges_by_id(table.id) {
+            let placement = task.placement(metadata, table);
+            for (range, replicas) in placement.topology().ranges_by_id(table.id) {
                 let missing: Vec<_> = gaps
                     .iter()
                     .filter_map(|gap| gap.intersection(range))

@@ -33,6 +33,7 @@ pub(super) async fn load<W: World>(
         return Ok(());
     };
     let catalog = metadata
+        .backups
         .snapshot_catalog(part.snapshot)
         .map_err(PeerFailure::corrupt)?;
     let imported =
@@ -54,10 +55,10 @@ pub(super) async fn load<W: World>(
         Err(error) => return Err(error.into()),
     }
     let mut ranges = Vec::new();
-    for range in catalog.late_ranges(part.source, context.me()) {
-        ranges.extend(metadata.parts_of(range));
+    for range in catalog.topology().late_ranges(part.source, context.me()) {
+        ranges.extend(metadata.placements.parts_of(range));
     }
-    let saved_ceiling = catalog.ceiling_for(part.source, Epoch::NONE);
+    let saved_ceiling = catalog.participants().ceiling_for(part.source, Epoch::NONE);
     for range in ranges {
         // The catch-up of each view covers the rows that stay here.
         if copy_range(comparer, table, part, range, saved_ceiling).await? {
@@ -131,7 +132,10 @@ async fn copy_range<W: World>(
         };
         let deadline = Deadline(context.now().after(PAGE_TIMEOUT));
         let mut writes = Vec::new();
-        let ceilings = [saved_ceiling, metadata.ceiling_for(table, part.published)];
+        let ceilings = [
+            saved_ceiling,
+            metadata.participants().ceiling_for(table, part.published),
+        ];
         let ceiling = ceilings.into_iter().flatten().min();
         for mut partition in page.partitions {
             if let Some(ceiling) = ceiling {

@@ -94,6 +94,7 @@ impl<'a, W: World> Log<'a, W> {
         let is_up = self.service.context.liveness_for(self.base.id);
         let mut sets = self
             .metadata
+            .placements
             .parts_of(self.feed.id.tokens_of(stream))
             .filter_map(|part| self.metadata.replicas_in(self.base.id, part.end()));
         self.metadata

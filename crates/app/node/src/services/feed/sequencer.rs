@@ -404,7 +404,12 @@ impl<W: World> Sequencer<W> {
             }
             let tokens = log.feed.id.tokens_of(outbox.stream);
             let is_quorum = |has: &dyn Fn(HostId) -> bool| {
-                metadata.has_read_quorums(table, tokens, has, context.liveness_for(table))
+                metadata.topology().has_read_quorums(
+                    table,
+                    tokens,
+                    has,
+                    context.liveness_for(table),
+                )
             };
             // A failed append may have timed out because of its size.
             let changes_max = changes_max >> stream.failures.min(8);

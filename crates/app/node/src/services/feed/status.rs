@@ -180,8 +180,12 @@ impl<W: World> FeedStatus<W> {
         };
         if can_append(&context.liveness_for(feed.log)) {
             let is_up = context.liveness_for(table.id);
-            let can_collect =
-                metadata.has_read_quorums(table.id, feed.id.tokens_of(stream), &is_up, &is_up);
+            let can_collect = metadata.topology().has_read_quorums(
+                table.id,
+                feed.id.tokens_of(stream),
+                &is_up,
+                &is_up,
+            );
             (!can_collect).then_some(FeedBlocker::NoReadQuorum)
         } else if can_append(&|_| true) {
             Some(FeedBlocker::NoLogMajority)

@@ -62,7 +62,9 @@ impl<W: World> SurveyResponder<W> {
     /// proposals would need a scan, but a repair replaces each one that another replica has applied.
     fn proposals_since(&self, metadata: &Metadata, table: &TableSchema) -> u64 {
         // A single replica has no such proposal. Without background repair, waiting for one could keep the IDs forever.
-        if metadata.can_purge_by_age(table) || self.context.live.repair_interval().is_none() {
+        if metadata.topology().can_purge_by_age(table)
+            || self.context.live.repair_interval().is_none()
+        {
             return u64::MAX;
         }
         self.repairs_of_ranges(metadata, table)
@@ -97,7 +99,7 @@ impl<W: World> SurveyResponder<W> {
             return Repairs::NONE;
         };
         // A single replica has all deletions.
-        if metadata.can_purge_by_age(schema) {
+        if metadata.topology().can_purge_by_age(schema) {
             return Repairs::NONE;
         }
         let mut all = Repairs::NONE;

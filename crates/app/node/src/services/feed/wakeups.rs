@@ -85,7 +85,10 @@ pub(super) fn replicas_of(
 ) -> BTreeSet<HostId> {
     let mut replicas = BTreeSet::new();
     if let Some(feed) = metadata.feed_of(table) {
-        for part in metadata.parts_of(feed.id.tokens_of(outbox.stream)) {
+        for part in metadata
+            .placements
+            .parts_of(feed.id.tokens_of(outbox.stream))
+        {
             if let Some(set) = metadata.replicas_in(table, part.end()) {
                 replicas.extend(set.all().map(|replica| replica.host_id));
             }

@@ -106,7 +106,12 @@ impl<W: World> LwtService<W> {
         level: ConsistencyLevel,
     ) -> Option<()> {
         let metadata = self.context.current_metadata();
-        if metadata.views_of(instance.table).is_empty() {
+        if metadata
+            .keyspaces
+            .directory()
+            .views_of(instance.table)
+            .is_empty()
+        {
             return Some(());
         }
         let range = TokenRange::only(Token::of_key(&instance.key));

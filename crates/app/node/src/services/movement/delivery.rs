@@ -22,6 +22,7 @@ pub(super) async fn wait_for_earlier_writes<W: World>(
     let context = &service.context;
     let metadata = context.current_metadata();
     let Some(table) = metadata
+        .participants()
         .table_gaining_mode()
         .filter(|table| table.is_transactional())
     else {

@@ -28,8 +28,12 @@ impl<W: World> MovementService<W> {
         loop {
             self.context.world.sleep(RETRY_PAUSE).await;
             let metadata = self.context.current_metadata();
-            let exchange = metadata
-                .metadata_replica_exchange(self.context.me(), &liveness::view(&self.context));
+            let exchange = metadata.metadata_replicas.next_exchange(
+                &metadata.nodes,
+                metadata.movement.as_ref(),
+                self.context.me(),
+                &liveness::view(&self.context),
+            );
             if let Some(exchange) = exchange
                 && let Err(error) = self
                     .metadata_service
@@ -51,7 +55,7 @@ impl<W: World> MovementService<W> {
             let since = *harmed_since.get_or_insert(self.context.now());
             // A running node that the movement treats as dead aborts it, because data that only it has would
             // be lost. It waits first, in case it keeps failing.
-            let is_declared_dead = metadata.is_declared_dead(self.context.me());
+            let is_declared_dead = metadata.topology().is_declared_dead(self.context.me());
             let is_urgent = is_declared_dead && movement.step == MovementStep::Settling;
             if !is_declared_dead && !is_harmed_by_movement(&self.context.peers, &metadata) {
                 harmed_since = None;
@@ -155,27 +159,31 @@ fn blocks_writes(
     let here = &cluster.identity().datacenter;
     let mut keyspaces = metadata.keyspaces.values();
     keyspaces.any(|keyspace| {
-        metadata.moving_sets(keyspace).into_iter().any(|set| {
-            let is_available = |set: &ReplicaSet, level, here| {
-                WritePlan::new(level, &keyspace.replication, set, here, &is_up).is_ok()
-            };
-            let everywhere = set.natural.iter().map(|one| &one.datacenter);
-            let mut levels = everywhere
-                .map(|there| (ConsistencyLevel::LocalQuorum, there))
-                .chain([(ConsistencyLevel::Quorum, here)]);
-            let current_only = ReplicaSet {
-                next: None,
-                ..set.clone()
-            };
-            levels.any(|(level, here)| {
-                // In a datacenter that is being abandoned, the level is unavailable whichever nodes
-                // are up. The operator asked for that.
-                let strategy = &keyspace.replication;
-                WritePlan::new(level, strategy, &set, here, |_| true).is_ok()
-                    && is_available(&current_only, level, here)
-                    && !is_available(&set, level, here)
+        metadata
+            .topology()
+            .moving_sets(keyspace)
+            .into_iter()
+            .any(|set| {
+                let is_available = |set: &ReplicaSet, level, here| {
+                    WritePlan::new(level, &keyspace.replication, set, here, &is_up).is_ok()
+                };
+                let everywhere = set.natural.iter().map(|one| &one.datacenter);
+                let mut levels = everywhere
+                    .map(|there| (ConsistencyLevel::LocalQuorum, there))
+                    .chain([(ConsistencyLevel::Quorum, here)]);
+                let current_only = ReplicaSet {
+                    next: None,
+                    ..set.clone()
+                };
+                levels.any(|(level, here)| {
+                    // In a datacenter that is being abandoned, the level is unavailable whichever nodes
+                    // are up. The operator asked for that.
+                    let strategy = &keyspace.replication;
+                    WritePlan::new(level, strategy, &set, here, |_| true).is_ok()
+                        && is_available(&current_only, level, here)
+                        && !is_available(&set, level, here)
+                })
             })
-        })
     })
 }
 
@@ -183,21 +191,28 @@ fn blocks_writes(
 fn is_stuck(metadata: &Metadata, is_gone: impl Fn(HostId) -> bool) -> bool {
     let remains = |host| !is_gone(host);
     if metadata.level >= Level::ABSENCES {
-        return metadata.check_participants_are_up(remains).is_err();
+        return metadata
+            .participants()
+            .check_participants_are_up(remains)
+            .is_err();
     }
     // A node that only loses ranges is given up instead.
     let lacks_replicas = |set: ReplicaSet| {
         set.gaining().any(|replica| is_gone(replica.host_id))
             || metadata
+                .participants()
                 .datacenter_without_majority(&set, remains)
                 .is_some()
-            || metadata.policy_shortfall(&set, remains).is_some()
+            || metadata
+                .topology()
+                .policy_shortfall(&set, remains)
+                .is_some()
     };
-    metadata.table_gaining_mode().is_some()
+    metadata.participants().table_gaining_mode().is_some()
         && metadata.present_nodes().any(|node| is_gone(node.host_id))
         || metadata
             .keyspaces
             .values()
-            .flat_map(|keyspace| metadata.moving_sets(keyspace))
+            .flat_map(|keyspace| metadata.topology().moving_sets(keyspace))
             .any(lacks_replicas)
 }

@@ -42,10 +42,10 @@ pub(super) async fn hand_over<W: World>(service: &MovementService<W>) -> Result<
         tracing::warn!(%error, "failed to record the handover of ranges; will retry");
         service.context.world.sleep(RETRY_PAUSE).await;
     }
-    if service
-        .context
-        .current_metadata()
-        .has_missed_view(host, metadata.epoch)
+    let latest = service.context.current_metadata();
+    if latest
+        .absences
+        .has_missed_view(&latest.keyspaces, host, metadata.epoch)
     {
         return Err(MovementError::ViewCreated);
     }
@@ -138,11 +138,14 @@ fn recipients<W: World>(
 ) -> Result<Vec<HostId>, MovementError> {
     let context = &service.context;
     let is_ready = context.liveness_for(table);
-    if let Some(datacenter) = metadata.datacenter_without_majority(set, &is_ready) {
+    if let Some(datacenter) = metadata
+        .participants()
+        .datacenter_without_majority(set, &is_ready)
+    {
         let datacenter = Arc::clone(datacenter);
         return Err(MovementError::NoMajority { datacenter });
     }
-    if let Some(shortfall) = metadata.policy_shortfall(set, &is_ready) {
+    if let Some(shortfall) = metadata.topology().policy_shortfall(set, &is_ready) {
         let name = context.cluster.named(shortfall.missing.host_id);
         return Err(MovementError::NodeDown { name });
     }

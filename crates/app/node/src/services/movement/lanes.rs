@@ -49,7 +49,9 @@ impl<W: World> MovementService<W> {
         Box::pin(lower_in_regained_ranges(&self.comparer))
             .await
             .map_err(MovementError::Replica)?;
-        let ranges = metadata.assigned_ranges(MovementStep::Copying, host);
+        let ranges = metadata
+            .topology()
+            .assigned_ranges(MovementStep::Copying, host);
         let round_trips = self.round_trips(metadata, &ranges, 1).await;
         let is_distant = round_trips.values().any(|time| *time >= DISTANT_ROUND_TRIP);
         let mut done = self.progress_tracker.streamed_ranges(movement);
@@ -154,7 +156,9 @@ impl<W: World> MovementService<W> {
         host: HostId,
     ) -> Result<(), MovementError> {
         let context = &self.context;
-        let ranges = metadata.assigned_ranges(MovementStep::Settling, host);
+        let ranges = metadata
+            .topology()
+            .assigned_ranges(MovementStep::Settling, host);
         let round_trips = self.round_trips(metadata, &ranges, usize::MAX).await;
         let round_trip = round_trips.into_values().max().unwrap_or_default();
         let parts: Vec<_> = if round_trip >= DISTANT_ROUND_TRIP {

@@ -37,7 +37,7 @@ impl<W: World> MovementService<W> {
         self.metadata_service.catch_up().await;
         let metadata = self.context.current_metadata();
         if let Some(planned) = planned {
-            metadata.check_plan_epoch(planned)?;
+            metadata.layout.check_plan_epoch(metadata.epoch, planned)?;
         }
         // Even if this node's metadata rejects the entry, newer metadata may allow it.
         let PlannedChange { entry, next } = self.plan_movement(&metadata, change)?;
@@ -72,7 +72,8 @@ impl<W: World> MovementService<W> {
         if let Ok((next, _)) = metadata.apply(entry)
             && id(&next) != id(&metadata)
         {
-            next.check_participants_are_up(self.context.liveness_check())?;
+            next.participants()
+                .check_participants_are_up(self.context.liveness_check())?;
             estimate(&self.context, &next)?;
         }
         Ok(())

@@ -47,7 +47,7 @@ impl<W: World> MovementService<W> {
                 continue;
             }
             if set.natural.iter().all(|one| {
-                metadata.is_declared_dead(one.host_id)
+                metadata.topology().is_declared_dead(one.host_id)
                     || metadata.catch_up.is_behind(table.id, one.host_id)
             }) {
                 // No replica can stream. The repair copies the rows of those that are behind (MO2).

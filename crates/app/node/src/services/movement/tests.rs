@@ -34,7 +34,7 @@ fn gained_ranges_are_cleared_before_streaming_and_lost_ranges_afterwards() {
         cluster.publish(&lost);
         assert_eq!(count(), 20, "for the space only");
         let keyspace = lost.keyspace("ks").unwrap();
-        let ranges = lost.replica_ranges(keyspace).into_iter();
+        let ranges = lost.topology().replica_ranges(keyspace).into_iter();
         let own: Vec<TokenRange> = ranges
             .filter(|(_, set)| set.is_natural(host(1)))
             .map(|(range, _)| range)

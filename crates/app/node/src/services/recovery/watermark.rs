@@ -99,9 +99,11 @@ pub(crate) async fn discard_if_outdated<W: World>(
         && state.watermark.purge_before_secs > own.purge_before_secs
     {
         let context = &session.comparer.context;
-        let ceiling = context
-            .current_metadata()
-            .ceiling_on(context.me(), session.table, range);
+        let ceiling = context.cluster.with_metadata(|metadata| {
+            metadata
+                .absences
+                .ceiling_on(&metadata.keyspaces, context.me(), session.table, range)
+        });
         send_recent_writes(session, range, *keeper, state.watermark, ceiling).await?;
         let ranges = BTreeMap::from([(session.table, vec![range])]);
         replica.clear(ranges).await?;
@@ -216,7 +218,13 @@ async fn clear<W: World>(
     let context = &session.comparer.context;
     context.fence.prepare_to_delete_rows(&context.world).await?;
     let metadata = context.current_metadata();
-    let ceiling = metadata.ceiling_while_behind(context.me(), session.table, range);
+    let ceiling = metadata.absences.ceiling_while_behind(
+        &metadata.keyspaces,
+        &metadata.catch_up,
+        context.me(),
+        session.table,
+        range,
+    );
     // The rest of a corrupt range is unreadable either way.
     if let Err(failure) = send_recent_writes(session, range, keeper, missed, ceiling).await
         && !failure.is_corruption()

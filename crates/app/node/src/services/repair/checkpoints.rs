@@ -85,7 +85,7 @@ impl<W: World> RepairService<W> {
                 .filter(|polled| polled.version == version)
                 .unwrap_or_else(|| {
                     let mut hosts = BTreeSet::new();
-                    for (_, set) in metadata.ranges_by_id(table.id) {
+                    for (_, set) in metadata.topology().ranges_by_id(table.id) {
                         if set.is_natural(me) {
                             hosts.extend(set.natural.iter().map(|one| one.host_id));
                         }

@@ -147,7 +147,7 @@ impl<W: World> RepairService<W> {
             self.context.engine().table_stats(table),
         );
         let ring = if stats.bytes_on_disk + stats.memtable_bytes < SMALL_TABLE_BYTES {
-            merged_ranges(metadata.ranges_by_id(table))
+            merged_ranges(metadata.topology().ranges_by_id(table))
         } else {
             metadata.ranges()
         };

@@ -287,7 +287,9 @@ fn gained_range_has_no_watermark() {
         cluster.publish(&TestCluster::moved(replicate(2)));
         let keyspace_ranges = |node: &Node<TestWorld>| {
             let metadata = node.current_metadata();
-            metadata.replica_ranges(metadata.keyspace("ks").unwrap())
+            metadata
+                .topology()
+                .replica_ranges(metadata.keyspace("ks").unwrap())
         };
         let node = cluster.node(1);
         let ranges = keyspace_ranges(&node).into_iter();

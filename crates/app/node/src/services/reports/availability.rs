@@ -32,7 +32,7 @@ pub(super) fn keyspaces(
     let (mut classes, mut summaries) = (BTreeMap::new(), Vec::new());
     for keyspace in metadata.keyspaces.values() {
         let strategy = &keyspace.replication;
-        let tables = metadata.tables_by_policy(keyspace);
+        let tables = metadata.topology().tables_by_policy(keyspace);
         let policies = tables
             .iter()
             .map(|table| metadata.table_replicas(keyspace, table, Token::MAX).policy);
@@ -64,7 +64,7 @@ fn range_classes(
     up: &BTreeSet<HostId>,
 ) -> Vec<RangeClass> {
     let mut classes = BTreeMap::new();
-    for (range, set) in metadata.replica_ranges(keyspace) {
+    for (range, set) in metadata.topology().replica_ranges(keyspace) {
         let mut states: Vec<_> = set
             .natural
             .iter()

@@ -54,7 +54,10 @@ impl<W: World> LocalReporter<W> {
                 obstacle: obstacle.to_string(),
             })
         });
-        let handovers = metadata.owed_handovers().into_iter();
+        let handovers = metadata
+            .absences
+            .owed_handovers(&metadata.keyspaces)
+            .into_iter();
         let handovers = handovers.map(|(host, tables)| OwedHandover {
             node: self.shown_address(host),
             host_id: host.to_string(),
@@ -76,7 +79,7 @@ impl<W: World> LocalReporter<W> {
 
     pub(super) fn ring_tokens(&self, metadata: &Metadata) -> Vec<RingToken> {
         let (mut addresses, mut tokens) = (BTreeMap::new(), Vec::new());
-        for (token, owner) in metadata.ring().entries() {
+        for (token, owner) in metadata.placements.ring().entries() {
             let node = addresses
                 .entry(*owner)
                 .or_insert_with(|| self.shown_address(*owner))

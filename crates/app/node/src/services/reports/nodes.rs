@@ -34,7 +34,7 @@ impl<W: World> LocalReporter<W> {
     /// Returns the members, without the measurements that only they can give.
     pub(super) fn members(&self, metadata: &Metadata) -> Vec<NodeReport> {
         let context = &self.context;
-        let shares = metadata.ownership(None);
+        let shares = metadata.topology().ownership(None);
         let mut nodes: Vec<_> = metadata.present_nodes().collect();
         nodes.sort_by_cached_key(|&node| {
             (

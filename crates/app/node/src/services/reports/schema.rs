@@ -28,7 +28,12 @@ pub(super) fn statements(metadata: &Metadata) -> Vec<String> {
 /// Returns the statements that define a table, its indexes and its views.
 pub(super) fn of_table(metadata: &Metadata, table: &TableSchema) -> Vec<String> {
     let mut statements = with_indexes(metadata, table);
-    for (view, _) in metadata.views().filter(|(_, view)| view.base == table.id) {
+    for (view, _) in metadata
+        .keyspaces
+        .directory()
+        .views()
+        .filter(|(_, view)| view.base == table.id)
+    {
         statements.extend(with_indexes(metadata, view));
     }
     statements

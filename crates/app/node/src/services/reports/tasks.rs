@@ -84,12 +84,18 @@ impl<W: World> LocalReporter<W> {
             tasks.push(self.movement_task(metadata, movement, &parts));
             tasks.extend(parts);
         }
-        tasks.extend(metadata.views().filter_map(|(table, view)| {
-            Some(Task {
-                fraction: Some(1.0 - view.unbuilt()?.fraction()),
-                ..running_task(format!("view-{}", table.id), "view_build", Some(table))
-            })
-        }));
+        tasks.extend(
+            metadata
+                .keyspaces
+                .directory()
+                .views()
+                .filter_map(|(table, view)| {
+                    Some(Task {
+                        fraction: Some(1.0 - view.unbuilt()?.fraction()),
+                        ..running_task(format!("view-{}", table.id), "view_build", Some(table))
+                    })
+                }),
+        );
         tasks.extend(jobs.iter().map(running_job));
         let finished = metadata.backups.history.iter().rev().take(FINISHED_JOBS);
         tasks.extend(finished.map(|(id, job)| finished_job(*id, job)));

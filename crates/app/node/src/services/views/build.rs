@@ -49,7 +49,11 @@ impl<W: World> ViewService<W> {
         while !self.context.requests.is_stopping() {
             let seen = self.context.changes.last();
             let metadata = self.context.current_metadata();
-            let unbuilt = metadata.views().filter(|(_, of)| of.unbuilt().is_some());
+            let unbuilt = metadata
+                .keyspaces
+                .directory()
+                .views()
+                .filter(|(_, of)| of.unbuilt().is_some());
             let (unbuilt, state): (Vec<_>, Vec<_>) = unbuilt
                 .map(|(table, of)| (Arc::clone(table), (of.created, of.built_through)))
                 .unzip();
@@ -102,7 +106,10 @@ impl<W: World> ViewService<W> {
         base: &TableSchema,
     ) -> Result<BTreeSet<HostId>, String> {
         let absent = self.absent_replicas(metadata, base);
-        if let Err(needed) = metadata.check_majority(view, &absent) {
+        if let Err(needed) = metadata
+            .catch_up
+            .check_majority(metadata.topology(), view, &absent)
+        {
             let refused = metadata
                 .nodes
                 .lacks_majority(BehindReason::ViewBuild, &needed);

@@ -56,7 +56,7 @@ impl<W: World> ViewService<W> {
         range: TokenRange,
     ) -> Result<(), PeerFailure> {
         let metadata = self.context.current_metadata();
-        let views = metadata.views_of(base);
+        let views = metadata.keyspaces.directory().views_of(base);
         let Some(base) = metadata.table_by_id(base).filter(|_| !views.is_empty()) else {
             return Ok(());
         };

@@ -148,7 +148,12 @@ impl<W: World> ViewService<W> {
             let due_ranges = due_ranges
                 .filter_map(|(position, range)| (position % ROUNDS == 0).then_some(range));
             let due_ranges: Vec<TokenRange> = due_ranges.collect();
-            let views: Vec<_> = metadata.views().map(|(table, _)| table).collect();
+            let views: Vec<_> = metadata
+                .keyspaces
+                .directory()
+                .views()
+                .map(|(table, _)| table)
+                .collect();
             for table in views {
                 for range in due_ranges.iter().copied() {
                     if self.context.peers.is_first_live_replica(table, range)

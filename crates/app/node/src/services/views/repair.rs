@@ -26,7 +26,7 @@ impl<W: World> ViewService<W> {
     ) {
         let metadata = self.context.current_metadata();
         let mut ranges = Vec::new();
-        for (view, _) in metadata.views() {
+        for (view, _) in metadata.keyspaces.directory().views() {
             let Some(mapping) = ViewMapping::of(&metadata, view.id) else {
                 continue;
             };

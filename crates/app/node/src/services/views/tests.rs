@@ -48,7 +48,12 @@ fn with_view(cluster: &TestCluster, text: &str) -> Metadata {
 
 /// Returns the transformation that marks the newest view as built.
 fn built(metadata: &Metadata) -> Transformation {
-    let (table, of) = metadata.views().max_by_key(|(_, of)| of.created).unwrap();
+    let (table, of) = metadata
+        .keyspaces
+        .directory()
+        .views()
+        .max_by_key(|(_, of)| of.created)
+        .unwrap();
     Transformation::View(ViewChange::Built {
         view: table.id,
         created: of.created,
@@ -418,7 +423,12 @@ fn build_of_a_dropped_view_does_not_complete_a_new_view_with_the_same_id() {
         cluster.publish(&cluster.changed("DROP MATERIALIZED VIEW ks.by_v"));
         let second = cluster.changed(&format!("{BY_V} WITH ID = {}", id.0));
         let late = second.apply(&built(&first)).unwrap().0;
-        assert!(late.views().all(|(_, of)| of.unbuilt().is_some()));
+        assert!(
+            late.keyspaces
+                .directory()
+                .views()
+                .all(|(_, of)| of.unbuilt().is_some())
+        );
     });
 }
 
@@ -526,7 +536,7 @@ fn replica_that_the_build_left_out_adds_the_entries_of_its_own_rows() {
         let (absent, row) = (cluster.node(3), mutation_of(cluster, SET_V));
         absent.replica().apply_here(row.into()).await.unwrap();
         let metadata = cluster.changed(BY_V);
-        let (view, of) = metadata.views().next().unwrap();
+        let (view, of) = metadata.keyspaces.directory().views().next().unwrap();
         let built = Transformation::View(ViewChange::BuiltWithout {
             view: view.id,
             created: of.created,

@@ -112,7 +112,7 @@ impl<W: World> SchemaChanger<W> {
             if metadata.queue.has_table(id) {
                 change = Change::TableAltered { keyspace, name, id };
             } else if let Some(movement) = movement
-                && metadata.has_policy_movement(id)
+                && metadata.topology().has_policy_movement(id)
             {
                 change = Change::TableAltered { keyspace, name, id };
                 metadata = self.await_consistency(request, id, movement).await?;
@@ -120,7 +120,11 @@ impl<W: World> SchemaChanger<W> {
         }
         if let Some(name) = replication_of
             && let Ok(keyspace) = metadata.keyspace(&name)
-            && metadata.latest_replication(&name) != Some(&keyspace.replication)
+            && metadata.queue.latest_replication(
+                &metadata.keyspaces,
+                metadata.movement.as_ref(),
+                &name,
+            ) != Some(&keyspace.replication)
         {
             change = Change::KeyspaceAltered(name);
         }

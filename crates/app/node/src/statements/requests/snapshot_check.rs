@@ -45,7 +45,7 @@ impl<W: World> SnapshotCheck<W> {
         if epoch <= request.metadata.epoch || self.context.config.skips_snapshot(snapshot.cause) {
             return None;
         }
-        let catalog = metadata.snapshot_catalog(epoch).ok()?;
+        let catalog = metadata.backups.snapshot_catalog(epoch).ok()?;
         let mut replies: FuturesUnordered<_> = catalog
             .nodes
             .keys()
@@ -58,11 +58,13 @@ impl<W: World> SnapshotCheck<W> {
         {
             exported.extend(tables.map(|tables| (host, tables)));
             uncovered.retain(|id| {
-                !catalog.is_covered(*id, |host| {
-                    exported
-                        .get(&host)
-                        .is_some_and(|tables| tables.contains_key(id))
-                })
+                !catalog
+                    .catch_up
+                    .is_covered(catalog.topology(), *id, |host| {
+                        exported
+                            .get(&host)
+                            .is_some_and(|tables| tables.contains_key(id))
+                    })
             });
         }
         // A node that is down or slow has not failed: it takes the snapshot when it applies the statement.

@@ -232,7 +232,7 @@ impl<W: World> Truncator<W> {
         let mut seen = 0;
         let mut deadlines = BTreeMap::new();
         loop {
-            let truncating = self.context.current_metadata().truncating.clone();
+            let truncating = self.context.current_metadata().truncating.0.clone();
             deadlines.retain(|(table, prepared), _| truncating.get(table) == Some(prepared));
             if truncating.is_empty() {
                 seen = self.context.changes.after(seen).await;
@@ -336,6 +336,7 @@ impl<W: World> Truncator<W> {
         let (level, strategy) = (ConsistencyLevel::EachQuorum, &keyspace.replication);
         let here = &self.context.identity().datacenter;
         metadata
+            .topology()
             .replica_ranges(keyspace)
             .iter()
             // With fewer nodes than the replication factor, a quorum may not exist. If all replicas take part, none is
@@ -345,7 +346,7 @@ impl<W: World> Truncator<W> {
                 WritePlan::new(level, strategy, replicas, here, counts).map(drop)
             })?;
         for (_, replicas) in metadata.ranges_of(table) {
-            if let Some(shortfall) = metadata.policy_shortfall(&replicas, counts) {
+            if let Some(shortfall) = metadata.topology().policy_shortfall(&replicas, counts) {
                 return Err(RequestError::Unavailable {
                     level,
                     required: shortfall.required as u32,

@@ -113,7 +113,7 @@ impl Cluster {
             .snapshot_to_undrop(&options.selection)
             .unwrap();
         let catalog = self.0.restore_catalog(
-            &self.0.snapshot_catalog(epoch)?,
+            &self.0.backups.snapshot_catalog(epoch)?,
             "it",
             options,
             &mut Vec::new(),
@@ -196,7 +196,7 @@ fn undrop_publishes_the_table_and_its_grants_with_the_last_report() {
     cluster.undrop(&options("k.t", None)).unwrap();
     let staged = cluster.0.backups.staging_schemas().pop().unwrap();
     for _ in 0..9 {
-        assert_eq!(cluster.0.table_count(), 0, "BK1");
+        assert_eq!(cluster.0.keyspaces.directory().table_count(), 0, "BK1");
         cluster.change(cluster.next_report(true)).unwrap();
     }
     let new = testing::table(&cluster.0, "t");
@@ -569,8 +569,21 @@ fn backup_keeps_a_snapshot_of_its_transactional_tables_until_it_ends() {
         let job = cluster.start_transactional_backup();
         let [copy] = cluster.0.backups.snapshot_copies(job).try_into().unwrap();
         assert_eq!(copy.source, testing::table(&cluster.0, "bank").id, "BK3");
-        assert!(SnapshotCopy::may_have_id(copy.id) && !cluster.0.stores_table(copy.id));
-        assert_eq!(cluster.0.snapshot_copy_schemas().len(), 1);
+        assert!(
+            SnapshotCopy::may_have_id(copy.id)
+                && !cluster
+                    .0
+                    .backups
+                    .stores_table(&cluster.0.keyspaces, copy.id)
+        );
+        assert_eq!(
+            cluster
+                .0
+                .backups
+                .snapshot_copy_schemas(&cluster.0.catch_up,)
+                .len(),
+            1
+        );
 
         let backups = &cluster.0.backups;
         assert!(backups.snapshot_to_undrop(&selection("k.bank")).is_none());
@@ -581,7 +594,13 @@ fn backup_keeps_a_snapshot_of_its_transactional_tables_until_it_ends() {
 
         cluster.finish_job(outcome);
         assert!(cluster.0.backups.snapshots.is_empty());
-        assert!(cluster.0.snapshot_copy_schemas().is_empty());
+        assert!(
+            cluster
+                .0
+                .backups
+                .snapshot_copy_schemas(&cluster.0.catch_up,)
+                .is_empty()
+        );
     }
 }
 
@@ -590,8 +609,8 @@ fn restored_table_has_a_new_feed_and_snapshots_omit_its_log() {
     let mut cluster = Cluster::new();
     cluster.apply(&super::feeds::enable(true));
     cluster.apply(&cluster.truncation());
-    let catalog = cluster.0.snapshot_catalog(cluster.0.epoch).unwrap();
-    assert_eq!(catalog.table_count(), 1);
+    let catalog = cluster.0.backups.snapshot_catalog(cluster.0.epoch).unwrap();
+    assert_eq!(catalog.keyspaces.directory().table_count(), 1);
     let replacing = RestoreOptions {
         replaces: true,
         ..options("k.t", None)
@@ -656,7 +675,12 @@ fn leave_out(cluster: &mut Cluster, down: &[u32]) -> bool {
         down.iter()
             .any(|number| current_node(*number).host_id == host)
     };
-    let Some(absent) = cluster.0.nodes_to_leave_out(is_down) else {
+    let Some(absent) =
+        cluster
+            .0
+            .backups
+            .nodes_to_leave_out(cluster.0.topology(), &cluster.0.catch_up, is_down)
+    else {
         return false;
     };
     let attempt = cluster.0.backups.restore_attempt().unwrap();
@@ -693,7 +717,14 @@ fn late_part_keeps_its_snapshot_until_it_is_loaded_or_truncated() {
         assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
         let drop = BackupChange::DropSnapshots { epochs };
         assert!(cluster.change(drop.clone()).is_err(), "CU4");
-        assert_eq!(cluster.0.snapshot_copy_schemas().len(), 1);
+        assert_eq!(
+            cluster
+                .0
+                .backups
+                .snapshot_copy_schemas(&cluster.0.catch_up,)
+                .len(),
+            1
+        );
         let end = if truncates {
             cluster.truncation()
         } else {
@@ -704,7 +735,13 @@ fn late_part_keeps_its_snapshot_until_it_is_loaded_or_truncated() {
             }
         };
         cluster.apply(&end);
-        assert!(cluster.0.snapshot_copy_schemas().is_empty());
+        assert!(
+            cluster
+                .0
+                .backups
+                .snapshot_copy_schemas(&cluster.0.catch_up,)
+                .is_empty()
+        );
         assert_eq!(cluster.change(drop), Ok(Change::Backups));
     }
 }
@@ -726,7 +763,7 @@ fn every_late_part_is_loaded_even_if_no_replica_stays_up_to_date() {
     assert!(leave_out(&mut cluster, &[3]));
     assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
     let id = testing::table(&cluster.0, "t").id;
-    let (_, set) = cluster.0.ranges_by_id(id).remove(0);
+    let (_, set) = cluster.0.topology().ranges_by_id(id).remove(0);
     let needs_no_source = hosts.map(|host| {
         let behind = cluster.0.catch_up.record(id, host).unwrap();
         assert!(behind.reasons.contains(&BehindReason::Restore));

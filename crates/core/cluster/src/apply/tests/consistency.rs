@@ -72,7 +72,7 @@ fn quorum_change_repairs_every_range_of_its_table_only() {
     let work: Vec<_> = movement
         .waits_for
         .iter()
-        .flat_map(|host| during.assigned_ranges(movement.step, *host))
+        .flat_map(|host| during.topology().assigned_ranges(movement.step, *host))
         .collect();
     assert_eq!(work.len(), during.ranges().len());
     assert!(work.iter().all(|(table, _)| table.name == "t"));
@@ -130,18 +130,24 @@ fn recreated_table_does_not_inherit_a_pending_change() {
 fn first_minimum_needs_every_replica_before_level_6_but_removing_it_needs_a_quorum() {
     let mut raising = applied(&cluster(), &set("min_write_level", "QUORUM"));
     assert_eq!(
-        raising.check_participants_are_up(|host| host != NODE),
+        raising
+            .participants()
+            .check_participants_are_up(|host| host != NODE),
         Ok(())
     );
     raising.level = Level(5);
-    let checked = raising.check_participants_are_up(|host| host != NODE);
+    let checked = raising
+        .participants()
+        .check_participants_are_up(|host| host != NODE);
     assert!(
         matches!(checked, Err(PlanError::PolicyNeedsNode { .. })),
         "{checked:?}"
     );
     let lowering = applied(&finished(raising), &set("min_write_level", "ONE"));
     assert_eq!(
-        lowering.check_participants_are_up(|host| host != NODE),
+        lowering
+            .participants()
+            .check_participants_are_up(|host| host != NODE),
         Ok(())
     );
 }

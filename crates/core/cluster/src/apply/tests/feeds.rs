@@ -335,7 +335,7 @@ fn removal_of_a_dead_node_is_one_loss_and_a_decommission_is_none() {
 /// The nodes are given as the digits of their numbers.
 fn has_quorums(metadata: &Metadata, answered: &str, up: &str) -> bool {
     let among = |digits: &str, host: HostId| digits.contains(&host.0.as_u128().to_string());
-    metadata.has_read_quorums(
+    metadata.topology().has_read_quorums(
         table(metadata, "t").id,
         TokenRange::FULL,
         |host| among(answered, host),

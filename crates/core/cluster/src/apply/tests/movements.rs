@@ -69,7 +69,7 @@ fn step(metadata: &Metadata) -> Option<MovementStep> {
 
 fn hosts(metadata: &Metadata) -> BTreeSet<HostId> {
     let keyspace = metadata.keyspace("k").unwrap();
-    let ranges = metadata.replica_ranges(keyspace);
+    let ranges = metadata.topology().replica_ranges(keyspace);
     let replicas = ranges.iter().flat_map(|(_, set)| set.natural.iter());
     replicas.map(|replica| replica.host_id).collect()
 }
@@ -94,14 +94,25 @@ fn token_move_takes_effect_after_streaming() {
     let taken = before.nodes[&host(1)].tokens.first().unwrap().value();
     assert!(refusal(&before, &position(2, &[taken], "r1")).contains("two owners"));
     let moving = applied(&before, &position(2, &[1, 2], "r2")).unwrap();
-    assert_eq!(moving.ring(), before.ring());
-    assert!(moving.is_in_rack(host(2), "dc1", "r1") && moving.is_in_rack(host(2), "dc1", "r2"));
+    assert_eq!(moving.placements.ring(), before.placements.ring());
+    assert!(
+        moving
+            .nodes
+            .is_in_rack(moving.movement.as_ref(), host(2), "dc1", "r1")
+            && moving
+                .nodes
+                .is_in_rack(moving.movement.as_ref(), host(2), "dc1", "r2")
+    );
     assert_eq!(Metadata::decode(&moving.encode()), Ok(moving.clone()));
     let after = stepped(&stepped(&moving));
     assert_eq!(step(&after), None);
     let node = &after.nodes[&host(2)];
     assert_eq!((node.tokens.len(), &*node.rack), (2, "r2"));
-    assert!(!after.is_in_rack(host(2), "dc1", "r1"));
+    assert!(
+        !after
+            .nodes
+            .is_in_rack(after.movement.as_ref(), host(2), "dc1", "r1")
+    );
     assert!(refusal(&after, &position(3, &[1], "r1")).contains("plan is out of date"));
     let abort = MovementChange::Abort {
         movement: moving.epoch,
@@ -133,7 +144,11 @@ fn rack_change_alone_changes_replicas() {
     let copying = applied(&before, &change).unwrap();
     let settling = stepped(&copying);
     let after = stepped(&settling);
-    let replicas = |metadata: &Metadata| metadata.replica_ranges(metadata.keyspace("k").unwrap());
+    let replicas = |metadata: &Metadata| {
+        metadata
+            .topology()
+            .replica_ranges(metadata.keyspace("k").unwrap())
+    };
     assert_ne!(replicas(&before), replicas(&after));
     for state in [before, copying, settling, after] {
         let decoded = Metadata::decode(&state.encode()).unwrap();
@@ -147,15 +162,20 @@ fn joining_node_owns_ranges_after_streaming_and_repair() {
     let before = cluster(3, "3");
     let waiting = applied(&before, &join(4)).unwrap();
     assert_eq!(waiting.nodes[&host(4)].state, NodeState::Joining);
-    assert_eq!(waiting.ring(), before.ring());
+    assert_eq!(waiting.placements.ring(), before.placements.ring());
     // Two nodes that join together share one movement.
     let waiting = applied(&waiting, &join(5)).unwrap();
     let copying = applied(&waiting, &start(&[])).unwrap();
     let movement = copying.movement.as_ref().unwrap();
     assert_eq!(movement.waits_for, BTreeSet::from([host(4), host(5)]));
-    assert_eq!(copying.ring(), before.ring(), "it is in effect for reads");
+    assert_eq!(
+        copying.placements.ring(),
+        before.placements.ring(),
+        "it is in effect for reads"
+    );
     assert!(
         !copying
+            .topology()
             .moving_ranges(copying.keyspace("k").unwrap())
             .is_empty()
     );
@@ -174,7 +194,10 @@ fn joining_node_owns_ranges_after_streaming_and_repair() {
     assert_eq!(step(&after), None);
     assert_eq!(after.nodes[&host(5)].state, NodeState::Normal);
     assert_eq!(hosts(&after).len(), 5);
-    assert_eq!(after.ring().len(), before.ring().len() + 16);
+    assert_eq!(
+        after.placements.ring().len(),
+        before.placements.ring().len() + 16
+    );
     assert_eq!(Metadata::decode(&settling.encode()), Ok(settling));
 }
 
@@ -186,6 +209,7 @@ fn old_plans_are_stale_after_replicas_are_added() {
     let after = stepped(&settling);
     let table = testing::table(&before, "t").id;
     let (range, moved) = copying
+        .topology()
         .moving_ranges(copying.keyspace("k").unwrap())
         .into_iter()
         .next()
@@ -245,7 +269,7 @@ fn an_aborted_movement_leaves_everything_as_it_was() {
         let abort = |movement| Transformation::Movement(MovementChange::Abort { movement });
         assert_eq!(change(&during, &abort(Epoch(id.0 + 1))), Ok(Change::None));
         let after = applied(&during, &abort(id)).unwrap();
-        assert_eq!(after.ring(), before.ring());
+        assert_eq!(after.placements.ring(), before.placements.ring());
         assert_eq!(hosts(&after), hosts(&before));
         assert_eq!(after.nodes[&host(2)].state, NodeState::Normal);
         assert_eq!(after.nodes[&host(5)].state, NodeState::Left);
@@ -291,7 +315,10 @@ fn replacement_takes_dead_nodes_tokens_and_nothing_else_moves() {
     let waiting = applied(&before, &replace(3, "r1")).unwrap();
     let copying = applied(&waiting, &start(&[])).unwrap();
     assert_eq!(Metadata::decode(&copying.encode()), Ok(copying.clone()));
-    for (_, set) in copying.moving_ranges(copying.keyspace("k").unwrap()) {
+    for (_, set) in copying
+        .topology()
+        .moving_ranges(copying.keyspace("k").unwrap())
+    {
         let gaining: Vec<HostId> = set.gaining().map(|one| one.host_id).collect();
         assert!(set.is_natural(host(3)) && gaining == [host(5)], "{set:?}");
     }
@@ -359,7 +386,7 @@ fn unavailable_joining_node_waits_for_next_movement() {
     let moving = applied(&waiting, &start).unwrap();
     let movement = moving.movement.as_ref().unwrap();
     assert_eq!(movement.waits_for, BTreeSet::from([host(5)]));
-    assert!(moving.waiting.contains_key(&host(4)));
+    assert!(moving.nodes.waiting.contains_key(&host(4)));
 }
 
 #[test]
@@ -428,7 +455,14 @@ fn unavailable_joining_node_does_not_count_as_remaining() {
 fn substitute_metadata_replica_comes_from_same_rack() {
     let locations = ["r1", "r2", "r3", "r1", "r2", "r3"].map(|rack| ("dc1", rack));
     let metadata = testing::cluster("racks", &locations);
-    assert_eq!(metadata.substitute(host(3), |_| true), Some(host(6)));
-    let other = metadata.substitute(host(3), |node| node != host(6));
+    assert_eq!(
+        metadata
+            .metadata_replicas
+            .substitute(&metadata.nodes, None, host(3), |_| true),
+        Some(host(6))
+    );
+    let other = metadata
+        .metadata_replicas
+        .substitute(&metadata.nodes, None, host(3), |node| node != host(6));
     assert_eq!(other, Some(host(4)));
 }

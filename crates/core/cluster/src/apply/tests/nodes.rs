@@ -48,7 +48,7 @@ fn a_cluster_is_initialised_once() {
         (1, "prod")
     );
     assert_eq!(metadata.nodes[&host(1)].state, NodeState::Normal);
-    assert_eq!(metadata.ring().len(), 16);
+    assert_eq!(metadata.placements.ring().len(), 16);
     assert_eq!(
         change(&metadata, &initialize("prod", first.clone())),
         Ok(Change::None)
@@ -95,7 +95,7 @@ fn a_join_may_be_retried_and_conflicts_are_refused() {
         unknown_node,
         "the address 10.0.0.1:7000 belongs to node 00000000-0000-0000-0000-000000000001, but this is node 00000000-0000-0000-0000-000000000003: start it with the data directory of that node or, if that is lost, with --replace 00000000-0000-0000-0000-000000000001",
     );
-    let (token, owner) = metadata.ring().entries()[0];
+    let (token, owner) = metadata.placements.ring().entries()[0];
     check(
         testing::node_at(3, "dc1", "r1", &[token.value()]),
         &format!("token {token} belongs to node {owner}"),
@@ -121,7 +121,7 @@ fn a_node_that_left_does_not_come_back() {
     let mut metadata = testing::cluster("left", &[("dc1", "r1"), ("dc1", "r1")]);
     metadata.nodes.get_mut(&host(2)).unwrap().state = NodeState::Left;
     let metadata = metadata.rebuilt();
-    assert_eq!(metadata.ring().len(), 16);
+    assert_eq!(metadata.placements.ring().len(), 16);
     let node = testing::node(2, "dc1", "r1");
     assert_eq!(
         refusal(&metadata, &join(node.clone())),
@@ -151,7 +151,7 @@ fn address_change_keeps_datacenter_and_rack() {
     moved.build = "1.1".to_owned();
     let after = applied(&metadata, &update(&moved)).unwrap();
     assert_eq!(after.nodes[&host(1)], moved);
-    assert_eq!(after.ring(), metadata.ring());
+    assert_eq!(after.placements.ring(), metadata.placements.ring());
     assert_eq!(after.schema_version(), metadata.schema_version());
     let mut elsewhere = moved.clone();
     elsewhere.rack = "r7".to_owned();
@@ -170,6 +170,7 @@ fn address_change_keeps_datacenter_and_rack() {
 fn a_node_may_bring_its_own_tokens() {
     let metadata = testing::cluster_of("own", vec![testing::node_at(1, "dc1", "r1", &[5, -5])]);
     let tokens: Vec<Token> = metadata
+        .placements
         .ring()
         .entries()
         .iter()

@@ -484,7 +484,7 @@ fn truncate_invalidates_earlier_plans_but_not_statements() {
         (after.epoch, table.epoch)
     );
     assert_eq!(after.schema_version(), before.schema_version());
-    assert_eq!(after.truncated(), after.epoch);
+    assert_eq!(after.keyspaces.directory().truncated(), after.epoch);
     assert!(after.is_outdated(table.id, before.epoch));
     assert!(!after.is_outdated(table.id, after.epoch));
     let other = testing::table(&after, "counts");
@@ -577,8 +577,8 @@ fn schema_size_is_limited() {
 #[test]
 fn table_count_is_limited() {
     let mut metadata = testing::with_tables();
-    while metadata.table_count() < 1_000 {
-        let next = commented(metadata.table_count(), 0);
+    while metadata.keyspaces.directory().table_count() < 1_000 {
+        let next = commented(metadata.keyspaces.directory().table_count(), 0);
         metadata = applied(&metadata, &next).unwrap();
     }
     assert!(refusal(&metadata, &commented(1_000, 0)).contains("1000 tables"));

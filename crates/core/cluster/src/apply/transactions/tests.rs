@@ -90,6 +90,7 @@ fn mode_takes_effect_after_a_movement_at_quorum() {
         Some(TransactionalMode::Full)
     );
     let level = during
+        .topology()
         .pending_consistency(&pending)
         .unwrap()
         .min_write_level;
@@ -116,7 +117,7 @@ fn aborted_movement_leaves_the_mode_off() {
 fn mode_stays_pending_until_a_movement_has_run_without_plain_writes() {
     let second = finished(enabling());
     let id = table(&second, "t").id;
-    assert!(table(&second, "t").is_transactional() && second.has_policy_movement(id));
+    assert!(table(&second, "t").is_transactional() && second.topology().has_policy_movement(id));
     assert!(second.transactions.pending_mode(id).is_some(), "TD3");
     assert_eq!(second.apply(&set_mode("full")).unwrap().0, second);
     assert!(second.preview(&set_mode("off")).is_err());
@@ -136,10 +137,16 @@ fn mode_stays_pending_until_a_movement_has_run_without_plain_writes() {
 #[test]
 fn enabling_needs_every_node_and_keeps_a_pause() {
     let mut first = enabling();
-    assert!(first.check_participants_are_up(|_| true).is_ok());
+    assert!(
+        first
+            .participants()
+            .check_participants_are_up(|_| true)
+            .is_ok()
+    );
     for down in first.nodes.keys() {
         assert!(
             first
+                .participants()
                 .check_participants_are_up(|host| host != *down)
                 .is_err()
         );

@@ -197,7 +197,7 @@ fn check_shape(written: &ast::Transaction) -> Result<(), RequestError> {
 /// Checks that a statement of this kind may use `table` in a transaction.
 fn check_mode(table: &TableSchema, kind: &str, names: &Names<'_>) -> Result<(), RequestError> {
     if names.metadata.transactions.pending_mode(table.id).is_some() {
-        if !names.metadata.has_policy_movement(table.id) {
+        if !names.metadata.topology().has_policy_movement(table.id) {
             return Err(invalid(table.aborted_mode_message()));
         }
         return Err(invalid(format!(

@@ -89,20 +89,25 @@ impl Job {
         // A movement also has to put them on a local majority.
         let moves = matches!(self, Self::Join | Self::ModeChange);
         let covers = |keyspace: &Keyspace| {
-            metadata.replica_ranges(keyspace).iter().all(|(_, set)| {
-                let nodes: Vec<_> = set
-                    .natural
-                    .iter()
-                    .map(|one| index_of(one.host_id))
-                    .collect();
-                let is_in_group = |host| group.contains(&index_of(host));
-                has_majority(&nodes)
-                    && (!copies || set.intersects_local_quorums(&[], is_in_group))
-                    && (!moves
-                        || metadata
-                            .datacenter_without_majority(set, is_in_group)
-                            .is_none())
-            })
+            metadata
+                .topology()
+                .replica_ranges(keyspace)
+                .iter()
+                .all(|(_, set)| {
+                    let nodes: Vec<_> = set
+                        .natural
+                        .iter()
+                        .map(|one| index_of(one.host_id))
+                        .collect();
+                    let is_in_group = |host| group.contains(&index_of(host));
+                    has_majority(&nodes)
+                        && (!copies || set.intersects_local_quorums(&[], is_in_group))
+                        && (!moves
+                            || metadata
+                                .participants()
+                                .datacenter_without_majority(set, is_in_group)
+                                .is_none())
+                })
         };
         let has_replicas = if self == Self::Join {
             // A seed is an address, which two nodes may have exchanged.

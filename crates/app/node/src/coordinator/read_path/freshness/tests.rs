@@ -325,7 +325,7 @@ fn session_reads_a_majority_of_a_view_after_a_transaction() {
     with_nodes(3, async |cluster| {
         prepare(cluster, &[table, view]).await;
         let metadata = cluster.node(1).current_metadata();
-        let (view, of) = metadata.views().next().unwrap();
+        let (view, of) = metadata.keyspaces.directory().views().next().unwrap();
         let built = Transformation::View(ViewChange::Built {
             view: view.id,
             created: of.created,

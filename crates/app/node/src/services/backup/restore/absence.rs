@@ -112,7 +112,11 @@ pub(super) async fn leave_out_failed<W: World>(
             || !context.is_peer_up(host)
             || needs_peers && context.silence.is_hung(host)
     };
-    let Some(absent) = metadata.nodes_to_leave_out(has_failed) else {
+    let Some(absent) =
+        metadata
+            .backups
+            .nodes_to_leave_out(metadata.topology(), &metadata.catch_up, has_failed)
+    else {
         return Ok(false);
     };
     let change = BackupChange::LeaveOut {

@@ -81,7 +81,9 @@ impl<W: World> Step<'_, W> {
             }
             let placement = staging
                 .get(&table.version.id)
-                .map_or_else(Vec::new, |staging| self.metadata.staging_ranges(staging));
+                .map_or_else(Vec::new, |staging| {
+                    self.metadata.topology().staging_ranges(staging)
+                });
             table.retain_chunks_in(&ranges_of(self.worker.context().me(), placement));
         }
         let as_of_secs = replay.map_or(manifest.header.started_secs, |replay| replay.until_secs);
@@ -199,20 +201,21 @@ impl<W: World> Step<'_, W> {
             let saved = by_id.get(&table.source).copied().ok_or_else(|| {
                 BackupError::invalid(format!("the manifest lacks table {}", table.source))
             })?;
-            let owned =
-                self.metadata
-                    .staging_ranges(table)
-                    .into_iter()
-                    .filter_map(|(range, replicas)| {
-                        Some((
-                            range,
-                            replicas
-                                .natural
-                                .iter()
-                                .position(|replica| replica.host_id == me)?
-                                == 0,
-                        ))
-                    });
+            let owned = self
+                .metadata
+                .topology()
+                .staging_ranges(table)
+                .into_iter()
+                .filter_map(|(range, replicas)| {
+                    Some((
+                        range,
+                        replicas
+                            .natural
+                            .iter()
+                            .position(|replica| replica.host_id == me)?
+                            == 0,
+                    ))
+                });
             let owned: Vec<_> = owned.collect();
             // The patches follow all other chunks, because an ingestion needs its rows in order.
             let rows = saved.parts.iter().map(|part| (part, &part.chunks, false));

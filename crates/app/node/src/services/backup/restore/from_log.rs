@@ -145,7 +145,7 @@ impl<W: World> Step<'_, W> {
 
     fn targets(&self, replay: &LogReplay) -> BTreeMap<TableId, Target> {
         let targets = self.state.tables.iter().map(|table| {
-            let ranges = self.metadata.staging_ranges(table).into_iter();
+            let ranges = self.metadata.topology().staging_ranges(table).into_iter();
             let owned =
                 ranges.filter(|(_, replicas)| replicas.is_natural(self.worker.context().me()));
             let since = replay.since.get(&table.source).copied().unwrap_or_default();

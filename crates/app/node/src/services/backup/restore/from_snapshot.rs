@@ -31,7 +31,7 @@ impl<W: World> Step<'_, W> {
     /// tombstones have been purged.
     pub(super) async fn import_snapshot(&mut self, snapshot: Epoch) -> Result<(), BackupError> {
         let (context, progress) = (self.worker.context(), &self.worker.progress);
-        let catalog = self.metadata.snapshot_catalog(snapshot)?;
+        let catalog = self.metadata.backups.snapshot_catalog(snapshot)?;
         progress.begin(0, self.state.tables.len() as u64, context.now());
         for table in &self.state.tables {
             if catalog.catch_up.is_behind(table.source, context.me()) {
@@ -78,7 +78,7 @@ impl<W: World> Step<'_, W> {
         snapshot: Epoch,
     ) -> Result<(), BackupError> {
         let (context, progress) = (self.worker.context(), &self.worker.progress);
-        let catalog = self.metadata.snapshot_catalog(snapshot)?;
+        let catalog = self.metadata.backups.snapshot_catalog(snapshot)?;
         let mut work = Vec::new();
         for table in &self.state.tables {
             let mut pieces = self.pieces(&catalog, table);
@@ -146,7 +146,7 @@ impl<W: World> Step<'_, W> {
     /// Deletes the imported ranges that this node no longer owns, and the locks and commit records of the others.
     pub(super) async fn delete_former_ranges(&self, snapshot: Epoch) -> Result<(), BackupError> {
         let (catalog, me) = (
-            self.metadata.snapshot_catalog(snapshot)?,
+            self.metadata.backups.snapshot_catalog(snapshot)?,
             self.worker.context().me(),
         );
         for table in &self.state.tables {
@@ -219,9 +219,9 @@ impl<W: World> Step<'_, W> {
 
     /// Divides the ring at the tokens of both the snapshot's ring and the current one.
     fn pieces(&self, catalog: &Metadata, table: &StagingTable) -> Vec<Piece> {
-        let former_ranges = catalog.ranges_by_id(table.source);
+        let former_ranges = catalog.topology().ranges_by_id(table.source);
         let mut pieces = Vec::new();
-        for (range, current) in self.metadata.staging_ranges(table) {
+        for (range, current) in self.metadata.topology().staging_ranges(table) {
             let first =
                 former_ranges.partition_point(|(former, _)| former.end().value() <= range.start());
             pieces.extend(

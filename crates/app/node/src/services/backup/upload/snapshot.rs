@@ -57,7 +57,7 @@ impl JobSnapshot {
             replica.snapshot_copies.import(*copy).await?;
         }
         Ok(Some(Self {
-            catalog: metadata.snapshot_catalog(worker.id)?,
+            catalog: metadata.backups.snapshot_catalog(worker.id)?,
             copies: copies.into_iter().map(|copy| (copy.source, copy)).collect(),
             reports: service.status.ask_nodes(metadata).await,
             now_secs: service.log.now_secs(),

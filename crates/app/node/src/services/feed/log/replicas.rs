@@ -157,7 +157,7 @@ impl<W: World> Log<'_, W> {
         let here = &self.service.context.identity().datacenter;
         let answers = |host| self.answers(self.base.id, host);
         let is_available = |level: &ConsistencyLevel| {
-            self.metadata.parts_of(range).all(|part| {
+            self.metadata.placements.parts_of(range).all(|part| {
                 let replicas = self
                     .metadata
                     .table_replicas(keyspace, self.base, part.end());

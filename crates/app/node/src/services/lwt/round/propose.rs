@@ -228,7 +228,12 @@ impl<W: World> Rounds<W> {
         write: Option<&LeaderRequest>,
     ) -> Result<bool, RoundError> {
         let metadata = &round_context.metadata;
-        if metadata.views_of(round_context.table.id).is_empty() {
+        if metadata
+            .keyspaces
+            .directory()
+            .views_of(round_context.table.id)
+            .is_empty()
+        {
             return Ok(true);
         }
         let level = view_entry_level(write, &self.lwt.context.identity().datacenter);

@@ -210,7 +210,7 @@ impl<W: World> Rounds<W> {
         metadata: &Metadata,
         mutations: &[Mutation],
     ) -> Result<(), RequestError> {
-        if !metadata.has_views() {
+        if !metadata.keyspaces.directory().has_views() {
             return Ok(());
         }
         let (writer, mut all) = (&self.lwt.writer, mutations.to_vec());

@@ -46,9 +46,9 @@ pub(crate) async fn lower_in_regained_ranges<W: World>(
     for table in metadata.absences.ceilings.keys().copied() {
         let is_regained = |range: TokenRange, set: &ReplicaSet| {
             set.gaining().any(|replica| replica.host_id == me)
-                && metadata.ceiling_on(me, table, range).is_some()
+                && metadata.absences.ceiling_on(&metadata.keyspaces, me, table, range).is_some()
                 // Otherwise there are no others to compare with, and the movement must still end.
-                && set.has_majority(|host| !metadata.is_declared_dead(host))
+                && set.has_majority(|host| !metadata.topology().is_declared_dead(host))
         };
         lower_where(comparer, table, is_regained).await?;
     }
@@ -63,7 +63,7 @@ async fn lower_where<W: World>(
     let (context, me) = (&comparer.context, comparer.context.me());
     let metadata = context.current_metadata();
     let mut searches = FuturesUnordered::new();
-    for (range, set) in metadata.ranges_by_id(table) {
+    for (range, set) in metadata.topology().ranges_by_id(table) {
         // CU5
         let is_stranded = set.is_natural(me) && metadata.catch_up.is_stranded(table, &set);
         if is_stranded || !is_chosen(range, &set) {
@@ -95,7 +95,10 @@ pub(crate) async fn lower_unseen_writes<W: World>(
 ) -> Result<(), PeerFailure> {
     let context = &session.comparer.context;
     let metadata = context.current_metadata();
-    let Some(ceiling) = metadata.ceiling_of(session.table) else {
+    let Some(ceiling) = metadata
+        .absences
+        .ceiling_of(&metadata.keyspaces, session.table)
+    else {
         return Ok(());
     };
     let me = context.me();

@@ -74,7 +74,7 @@ impl<W: World> Checks<'_, W> {
             return Ok(());
         };
         if matches!(change, Change::TableCreated { .. }) {
-            let tables = after.table_count() - log_table_count(&after);
+            let tables = after.keyspaces.directory().table_count() - log_table_count(&after);
             self.check(Guardrail::Tables, tables as u64, || {
                 format!("the statement results in {tables} tables and views")
             })?;
@@ -90,7 +90,10 @@ impl<W: World> Checks<'_, W> {
                 })
             }
             Change::KeyspaceCreated(name) | Change::KeyspaceAltered(name) => {
-                let factor = after.latest_replication(&name).map_or(0, lowest_factor);
+                let factor = after
+                    .queue
+                    .latest_replication(&after.keyspaces, after.movement.as_ref(), &name)
+                    .map_or(0, lowest_factor);
                 self.check(Guardrail::Replication, factor.into(), || {
                     format!("the statement gives keyspace {name} a replication factor of {factor}")
                 })

@@ -1,23 +1,23 @@
 //! The look-ups and totals over all tables. An update reads only the tables that have changed.
 
 use crate::schema_diff::{changed_tables, changed_values};
-use crate::{Keyspace, Level, TableSchema};
+use crate::{Keyspace, Level, TableSchema, View};
 use quorate_types::{Epoch, TableId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The data that is derived from the tables (**MD1**).
 #[derive(Debug, Clone, Default)]
-pub(super) struct TableDirectory {
+pub struct TableDirectory {
     /// The source of the other fields. These references prevent changes in place, so equal pointers imply equal
     /// contents.
     keyspaces: BTreeMap<String, Arc<Keyspace>>,
     pub(super) by_id: BTreeMap<TableId, Arc<TableSchema>>,
     /// The materialized views, by keyspace and name.
-    pub(super) views: Vec<Arc<TableSchema>>,
-    pub(super) views_by_base: BTreeMap<TableId, Vec<Arc<TableSchema>>>,
+    views: Vec<Arc<TableSchema>>,
+    views_by_base: BTreeMap<TableId, Vec<Arc<TableSchema>>>,
     /// The epoch of the last TRUNCATE of any table, or `None` if there are no tables.
-    pub(super) truncated: Option<Epoch>,
+    truncated: Option<Epoch>,
     /// The sum of [`TableSchema::encoded_len`].
     pub(super) encoded_len: usize,
     /// The format level that `encoded_len` was computed for.
@@ -94,6 +94,33 @@ impl TableDirectory {
                     .push(Arc::clone(table));
             }
         }
+    }
+
+    /// Whether there is any materialized view.
+    #[inline]
+    pub fn has_views(&self) -> bool {
+        !self.views.is_empty()
+    }
+
+    /// Returns every materialized view with its definition, by keyspace and name.
+    pub fn views(&self) -> impl Iterator<Item = (&Arc<TableSchema>, &View)> {
+        let views = self.views.iter();
+        views.filter_map(|table| Some((table, table.view.as_deref()?)))
+    }
+
+    /// The materialized views of a table, by name.
+    pub fn views_of(&self, base: TableId) -> &[Arc<TableSchema>] {
+        self.views_by_base.get(&base).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the epoch of the last TRUNCATE of any existing table.
+    pub fn truncated(&self) -> Epoch {
+        self.truncated.unwrap_or(Epoch::NONE)
+    }
+
+    /// How many tables there are, those of the system aside.
+    pub fn table_count(&self) -> usize {
+        self.by_id.len()
     }
 }
 
