@@ -97,7 +97,7 @@ fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: process"]
 fn counter_is_deleted_beside_a_hung_replica_and_counts_again_afterwards() -> anyhow::Result<()> {
-    let setup = Setup::nodes(3)
+    let setup = Setup::nodes(4)
         .production_timing()
         .set("hinted_handoff=false");
     with_cluster(setup, async |cluster| {
@@ -108,7 +108,7 @@ fn counter_is_deleted_beside_a_hung_replica_and_counts_again_afterwards() -> any
         }
         cluster.wait_until_ready().await?;
         let node = cluster.direct(1)?;
-        // Each node leads some of the keys.
+        // The other nodes lead the keys of which node 1 is no replica.
         let add_to_all = async || {
             for key in 0..30 {
                 let add = format!("UPDATE shop.counts SET n = n + 1 WHERE k = {key}");

@@ -488,6 +488,9 @@ impl Counters {
 
 /// Returns the live replicas that can lead an increment, with healthy, well-connected and local ones first. With an
 /// idempotency key, only the `admitted` ones can.
+///
+/// An increment times out if its leader has just hung (**CO1**). Among equals, this node therefore comes first, and then
+/// the peers that owe the fewest replies to probes. Admitted replicas have just answered, and keep the order of the ring.
 fn leaders<'p, W: World>(
     service: &CounterService<W>,
     request: &WriteRequest,
@@ -512,7 +515,13 @@ fn leaders<'p, W: World>(
     let mut leaders: Vec<&Arc<Replica>> = planned.plan.contacts.iter().filter(can_lead).collect();
     let links = &service.context.links;
     let silence = &service.context.silence;
-    leaders.sort_by_key(|replica| {
+    let me = service.context.me();
+    leaders.sort_by_cached_key(|replica| {
+        let owed_replies = if admitted.is_some() || replica.host_id == me {
+            None
+        } else {
+            Some(silence.detector().unanswered(replica.host_id))
+        };
         (
             silence.is_uninformed(replica.host_id), // CO4
             service.context.health.is_impaired(replica.host_id),
@@ -520,6 +529,7 @@ fn leaders<'p, W: World>(
             links.has_faults()
                 && !reaches_level(links, replica.host_id, replicas.as_ref(), planned),
             replica.datacenter != *here,
+            owed_replies,
         )
     });
     leaders

@@ -1,7 +1,7 @@
 //! Tests of counters on three nodes: sums, lost leaders and unknown outcomes.
 
 use super::*;
-use crate::testing::{Faults, TestCluster, with_nodes};
+use crate::testing::{Faults, TestCluster, host, with_nodes};
 use quorate_cluster::Setting;
 use quorate_data::key::ONLY_ROW_SUFFIX;
 use quorate_data::{Cell, CellState, Row};
@@ -15,6 +15,16 @@ const ADD: &str = "UPDATE ks.n SET c = c + 1 WHERE k = 1";
 fn create_counters(cluster: &TestCluster) {
     cluster.create_table(3, 864_000);
     cluster.publish(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
+}
+
+/// Returns the three replicas of the counter in a cluster of four nodes, and the other node.
+fn replicas_and_other(cluster: &TestCluster) -> (Vec<u32>, u32) {
+    let token = Token::of_key(&1_i32.to_be_bytes());
+    let metadata = cluster.node(1).current_metadata();
+    let set = metadata.replicas_in(cluster.table().id, token).unwrap();
+    let (replicas, others): (Vec<u32>, Vec<u32>) =
+        (1..=4).partition(|number| set.is_natural(host(*number)));
+    (replicas, others[0])
 }
 
 /// Returns the counter as read from all replicas, or `None` if there is no row.
@@ -155,6 +165,8 @@ fn next_leader_observes_a_counter_deletion() {
                 let one = ConsistencyLevel::One;
                 cluster.execute(through, ADD, one).await.unwrap();
             }
+            // The deletion must have a later timestamp than the shards of all three leaders.
+            cluster.sleep(Duration::from_millis(1)).await;
             let delete = "DELETE FROM ks.n WHERE k = 1";
             let quorum = ConsistencyLevel::Quorum;
             cluster.execute(number, delete, quorum).await.unwrap();
@@ -196,13 +208,51 @@ fn leader_that_is_down_is_skipped() {
 }
 
 #[test]
-fn unknown_increment_outcome_is_a_timeout_that_drivers_do_not_retry() {
+fn replica_leads_its_own_increments_beside_a_hung_replica_that_is_not_noticed() {
     with_nodes(3, async |cluster| {
         create_counters(cluster);
+        for hung in 1..=3 {
+            cluster.silence(hung, true);
+            for through in (1..=3).filter(|number| *number != hung) {
+                let quorum = ConsistencyLevel::Quorum;
+                cluster.execute(through, ADD, quorum).await.unwrap();
+            }
+            cluster.silence(hung, false);
+        }
+        assert_eq!(value(cluster).await, Some(6));
+    });
+}
+
+#[test]
+fn increment_is_forwarded_to_a_replica_that_has_answered_its_last_probe() {
+    with_nodes(4, async |cluster| {
+        create_counters(cluster);
+        let (replicas, through) = replicas_and_other(cluster);
+        let node = cluster.node(through);
+        let silence = &node.context().silence;
+        let hosts: Vec<HostId> = replicas.iter().copied().map(host).collect();
+        for hung in replicas {
+            cluster.silence(hung, true);
+            let round = silence.detector().begin_round(&hosts, |_| true);
+            for peer in hosts.iter().filter(|peer| **peer != host(hung)) {
+                silence.detector().on_reply(*peer, round.number);
+            }
+            let quorum = ConsistencyLevel::Quorum;
+            cluster.execute(through, ADD, quorum).await.unwrap();
+            cluster.silence(hung, false);
+        }
+        assert_eq!(value(cluster).await, Some(3));
+    });
+}
+
+#[test]
+fn unknown_increment_outcome_is_a_timeout_that_drivers_do_not_retry() {
+    with_nodes(4, async |cluster| {
+        create_counters(cluster);
+        let (replicas, through) = replicas_and_other(cluster);
         let mut unknown = 0;
-        for silent in [1, 2, 3] {
+        for silent in replicas {
             cluster.silence(silent, true);
-            let through = 1 + silent % 3;
             if let Err(error) = cluster.execute(through, ADD, ConsistencyLevel::One).await {
                 let is_counter = matches!(
                     error,
@@ -519,12 +569,14 @@ fn operation_id_cannot_be_reused_for_another_increment() {
 fn leader_that_sees_too_few_replicas_lets_another_lead() {
     with_nodes(3, async |cluster| {
         create_counters(cluster);
-        // Each node is in turn the only one that sees all replicas.
+        // Each node is in turn the only one that sees all replicas, and its own last choice.
         for coordinator in 1..=3 {
             for node in cluster.nodes() {
-                let host = crate::testing::host(coordinator);
-                if node.me() != host {
-                    node.context().liveness.set(host, false, node.now());
+                let (context, host) = (node.context(), host(coordinator));
+                if node.me() == host {
+                    context.silence.publish(vec![host]);
+                } else {
+                    context.liveness.set(host, false, node.now());
                 }
             }
             cluster

@@ -200,10 +200,10 @@ fn write_to_a_periodic_log_is_unsynced() {
 
 #[test]
 fn counter_receipt_lists_all_replicas_whichever_node_leads() {
-    with_nodes(3, async |cluster| {
+    with_nodes(4, async |cluster| {
         cluster.finalize();
         create_tables(cluster);
-        for number in 1..=3 {
+        for number in 1..=4 {
             let receipt = success(cluster, number, INCREMENT, Quorum).await;
             let counts = (
                 receipt.answered,
