@@ -29,8 +29,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The bytes of hints that are read, and then deleted, together.
 const PAGE_BYTES_MAX: usize = 1 << 20;
-/// The bytes of the pages that are being delivered to all targets. One more page can wait in memory.
-const DELIVERED_BYTES_MAX: u32 = 32 << 20;
+/// The bytes of the ordinary pages that are being delivered to all targets, and separately of the large ones.
+const DELIVERED_BYTES_MAX: usize = 16 << 20;
+/// The size above which a page is large, because it ends with a large hint.
+const ORDINARY_PAGE_BYTES_MAX: usize = 2 * PAGE_BYTES_MAX;
 /// The maximum bytes of hints appended again in one round. This bounds the cost of a target that rejects all
 /// hints.
 const REWRITTEN_BYTES_MAX: u64 = 16 << 20;
@@ -69,31 +71,50 @@ struct PageOutcome {
 type HintPage = Vec<(HintPosition, Hint)>;
 
 /// Limits the memory of the pages of all targets. A page can end with a hint of any size, which is known only after the
-/// read.
+/// read. Large pages have their own pool, so that one for a slow target does not hold up the ordinary pages of others.
 struct PageMemory {
+    /// Held during a read, so that only one page is in neither pool.
     reading: tokio::sync::Mutex<()>,
-    bytes: Semaphore,
+    ordinary: Semaphore,
+    large: Semaphore,
 }
 
 impl PageMemory {
     fn new() -> Self {
         Self {
             reading: tokio::sync::Mutex::new(()),
-            bytes: Semaphore::new(DELIVERED_BYTES_MAX as usize),
+            ordinary: Semaphore::new(DELIVERED_BYTES_MAX),
+            large: Semaphore::new(DELIVERED_BYTES_MAX),
         }
     }
 
-    /// Reads a target's next page when all earlier pages have their memory, and waits for its own.
+    /// Reads a target's next page. One that does not fit is dropped, and read again when it has its memory.
     async fn read<W: World>(
         &self,
         context: &NodeContext<W>,
         target: HostId,
     ) -> Result<(HintPage, Option<SemaphorePermit<'_>>), EngineError> {
-        let _turn = self.reading.lock().await;
+        let reading = self.reading.lock().await;
         let page = context.engine().hints(target, PAGE_BYTES_MAX).await?;
         let bytes: usize = page.iter().map(|(_, hint)| hint.mutation.len()).sum();
-        let bytes = bytes.min(DELIVERED_BYTES_MAX as usize) as u32;
-        Ok((page, self.bytes.acquire_many(bytes).await.ok()))
+        let pool = if bytes > ORDINARY_PAGE_BYTES_MAX {
+            &self.large
+        } else {
+            &self.ordinary
+        };
+        let bytes = bytes.min(DELIVERED_BYTES_MAX) as u32;
+        if let Ok(permit) = pool.try_acquire_many(bytes) {
+            return Ok((page, Some(permit)));
+        }
+        let count = page.len();
+        drop(page);
+        drop(reading);
+        let permit = pool.acquire_many(bytes).await.ok();
+        let _reading = self.reading.lock().await;
+        let mut page = context.engine().hints(target, PAGE_BYTES_MAX).await?;
+        // The permit does not cover the hints that were stored meanwhile.
+        page.truncate(count);
+        Ok((page, permit))
     }
 }
 
@@ -460,4 +481,35 @@ impl<W: World> HintDispatcher<W> {
 
 fn bytes_of(hints: &[Hint]) -> u64 {
     hints.iter().map(|hint| hint.mutation.len() as u64).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{host, with_nodes};
+    use futures_util::FutureExt;
+    use std::pin::pin;
+
+    #[test]
+    fn large_hints_for_slow_targets_do_not_delay_the_ordinary_hints_of_another() {
+        with_nodes(1, async |cluster| {
+            let node = cluster.node(1);
+            for (target, bytes) in [(2, 17 << 20), (3, 17 << 20), (4, 100)] {
+                let hint = Hint {
+                    created_millis: 0,
+                    gc_grace_secs: 0,
+                    mutation: vec![0_u8; bytes].into(),
+                };
+                node.engine().store_hint(host(target), hint).await.unwrap();
+            }
+            let memory = PageMemory::new();
+            let slow = memory.read(node.context(), host(2)).await.unwrap();
+            let mut waiting = pin!(memory.read(node.context(), host(3)));
+            assert!(waiting.as_mut().now_or_never().is_none());
+            let ordinary = memory.read(node.context(), host(4)).now_or_never();
+            assert_eq!(ordinary.unwrap().unwrap().0.len(), 1);
+            drop(slow);
+            assert_eq!(waiting.await.unwrap().0.len(), 1);
+        });
+    }
 }
