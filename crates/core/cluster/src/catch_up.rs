@@ -21,7 +21,7 @@
 //! * **CU4** While a table has a [`LatePart`], the snapshot is kept and none of the table's tombstones is purged. A
 //!   TRUNCATE removes the part. Its rows are therefore not lost, and cannot return after a deletion.
 //! * **CU5** A replica of a [stranded](CatchUp::is_stranded) range serves it only after every current replica has its
-//!   rows, and it has theirs. No transaction can run there before, so no future timestamp has to be lowered.
+//!   rows, and it has theirs. Future timestamps are lowered first, unless the range [is lost](CatchUp::is_lost).
 
 use crate::{Access, Change, Level, Metadata, NodeState, Nodes, Refused, ReplicaSet};
 use quorate_types::{Epoch, HostId, TableId};
@@ -142,6 +142,13 @@ impl CatchUp {
             record.is_some_and(|behind| behind.can_catch_up(replicas, host, &sources))
         };
         sources.len() < replicas.natural.len() && !hosts().any(can_catch_up)
+    }
+
+    /// Returns whether a range is stranded without any replica that is up to date. Nothing then shows which rows
+    /// transactions have seen, so no timestamp is lowered (**CU5**).
+    pub fn is_lost(&self, table: TableId, replicas: &ReplicaSet) -> bool {
+        let mut hosts = replicas.natural.iter().map(|replica| replica.host_id);
+        hosts.all(|host| self.is_behind(table, host)) && self.is_stranded(table, replicas)
     }
 
     /// Returns the tables on which a node is behind.
@@ -392,6 +399,7 @@ mod tests {
                 .add(id, host(number), epoch, BehindReason::Restore);
         }
         assert!(metadata.catch_up.is_stranded(id, &set), "CU5");
+        assert!(metadata.catch_up.is_lost(id, &set));
         assert!(metadata.are_stranded_together(id, [host(1), host(2)]));
         metadata
             .catch_up

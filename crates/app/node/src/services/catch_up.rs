@@ -240,8 +240,7 @@ impl<W: World> CatchUpService<W> {
                 if !missing.is_empty() {
                     return Err(waiting_for(&context.cluster, &missing));
                 }
-                let is_behind = |host: &HostId| metadata.catch_up.is_behind(table, *host);
-                if sources.iter().all(is_behind) {
+                if metadata.catch_up.is_lost(table, &set) {
                     record_loss(
                         &context.loss_store,
                         &context.world,
@@ -330,4 +329,64 @@ fn waiting_for(cluster: &ClusterView, hosts: &[HostId]) -> PeerFailure {
         cluster.list_nodes(hosts)
     );
     PeerFailure::new(FailureReason::NodeDown, &message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::services::repair::session::unseen::testing::{
+        TRANSACTION_VALUE, assert_transaction_wins, create_table_with_ceiling, store_future_write,
+        store_value,
+    };
+    use crate::testing::{TestCluster, host, with_nodes};
+
+    /// Leaves only node 1 up to date, as removals can. Each other node has a future write.
+    async fn leave_one_up_to_date(cluster: &TestCluster, nodes: u32) {
+        let ceiling = create_table_with_ceiling(cluster, nodes);
+        store_value(cluster, 1, TRANSACTION_VALUE, ceiling + 1).await;
+        let mut metadata = Metadata::clone(&cluster.node(1).current_metadata());
+        for number in 2..=nodes {
+            store_future_write(cluster, number).await;
+            let behind = Behind {
+                epoch: metadata.epoch,
+                reasons: BTreeSet::from([BehindReason::ModeChange]),
+            };
+            let records = metadata.catch_up.tables.entry(cluster.table().id);
+            records.or_default().insert(host(number), behind);
+        }
+        cluster.publish(&metadata);
+    }
+
+    async fn catch_up(cluster: &TestCluster, number: u32) {
+        let (node, table) = (cluster.node(number), cluster.table());
+        let service = CatchUpService::new(
+            node.context(),
+            node.metadata_service(),
+            node.comparer(),
+            node.views(),
+        );
+        let is_done = service.work_on(&table, &mut BTreeMap::new()).await;
+        assert!(is_done.unwrap(), "node {number}");
+        let metadata = node.current_metadata();
+        let epoch = metadata.catch_up.record(table.id, node.me()).unwrap().epoch;
+        let caught_up = Transformation::CaughtUp {
+            host: node.me(),
+            tables: BTreeMap::from([(table.id, epoch)]),
+        };
+        cluster.publish(&metadata.apply(&caught_up).unwrap().0);
+    }
+
+    /// Four replicas are stranded (**CU5**). Three are not, but the survivor is no majority.
+    #[test]
+    fn future_writes_do_not_override_the_transaction_of_the_only_survivor() {
+        for nodes in [3, 4] {
+            with_nodes(nodes, async |cluster| {
+                leave_one_up_to_date(cluster, nodes).await;
+                for number in 2..=nodes {
+                    catch_up(cluster, number).await;
+                }
+                assert_transaction_wins(cluster).await;
+            });
+        }
+    }
 }

@@ -66,8 +66,8 @@ impl<W: World> Fencing<W> {
         }
     }
 
-    /// Lowers the future timestamps in a page that a recovery or a movement has read from this node, if the node has missed
-    /// the start of the table's `transactional_mode` and is still behind.
+    /// Lowers the future timestamps in a page that a recovery, a movement or a stranded peer has read from this node, if the
+    /// node has missed the start of the table's `transactional_mode` and is still behind.
     ///
     /// The node cannot first find out which of its rows the others lack, because that needs a fenced or dead replica. It
     /// has taken part in no transaction, so another source has the original of every row that a majority has seen, and that wins.
@@ -83,7 +83,7 @@ impl<W: World> Fencing<W> {
             let tokens = command.target.tokens();
             let replicas = metadata.replicas_in(command.table, tokens.end());
             // CU5: this node may have the only original of a transaction's write.
-            if replicas.is_some_and(|set| metadata.catch_up.is_stranded(command.table, &set)) {
+            if replicas.is_some_and(|set| metadata.catch_up.is_lost(command.table, &set)) {
                 return None;
             }
             metadata.ceiling_while_behind(self.cluster.me(), command.table, tokens)

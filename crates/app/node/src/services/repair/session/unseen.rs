@@ -4,6 +4,9 @@
 //! Before any repair with other replicas, the node looks for *unseen* data: rows after the table's ceiling that a
 //! majority lacks. It sends the others such a partition with lowered timestamps, and replaces its own copy with theirs.
 
+#[cfg(test)]
+pub(crate) mod testing;
+
 use super::{RangeComparer, RepairSession, RepairTrigger};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
@@ -64,9 +67,12 @@ async fn lower_where<W: World>(
     let metadata = context.current_metadata();
     let mut searches = FuturesUnordered::new();
     for (range, set) in metadata.ranges_by_id(table) {
-        // CU5
-        let is_stranded = set.is_natural(me) && metadata.catch_up.is_stranded(table, &set);
-        if is_stranded || !is_chosen(range, &set) {
+        // CU5: in a stranded range, a node that took part in transactions may have the only copy of a commit.
+        let keeps_timestamps = set.is_natural(me)
+            && metadata.catch_up.is_stranded(table, &set)
+            && (metadata.catch_up.is_lost(table, &set)
+                || metadata.ceiling_while_behind(me, table, range).is_none());
+        if keeps_timestamps || !is_chosen(range, &set) {
             continue;
         }
         let mut hosts: Vec<HostId> = set.natural.iter().map(|replica| replica.host_id).collect();
@@ -100,11 +106,8 @@ pub(crate) async fn lower_unseen_writes<W: World>(
     };
     let me = context.me();
     let replicas = metadata.replicas_in(session.table, range.end());
-    let has_all = |set: &ReplicaSet, others: &[HostId]| {
-        let mut hosts = set.natural.iter().map(|replica| replica.host_id);
-        hosts.all(|host| host == me || others.contains(&host))
-    };
-    if replicas.as_ref().is_some_and(|set| has_all(set, &[])) {
+    let is_alone = |set: &ReplicaSet| set.natural.iter().all(|replica| replica.host_id == me);
+    if replicas.as_ref().is_some_and(is_alone) {
         // No other replica is left, so these rows are all that any transaction will see.
         return Ok(());
     }
@@ -119,11 +122,15 @@ pub(crate) async fn lower_unseen_writes<W: World>(
     if suspects.is_empty() {
         return Ok(());
     }
-    // After a removal, even all other replicas may be no majority.
-    if replicas.is_some_and(|set| {
-        !set.has_current_majority(|host| search.others.contains(&host))
-            && !has_all(&set, &search.others)
-    }) {
+    let are_enough = |set: &ReplicaSet| {
+        let is_compared = |host| search.others.contains(&host);
+        let is_source = |host| host != me && !metadata.catch_up.is_behind(session.table, host);
+        let mut hosts = set.natural.iter().map(|replica| replica.host_id);
+        // After a removal, even all replicas that are up to date may be no majority. The rest would wait for each other.
+        set.has_current_majority(is_compared)
+            || !search.others.is_empty() && hosts.all(|host| is_compared(host) || !is_source(host))
+    };
+    if replicas.as_ref().is_some_and(|set| !are_enough(set)) {
         return Err(PeerFailure::new(
             FailureReason::NodeDown,
             "this node has rows that the other live replicas lack, and needs a majority of others to check them",
