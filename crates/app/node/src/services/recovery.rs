@@ -12,6 +12,8 @@
 //! * **RC4** A node waits for a fenced peer only in a range that the peer has yet to repair, and every node empties its
 //!   own copy before it waits. Recoveries therefore cannot wait for each other in a cycle.
 //! * **RC5** The stored fence covers a damaged range before any of its rows is discarded.
+//! * **RC6** After a loss of writes, the unseen data of a table with a ceiling is lowered before it is compared, if the
+//!   sources have every commit. An old copy of the directory has the future timestamps that catching up had lowered.
 
 mod error;
 mod handover;
@@ -33,6 +35,7 @@ use crate::replica::markers::MarkerStore;
 use crate::replica::storage_error::StorageError;
 use crate::services::backup::invalidate_restore_checkpoint;
 use crate::services::counters::CounterService;
+use crate::services::repair::session::unseen::lower_unseen_writes;
 use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
 use error::RecoveryError;
 use futures_util::future::BoxFuture;
@@ -327,8 +330,16 @@ impl<W: World> Recovery<W> {
                 let sources = Sources::of(context, table, &set);
                 let hosts = sources.choose()?;
                 sources.record_loss(&metadata, part);
+                let ceiling = sources.ceiling(&metadata, &hosts);
                 let session = self.session(table, metadata.epoch, hosts);
-                part = watermark::adopt(&session, part).await?;
+                part = watermark::adopt(&session, part, ceiling).await?;
+                // RC6. Only the repair can go on past a corrupt block.
+                if ceiling.is_some()
+                    && let Err(failure) = Box::pin(lower_unseen_writes(&session, part)).await
+                    && !failure.is_corruption()
+                {
+                    return Err(failure.into());
+                }
                 left_of_part = Some(part);
                 outcome = session
                     .repair_around_corruption(&mut left_of_part, |host| host != context.me())

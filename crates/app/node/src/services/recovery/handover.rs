@@ -76,7 +76,7 @@ impl<W: World> Recovery<W> {
                     .ok_or(RecoveryError::NoRecipients)?;
                 let session = self.session(table, metadata.epoch, others);
                 if service.context.fence.is_recovering(table, range) {
-                    range = watermark::adopt(&session, range).await?;
+                    range = watermark::adopt(&session, range, None).await?;
                 }
                 for part in session.repair_readable_parts(range).await? {
                     self.hand_over_suspect(&session, part).await?;

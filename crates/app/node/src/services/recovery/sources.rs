@@ -4,6 +4,7 @@ use super::error::RecoveryError;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::conditions::sources::MissingSources;
+use crate::context::fence::Cause;
 use quorate_cluster::{Metadata, ReplicaSet};
 use quorate_coordinator::{Source, sources_cover_quorums, sources_suffice};
 use quorate_types::{HostId, TableId, TokenRange};
@@ -84,6 +85,23 @@ impl<'a, W: World> Sources<'a, W> {
         } else {
             losses.record(metadata, self.table, range, context.me());
         }
+    }
+
+    /// Returns the table's ceiling if this node must lower its unseen data before a repair with `hosts` (**RC6**).
+    ///
+    /// This node may have the only original of a commit unless every majority includes an intact one of the `hosts`.
+    pub(super) fn ceiling(&self, metadata: &Metadata, hosts: &[HostId]) -> Option<i64> {
+        let ceiling = metadata.ceiling_of(self.table)?;
+        let context = self.context;
+        let is_intact = |host: HostId| {
+            hosts.contains(&host)
+                && self.classify(host) == Source::Healthy
+                && !metadata.catch_up.is_behind(self.table, host)
+                && !context.fencing.is_corrupt(host, self.table)
+        };
+        let has_lost_writes = matches!(context.fence.cause(), Some((Cause::LostWrites(_), _)));
+        (has_lost_writes && !self.set.has_current_majority(|host| !is_intact(host)))
+            .then_some(ceiling)
     }
 
     pub(super) fn healthy(&self) -> Vec<HostId> {

@@ -3,6 +3,10 @@
 use super::*;
 use crate::Condition;
 use crate::context::peer_calls::PeerFailure;
+use crate::services::repair::session::unseen::testing::{
+    TRANSACTION_VALUE, assert_transaction_wins, create_table_with_ceiling, store_future_write,
+    store_value,
+};
 use crate::testing::{TestCluster, TestWorld, host, with_nodes};
 use futures_util::FutureExt;
 use futures_util::future::{Either, join, select};
@@ -467,4 +471,27 @@ fn rebuild_keeps_the_only_copy_of_an_old_row_in_a_repaired_range() {
             [1; 3]
         );
     });
+}
+
+/// **RC6**.
+#[test]
+fn future_write_in_a_restored_directory_does_not_override_a_transaction() {
+    for has_newer_watermark in [false, true] {
+        with_nodes(3, async |cluster| {
+            let ceiling = create_table_with_ceiling(cluster, 3);
+            store_future_write(cluster, 1).await;
+            let row = TokenRange::only(Token::of_key(&1_i32.to_be_bytes()));
+            for number in [2, 3] {
+                store_value(cluster, number, TRANSACTION_VALUE, ceiling + 1).await;
+                if has_newer_watermark {
+                    set_watermark(cluster, number, row).await.unwrap();
+                }
+            }
+            fence(cluster, &[1]);
+            let (recovery, mut ranges) = (recovery_of(cluster, 1), vec![row]);
+            let table = cluster.table().id;
+            recovery.repair_ranges(table, &mut ranges).await.unwrap();
+            assert_transaction_wins(cluster).await;
+        });
+    }
 }

@@ -43,10 +43,11 @@ async fn uniform_part<W: World>(
 
 /// Returns the first part of a range, after emptying it if another replica has a newer repair watermark. The repair
 /// that set the watermark copied all older writes to that replica, and the newer ones are sent to it first. Fails while
-/// a source that is also recovering this part has not done the same.
+/// a source that is also recovering this part has not done the same. The writes that are sent are lowered to `ceiling`.
 pub(super) async fn adopt<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
+    ceiling: Option<i64>,
 ) -> Result<TokenRange, RecoveryError> {
     let comparer = session.comparer;
     let (range, states) = uniform_part(session, range).await?;
@@ -70,7 +71,7 @@ pub(super) async fn adopt<W: World>(
                 comparer.context.fence.cause(),
                 Some((Cause::Table(..) | Cause::Rebuild(_), _))
             ) {
-                clear(session, range, keeper, newest).await?;
+                clear(session, range, keeper, newest, ceiling).await?;
             }
             set_watermark(session, range, newest).await?;
         } else if state.is_recovering {
@@ -110,7 +111,7 @@ pub(crate) async fn discard_if_outdated<W: World>(
 }
 
 /// Sends the writes that no purged tombstone can cover. They include those accepted since the restore.
-/// They are lowered to `ceiling`, which is given if this node has missed the start of the table's `transactional_mode`.
+/// They are lowered to `ceiling`, which is given if this node may have missed the start of the table's `transactional_mode`.
 async fn send_recent_writes<W: World>(
     session: &RepairSession<'_, W>,
     range: TokenRange,
@@ -212,11 +213,13 @@ async fn clear<W: World>(
     range: TokenRange,
     keeper: HostId,
     missed: WatermarkReport,
+    ceiling: Option<i64>,
 ) -> Result<(), RecoveryError> {
     let context = &session.comparer.context;
     context.fence.prepare_to_delete_rows(&context.world).await?;
     let metadata = context.current_metadata();
-    let ceiling = metadata.ceiling_while_behind(context.me(), session.table, range);
+    let ceiling =
+        ceiling.or_else(|| metadata.ceiling_while_behind(context.me(), session.table, range));
     // The rest of a corrupt range is unreadable either way.
     if let Err(failure) = send_recent_writes(session, range, keeper, missed, ceiling).await
         && !failure.is_corruption()

@@ -130,7 +130,9 @@ pub(crate) async fn lower_unseen_writes<W: World>(
         set.has_current_majority(is_compared)
             || !search.others.is_empty() && hosts.all(|host| is_compared(host) || !is_source(host))
     };
-    if replicas.as_ref().is_some_and(|set| !are_enough(set)) {
+    // A recovery has already chosen sources that meet every majority.
+    let is_recovery = session.trigger == RepairTrigger::Requested;
+    if !is_recovery && replicas.as_ref().is_some_and(|set| !are_enough(set)) {
         return Err(PeerFailure::new(
             FailureReason::NodeDown,
             "this node has rows that the other live replicas lack, and needs a majority of others to check them",
@@ -150,6 +152,10 @@ pub(crate) async fn lower_unseen_writes<W: World>(
     }
     // The commit logs of the others may be in periodic mode.
     session.ask_about(range, RangeCommand::GetState).await?;
+    if is_recovery {
+        let prepared = context.fence.prepare_to_delete_rows(&context.world).await;
+        prepared.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))?;
+    }
     let ranges = BTreeMap::from([(session.table, lowered.clone())]);
     session.comparer.replica().clear(ranges).await?;
     // The repair must find the writes that this node had acknowledged before it deleted them.
