@@ -1,27 +1,24 @@
 //! Adds the entry for the outbox to the plain writes of a table that has a change feed, and keeps it up to date.
 
-use crate::World;
-use crate::context::NodeContext;
 use quorate_cluster::Metadata;
 use quorate_data::change::{ChangeId, TransactionTag};
 use quorate_data::paxos_state::Commit;
 use quorate_data::{EncodedMutation, Mutation};
 
+/// An upper bound for the bytes of an entry in a mutation, without its partition key.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
+
 /// Gives a new write its change ID. One that is planned again keeps its ID (**CF1**).
 #[inline]
-pub(super) fn stamp<W: World>(
-    context: &NodeContext<W>,
+pub(super) fn stamp(
     metadata: &Metadata,
     mutation: &mut Mutation,
+    new_id: impl FnOnce() -> ChangeId,
 ) {
     if let Some(feed) = metadata.feed_of(mutation.table)
         && !mutation.has_changes()
     {
-        let id = ChangeId {
-            micros: context.clock.next_timestamp().micros().unsigned_abs(),
-            unique: context.world.random(),
-        };
-        feed.id.stamp(mutation, id);
+        feed.id.stamp(mutation, new_id());
     }
 }
 
@@ -98,4 +95,10 @@ pub(super) fn headroom(mutation: &Mutation) -> usize {
     } else {
         0
     }
+}
+
+/// Returns the most bytes that [`stamp`] adds to a mutation.
+pub(crate) fn added_bytes_max(metadata: &Metadata, mutation: &Mutation) -> usize {
+    let feed = metadata.feed_of(mutation.table);
+    feed.map_or(0, |_| mutation.key.len() + ENTRY_OVERHEAD_BYTES)
 }

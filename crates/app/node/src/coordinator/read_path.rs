@@ -32,7 +32,7 @@ use quorate_engine::prelude::*;
 use quorate_engine::{DiskAdmission, ReadOrigin};
 use quorate_internode::thread_number;
 use quorate_query::Filters;
-use quorate_request::Share;
+use quorate_request::{Reservation, Share};
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, TableId, Token, TokenRange,
 };
@@ -43,6 +43,9 @@ use std::time::Duration;
 
 /// The rows of a read, and its receipt if one was requested.
 pub(crate) type ReadAnswer = (DataReply, Option<Box<Receipt>>);
+
+/// The reply to one read, with its receipt and the memory that is reserved for it.
+pub(crate) type ReadResult = Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError>;
 
 /// The parameters that all reads of one request share.
 #[derive(Debug, Clone)]

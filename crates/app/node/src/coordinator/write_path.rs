@@ -31,6 +31,7 @@ use in_flight::WriteKind;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_coordinator::write::WritePlan;
 use quorate_coordinator::{Receipt, check_mode, is_past_gc_grace};
+use quorate_data::change::ChangeId;
 use quorate_data::counter::may_delete;
 use quorate_data::{EncodedMutation, Mutation};
 use quorate_lwt::accept::{has_no_local_replica, needs_quorum_too};
@@ -155,7 +156,7 @@ impl<W: World> Writer<W> {
             && let Some(mut mutation) = mutations.pop()
         {
             mutation.epoch = request.metadata.epoch;
-            change_entries::stamp(&self.context, &request.metadata, &mut mutation);
+            change_entries::stamp(&request.metadata, &mut mutation, || self.new_change_id());
             let written = self.write_one(
                 request,
                 self.plan_write(request, mutation.into(), self.context.clock.write_millis())?,
@@ -207,10 +208,17 @@ impl<W: World> Writer<W> {
             .into_iter()
             .map(|mutation| Mutation { epoch, ..mutation })
             .map(|mut mutation| {
-                change_entries::stamp(&self.context, &request.metadata, &mut mutation);
+                change_entries::stamp(&request.metadata, &mut mutation, || self.new_change_id());
                 self.plan_as(WriteKind::New, request, mutation.into(), created_millis)
             })
             .collect()
+    }
+
+    fn new_change_id(&self) -> ChangeId {
+        ChangeId {
+            micros: self.context.clock.next_timestamp().micros().unsigned_abs(),
+            unique: self.context.world.random(),
+        }
     }
 
     /// Sends a mutation to its replicas at once. The returned future completes when the client can be answered, and

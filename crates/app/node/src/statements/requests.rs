@@ -39,7 +39,7 @@ pub(crate) mod truncate;
 
 use crate::context::NodeContext;
 use crate::context::history::History;
-use crate::coordinator::read_path::Reader;
+use crate::coordinator::read_path::{ReadResult, Reader};
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::session::Session;
 use crate::coordinator::write_path::Writer;
@@ -70,8 +70,6 @@ use log_table::{LogTables, is_log_table};
 use modify::WriteRunner;
 use prepare::StatementPlanner;
 use quorate_cluster::{Metadata, TableSchema};
-use quorate_coordinator::Receipt;
-use quorate_data::DataReply;
 use quorate_data::counter::operation::named_at;
 use quorate_engine::ReadOrigin;
 use quorate_gossip::ApplicationState;
@@ -129,9 +127,6 @@ impl Request<'_> {
         Deadline(self.started.after(wanted.min(limit)))
     }
 }
-
-/// The reply to one read, with its receipt and the memory that is reserved for it.
-type ReadResult = Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError>;
 
 /// Admits, plans and authorizes client requests, and passes each to the type that executes its kind.
 pub(crate) struct Executor<W: World> {

@@ -5,11 +5,11 @@
 
 use super::Request;
 use super::guardrails::Guardrails;
-use super::log_table::log_entry_bytes;
 use super::modify::WriteRunner;
 use super::row_limit::RowSizeCheck;
 use crate::World;
 use crate::context::NodeContext;
+use crate::coordinator::change_entries;
 use crate::coordinator::write_path::Writer;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
@@ -241,7 +241,7 @@ impl<W: World> BulkLoader<W> {
             .plain
             .into_iter()
             .flat_map(|mutation| {
-                let reserved = log_entry_bytes(&request.metadata, &mutation);
+                let reserved = change_entries::added_bytes_max(&request.metadata, &mutation);
                 mutation.pieces(bytes_max.saturating_sub(reserved))
             })
             .collect();

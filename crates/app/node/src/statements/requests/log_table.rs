@@ -1,22 +1,19 @@
 //! What statements need to know about the log table of a change feed, and the parts of `SELECT` for it and for the
 //! system tables that list its streams.
 
-use super::{ReadResult, Request};
 use crate::World;
 use crate::context::NodeContext;
-use crate::coordinator::read_path::ReadRequest;
+use crate::coordinator::read_path::{ReadRequest, ReadResult};
 use crate::services::feed::FeedService;
 use crate::services::feed::log::Log;
 use crate::services::feed::window::WindowReader;
 use futures_util::future::{join_all, select};
 use quorate_cluster::{Metadata, TableSchema};
-use quorate_data::{Mutation, ReadCommand};
+use quorate_data::ReadCommand;
+use quorate_request::{Options, Share};
 use quorate_types::{Deadline, RequestError};
 use std::pin::pin;
 use std::sync::Arc;
-
-/// An upper bound for the bytes of a log entry in a mutation, without its partition key.
-const ENTRY_OVERHEAD_BYTES: usize = 128;
 
 /// Reads the log tables of change feeds.
 pub(super) struct LogTables<W: World> {
@@ -35,7 +32,7 @@ impl<W: World> LogTables<W> {
     /// Runs one round of the reads of a page.
     pub(super) async fn read(
         &self,
-        request: &Request<'_>,
+        options: &Options,
         read: &ReadRequest,
         commands: Vec<ReadCommand>,
         warnings: &mut Vec<String>,
@@ -56,10 +53,14 @@ impl<W: World> LogTables<W> {
                 data_present: false,
             })];
         }
-        let actor = request.options.login.as_ref().map(|login| &*login.role);
+        let actor = options.login.as_ref().map(|login| &*login.role);
         let reader = &WindowReader::new(&log, &read.table, actor, read.deadline);
         let results = join_all(commands.into_iter().map(|command| async move {
-            let mut held = request.empty_reservation();
+            let mut held = options
+                .share
+                .as_ref()
+                .map(Share::nothing)
+                .unwrap_or_default();
             let reply = reader.read(&command, &mut held).await?;
             read.recorder.add_scanned(reply.scanned);
             Ok((reply, None, held))
@@ -117,15 +118,4 @@ pub(super) fn no_staleness() -> RequestError {
 #[inline]
 pub(super) fn is_log_table(table: &TableSchema) -> bool {
     table.id.is_feed_log()
-}
-
-/// Returns the number of log tables, which no statement has created explicitly.
-pub(super) fn log_table_count(metadata: &Metadata) -> usize {
-    metadata.feeds.by_table.len()
-}
-
-/// Returns the most bytes that the write path adds to a mutation for the log of its table.
-pub(super) fn log_entry_bytes(metadata: &Metadata, mutation: &Mutation) -> usize {
-    let feed = metadata.feed_of(mutation.table);
-    feed.map_or(0, |_| mutation.key.len() + ENTRY_OVERHEAD_BYTES)
 }

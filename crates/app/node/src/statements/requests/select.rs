@@ -152,10 +152,12 @@ impl<W: World> SelectRunner<W> {
             let is_single = commands.len() == 1;
             let read_one = |command| self.read_one(request, &read, command, is_single);
             let mut reads = if is_log_table(&read.table) {
-                Box::pin(
-                    self.log_tables
-                        .read(request, &read, commands, execution.warnings_mut()),
-                )
+                Box::pin(self.log_tables.read(
+                    request.options,
+                    &read,
+                    commands,
+                    execution.warnings_mut(),
+                ))
                 .await
             } else if is_single {
                 vec![read_one(commands.swap_remove(0)).await]

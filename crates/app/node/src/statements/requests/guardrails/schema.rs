@@ -4,7 +4,6 @@
 use super::{Checks, Guardrails};
 use crate::World;
 use crate::statements::requests::Request;
-use crate::statements::requests::log_table::log_table_count;
 use quorate_cluster::{
     Change, Guardrail, ReplicationStrategy, SchemaChange, TableChange, Transformation, ViewChange,
 };
@@ -74,7 +73,12 @@ impl<W: World> Checks<'_, W> {
             return Ok(());
         };
         if matches!(change, Change::TableCreated { .. }) {
-            let tables = after.table_count() - log_table_count(&after);
+            // No statement has created the log tables explicitly.
+            let all = after
+                .keyspaces
+                .values()
+                .flat_map(|keyspace| keyspace.tables.values());
+            let tables = after.table_count() - all.filter(|table| table.id.is_feed_log()).count();
             self.check(Guardrail::Tables, tables as u64, || {
                 format!("the statement results in {tables} tables and views")
             })?;
