@@ -1,7 +1,6 @@
 //! The coordinator layer: replicated reads and writes, hinted handoff and the batch log.
 
 pub(crate) mod batch_log;
-pub(crate) mod change_entries;
 pub(crate) mod hint_dispatcher;
 pub(crate) mod hints;
 mod late_writes;

@@ -15,6 +15,7 @@
 //! * **CF7** The log keeps the ID of a change until no node has a copy of that change ([`Survey`]).
 
 mod appender;
+pub mod change_entries;
 mod collector;
 mod cursor;
 mod drain;

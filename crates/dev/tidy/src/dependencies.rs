@@ -77,7 +77,10 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-verify",
         ],
     ),
-    ("quorate-feed", &["quorate-types", "quorate-data"]),
+    (
+        "quorate-feed",
+        &["quorate-types", "quorate-data", "quorate-cluster"],
+    ),
     ("quorate-lag", &["quorate-types", "quorate-cluster"]),
     ("quorate-verify", &["quorate-types", "quorate-data"]),
     (

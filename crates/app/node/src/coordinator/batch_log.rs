@@ -35,6 +35,7 @@ use quorate_data::{
 };
 use quorate_engine::prelude::*;
 use quorate_engine::{BECAME_TRANSACTIONAL, EngineError};
+use quorate_feed::change_entries;
 use quorate_internode::PeerRequest;
 use quorate_types::{
     ConsistencyLevel, Deadline, Epoch, HostId, NowInSeconds, RequestError, TableId, TokenRange,
@@ -115,7 +116,7 @@ impl<W: World> Writer<W> {
             // Derive the view entries again, because views may have been created or dropped.
             let mut mutations: Vec<_> =
                 mutations.filter(|one| !is_view_entry(first, one)).collect();
-            super::change_entries::replan(&request.metadata, &mut mutations);
+            change_entries::replan(&request.metadata, &mut mutations);
             if self
                 .add_view_entries(&request.metadata, &mut mutations)
                 .is_err()

@@ -10,6 +10,7 @@ use quorate_cluster::{Access, Metadata};
 use quorate_coordinator::is_past_gc_grace;
 use quorate_data::{EncodedMutation, Mutation};
 use quorate_engine::{DiskAdmission, EngineError};
+use quorate_feed::change_entries;
 use quorate_internode::PeerRequest;
 use quorate_repair::ceiling::{lower_to_ceiling, newest_after};
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, TokenRange};
@@ -151,8 +152,7 @@ impl<W: World> Writer<W> {
         let mutation = self.replica.watermarks.trim_decided(mutation);
         let mutation = lower_future_timestamps(&metadata, mutation, created_millis)?;
         let now_millis = self.context.clock.unix_millis();
-        let mutation =
-            super::change_entries::update_late(&metadata, mutation, created_millis, now_millis);
+        let mutation = change_entries::update_late(&metadata, mutation, created_millis, now_millis);
         let (reply_tx, reply_rx) = oneshot::channel();
         // A broken connection cancels this future, but the write stays in the queue.
         self.replica

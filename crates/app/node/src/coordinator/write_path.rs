@@ -15,7 +15,6 @@ pub(crate) use votes::ProposalVotes;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::AttemptError;
-use crate::coordinator::change_entries;
 use crate::coordinator::hints::{
     HintStore, PendingHint, accepts_late_writes, predates_legacy_truncation,
 };
@@ -34,6 +33,7 @@ use quorate_coordinator::{Receipt, check_mode, is_past_gc_grace};
 use quorate_data::change::ChangeId;
 use quorate_data::counter::may_delete;
 use quorate_data::{EncodedMutation, Mutation};
+use quorate_feed::change_entries;
 use quorate_lwt::accept::{has_no_local_replica, needs_quorum_too};
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token, WriteTimestamp, WriteType,

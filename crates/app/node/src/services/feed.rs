@@ -11,6 +11,7 @@ mod id_watermark;
 mod late_writes;
 mod limits;
 pub(crate) mod log;
+pub(crate) mod log_table;
 mod lookback;
 mod losses;
 mod metrics;
@@ -24,7 +25,7 @@ mod status;
 mod surveys;
 mod upkeep;
 mod wakeups;
-pub(crate) mod window;
+mod window;
 
 use crate::World;
 use crate::context::NodeContext;

@@ -2,7 +2,6 @@
 
 use super::calls::FunctionCalls;
 use super::guardrails::Guardrails;
-use super::log_table::{LogTables, is_log_table, no_staleness};
 use super::report::RequestReporter;
 use super::transaction::{TransactionRunner, reads_serially};
 use super::{ReadResult, Request};
@@ -10,6 +9,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::history::{History, Observation};
 use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest, Reader};
+use crate::services::feed::log_table::{LogTables, is_log_table, no_staleness};
 use crate::services::lwt::ROUND_READ_BYTES;
 use crate::services::transactions::snapshot_too_large;
 use crate::services::views::ViewService;

@@ -6,13 +6,13 @@ use super::{Item, RoundContext, Rounds};
 use crate::World;
 use crate::context::live_settings::violation_message;
 use crate::context::value_sizes::largest_value;
-use crate::coordinator::change_entries::tag_changes;
 use crate::replica::acceptor::unix_micros;
 use crate::services::lwt::request::QueuedRequest;
 use quorate_cluster::{Guardrail, Level, Metadata};
 use quorate_data::paxos_state::{Answer, Commit, Step};
 use quorate_data::read::ExpiryWindow;
 use quorate_data::{DataReply, Mutation};
+use quorate_feed::change_entries::tag_changes;
 use quorate_lwt::evaluate::{
     ConditionCheck, Evaluated, Evaluation, READ_LIMIT, RoundReply, TransactionGate,
     TransactionWrites,

@@ -1,12 +1,12 @@
 //! What statements need to know about the log table of a change feed, and the parts of `SELECT` for it and for the
 //! system tables that list its streams.
 
+use super::FeedService;
+use super::log::Log;
+use super::window::WindowReader;
 use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::read_path::{ReadRequest, ReadResult};
-use crate::services::feed::FeedService;
-use crate::services::feed::log::Log;
-use crate::services::feed::window::WindowReader;
 use futures_util::future::{join_all, select};
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::ReadCommand;
@@ -16,13 +16,13 @@ use std::pin::pin;
 use std::sync::Arc;
 
 /// Reads the log tables of change feeds.
-pub(super) struct LogTables<W: World> {
+pub(crate) struct LogTables<W: World> {
     context: Arc<NodeContext<W>>,
     feeds: Arc<FeedService<W>>,
 }
 
 impl<W: World> LogTables<W> {
-    pub(super) fn new(context: &Arc<NodeContext<W>>, feeds: &Arc<FeedService<W>>) -> Arc<Self> {
+    pub(crate) fn new(context: &Arc<NodeContext<W>>, feeds: &Arc<FeedService<W>>) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
             feeds: feeds.clone(),
@@ -30,7 +30,7 @@ impl<W: World> LogTables<W> {
     }
 
     /// Runs one round of the reads of a page.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         options: &Options,
         read: &ReadRequest,
@@ -76,7 +76,7 @@ impl<W: World> LogTables<W> {
 
     /// Returns metadata that has the time of the generation, which is recorded just after the first feed. A Go client that
     /// once finds no generation ignores any that is dated before its start.
-    pub(super) async fn wait_for_generation(
+    pub(crate) async fn wait_for_generation(
         &self,
         deadline: Deadline,
     ) -> Result<Arc<Metadata>, RequestError> {
@@ -102,20 +102,20 @@ impl<W: World> LogTables<W> {
 }
 
 /// Returns the error for `EXPLAIN CONSISTENCY`.
-pub(super) fn no_consistency() -> RequestError {
+pub(crate) fn no_consistency() -> RequestError {
     RequestError::Invalid(
         "EXPLAIN CONSISTENCY cannot be used on the log of a change feed, whose rows do not depend on the consistency level".to_owned(),
     )
 }
 
 /// Returns the error for `MAX_STALENESS`.
-pub(super) fn no_staleness() -> RequestError {
+pub(crate) fn no_staleness() -> RequestError {
     RequestError::Invalid(
         "MAX_STALENESS cannot be used on the log of a change feed; give \"cdc$time\" an upper bound instead".to_owned(),
     )
 }
 
 #[inline]
-pub(super) fn is_log_table(table: &TableSchema) -> bool {
+pub(crate) fn is_log_table(table: &TableSchema) -> bool {
     table.id.is_feed_log()
 }

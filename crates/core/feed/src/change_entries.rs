@@ -10,11 +10,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 128;
 
 /// Gives a new write its change ID. One that is planned again keeps its ID (**CF1**).
 #[inline]
-pub(super) fn stamp(
-    metadata: &Metadata,
-    mutation: &mut Mutation,
-    new_id: impl FnOnce() -> ChangeId,
-) {
+pub fn stamp(metadata: &Metadata, mutation: &mut Mutation, new_id: impl FnOnce() -> ChangeId) {
     if let Some(feed) = metadata.feed_of(mutation.table)
         && !mutation.has_changes()
     {
@@ -23,7 +19,7 @@ pub(super) fn stamp(
 }
 
 /// Updates the entries of writes that were sent under earlier metadata.
-pub(super) fn replan(metadata: &Metadata, mutations: &mut [Mutation]) {
+pub fn replan(metadata: &Metadata, mutations: &mut [Mutation]) {
     for mutation in mutations {
         match (
             metadata.feed_of(mutation.table),
@@ -36,7 +32,7 @@ pub(super) fn replan(metadata: &Metadata, mutations: &mut [Mutation]) {
 }
 
 /// Updates the entry of a late write that predates the table's feed, or whose change ID may have been deleted (**CF7**).
-pub(super) fn update_late(
+pub fn update_late(
     metadata: &Metadata,
     late: EncodedMutation,
     created_millis: u64,
@@ -62,7 +58,7 @@ pub(super) fn update_late(
 }
 
 /// Tells the consumers of change feeds which writes belong to one transaction.
-pub(crate) fn tag_changes(metadata: &Metadata, commit: &Commit, mutations: &mut [Mutation]) {
+pub fn tag_changes(metadata: &Metadata, commit: &Commit, mutations: &mut [Mutation]) {
     if metadata.feeds.by_table.is_empty() {
         return;
     }
@@ -89,7 +85,7 @@ pub(crate) fn tag_changes(metadata: &Metadata, commit: &Commit, mutations: &mut 
 
 /// Returns the bytes by which a write's change can exceed the write. A leaving node sends it on as a mutation.
 #[inline]
-pub(super) fn headroom(mutation: &Mutation) -> usize {
+pub fn headroom(mutation: &Mutation) -> usize {
     if mutation.has_changes() {
         mutation.key.len() + 32
     } else {
@@ -98,7 +94,7 @@ pub(super) fn headroom(mutation: &Mutation) -> usize {
 }
 
 /// Returns the most bytes that [`stamp`] adds to a mutation.
-pub(crate) fn added_bytes_max(metadata: &Metadata, mutation: &Mutation) -> usize {
+pub fn added_bytes_max(metadata: &Metadata, mutation: &Mutation) -> usize {
     let feed = metadata.feed_of(mutation.table);
     feed.map_or(0, |_| mutation.key.len() + ENTRY_OVERHEAD_BYTES)
 }
