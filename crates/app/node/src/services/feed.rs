@@ -5,7 +5,7 @@
 
 mod base_reads;
 pub(crate) mod consumer;
-mod drain;
+pub(crate) mod drain;
 mod heads;
 mod id_watermark;
 mod late_writes;

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use quorate_feed::Drain;
-use quorate_types::{Deadline, HostId, ProtocolBug, TableId};
+use quorate_types::{Deadline, HostId, ProtocolBug, RequestError, TableId};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
@@ -37,8 +37,12 @@ impl<W: World> OutboxDrain<W> {
         })
     }
 
-    /// Returns whether the nodes that have left hand over their outboxes by the deadline. They cannot while writes are paused.
-    pub(crate) async fn wait_for_handovers(&self, table: TableId, deadline: Deadline) -> bool {
+    /// Waits until the nodes that have left have handed over their outboxes. They cannot while writes are paused.
+    pub(crate) async fn before_pause(
+        &self,
+        table: TableId,
+        deadline: Deadline,
+    ) -> Result<(), RequestError> {
         let context = &self.context;
         let is_pending = || {
             let metadata = context.peek();
@@ -46,16 +50,32 @@ impl<W: World> OutboxDrain<W> {
         };
         while is_pending() && !ProtocolBug::TruncateWithOutbox.is_injected() {
             if deadline.has_passed(context.now()) {
-                return false;
+                return Err(RequestError::Truncate(
+                    "a decommissioned node has not yet handed over its unpublished changes; the table was not truncated".to_owned(),
+                ));
             }
             context.world.sleep(DRAIN_PAUSE).await;
         }
-        true
+        Ok(())
     }
 
-    /// Waits until the changes of a table whose writes are paused have been published. Returns whether enough nodes confirmed
-    /// that by the deadline.
-    pub(crate) async fn wait_for_outboxes(
+    /// Waits until the changes of a table whose writes are paused have been published.
+    pub(crate) async fn before_truncate(
+        &self,
+        table: TableId,
+        deadline: Deadline,
+        is_enough: impl Fn(&BTreeSet<HostId>) -> bool,
+    ) -> Result<(), RequestError> {
+        if self.wait_for_outboxes(table, deadline, is_enough).await {
+            return Ok(());
+        }
+        Err(RequestError::Truncate(
+            "the table's change feed has changes that could not be published in time; the table was not truncated; run `quorate admin doctor`".to_owned(),
+        ))
+    }
+
+    /// Returns whether enough nodes confirm by the deadline that their outboxes of a table are empty.
+    async fn wait_for_outboxes(
         &self,
         table: TableId,
         deadline: Deadline,

@@ -7,7 +7,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::recorder::Recorder;
 use crate::membership::metadata_log::{CommitError, MetadataService};
-use crate::services::feed::FeedService;
+use crate::services::feed::drain::OutboxDrain;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Level, Metadata, SchemaChange, TableSchema, Transformation};
@@ -40,7 +40,7 @@ fn commit_failure(error: CommitError, consequence: &str) -> RequestError {
 pub(crate) struct Truncator<W: World> {
     context: Arc<NodeContext<W>>,
     metadata_service: Arc<MetadataService<W>>,
-    feeds: Arc<FeedService<W>>,
+    outboxes: Arc<OutboxDrain<W>>,
     guardrails: Arc<Guardrails<W>>,
     snapshots: Arc<SnapshotCheck<W>>,
 }
@@ -49,14 +49,14 @@ impl<W: World> Truncator<W> {
     pub(super) fn new(
         context: &Arc<NodeContext<W>>,
         metadata_service: &Arc<MetadataService<W>>,
-        feeds: &Arc<FeedService<W>>,
+        outboxes: &Arc<OutboxDrain<W>>,
         guardrails: &Arc<Guardrails<W>>,
         snapshots: &Arc<SnapshotCheck<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
-            feeds: feeds.clone(),
+            outboxes: outboxes.clone(),
             guardrails: guardrails.clone(),
             snapshots: snapshots.clone(),
         })
@@ -171,14 +171,7 @@ impl<W: World> Truncator<W> {
         table: &TableSchema,
         deadline: Deadline,
     ) -> Result<Epoch, RequestError> {
-        if !self
-            .feeds
-            .drain
-            .wait_for_handovers(table.id, deadline)
-            .await
-        {
-            return Err(RequestError::Truncate("a decommissioned node has not yet handed over its unpublished changes; the table was not truncated".to_owned()));
-        }
+        self.outboxes.before_pause(table.id, deadline).await?;
         let prepare = Transformation::Schema(SchemaChange::PrepareTruncate { table: table.id });
         let (metadata, prepared) = loop {
             let committed = self.metadata_service.commit(prepare.clone()).await;
@@ -198,16 +191,13 @@ impl<W: World> Truncator<W> {
             self.check_majorities(&metadata, table, &|host| drained.contains(&host))
                 .is_ok()
         };
-        if !self
-            .feeds
-            .drain
-            .wait_for_outboxes(table.id, deadline, is_enough)
+        if let Err(error) = self
+            .outboxes
+            .before_truncate(table.id, deadline, is_enough)
             .await
         {
             self.cancel_truncate(table.id, prepared).await;
-            return Err(RequestError::Truncate(
-                "the table's change feed has changes that could not be published in time; the table was not truncated; run `quorate admin doctor`".to_owned(),
-            ));
+            return Err(error);
         }
         Ok(prepared)
     }
