@@ -98,6 +98,10 @@ impl Level {
     pub const CONSTRAINTS: Self = Self(5);
     /// The first level with transactions.
     pub const TRANSACTIONS: Self = Self(5);
+    /// The first level at which a leader rejects a repeated LWT only after a majority has stored the rejection.
+    pub const STORED_REJECTIONS: Self = Self(5);
+    /// The first level at which a backup records the epoch of its start, and a restore can cut the logs by ballot.
+    pub const LOG_CUTS: Self = Self(5);
     /// The first level with change feeds.
     pub const FEEDS: Self = Self(5);
     /// The first level with secondary indexes.

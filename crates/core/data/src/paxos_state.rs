@@ -309,6 +309,17 @@ pub struct Proposal {
 }
 
 impl Proposal {
+    /// Returns a time in microseconds that neither the ballot nor the version of the rows exceeds.
+    pub fn micros(&self) -> u64 {
+        let version = self.transactions.as_ref().map_or(0, |state| state.version);
+        self.ballot.micros.max(version)
+    }
+
+    /// Returns the partition's lock after the proposal.
+    pub fn lock(&self) -> Option<&Lock> {
+        self.transactions.as_ref()?.lock.as_ref()
+    }
+
     /// Returns the mutation that stores the proposal as accepted but undecided. It writes only the Paxos state.
     pub fn undecided(&self) -> Mutation {
         let mut applied = Vec::new();

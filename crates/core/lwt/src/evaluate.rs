@@ -7,10 +7,11 @@
 mod rows;
 mod transactions;
 
-pub use transactions::{READ_LIMIT, TransactionGate, TransactionWrites};
+pub use transactions::{READ_LIMIT, READ_TIME_LIMIT, TransactionGate, TransactionWrites};
 
 use crate::{Promises, RequestStatus, RoundError, steps};
 use bytes::Bytes;
+use quorate_cluster::Metadata;
 use quorate_data::change::{ChangeId, FeedId};
 use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
@@ -190,15 +191,23 @@ impl<'r> Evaluation<'r> {
         evaluation
     }
 
-    /// Makes each write of the round a change in a feed.
+    /// Adapts the round's writes to the table as `metadata` defines it.
     #[must_use]
-    pub fn with_feed(self, feed: Option<FeedId>) -> Self {
+    pub fn under(self, metadata: &Metadata) -> Self {
+        let feed = metadata.feed_of(self.rows.table).map(|feed| feed.id);
+        self.with_feed(feed)
+    }
+
+    /// Makes each write of the round a change in a feed.
+    fn with_feed(self, feed: Option<FeedId>) -> Self {
         Self { feed, ..self }
     }
 
-    /// Takes a new reading of the leader's hybrid clock, for the change of the next request.
-    pub const fn set_clock(&mut self, micros: u64) {
-        self.clock_micros = micros;
+    /// Takes a new reading of the leader's hybrid clock, if the write of the next request needs one.
+    pub fn read_clock(&mut self, clock: impl FnOnce() -> WriteTimestamp) {
+        if self.feed.is_some() {
+            self.clock_micros = clock().micros().unsigned_abs();
+        }
     }
 
     /// Makes entries visible to the conditions.

@@ -2,6 +2,7 @@
 //! decided one if a replica lacks it.
 
 use crate::evaluate::Change;
+use quorate_cluster::Metadata;
 use quorate_data::change::{FeedId, split_suffix};
 use quorate_data::paxos_state::{Accepted, LwtOutcome, PaxosInstance, Proposal, RequestId};
 use quorate_data::{Entry, Mutation};
@@ -26,8 +27,22 @@ pub struct Reproposal<'r> {
 pub struct CatchUp(pub Mutation);
 
 impl<'r> Reproposal<'r> {
-    /// Starts with the undecided change, if there is one.
-    pub fn new(instance: &'r PaxosInstance, epoch: Epoch, undecided: Option<&Accepted>) -> Self {
+    /// Starts with the undecided change, if there is one, and adapts it to the table as `metadata` defines it.
+    pub fn under(
+        metadata: &Metadata,
+        instance: &'r PaxosInstance,
+        undecided: Option<&Accepted>,
+        mutation_bytes_max: usize,
+    ) -> Self {
+        let feed = metadata.feed_of(instance.table).map(|feed| feed.id);
+        Self::new(instance, metadata.epoch, undecided).with_feed(feed, mutation_bytes_max)
+    }
+
+    pub(crate) fn new(
+        instance: &'r PaxosInstance,
+        epoch: Epoch,
+        undecided: Option<&Accepted>,
+    ) -> Self {
         let mut rows = Mutation::new(instance.table, epoch, instance.key.clone());
         let mut outcomes = BTreeMap::new();
         if let Some(undecided) = undecided {
@@ -50,7 +65,7 @@ impl<'r> Reproposal<'r> {
 
     /// Adds an undecided change that predates the table's feed to that feed. Must precede [`Self::with_decided`].
     #[must_use]
-    pub fn with_feed(mut self, feed: Option<FeedId>, mutation_bytes_max: usize) -> Self {
+    pub(crate) fn with_feed(mut self, feed: Option<FeedId>, mutation_bytes_max: usize) -> Self {
         self.feed = feed;
         match feed {
             Some(feed) if !ProtocolBug::UndecidedWithoutChanges.is_injected() => {

@@ -459,5 +459,9 @@ impl Evaluation<'_> {
 /// The error for a transaction that reads too much.
 pub const READ_LIMIT: &str = "A transaction may read at most 4 MiB, and cannot be paged; select fewer rows or columns, or read them outside the transaction";
 
+/// The error for a read whose pages take too long.
+pub const READ_TIME_LIMIT: &str = "A replica could not scan the rows of the LWT or transaction, with their tombstones, \
+    within write_timeout_ms; select a narrower range of rows";
+
 #[cfg(test)]
 mod tests;

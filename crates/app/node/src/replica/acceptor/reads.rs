@@ -10,6 +10,7 @@ use quorate_data::reconcile::newest_timestamp;
 use quorate_data::{DataReply, FragmentView, ReadCommand, ReadTarget};
 use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
+use quorate_lwt::evaluate::READ_TIME_LIMIT;
 use quorate_types::{Ballot, Deadline};
 
 impl Acceptor {
@@ -86,10 +87,6 @@ async fn read_for_round<W: World>(
     }
     Ok(extractor.finish())
 }
-
-/// The error for a read whose pages take too long.
-const READ_TIME_LIMIT: &str = "A replica could not scan the rows of the LWT or transaction, with their tombstones, \
-    within write_timeout_ms; select a narrower range of rows";
 
 async fn read_whole<W: World>(
     replica: &LocalReplica<W>,

@@ -571,7 +571,7 @@ impl<'a, W: World> LwtCall<'a, W> {
         match answer {
             // A leader gives these answers to a request that was sent before only once a majority has its rejection.
             Answer::Invalid(_) | Answer::RetryWithNewId
-                if self.request.metadata.level >= Level::TRANSACTIONS =>
+                if self.request.metadata.level >= Level::STORED_REJECTIONS =>
             {
                 recorder.note_rejected();
             }

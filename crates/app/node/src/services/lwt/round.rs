@@ -64,14 +64,19 @@ pub(super) struct Rounds<W: World> {
 /// A request in a round.
 struct Item<'r> {
     queued: &'r Arc<QueuedRequest>,
-    /// The bound statements, if the request is an LWT.
-    conditional: Option<Conditional<'r>>,
-    /// The bound statements, if the request is a Commit.
-    transaction: Option<Box<Transaction<'r>>>,
+    statements: BoundStatements<'r>,
     /// The indexes of its reads among those of the round.
     reads: Vec<usize>,
     /// Encoded read commands for the ranges that it deletes.
     deletions: Vec<Bytes>,
+}
+
+/// The statements of a request, bound to their values.
+enum BoundStatements<'r> {
+    /// A read, a swap, or a step that runs no statements.
+    None,
+    Conditional(Conditional<'r>),
+    Commit(Box<Transaction<'r>>),
 }
 
 /// The metadata and replicas of one round.
@@ -389,10 +394,18 @@ impl<W: World> Rounds<W> {
     }
 }
 
-impl Item<'_> {
+impl<'r> Item<'r> {
     /// Returns whether the request runs statements, which is true of an LWT and of a Commit.
     const fn has_statements(&self) -> bool {
-        self.conditional.is_some() || self.transaction.is_some()
+        !matches!(self.statements, BoundStatements::None)
+    }
+
+    /// Returns the bound statements, if the request is an LWT.
+    const fn conditional(&self) -> Option<&Conditional<'r>> {
+        match &self.statements {
+            BoundStatements::Conditional(conditional) => Some(conditional),
+            _ => None,
+        }
     }
 
     /// Sends the request its reply from a successful round that commits nothing for it.

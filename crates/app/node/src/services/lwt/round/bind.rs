@@ -1,6 +1,6 @@
 //! Binds the statements of a round's requests to their values, and collects the reads that they need.
 
-use super::{Item, Rounds};
+use super::{BoundStatements, Item, Rounds};
 use crate::World;
 use crate::services::lwt::request::QueuedRequest;
 use quorate_cluster::{Level, Metadata, Setting};
@@ -47,7 +47,7 @@ impl<W: World> Rounds<W> {
         read_set: &mut ReadSet,
         deadline: &OnceLock<Deadline>,
     ) -> Result<Item<'r>, RequestError> {
-        let (mut conditional, mut transaction) = (None, None);
+        let mut statements = BoundStatements::None;
         let stamping = queued.request.kind.stamping();
         let mut deletions = stamping
             .map(|one| one.deletions.clone())
@@ -60,7 +60,7 @@ impl<W: World> Rounds<W> {
                 if metadata.level >= Level::OWN_TIMESTAMPS {
                     deletions.extend(deleted.iter().map(ReadCommand::encode));
                 }
-                conditional = Some(bound);
+                statements = BoundStatements::Conditional(bound);
                 read_set.add(reads)
             }
             RequestKind::Swap(swap) => {
@@ -71,7 +71,7 @@ impl<W: World> Rounds<W> {
                     read_set.add_step_reads(reads)?
                 }
                 Step::Commit(commit) => {
-                    transaction = Some(self.bind_commit(queued, commit, metadata, deadline)?);
+                    statements = self.bind_commit(queued, commit, metadata, deadline)?;
                     read_set.add_step_reads(&commit.reads)?
                 }
                 _ => Vec::new(),
@@ -79,8 +79,7 @@ impl<W: World> Rounds<W> {
         };
         Ok(Item {
             queued,
-            conditional,
-            transaction,
+            statements,
             reads,
             deletions,
         })

@@ -47,9 +47,7 @@ impl<W: World> Rounds<W> {
             self.lwt.context.me(),
             self.lwt.context.config.mutation_bytes_max,
         );
-        let feed = metadata.feed_of(self.instance.table).map(|feed| feed.id);
-        let reproposal =
-            Reproposal::new(&self.instance, metadata.epoch, undecided).with_feed(feed, bytes_max);
+        let reproposal = Reproposal::under(metadata, &self.instance, undecided, bytes_max);
         let Some(last) = lacking else {
             return Ok(reproposal);
         };

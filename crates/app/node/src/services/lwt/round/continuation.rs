@@ -1,7 +1,7 @@
 //! Runs a Finish or Forget as a continuation of the partition's last round. [`quorate_lwt::continuation`] has the rules.
 
 use super::catch_up::encode_decided;
-use super::{Item, RoundContext, Rounds};
+use super::{BoundStatements, Item, RoundContext, Rounds};
 use crate::World;
 use crate::coordinator::write_path::{InFlightWrite, ProposalVotes};
 use crate::services::lwt::request::QueuedRequest;
@@ -54,10 +54,9 @@ impl<W: World> Rounds<W> {
         if decided.bytes().len() > context.config.mutation_bytes_max {
             return Err(RoundError::Changed);
         }
-        let state = proposal.transactions.as_ref();
         // Receipts name the leader, and a time that no timestamp of the step exceeds.
         let reported = Ballot {
-            micros: ballot.micros.max(state.map_or(0, |state| state.version)),
+            micros: proposal.micros(),
             proposer: context.me(),
         };
         let now = context.now();
@@ -85,8 +84,7 @@ impl<W: World> Rounds<W> {
         queued.with_state(|state| state.on_chosen(&reply));
         let items = [Item {
             queued,
-            conditional: None,
-            transaction: None,
+            statements: BoundStatements::None,
             reads: Vec::new(),
             deletions: Vec::new(),
         }];
@@ -102,7 +100,7 @@ impl<W: World> Rounds<W> {
         if let Some(pending) = pending {
             pending.finish();
         }
-        self.held = state.and_then(|state| state.lock.clone());
+        self.held = proposal.lock().cloned();
         self.reply(&round_context.metadata, &[], commit, &items, vec![reply])
             .await;
         Ok(())

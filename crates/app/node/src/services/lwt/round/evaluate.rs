@@ -36,15 +36,11 @@ impl<W: World> Rounds<W> {
             .iter()
             .filter(|item| !item.queued.request.kind.is_read());
         let write_reads = writes.flat_map(|item| &item.reads).copied();
-        let feed = metadata.feed_of(empty.table).map(|feed| feed.id);
-        let mut evaluation = Evaluation::new(snapshot, before, empty, write_reads).with_feed(feed);
+        let mut evaluation = Evaluation::new(snapshot, before, empty, write_reads).under(metadata);
         let mut replies = Vec::with_capacity(items.len());
         let deadline = OnceLock::new();
         for (index, item) in items.iter().enumerate() {
-            if feed.is_some() {
-                let clock = self.lwt.context.clock.next_timestamp();
-                evaluation.set_clock(clock.micros().unsigned_abs());
-            }
+            evaluation.read_clock(|| self.lwt.context.clock.next_timestamp());
             let queued = item.queued;
             let candidate =
                 queued.with_state(|state| state.candidate(&queued.request, &item.reads));
@@ -95,7 +91,7 @@ impl<W: World> Rounds<W> {
         }
         let mut written = self.check_conditions(metadata, item, check, deadline);
         if matches!(written, Ok(None))
-            && let Some(conditional) = &item.conditional
+            && let Some(conditional) = item.conditional()
         {
             let lacks_row = self.with_context(queued, deadline, check.timestamp, |context| {
                 conditional.lacks_first_row(&check.tested, metadata, context)
@@ -123,7 +119,7 @@ impl<W: World> Rounds<W> {
         deadline: &OnceLock<Deadline>,
     ) -> bool {
         self.with_context(item.queued, deadline, check.timestamp, |context| {
-            if let Some(conditional) = &item.conditional {
+            if let Some(conditional) = item.conditional() {
                 return conditional.is_changed_by_expiry(&check.rows, window, metadata, context);
             }
             item.is_commit_changed_by_expiry(check, window, metadata, context)
@@ -148,10 +144,7 @@ impl<W: World> Rounds<W> {
                 )
             }));
         }
-        let conditional = item
-            .conditional
-            .as_ref()
-            .expect("every write in a round is bound");
+        let conditional = item.conditional().expect("every write in a round is bound");
         self.with_context(item.queued, deadline, check.timestamp, |context| {
             if !conditional.holds(&check.tested, metadata, context)? {
                 return Ok(None);

@@ -2,7 +2,7 @@
 //! Commit. The effects of the other steps need no statements, and are in [`quorate_lwt::steps`].
 
 use super::bind::plans_of;
-use super::{Item, RoundContext, Rounds};
+use super::{BoundStatements, Item, RoundContext, Rounds};
 use crate::World;
 use crate::context::live_settings::violation_message;
 use crate::context::value_sizes::largest_value;
@@ -27,8 +27,10 @@ use std::sync::OnceLock;
 impl<'r> Item<'r> {
     /// Returns the step and its bound statements, if the request is a Commit.
     pub(super) fn commit(&self) -> Option<(&Commit, &Transaction<'r>)> {
-        match (self.queued.request.kind.step(), self.transaction.as_deref()) {
-            (Some(Step::Commit(commit)), Some(transaction)) => Some((commit, transaction)),
+        match (self.queued.request.kind.step(), &self.statements) {
+            (Some(Step::Commit(commit)), BoundStatements::Commit(bound)) => {
+                Some((commit, &**bound))
+            }
             _ => None,
         }
     }
@@ -78,7 +80,7 @@ impl<W: World> Rounds<W> {
         commit: &Commit,
         metadata: &Metadata,
         deadline: &OnceLock<Deadline>,
-    ) -> Result<Box<Transaction<'r>>, RequestError> {
+    ) -> Result<BoundStatements<'r>, RequestError> {
         let statements = plans_of(queued)?;
         let transaction = self.with_context(queued, deadline, WriteTimestamp::MIN, |context| {
             Transaction::bind(&statements, commit.seed, metadata, context)
@@ -100,7 +102,7 @@ impl<W: World> Rounds<W> {
                     .to_owned(),
             ));
         }
-        Ok(Box::new(transaction))
+        Ok(BoundStatements::Commit(Box::new(transaction)))
     }
 
     /// Completes the evaluation of a Commit.
