@@ -24,8 +24,11 @@ use crate::replica::acceptor::Refusal;
 use bytes::Bytes;
 use futures_util::future::poll_immediate;
 use quorate_cluster::{Metadata, Replica, TableSchema};
-use quorate_data::paxos_state::{Answer, Lock, PaxosInstance, RequestId, RequestKind, RoundReport};
+use quorate_data::paxos_state::{
+    Answer, Lock, Message, PaxosInstance, Reply, RequestId, RequestKind, RoundReport,
+};
 use quorate_data::read::Charge;
+use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::accept::{AcceptPlan, only_locks};
 use quorate_lwt::evaluate::{RoundReply, Snapshot};
 use quorate_lwt::extracts::disputed_reads;
@@ -34,7 +37,7 @@ use quorate_lwt::prepare::merge_reads;
 use quorate_lwt::steps::ends_transactions;
 use quorate_lwt::{Promises, ReplicaPromise, RequestState, RoundError, Voters};
 use quorate_query::{Conditional, Transaction};
-use quorate_types::{Epoch, HostId, ProtocolBug, RequestError, Token};
+use quorate_types::{Deadline, Epoch, HostId, ProtocolBug, RequestError, Token};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -367,6 +370,24 @@ impl<W: World> Rounds<W> {
             .await;
         self.state.on_committed();
         Ok(())
+    }
+
+    /// Asks one replica. Returns `None` if it gives no valid reply, or is silent while the round can do without it.
+    async fn ask_replica(
+        &self,
+        host: HostId,
+        message: &Message,
+        until: Deadline,
+    ) -> Result<Option<Reply>, RoundError> {
+        let context = &self.lwt.context;
+        let request = PeerRequest::Lwt(message.encode());
+        let call = pin!(context.calls.ask_peer(host, request, until));
+        let can_bypass = || self.lwt.can_bypass(&self.instance, host, &[]);
+        match context.silence.unless(call, can_bypass).await {
+            Some(Ok(PeerReply::Lwt(reply))) => Ok(Reply::decode(&reply).ok()),
+            Some(Err(failure)) if failure.is_stale => Err(RoundError::Outdated(host)),
+            _ => Ok(None),
+        }
     }
 
     /// Waits for the `next` reply in a phase that a replica has refused, or in which a call has failed. Returns `None`

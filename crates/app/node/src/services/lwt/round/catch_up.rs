@@ -9,11 +9,9 @@ use bytes::Bytes;
 use quorate_cluster::{Level, Metadata};
 use quorate_data::paxos_state::{Accepted, Message, Proposal, Reply};
 use quorate_data::{EncodedMutation, Entry, Mutation};
-use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::reproposal::{CatchUp, Reproposal};
 use quorate_lwt::{Promises, ReplicaPromise, RoundError};
 use quorate_types::{Deadline, Epoch, HostId};
-use std::pin::pin;
 
 /// The part of a decided change that has not been read yet.
 struct Unread {
@@ -128,15 +126,7 @@ impl<W: World> Rounds<W> {
         };
         let timeout = lwt.context.live.longer_write_timeout();
         let until = Deadline(lwt.context.now().after(timeout));
-        let request = PeerRequest::Lwt(message.encode());
-        let call = pin!(lwt.context.calls.ask_peer(host, request, until));
-        let can_bypass = || lwt.can_bypass(&self.instance, host, &[]);
-        let reply = match lwt.context.silence.unless(call, can_bypass).await {
-            Some(Ok(PeerReply::Lwt(reply))) => Reply::decode(&reply).ok(),
-            Some(Err(failure)) if failure.is_stale => return Err(RoundError::Outdated(host)),
-            _ => None,
-        };
-        match reply {
+        match self.ask_replica(host, &message, until).await? {
             Some(Reply::Decided(entries, count)) if (1..=asked).contains(&(count as usize)) => {
                 let count = count as usize;
                 Ok(DecidedPart { entries, count })

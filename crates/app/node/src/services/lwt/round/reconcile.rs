@@ -7,13 +7,11 @@ use futures_util::future::try_join_all;
 use quorate_data::paxos_state::{Message, Reply};
 use quorate_data::read::{Extractor, RoundRead};
 use quorate_data::{DataReply, ReadCommand};
-use quorate_internode::{PeerReply, PeerRequest};
 use quorate_lwt::extracts::replace_reply;
 use quorate_lwt::leader::RoundBallot;
 use quorate_lwt::prepare::{check_older, merge_page};
 use quorate_lwt::{ReplicaPromise, RoundError};
 use quorate_types::{Ballot, Deadline, HostId};
-use std::pin::pin;
 
 impl<W: World> Rounds<W> {
     /// Gives all promises the same, merged extract for the `disputed` reads.
@@ -72,15 +70,7 @@ impl<W: World> Rounds<W> {
             ballot,
             command: command.encode(),
         };
-        let request = PeerRequest::Lwt(message.encode());
-        let call = pin!(lwt.context.calls.ask_peer(host, request, until));
-        let can_bypass = || lwt.can_bypass(&self.instance, host, &[]);
-        let reply = match lwt.context.silence.unless(call, can_bypass).await {
-            Some(Ok(PeerReply::Lwt(reply))) => Reply::decode(&reply).ok(),
-            Some(Err(failure)) if failure.is_stale => return Err(RoundError::Outdated(host)),
-            _ => None,
-        };
-        match reply {
+        match self.ask_replica(host, &message, until).await? {
             Some(Reply::Page(page)) => {
                 DataReply::decode(page).map_err(|_| RoundError::Behind(vec![host]))
             }
