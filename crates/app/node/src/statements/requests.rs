@@ -29,6 +29,7 @@ mod modify;
 mod prepare;
 mod report;
 mod request_ids;
+mod rerun;
 mod route;
 mod row_limit;
 mod select;

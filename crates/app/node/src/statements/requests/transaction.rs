@@ -2,7 +2,6 @@
 
 mod checks;
 mod repetition;
-mod rerun;
 
 use super::conditional::forwarded_text_bytes;
 use super::guardrails::Guardrails;

@@ -3,9 +3,9 @@
 //! The mode decides whether a statement runs as a transaction, so the statement must be planned again from its text.
 //! A write that may have reached a replica never comes here: the coordinator sends the same mutation again.
 
+use super::{Executor, Request};
 use crate::World;
 use crate::services::prepared::CachedStatement;
-use crate::statements::requests::{Executor, Request};
 use quorate_query::{BoundValue, Plan};
 use quorate_request::Response;
 use quorate_types::RequestError;
@@ -13,7 +13,7 @@ use quorate_types::RequestError;
 impl<W: World> Executor<W> {
     /// Gives the request the current metadata if a mode has changed and `error` proves that nothing was written.
     /// Otherwise returns the error.
-    pub(in crate::statements::requests) fn restart(
+    pub(super) fn restart(
         &self,
         request: &mut Request<'_>,
         error: RequestError,
@@ -38,7 +38,7 @@ impl<W: World> Executor<W> {
     }
 
     /// Runs a statement that has failed with `error` again, once for each change of a mode.
-    pub(in crate::statements::requests) async fn run_again(
+    pub(super) async fn run_again(
         &self,
         request: &mut Request<'_>,
         cached: &CachedStatement,
