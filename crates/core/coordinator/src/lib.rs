@@ -50,7 +50,7 @@ pub use recovery::{Source, sources_cover_quorums, sources_suffice};
 pub use ring_pieces::{RingPieces, ring_pieces};
 pub use ring_read::RingRead;
 pub use silence::{ProbeRound, SilenceDetector};
-pub use table_mode::{check_mode, mode_has_changed};
+pub use table_mode::{check_mode, may_plan_again, mode_has_changed};
 
 use quorate_cluster::Replica;
 use smallvec::SmallVec;

@@ -14,6 +14,19 @@ pub fn mode_has_changed(table: &TableSchema) -> RequestError {
     ))
 }
 
+/// Returns whether a mode has changed since a request was `planned`, and its `error` proves that nothing was written.
+pub fn may_plan_again(error: &RequestError, planned: &Metadata, current: &Metadata) -> bool {
+    let has_no_effect = matches!(
+        error,
+        RequestError::Overloaded(_)
+            | RequestError::ConditionalTimeout {
+                is_applied: false,
+                ..
+            }
+    );
+    has_no_effect && current.transactions.periods != planned.transactions.periods
+}
+
 /// Rejects a new plain write to a transactional table, which would bypass the locks.
 ///
 /// # Errors

@@ -6,6 +6,7 @@
 use super::{Executor, Request};
 use crate::World;
 use crate::services::prepared::CachedStatement;
+use quorate_coordinator::may_plan_again;
 use quorate_query::{BoundValue, Plan};
 use quorate_request::Response;
 use quorate_types::RequestError;
@@ -19,16 +20,7 @@ impl<W: World> Executor<W> {
         error: RequestError,
     ) -> Result<(), RequestError> {
         let metadata = self.context.current_metadata();
-        let has_no_effect = matches!(
-            error,
-            RequestError::Overloaded(_)
-                | RequestError::ConditionalTimeout {
-                    is_applied: false,
-                    ..
-                }
-        );
-        if !has_no_effect || metadata.transactions.periods == request.metadata.transactions.periods
-        {
+        if !may_plan_again(&error, &request.metadata, &metadata) {
             return Err(error);
         }
         self.context.metrics.replanned();
