@@ -64,6 +64,11 @@ labels! {
     }
 }
 
+impl Operation {
+    /// The kinds whose latencies reports show as those of writes.
+    const WRITES: [Self; 3] = [Self::Write, Self::Conditional, Self::Transaction];
+}
+
 labels! {
     /// The outcome of a request.
     Outcome {
@@ -157,8 +162,6 @@ struct Tally {
     /// Speculative retries that lost, and those that won.
     speculated: [AtomicU64; 2],
     replanned: AtomicU64,
-    transaction_retries: AtomicU64,
-    transaction_recoveries: AtomicU64,
     /// Other threads take this lock only for a scrape.
     keyed: Mutex<KeyedStats>,
 }
@@ -275,20 +278,6 @@ impl Metrics {
     pub(crate) fn replanned(&self) {
         self.count(|tally| {
             tally.replanned.fetch_add(1, Relaxed);
-        });
-    }
-
-    /// Counts an attempt of a transaction after its first.
-    pub(crate) fn transaction_retried(&self) {
-        self.count(|tally| {
-            tally.transaction_retries.fetch_add(1, Relaxed);
-        });
-    }
-
-    /// Counts a lock or commit record that this node resolved in place of the transaction's coordinator.
-    pub(crate) fn transaction_recovered(&self) {
-        self.count(|tally| {
-            tally.transaction_recoveries.fetch_add(1, Relaxed);
         });
     }
 
@@ -455,10 +444,6 @@ impl Metrics {
         }
         let replanned = self.sum(|tally| Some(&tally.replanned));
         samples.put(&catalogue::REPLANNED, &[], replanned);
-        let retries = self.sum(|tally| Some(&tally.transaction_retries));
-        samples.put(&catalogue::TRANSACTION_RETRIES, &[], retries);
-        let recoveries = self.sum(|tally| Some(&tally.transaction_recoveries));
-        samples.put(&catalogue::TRANSACTION_RECOVERIES, &[], recoveries);
         for (index, reason) in Dropped::LABELS.iter().enumerate() {
             samples.put(
                 &catalogue::DROPPED,

@@ -50,8 +50,7 @@ impl Metrics {
             self.distribution(|keyed| keyed.durations.get(operation as usize))
         };
         totals.latencies.reads = durations(Operation::Read);
-        totals.latencies.writes = durations(Operation::Write);
-        for operation in [Operation::Conditional, Operation::Transaction] {
+        for operation in Operation::WRITES {
             totals.latencies.writes.add(&durations(operation));
         }
         for outcome in [HintOutcome::Expired, HintOutcome::Refused] {

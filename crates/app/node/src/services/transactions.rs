@@ -35,7 +35,7 @@ use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -83,6 +83,10 @@ pub(crate) struct TransactionService<W: World> {
     resolving: Mutex<BTreeSet<(PaxosInstance, RequestId)>>,
     /// Whether the engine had lost writes at startup, and so perhaps markers.
     has_lost_writes: bool,
+    /// The attempts of transactions after their first.
+    retries: AtomicU64,
+    /// The locks and commit records that this node has resolved in place of their coordinators.
+    recoveries: AtomicU64,
 }
 
 impl<W: World> TransactionService<W> {
@@ -97,6 +101,8 @@ impl<W: World> TransactionService<W> {
             lwt: lwt.clone(),
             resolving: Mutex::default(),
             has_lost_writes: quorate_engine::Health::lost_writes(context.engine()).is_some(),
+            retries: AtomicU64::new(0),
+            recoveries: AtomicU64::new(0),
         })
     }
 
@@ -259,8 +265,12 @@ impl<W: World> TransactionService<W> {
 }
 
 impl<W: World> MetricSource for TransactionService<W> {
-    /// Adds the gauges of this replica's locks to `samples`.
+    /// Adds the counters, and the gauges of this replica's locks, to `samples`.
     fn write_metrics(&self, samples: &mut Samples) {
+        let retries = self.retries.load(Ordering::Relaxed);
+        samples.put(&catalogue::TRANSACTION_RETRIES, &[], retries as f64);
+        let recoveries = self.recoveries.load(Ordering::Relaxed);
+        samples.put(&catalogue::TRANSACTION_RECOVERIES, &[], recoveries as f64);
         let mut locks = self.context.markers.open();
         locks.retain(|marker| marker.lock.is_some());
         samples.put(&catalogue::TRANSACTION_LOCKS, &[], locks.len() as f64);
@@ -363,7 +373,7 @@ impl<W: World> Run<'_, W> {
             }
         }
         if coordinator.attempts() > 0 {
-            context.metrics.transaction_retried();
+            self.service.retries.fetch_add(1, Ordering::Relaxed);
         }
         self.serial.metadata = metadata;
         self.read_bytes = AtomicUsize::new(0);

@@ -17,6 +17,7 @@ use quorate_transaction::{Call, Resolver};
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Deadline, RequestError, Token, TokenRange};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The silence after which a coordinator counts as stopped. A wrong guess only costs its attempt.
@@ -246,7 +247,7 @@ impl<W: World> TransactionService<W> {
             resolver.on_replies(self.send_internal(calls).await);
         }
         if resolver.has_succeeded() {
-            self.context.metrics.transaction_recovered();
+            self.recoveries.fetch_add(1, Ordering::Relaxed);
         }
         resolver.has_succeeded()
     }
