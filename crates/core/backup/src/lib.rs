@@ -26,6 +26,7 @@ mod retention;
 mod succession;
 mod summary;
 mod transactions;
+mod write_selector;
 
 pub use branch::{Branch, continues_original, lineages_before_copies, lineages_of_originals};
 pub use choice::{Choice, Layer, is_covered, replay_bases};
@@ -48,5 +49,7 @@ pub use retention::{InvalidRetention, Retention, last_backup_holding_log, log_ne
 pub use succession::{LaterBackup, later_backups};
 pub use summary::{Summary, import_cluster_id};
 pub use transactions::{
-    InvalidLog, TransactionCut, cut_secs, is_partly_applied, undecided_rows, without_locks,
+    InvalidLog, RelatedBackups, TransactionCut, cut_secs, is_partly_applied, partial_warning,
+    rounding_warning, undecided_rows, unreplaced_warning, without_locks,
 };
+pub use write_selector::WriteSelector;

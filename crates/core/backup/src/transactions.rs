@@ -12,6 +12,10 @@
 //!   or committed it. A copy from a repair is not replayed, because it may be a part of a later transaction.
 //! * **TB2** A round that was decided before the cut is replayed with all writes of its commit records.
 
+mod warnings;
+
+pub use warnings::{RelatedBackups, partial_warning, rounding_warning, unreplaced_warning};
+
 use crate::REPLAY_MARGIN_SECS;
 use bytes::Bytes;
 use quorate_cluster::Period;

@@ -1,12 +1,12 @@
 //! The operator's commands. Each validates its request and commits one metadata entry. Those that start a job return
 //! its ID without waiting for it.
 
-use super::sources::{Planner, Provenance, ResolvedSource, partial_warning, unreplaced_warning};
+use super::sources::{Planner, Provenance, ResolvedSource};
 use super::{BackupError, BackupService};
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::world::random_bytes;
-use quorate_backup::Retention;
+use quorate_backup::{Retention, partial_warning, unreplaced_warning};
 use quorate_cluster::{
     BackupChange, Change, JobOutcome, Level, Metadata, RestoreOptions, RestorePlan, RestoreSource,
     RestoreState, Schedule, Selection, StagingTable, Task, Transformation,
@@ -331,10 +331,7 @@ impl<W: World> BackupService<W> {
                 let schemas = tables
                     .iter()
                     .filter_map(|table| found.catalog.table_by_id(table.source));
-                let names = schemas
-                    .filter(|schema| schema.is_transactional())
-                    .map(|schema| schema.full_name());
-                found.warnings.extend(partial_warning(names.collect()));
+                found.warnings.extend(partial_warning(schemas));
             } else {
                 found.catalog.check_covers(&tables, has)?;
             }

@@ -5,15 +5,14 @@ use super::later_catalogs::LaterCatalogs;
 use super::point_in_time::PlannedReplay;
 use super::{ArchiveReader, BackupError, BackupService};
 use crate::World;
-use quorate_backup::{Choice, Layer, Manifest, Summary, cut_secs, is_covered, replay_bases};
-use quorate_cluster::{
-    BackupSource, LogReplay, LostRange, Metadata, RestoreSource, Selection, StagingTable,
-    TableSchema,
+use quorate_backup::{
+    Choice, Layer, Manifest, RelatedBackups, Summary, is_covered, partial_warning, replay_bases,
+    rounding_warning,
 };
+use quorate_cluster::{BackupSource, LogReplay, LostRange, Metadata, RestoreSource, Selection};
 use quorate_repository::{Repository, RepositoryError};
 use quorate_types::TableId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// The backups of a restore, and the rows that they lack. Tables have their original names.
 #[derive(Debug, Clone, Default)]
@@ -68,49 +67,11 @@ struct Draft {
     has_all_roles: bool,
     later_catalogs: LaterCatalogs,
     sources: Vec<BackupSource>,
-    /// The end time of each backup that provides transactional tables, by its ID.
-    transactional_backups: BTreeMap<String, u32>,
+    related_backups: RelatedBackups,
     archived_until_secs: Option<u32>,
     bytes: BTreeMap<TableId, u64>,
     provenance: Provenance,
     warnings: Vec<String>,
-}
-
-/// Returns the warning for the transactional tables of which a restore may lack rows, if there are any.
-pub(super) fn partial_warning(mut tables: Vec<String>) -> Option<String> {
-    tables.sort();
-    (!tables.is_empty()).then(|| {
-        format!(
-            "with --allow-partial, missing rows can split the transactions of {}",
-            tables.join(", ")
-        )
-    })
-}
-
-/// Returns the warning for a restore that replaces some transactional tables and keeps others.
-pub(super) fn unreplaced_warning(metadata: &Metadata, restored: &[StagingTable]) -> Option<String> {
-    let restored: BTreeSet<(&str, &str)> = restored
-        .iter()
-        .map(|table| (&table.keyspace[..], &table.name[..]))
-        .collect();
-    let is_replaced =
-        |table: &&Arc<TableSchema>| restored.contains(&(&table.keyspace[..], &table.name[..]));
-    let (replaced, kept): (Vec<_>, Vec<_>) = metadata
-        .keyspaces
-        .base_tables()
-        .filter(|table| table.is_transactional())
-        .partition(is_replaced);
-    let names = |tables: &[&Arc<TableSchema>]| {
-        let names: Vec<_> = tables.iter().map(|table| table.full_name()).collect();
-        names.join(", ")
-    };
-    (!replaced.is_empty() && !kept.is_empty()).then(|| {
-        format!(
-            "replacing {} but not {} splits any later transaction that wrote to both",
-            names(&replaced),
-            names(&kept)
-        )
-    })
 }
 
 impl<W: World> Planner<'_, W> {
@@ -311,13 +272,11 @@ impl<W: World> Planner<'_, W> {
                 mut rounded_tables,
             } = planned;
             rounded_tables.retain(is_needed);
-            if !rounded_tables.is_empty() {
-                draft.warnings.push(format!(
-                    "the time is rounded down to {} for the transactional tables, so that no transaction is split: {}",
-                    time(cut_secs(at_secs).max(backup.started_secs)),
-                    rounded_tables.join(", ")
-                ));
-            }
+            draft.warnings.extend(rounding_warning(
+                &rounded_tables,
+                at_secs,
+                backup.started_secs,
+            ));
             let layer = Layer {
                 backup: backup.clone(),
                 tables: catalog
@@ -367,15 +326,9 @@ impl<W: World> Planner<'_, W> {
             .filter(|(_, name)| layer.tables.contains(name))
             .collect();
         let catalog = catalog.catalog(self.selection, |table| names.contains_key(&table.id));
-        if catalog
-            .keyspaces
-            .base_tables()
-            .any(|table| table.is_transactional())
-        {
-            draft
-                .transactional_backups
-                .insert(backup.id.clone(), backup.ended_secs);
-        }
+        draft
+            .related_backups
+            .add(&backup.id, backup.ended_secs, &catalog);
         let catalog = self
             .protect(draft, backup, catalog, replay.is_some())
             .await?;
@@ -487,24 +440,14 @@ impl<W: World> Planner<'_, W> {
         let (Some(catalog), [newest, older @ ..]) = (draft.catalog, &draft.sources[..]) else {
             return Err(self.refusal(&format!("there is no such backup of {}", self.selection)));
         };
-        // A replay brings all backups to the same cut, unless one of them may have passed it.
-        let backups = &draft.transactional_backups;
-        let cut = self.at_secs.map_or(0, cut_secs);
-        if backups.len() > 1 && backups.values().any(|ended_secs| *ended_secs >= cut) {
-            let ids: Vec<_> = backups.keys().map(String::as_str).collect();
-            draft.warnings.push(format!(
-                "transactional tables are restored from different backups ({}), so a transaction that wrote to several of them may be split; to avoid that, name one backup as {}/ID",
-                ids.join(", "),
-                self.name
-            ));
-        }
+        draft
+            .warnings
+            .extend(draft.related_backups.warning(self.name, self.at_secs));
         let damaged = catalog
             .keyspaces
             .base_tables()
-            .filter(|table| table.is_transactional())
-            .map(|table| table.full_name())
-            .filter(|name| draft.provenance.lost.contains_key(name));
-        draft.warnings.extend(partial_warning(damaged.collect()));
+            .filter(|table| draft.provenance.lost.contains_key(&table.full_name()));
+        draft.warnings.extend(partial_warning(damaged));
         let mut description = format!("backup {}/{}", self.name, newest.backup);
         if !older.is_empty() {
             description = format!("{description} and {} older", older.len());

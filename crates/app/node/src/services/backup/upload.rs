@@ -425,7 +425,7 @@ impl<W: World> Worker<W> {
             cluster_name: metadata.cluster_name.clone(),
             scope: task.selection.to_string(),
             started_secs: task.started_secs,
-            started_epoch: (metadata.level >= Level::TRANSACTIONS).then_some(self.id.0),
+            started_epoch: (metadata.level >= Level::LOG_CUTS).then_some(self.id.0),
             ended_secs: self.service.log.now_secs(),
             omitted,
             replaced,

@@ -1,15 +1,14 @@
 //! Replays the archived commit logs of all nodes into this node's ranges of the staging tables. Merging is commutative
-//! and idempotent, so neither the order nor the copies from other replicas matter. [`TransactionCut`] chooses the
-//! writes to transactional tables, and [`Overlap`] excludes those that precede the backup.
+//! and idempotent, so neither the order nor the copies from other replicas matter. [`WriteSelector`] chooses the
+//! writes, and [`Overlap`] excludes those that precede the backup.
 
 use super::Step;
 use super::from_backup::Source;
 use crate::World;
 use crate::services::backup::BackupError;
 use crate::services::backup::archive_reader::{catalog_of, read_catalog};
-use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate_backup::{LogIndex, LogName, Manifest, Overlap, TransactionCut, shift_expiry};
+use quorate_backup::{LogIndex, LogName, Manifest, Overlap, WriteSelector, shift_expiry};
 use quorate_cluster::{Level, LogReplay};
 use quorate_data::Mutation;
 use quorate_types::{ClusterId, Epoch, NowInSeconds, TableId, Token, TokenRange};
@@ -38,29 +37,6 @@ fn target_of(targets: &BTreeMap<TableId, Target>, table: TableId, token: Token) 
     })
 }
 
-/// Returns the writes without Paxos state that a logged mutation adds to this node's ranges.
-fn select(
-    targets: &BTreeMap<TableId, Target>,
-    cut: Option<&mut TransactionCut>,
-    logged_secs: u32,
-    bytes: &Bytes,
-) -> Result<Vec<Mutation>, BackupError> {
-    let is_needed = |table, token| target_of(targets, table, token).is_some();
-    if let Some(cut) = cut {
-        return cut.select(logged_secs, bytes, is_needed).map_err(corrupt);
-    }
-    let (table, _, token) = Mutation::peek(bytes).map_err(corrupt)?;
-    if !is_needed(table, token) {
-        return Ok(Vec::new());
-    }
-    let mut mutation = Mutation::decode(bytes.clone()).map_err(corrupt)?;
-    if mutation.has_paxos_state() {
-        mutation.entries.pop();
-    }
-    mutation.remove_changes();
-    Ok(vec![mutation])
-}
-
 impl<W: World> Step<'_, W> {
     /// The checkpoint counts the objects after the `chunks` of the backup.
     pub(super) async fn replay_log(
@@ -87,9 +63,15 @@ impl<W: World> Step<'_, W> {
             .begin(done as u64, replay.objects, worker.context().now());
         let overlap = Overlap::new(manifest, &catalog, replay, &names);
         drop(catalog);
-        let mut cut = self.cut(source, manifest, cluster, &names, replay).await?;
-        // The cut remembers proposals from one object to the next, so it must see the finished objects again.
-        let first = if cut.is_some() { 0 } else { done };
+        let mut selector = self
+            .selector(source, manifest, cluster, &names, replay)
+            .await?;
+        let is_needed = |table, token| target_of(&targets, table, token).is_some();
+        let first = if selector.needs_earlier_objects() {
+            0
+        } else {
+            done
+        };
         let mut repeated = done - first;
         let mut objects = source
             .repository
@@ -103,13 +85,11 @@ impl<W: World> Step<'_, W> {
                 return Ok(replica.sync_log().await?);
             };
             let contents = contents?;
-            if let Some(cut) = &mut cut {
-                cut.begin_object(name.from.secs);
-            }
+            selector.begin_object(name.from.secs);
             for group in contents.mutations.chunks(MUTATIONS_AT_ONCE) {
                 let mut selected = Vec::new();
                 for (secs, bytes) in group.iter().filter(|(secs, _)| *secs < replay.until_secs) {
-                    let mut writes = select(&targets, cut.as_mut(), *secs, bytes)?;
+                    let mut writes = selector.select(*secs, bytes, is_needed).map_err(corrupt)?;
                     writes.retain(|write| !overlap.skips(&name, *secs, write));
                     selected.extend(writes);
                 }
@@ -161,26 +141,25 @@ impl<W: World> Step<'_, W> {
         targets.collect()
     }
 
-    /// Returns the cut, if a restored table has been transactional. It depends only on the planned objects, so all nodes
-    /// have the same.
-    async fn cut(
+    /// Returns the selector of the writes. It depends only on the planned objects, so all nodes have the same.
+    async fn selector(
         &self,
         source: &Source,
         manifest: &Manifest,
         cluster: ClusterId,
         names: &[LogName],
         replay: &LogReplay,
-    ) -> Result<Option<TransactionCut>, BackupError> {
-        if self.metadata.level < Level::TRANSACTIONS {
-            return Ok(None);
+    ) -> Result<WriteSelector, BackupError> {
+        if self.metadata.level < Level::LOG_CUTS {
+            return Ok(WriteSelector::default());
         }
         let index = LogIndex::new(names, manifest.header.started_secs, replay.until_secs);
         let Some(last) = index.periods().pop() else {
-            return Ok(None);
+            return Ok(WriteSelector::default());
         };
         let catalog = read_catalog(&source.repository, cluster, last.catalog).await?;
         let tables = self.state.tables.iter().map(|table| table.source);
-        Ok(index.transaction_cut(manifest, &catalog, tables))
+        Ok(WriteSelector::new(&index, manifest, &catalog, tables))
     }
 
     /// Returns a mutation as it applies to its staging table, or `None` if it is empty or precedes a TRUNCATE.
