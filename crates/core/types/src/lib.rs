@@ -7,6 +7,7 @@
 
 mod consistency;
 mod error;
+pub mod history;
 mod ids;
 mod murmur3;
 mod pasted_text;

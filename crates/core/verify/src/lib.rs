@@ -20,10 +20,11 @@ mod superseded;
 mod test_support;
 
 pub use cells::Cells;
-pub use checker::{Checker, Report, StaleReads, Violation};
+pub use checker::Checker;
 pub use history::{HistoryPage, Sample, SampledHistory};
 pub use losses::Losses;
 pub use operation::{Claim, Operation, SessionOrder};
+pub use quorate_types::history::{Report, StaleReads, Violation};
 pub use range_status::{Cause, Obstacle, RangeStatus};
 pub use record::{Fingerprint, Kind, RowKey, RowRecord, purge_horizon};
 pub use sampling::{RateLimit, is_sampled};
