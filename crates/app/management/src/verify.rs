@@ -98,23 +98,7 @@ fn obstacle(Obstacle { cause, node }: Obstacle, metadata: &Metadata) -> wire::Ob
 }
 
 fn history(result: &Verification) -> wire::History {
-    let report = &result.history;
-    let examples = report.examples.iter().map(|violation| wire::Violation {
-        guarantee: violation.guarantee.to_owned(),
-        earlier: operation(result, violation.earlier as usize),
-        read: operation(result, violation.read as usize),
-        expected_timestamp: violation.expected,
-        found_timestamp: violation.found,
-    });
-    wire::History {
-        operations: report.operations,
-        writes: report.writes,
-        ok: report.ok,
-        stale: report.stale,
-        violations: report.violations,
-        unchecked: report.unchecked(),
-        examples: examples.collect(),
-    }
+    wire::History::from_report(&result.history, |id| operation(result, id as usize))
 }
 
 fn operation(result: &Verification, index: usize) -> Option<wire::Operation> {

@@ -8,6 +8,7 @@ mod codec;
 pub mod compression;
 mod consistency;
 mod error;
+mod history;
 mod text;
 #[allow(
     missing_docs,

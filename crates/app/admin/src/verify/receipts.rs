@@ -112,22 +112,7 @@ fn outcome(
     quoted: &BTreeMap<u64, wire::Operation>,
     truncated: Option<u64>,
 ) -> Outcome {
-    let examples = report.examples.iter().map(|violation| wire::Violation {
-        guarantee: violation.guarantee.to_owned(),
-        earlier: quoted.get(&violation.earlier).cloned(),
-        read: quoted.get(&violation.read).cloned(),
-        expected_timestamp: violation.expected,
-        found_timestamp: violation.found,
-    });
-    let history = wire::History {
-        operations: report.operations,
-        writes: report.writes,
-        ok: report.ok,
-        stale: report.stale,
-        violations: report.violations,
-        unchecked: report.unchecked(),
-        examples: examples.collect(),
-    };
+    let history = wire::History::from_report(report, |line| quoted.get(&line).cloned());
     let mut lines = history::violations(&history);
     lines.extend(history::counts("Receipts", &history));
     for (label, number) in [
