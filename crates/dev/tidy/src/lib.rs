@@ -8,6 +8,7 @@
 //! | [`layers`] | a module of a large crate that imports from a higher layer |
 //! | [`cycles`] | a new import cycle among the modules of a crate |
 //! | [`methods`] | too many methods on a type, or a `Deref` to the node's context |
+//! | [`mentions`] | a further file of the node that names change feeds or transactions |
 //! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
 //! | [`invariants`] | a duplicate or undefined invariant id, an invariant that no assertion or test checks |
 //! | [`documents`] | dead relative links, oversized files |
@@ -29,6 +30,7 @@ pub mod invariants;
 pub mod layers;
 pub mod lengths;
 pub mod limits;
+pub mod mentions;
 pub mod methods;
 mod modules;
 pub mod repository;

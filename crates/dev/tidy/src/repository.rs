@@ -10,6 +10,7 @@ use crate::bugs::Bugs;
 use crate::cycles::{ACCEPTED_CYCLES, Cycles};
 use crate::invariants::Invariants;
 use crate::limits::Limits;
+use crate::mentions::{ACCEPTED_MENTIONS, Mentions};
 use crate::words::Words;
 use crate::{Finding, dependencies, documents, features, layers, lengths, methods, sources, steps};
 
@@ -47,6 +48,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     let mut invariants = Invariants::default();
     let mut lengths = Lengths::default();
     let mut limits = Limits::default();
+    let mut mentions = Mentions::new(ACCEPTED_MENTIONS);
     let mut methods = methods::Methods::default();
     let mut words = Words::default();
     for place in tracked_files(top)? {
@@ -79,6 +81,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
             bugs.add(&place, &text);
             invariants.add(&place, &text);
             lengths.add(&place, &text);
+            mentions.add(&place, &text);
             methods.add(&place, &text);
         }
     }
@@ -86,6 +89,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     report.findings.extend(cycles.check(ACCEPTED_CYCLES));
     report.findings.extend(invariants.check());
     report.findings.extend(limits.check());
+    report.findings.extend(mentions.check());
     report.findings.extend(methods.check());
     report.findings.extend(words.check());
     report.notes.extend(steps::compare(&in_code, &in_document));
