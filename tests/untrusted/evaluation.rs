@@ -213,6 +213,21 @@ fn load_rejects_only_the_row_that_outgrows_a_write() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
+fn load_rejects_only_the_row_that_outgrows_memory() -> anyhow::Result<()> {
+    with_node(Setup::nodes(1), async |cluster| {
+        let request = load("t", [1, 1_900_000, 1_000].map(integer_list).to_vec());
+        let mut node = cluster.direct(1)?;
+        let rejected = node.service.load(request).await?.into_inner().rejected;
+        ensure!(
+            matches!(&rejected[..], [only] if only.row == 1 && only.reason.contains("bytes of memory, the limit")),
+            "{rejected:?}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
 fn grpc_result_with_too_many_parts_is_refused() -> anyhow::Result<()> {
     with_node(Setup::nodes(1), async |cluster| {
         let node = cluster.direct(1)?;

@@ -7,6 +7,9 @@
 //! other connections have exhausted the budget. This also keeps most requests from touching the node's
 //! counter, which all threads share.
 //!
+//! Each request also has a counter of its own ([`Share::for_request`]). It distinguishes a request that has to wait for
+//! others from one that no retry can fit.
+//!
 //! Change feeds stay open and read without being asked, so `feeds.rs` limits their part of the budget.
 //!
 //! # Invariants
@@ -54,7 +57,14 @@ pub struct Memory {
 
 /// One connection's share of the memory budget. Clones refer to the same account.
 #[derive(Debug, Clone)]
-pub struct Share(Arc<Account>);
+pub struct Share(Arc<Scope>);
+
+#[derive(Debug)]
+struct Scope {
+    account: Arc<Account>,
+    /// The bytes of the one request that uses this share, or `None` if the whole connection uses it.
+    request_bytes: Option<AtomicUsize>,
+}
 
 #[derive(Debug)]
 struct Account {
@@ -72,7 +82,7 @@ pub struct Reservation {
     bytes: usize,
 }
 
-/// The error for an exhausted client memory budget. A retry may succeed later or on another node.
+/// The error for an exhausted client memory budget. Except for `TooLarge`, a retry may succeed later or on another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum MemoryExhausted {
     /// Requests have used up the budget.
@@ -80,6 +90,14 @@ pub enum MemoryExhausted {
         "The node is overloaded: client requests need more than its limit of {bytes_max} bytes of memory; retry later"
     )]
     Budget {
+        /// The size of the budget in bytes.
+        bytes_max: usize,
+    },
+    /// The request would exceed the budget even if it were the only one.
+    #[error(
+        "The request alone needs more than {bytes_max} bytes of memory, the limit client_memory_bytes: use fewer or smaller values, or split the request"
+    )]
+    TooLarge {
         /// The size of the budget in bytes.
         bytes_max: usize,
     },
@@ -108,7 +126,10 @@ pub enum MemoryExhausted {
 
 impl From<MemoryExhausted> for RequestError {
     fn from(exhausted: MemoryExhausted) -> Self {
-        Self::Overloaded(exhausted.to_string())
+        match exhausted {
+            MemoryExhausted::TooLarge { .. } => Self::Invalid(exhausted.to_string()),
+            _ => Self::Overloaded(exhausted.to_string()),
+        }
     }
 }
 
@@ -151,42 +172,64 @@ impl Memory {
     }
 
     fn account(self: &Arc<Self>, purpose: Purpose) -> Share {
-        Share(Arc::new(Account {
+        let account = Arc::new(Account {
             memory: Arc::clone(self),
             used: AtomicUsize::new(0),
             purpose,
             feed_pages: OnceLock::new(),
+        });
+        Share(Arc::new(Scope {
+            account,
+            request_bytes: None,
         }))
     }
 }
 
 impl Share {
+    /// Returns the share of one request of this connection, whose message already holds `message_bytes`.
+    #[inline]
+    #[must_use]
+    pub fn for_request(&self, message_bytes: usize) -> Self {
+        Self(Arc::new(Scope {
+            account: Arc::clone(&self.0.account),
+            request_bytes: Some(AtomicUsize::new(message_bytes)),
+        }))
+    }
+
+    /// Returns whether an error is that of a request whose reservations together exceed the budget. The request may
+    /// still succeed if it does less at once.
+    #[cold]
+    pub fn is_too_large(&self, error: &RequestError) -> bool {
+        let bytes_max = self.0.account.memory.bytes_max;
+        *error == RequestError::from(MemoryExhausted::TooLarge { bytes_max })
+    }
+
     /// Returns a number that identifies the connection while it is open. Two connections rarely have the same.
     pub fn connection_id(&self) -> u32 {
-        (Arc::as_ptr(&self.0).addr() / size_of::<Account>()) as u32
+        (Arc::as_ptr(&self.0.account).addr() / size_of::<Account>()) as u32
     }
 
     /// Returns the bytes reserved by the connection.
     #[inline]
     pub fn used(&self) -> usize {
-        self.0.used.load(Ordering::Relaxed)
+        self.0.account.used.load(Ordering::Relaxed)
     }
 
     /// Returns the connection's limit for concurrent requests. At the limit, it starts no further request.
     #[inline]
     pub fn bytes_max(&self) -> usize {
-        (self.0.memory.bytes_max / 8).min(SHARE_BYTES_MAX)
+        (self.0.account.memory.bytes_max / 8).min(SHARE_BYTES_MAX)
     }
 
     /// Returns the maximum size of one request's result.
     #[inline]
     pub fn result_bytes_max(&self) -> usize {
-        (self.0.memory.bytes_max / 2).min(RESULT_BYTES_MAX)
+        (self.0.account.memory.bytes_max / 2).min(RESULT_BYTES_MAX)
     }
 
     /// Returns the maximum size of the values that one step of a request builds.
     pub fn evaluation_bytes_max(&self) -> usize {
-        (self.0.memory.bytes_max / 4 * 3).min(EVALUATION_BYTES_MAX)
+        (self.0.account.memory.bytes_max / 4 * 3).min(EVALUATION_BYTES_MAX)
     }
 
     /// Returns the size at which a page ends now, even if it has fewer rows than were asked for.
@@ -195,7 +238,7 @@ impl Share {
     /// half stays available for pages of the usual size.
     #[inline]
     pub fn page_bytes_max(&self) -> usize {
-        let memory = &self.0.memory;
+        let memory = &self.0.account.memory;
         if memory.is_short() || memory.used() > memory.bytes_max / 2 {
             return PAGE_BYTES;
         }
@@ -205,13 +248,13 @@ impl Share {
     /// Returns an empty reservation for a request that is still arriving. It is charged to the node but not to
     /// this connection, because the connection must still be read for the request to complete.
     pub fn arriving(&self) -> Reservation {
-        self.0.memory.share().nothing()
+        self.0.account.memory.share().nothing()
     }
 
     /// Fails if the node is critically short of memory, because writes stay in memory after they are acknowledged.
     #[inline]
     pub fn check_writable(&self) -> Result<(), RequestError> {
-        if self.0.memory.is_critical.load(Ordering::Relaxed) {
+        if self.0.account.memory.is_critical.load(Ordering::Relaxed) {
             let message = "The node is close to its memory limit and is temporarily rejecting writes; retry later";
             return Err(RequestError::Overloaded(message.to_owned()));
         }
@@ -244,9 +287,9 @@ impl Share {
     /// Returns whether this connection exceeds its free allowance while the node's budget is nearly exhausted,
     /// or that of change feeds, so that it may cause other requests to be rejected.
     pub fn is_blocking_others(&self) -> bool {
-        let memory = &self.0.memory;
+        let memory = &self.0.account.memory;
         let is_exhausted = memory.used() > memory.bytes_max / 8 * 7;
-        let pages = self.0.feed_pages.get();
+        let pages = self.0.account.feed_pages.get();
         let has_pages = pages.is_some_and(|pages| !pages.is_within_free_allowance());
         if has_pages {
             is_exhausted || !self.may_start_feed_page()
@@ -257,8 +300,11 @@ impl Share {
 
     /// Adds `bytes` to the counters. They are added even if the budget is exceeded and an error is returned.
     fn add(&self, bytes: usize) -> Result<(), MemoryExhausted> {
-        let account = &*self.0;
+        let account = &*self.0.account;
         if let Some(counter) = account.feed_counter() {
+            counter.fetch_add(bytes, Ordering::Relaxed);
+        }
+        if let Some(counter) = &self.0.request_bytes {
             counter.fetch_add(bytes, Ordering::Relaxed);
         }
         let before = account.used.fetch_add(bytes, Ordering::Relaxed);
@@ -283,8 +329,11 @@ impl Share {
     }
 
     fn subtract(&self, bytes: usize) {
-        let account = &*self.0;
+        let account = &*self.0.account;
         if let Some(counter) = account.feed_counter() {
+            counter.fetch_sub(bytes, Ordering::Relaxed);
+        }
+        if let Some(counter) = &self.0.request_bytes {
             counter.fetch_sub(bytes, Ordering::Relaxed);
         }
         let before = account.used.fetch_sub(bytes, Ordering::Relaxed);
@@ -313,13 +362,41 @@ impl Reservation {
             let more = bytes - self.bytes;
             if let Err(exhausted) = share.add(more) {
                 share.subtract(more);
-                return Err(exhausted);
+                return Err(self.refusal(more, exhausted));
             }
         } else {
             share.subtract(self.bytes - bytes);
         }
         self.bytes = bytes;
         Ok(())
+    }
+
+    /// Returns the error for a failure to grow by `more` bytes.
+    #[cold]
+    fn refusal(&self, more: usize, exhausted: MemoryExhausted) -> MemoryExhausted {
+        let bytes_max = self.budget_bytes();
+        if round_down(self.request_bytes() + more) > bytes_max {
+            return MemoryExhausted::TooLarge { bytes_max };
+        }
+        exhausted
+    }
+
+    fn budget_bytes(&self) -> usize {
+        let share = self.share.as_ref();
+        share.map_or(usize::MAX, |share| share.0.account.memory.bytes_max)
+    }
+
+    /// Returns the size of all reservations of this one's request, or its own size if it belongs to no request.
+    fn request_bytes(&self) -> usize {
+        let share = self.share.as_ref();
+        let counter = share.and_then(|share| share.0.request_bytes.as_ref());
+        counter.map_or(self.bytes, |counter| counter.load(Ordering::Relaxed))
+    }
+
+    /// Returns the size up to which this reservation and the others of its request leave an eighth of the budget free.
+    pub fn fair_bytes_max(&self) -> usize {
+        let others = self.request_bytes().saturating_sub(self.bytes);
+        (self.budget_bytes() / 8 * 7).saturating_sub(others)
     }
 
     /// Like [`Self::resize`], but succeeds even beyond the budget. For small buffers that are already
@@ -338,7 +415,8 @@ impl Reservation {
         self.bytes
     }
 
-    /// Merges another reservation of the same connection into this one.
+    /// Merges another reservation of the same connection into this one. If this one belongs to a request, the other
+    /// must belong to the same.
     #[inline]
     pub fn absorb(&mut self, mut other: Self) {
         if self.share.is_some() {
@@ -371,7 +449,7 @@ mod tests {
         let memory = Memory::new(64 * MIB);
         let racing = memory.share();
         // The first half of `add`, interrupted by a release on another thread.
-        racing.0.used.fetch_add(MIB, Ordering::Relaxed);
+        racing.0.account.used.fetch_add(MIB, Ordering::Relaxed);
         racing.subtract(MIB);
         assert_eq!(memory.used(), 0);
         assert!(memory.share().hold(FREE_BYTES).is_ok());
@@ -412,6 +490,27 @@ mod tests {
         assert_eq!(small.resize(FREE_BYTES).unwrap_err(), full);
         drop(held);
         assert!(small.resize(MIB).is_ok());
+    }
+
+    #[test]
+    fn request_is_overloaded_only_if_it_would_fit_alone() {
+        let memory = Memory::new(8 * MIB);
+        let (connection, bytes_max) = (memory.share(), 8 * MIB);
+        let too_large = MemoryExhausted::TooLarge { bytes_max };
+        assert_eq!(connection.hold(9 * MIB).unwrap_err(), too_large);
+        let message = connection.hold(2 * MIB).unwrap();
+        let request = connection.for_request(message.bytes());
+        let first = request.hold(3 * MIB).unwrap();
+        assert_eq!(request.nothing().fair_bytes_max(), 2 * MIB);
+        let other = connection.for_request(0).hold(2 * MIB).unwrap();
+        let busy = RequestError::from(request.hold(3 * MIB).unwrap_err());
+        assert!(matches!(busy, RequestError::Overloaded(_)) && !request.is_too_large(&busy));
+        let never = RequestError::from(request.hold(4 * MIB).unwrap_err());
+        assert!(matches!(never, RequestError::Invalid(_)) && request.is_too_large(&never));
+        drop((first, other));
+        assert!(request.hold(6 * MIB).is_ok());
+        memory.set_short(true);
+        assert_eq!(request.hold(7 * MIB).unwrap_err(), too_large);
     }
 
     #[test]

@@ -120,11 +120,11 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Adds the caller's details to the options of a request.
+    /// Adds the caller's details to the options of a request, whose message holds `message`.
     #[inline]
-    pub(crate) fn complete(&self, options: &mut Options) {
+    pub(crate) fn complete(&self, options: &mut Options, message: &Reservation) {
         options.login.clone_from(&self.login);
-        options.share = Some(self.share.clone());
+        options.share = Some(self.share.for_request(message.bytes()));
         options.client = Some(self.connection.address.ip());
         if let Some(parent) = &self.traceparent {
             options.traceparent.get_or_insert_with(|| parent.clone());

@@ -53,7 +53,7 @@ async fn send_pages<F: Frontend>(
         (false, false) => ValueFormat::Wire,
     };
     let mut subscription = subscription_of(request)?;
-    caller.complete(&mut subscription.options);
+    caller.complete(&mut subscription.options, &subscription.held);
     let mut sent_schema: Option<Arc<TableSchema>> = None;
     // Only one page is read ahead, so a slow consumer costs bounded memory.
     while pages.reserve().await.is_ok() {

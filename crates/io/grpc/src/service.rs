@@ -261,7 +261,7 @@ async fn execute<F: Frontend>(
     caller: &Caller,
     timeout: Option<Duration>,
 ) -> Outcome<proto::ExecuteResponse> {
-    let _request = reserve(
+    let held = reserve(
         caller,
         &request,
         decoded_bytes(&request.values) + size_of_val(request.names.as_slice()),
@@ -269,7 +269,7 @@ async fn execute<F: Frontend>(
     let wanted = wants_receipt(&request);
     let format = ValueFormat::of(request.options.as_ref());
     let mut request = convert::execute(request, timeout)?;
-    caller.complete(&mut request.options);
+    caller.complete(&mut request.options, &held);
     let level = request.options.consistency;
     let mut response = frontend.execute_reported(request).await?;
     if format != ValueFormat::Packed {
@@ -379,7 +379,7 @@ async fn prepare<F: Frontend>(
         keyspace,
         ..Options::default()
     };
-    caller.complete(&mut options);
+    caller.complete(&mut options, &held);
     let prepared = frontend.prepare(request.cql, options).await?;
     Ok((convert::prepared(&prepared), held))
 }
@@ -395,14 +395,14 @@ async fn batch<F: Frontend>(
         .iter()
         .map(|statement| size_of_val(statement) + decoded_bytes(&statement.values))
         .sum();
-    let _request = reserve(caller, &request, decoded)?;
+    let held = reserve(caller, &request, decoded)?;
     let wanted = request
         .options
         .as_ref()
         .is_some_and(|options| options.receipt);
     let format = ValueFormat::of(request.options.as_ref());
     let mut request = convert::batch(request, timeout)?;
-    caller.complete(&mut request.options);
+    caller.complete(&mut request.options, &held);
     Ok(finish(
         frontend.batch_reported(request).await?,
         wanted,
@@ -418,7 +418,7 @@ async fn load_rows<F: Frontend>(
 ) -> Outcome<proto::LoadResponse> {
     let mut held = reserve(caller, &request, 0)?;
     let mut request = load::request(request, timeout)?;
-    caller.complete(&mut request.options);
+    caller.complete(&mut request.options, &held);
     let response = load::response(frontend.load_rows(request).await?);
     held.count(RESPONSE_OVERHEAD_BYTES + response.encoded_len());
     Ok((response, held))

@@ -576,6 +576,7 @@ impl<F: Frontend> Connection<F> {
         self.session.count_request();
         let work = RequestContext {
             caller: Arc::clone(&self.caller),
+            message_bytes: held.bytes(),
             version,
             tracing: frame.tracing,
             wants_receipt: frame.custom_payload.contains_key(receipt::KEY),

@@ -72,6 +72,8 @@ pub(crate) struct Caller<F> {
 /// The context in which one request is executed.
 pub(crate) struct RequestContext<F> {
     pub(crate) caller: Arc<Caller<F>>,
+    /// The memory that is reserved for the request's frame.
+    pub(crate) message_bytes: usize,
     pub(crate) version: Version,
     /// Whether the client wants the request traced.
     pub(crate) tracing: bool,
@@ -118,7 +120,7 @@ impl<F: Frontend> RequestContext<F> {
                 let options = Options {
                     keyspace: keyspace.or_else(|| self.caller.session.keyspace()),
                     login: self.caller.session.login(),
-                    share: Some(self.caller.share.clone()),
+                    share: Some(self.caller.share.for_request(self.message_bytes)),
                     trace: self.tracing,
                     client: Some(self.caller.session.address.ip()),
                     ..Options::default()
@@ -258,7 +260,7 @@ impl<F: Frontend> RequestContext<F> {
             traceparent: payload.and_then(|options| options.traceparent.map(Box::new)),
             client: Some(self.caller.session.address.ip()),
             login: self.caller.session.login(),
-            share: Some(self.caller.share.clone()),
+            share: Some(self.caller.share.for_request(self.message_bytes)),
             ..Options::default()
         })
     }

@@ -19,7 +19,7 @@ struct EvaluationAccount<W: World> {
     accounts: Arc<Accounts<W>>,
     held: Reservation,
     held_bytes_max: usize,
-    /// The reservation beyond `held_bytes_max`, in the overflow pool.
+    /// The part of the reservation that is in the overflow pool.
     overflow: Option<Reservation>,
     overflow_bytes_max: usize,
     deadline: Deadline,
@@ -102,8 +102,9 @@ impl<W: World> Account for EvaluationAccount<W> {
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<(), RequestError> {
+        // The message and the mutations of a large write are in the clients' pool too.
         let excess = bytes
-            .saturating_sub(self.held_bytes_max)
+            .saturating_sub(self.held_bytes_max.min(self.held.fair_bytes_max()))
             .min(self.overflow_bytes_max);
         self.held.resize(bytes - excess)?;
         if excess == 0 {

@@ -48,7 +48,7 @@ impl Memory {
 impl Share {
     /// Reserves the memory of a new subscription, or fails if too many are open.
     pub fn hold_subscription(&self, bytes: usize) -> Result<Reservation, MemoryExhausted> {
-        let memory = &self.0.memory;
+        let memory = &self.0.account.memory;
         let held = memory.account(Purpose::Subscription).hold(bytes)?;
         let bytes_max = memory.subscriptions_bytes_max();
         if memory.feeds.subscriptions.load(Ordering::Relaxed) > bytes_max {
@@ -59,19 +59,19 @@ impl Share {
 
     /// Returns whether a subscription may keep what it has read ahead. Half of their memory is left for new ones.
     pub fn may_read_ahead(&self) -> bool {
-        let memory = &self.0.memory;
+        let memory = &self.0.account.memory;
         memory.feeds.subscriptions.load(Ordering::Relaxed) <= memory.subscriptions_bytes_max() / 2
     }
 
     /// Returns an empty reservation for a page of a feed, which grows with [`Reservation::resize_capped`].
     pub fn feed_page(&self) -> Reservation {
-        let create = || self.0.memory.account(Purpose::FeedPages);
-        self.0.feed_pages.get_or_init(create).nothing()
+        let create = || self.0.account.memory.account(Purpose::FeedPages);
+        self.0.account.feed_pages.get_or_init(create).nothing()
     }
 
     /// Returns whether a page that starts now is likely to get its memory.
     pub fn may_start_feed_page(&self) -> bool {
-        let memory = &self.0.memory;
+        let memory = &self.0.account.memory;
         memory.feeds.pages.load(Ordering::Relaxed) < memory.feed_pages_bytes_max() / 4 * 3
     }
 }
@@ -83,9 +83,9 @@ impl Reservation {
         let Some(share) = &self.share else {
             return Ok(());
         };
-        let memory = &share.0.memory;
+        let memory = &share.0.account.memory;
         let quarter = memory.bytes_max / 4;
-        if share.0.purpose != Purpose::FeedPages {
+        if share.0.account.purpose != Purpose::FeedPages {
             return self.resize(bytes.min(3 * quarter));
         }
         let bytes = bytes.min(quarter);

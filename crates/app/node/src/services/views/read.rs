@@ -210,9 +210,10 @@ impl<W: World> ViewService<W> {
         {
             return None;
         }
-        match lookup.and_then(|lookup| reserve(lookup, new_reservation)) {
+        match lookup {
+            Ok(lookup) => reserve(lookup, new_reservation).ok().map(Ok),
             Err(RequestError::Overloaded(_)) => None,
-            result => Some(result),
+            Err(error) => Some(Err(error)),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Executes bulk loads through the ordinary write path.
 //!
 //! A row that can never be written is reported in the response, and the other rows are written. Any other error fails
-//! the request, which the client can repeat.
+//! the request, which the client can repeat, or split if it is too large.
 
 use super::Request;
 use super::guardrails::Guardrails;
@@ -16,7 +16,7 @@ use futures_util::future::{join, join_all};
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
 use quorate_query::{Budget, Found, LOAD_ROWS_MAX, LoadClock, LoadPlan, LoadRow, RejectedRow};
-use quorate_request::{Load, Loaded, Reservation, Share};
+use quorate_request::{Load, Loaded, MemoryExhausted, Reservation, Share};
 use quorate_types::{RequestError, WriteType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -195,7 +195,19 @@ impl<W: World> BulkLoader<W> {
                 }
             };
             // A write keeps each mutation and its encoding.
-            held.resize(held.bytes() + 2 * bytes + batch.len() * WRITE_OVERHEAD_BYTES)?;
+            let write_bytes = 2 * bytes + batch.len() * WRITE_OVERHEAD_BYTES;
+            match held.resize(held.bytes() + write_bytes) {
+                // The row is reserved twice: in the message, and decoded. If it would fit without the other rows, the
+                // request fails instead, so that the client can split it.
+                Err(exhausted @ MemoryExhausted::TooLarge { bytes_max })
+                    if rows.len() == 1 || 2 * row.bytes() + write_bytes > bytes_max =>
+                {
+                    let rejection = RejectedRow::invalid(index, &exhausted.into());
+                    loaded.rejected.push(rejection);
+                    continue;
+                }
+                reserved => reserved?,
+            }
             if batch.len() > 1 {
                 accepted.logged.push(std::mem::take(&mut batch));
                 accepted.logged_rows.push(index);

@@ -420,6 +420,9 @@ fn fitting_count(request: &Request<'_>, results: &[ReadResult]) -> Option<usize>
         match result {
             Ok((_, _, held)) => bytes += held.bytes(),
             Err(RequestError::Overloaded(_)) => return Some(index),
+            Err(error) if share.is_some_and(|share| share.is_too_large(error)) => {
+                return Some(index);
+            }
             Err(_) => return None,
         }
         if index > 0 && share.is_some_and(|share| bytes > share.result_bytes_max()) {

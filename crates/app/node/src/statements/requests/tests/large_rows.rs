@@ -177,7 +177,7 @@ async fn count_rows(cluster: &TestCluster, query: &str, memory_bytes: usize) -> 
             names: None,
             options: Options {
                 consistency: Some(All),
-                share: Some(Memory::new(memory_bytes).share()),
+                share: Some(Memory::new(memory_bytes).share().for_request(0)),
                 paging_state,
                 ..Options::default()
             },
