@@ -1,9 +1,10 @@
 //! Parses a collection of many small elements directly into its wire form, without keeping a value for each.
 
-use super::{read_scalar_or_json, read_text, string_content};
+use super::{describe, read_scalar_or_json, read_text};
 use crate::meter::Meter;
 use crate::{CqlType, InvalidValue};
 use bytes::{BufMut, Bytes};
+use std::borrow::Cow;
 
 /// The general method is used if it takes less memory than this.
 const MEMBERS_BYTES_MIN: usize = 128 << 10;
@@ -31,28 +32,73 @@ pub(super) fn read_collection(
         _ => return Err(InvalidValue(format!("{cql_type} is not a collection"))),
     };
     let start = meter.allocated();
-    let parts_per_element = 1 + usize::from(key_type.is_some());
     let mut out: Vec<u8> = Vec::new();
-    out.put_u32((members(text).count() / parts_per_element) as u32);
-    for (index, member) in members(text).enumerate() {
-        let mark = meter.allocated();
-        let part = match key_type {
-            Some(key_type) if index.is_multiple_of(2) => {
-                meter.allocate(member.len())?;
-                read_scalar_or_json(key_type, &string_content(member), meter)?
-            }
-            _ => read_text(value_type, member, meter)?
-                .ok_or_else(|| InvalidValue(format!("Invalid null {place}")))?,
-        };
-        meter.free_to(mark);
-        // A growing buffer needs up to three times the memory of its content.
-        meter.allocate(3 * (4 + part.len()))?;
-        out.put_u32(part.len() as u32);
-        out.put_slice(&part);
+    let read_member = |member: &str| {
+        read_text(value_type, member, meter)?
+            .ok_or_else(|| InvalidValue(format!("Invalid null {place}")))
+    };
+    if let Some(key_type) = key_type {
+        let entries = distinct_entries(text, meter)?;
+        out.put_u32(entries.len() as u32);
+        for (key, value) in entries {
+            append(&mut out, meter, || {
+                read_scalar_or_json(key_type, &key, meter)
+            })?;
+            append(&mut out, meter, || read_member(value))?;
+        }
+    } else {
+        out.put_u32(members(text).count() as u32);
+        for member in members(text) {
+            append(&mut out, meter, || read_member(member))?;
+        }
     }
     let wire = Bytes::from(out.into_boxed_slice());
     meter.free_to(start + wire.len());
     cql_type.canonical_metered(&wire, meter)
+}
+
+/// Reads one part of a collection, and appends it with its length.
+fn append(
+    out: &mut Vec<u8>,
+    meter: &dyn Meter,
+    read: impl FnOnce() -> Result<Bytes, InvalidValue>,
+) -> Result<(), InvalidValue> {
+    let mark = meter.allocated();
+    let part = read()?;
+    meter.free_to(mark);
+    // A growing buffer needs up to three times the memory of its content.
+    meter.allocate(3 * (4 + part.len()))?;
+    out.put_u32(part.len() as u32);
+    out.put_slice(&part);
+    Ok(())
+}
+
+/// Returns the entries of a valid JSON object as the general method sees them: sorted by the text of their keys, and
+/// with only the last value of a repeated key. That order decides between two spellings of one key, such as "1" and "01".
+fn distinct_entries<'a>(
+    text: &'a str,
+    meter: &dyn Meter,
+) -> Result<Vec<(Cow<'a, str>, &'a str)>, InvalidValue> {
+    let count = members(text).count() / 2;
+    meter.allocate(count * size_of::<(Cow<'_, str>, &str)>())?;
+    let mut entries: Vec<(Cow<'a, str>, &'a str)> = Vec::with_capacity(count);
+    let mut parts = members(text);
+    while let (Some(quoted), Some(value)) = (parts.next(), parts.next()) {
+        let key = if quoted.contains('\\') {
+            meter.allocate(quoted.len())?;
+            Cow::Owned(serde_json::from_str::<String>(quoted).map_err(|_| {
+                InvalidValue(format!("Expected a map, but got a {}", describe(text)))
+            })?)
+        } else {
+            Cow::Borrowed(quoted.trim_matches('"'))
+        };
+        entries.push((key, value));
+    }
+    meter.read(text.len())?;
+    // The address of a value is its position in the text. A stable sort would need a buffer.
+    entries.sort_unstable_by(|a, b| a.0.cmp(&b.0).then(b.1.as_ptr().cmp(&a.1.as_ptr())));
+    entries.dedup_by(|a, b| a.0 == b.0);
+    Ok(entries)
 }
 
 /// Returns the elements of a valid JSON array, or the keys and values of an object in turn.
@@ -92,7 +138,15 @@ mod tests {
     #[test]
     fn result_equals_that_of_the_general_method() {
         let lists = CqlType::map(Scalar::Int, CqlType::list(Scalar::Int));
+        let numbers = || CqlType::map(Scalar::Int, Scalar::Int);
         for (cql_type, text) in [
+            (numbers(), r#"{"1": 1, "2": 2, "1": 3}"#),
+            (numbers(), r#"{"1": 1, "01": 2}"#),
+            (numbers(), r#"{"01": 1, "1": 2, "+1": 3}"#),
+            (numbers(), r#"{"1": null, "1": "x", "\u0031": 3}"#),
+            (numbers(), r#"{"1": 1, "1": null}"#),
+            (numbers(), r#"{"2": "x", "1": "y"}"#),
+            (numbers(), r#"{"\ud800": 1}"#),
             (CqlType::list(Scalar::Text), r#"[ "a,]\"", "\\" ,"é:"]"#),
             (CqlType::set(Scalar::Int), "[3, 1,\n2, 1]"),
             (CqlType::set(Scalar::Int), "[3, null]"),
