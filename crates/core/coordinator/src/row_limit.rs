@@ -6,7 +6,7 @@
 
 use quorate_cluster::TableSchema;
 use quorate_data::growth::{RowGrowth, added_bytes_max, is_row};
-use quorate_data::{Entry, Mutation};
+use quorate_data::{Entry, Mutation, Row, Tombstone};
 use quorate_types::sync::lock;
 use quorate_types::{TableId, murmur3_h1};
 use std::collections::BTreeMap;
@@ -203,6 +203,16 @@ impl RowWatch {
     }
 }
 
+/// Returns a write that deletes the cells of all dropped columns from a row.
+pub fn dropped_column_deletion(table: &TableSchema, tombstone: Tombstone) -> Row {
+    let mut row = Row::default();
+    for column in table.dropped_columns.iter() {
+        row.column_deletions.push((column.id, tombstone));
+    }
+    row.column_deletions.sort_unstable_by_key(|(id, _)| *id);
+    row
+}
+
 fn row_id(mutation: &Mutation, entry: &Entry) -> RowId {
     let key = murmur3_h1(&mutation.key);
     (mutation.table, key, murmur3_h1(&entry.suffix))
@@ -219,7 +229,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use quorate_data::key::row_suffix;
-    use quorate_data::{Cell, CellState, ColumnId, Row};
+    use quorate_data::{Cell, CellState, ColumnId};
     use quorate_types::Epoch;
     use uuid::Uuid;
 

@@ -6,11 +6,11 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::LocalReplica;
-use futures_util::future::{Either, select, select_ok};
+use futures_util::future::{Either, join_all, select, select_ok};
 use quorate_cluster::{Level, Metadata, TableSchema};
-use quorate_coordinator::row_limit::{DueRow, RowVerdict, RowWatch, Sampling};
+use quorate_coordinator::row_limit::{DueRow, RowVerdict, RowWatch, Sampling, dropped_column_deletion};
 use quorate_data::growth::{RowGrowth, is_row};
-use quorate_data::{Entry, Mutation, ReadCommand, ReadTarget, Row};
+use quorate_data::{Entry, Mutation, ReadCommand, ReadTarget, Row, Tombstone};
 use quorate_types::{Deadline, FailureReason, HostId, RequestError, TableId};
 use std::pin::pin;
 use std::sync::Arc;
@@ -112,7 +112,7 @@ impl<W: World> RowLimit<W> {
             format!("a row of {} at token {token}", table.full_name())
         };
         loop {
-            match self.judge(&check).await {
+            match self.judge(table, &check).await {
                 Err(failure) if is_required && failure.reason == FailureReason::Timeout => {
                     return Err(RequestError::Overloaded(format!(
                         "No replica has measured {} for row_bytes_max in time; retry later",
@@ -123,7 +123,7 @@ impl<W: World> RowLimit<W> {
                 Ok(RowVerdict::Fits) | Err(_) => return Ok(()),
                 Ok(RowVerdict::Full) => {
                     return Err(RequestError::Invalid(format!(
-                        "The write would grow {} beyond {} bytes, the limit row_bytes_max. Deleted and expired elements count until their tombstones can be purged, and dropped columns until the row is deleted: overwrite or delete a column, or spread the data over several rows",
+                        "The write would grow {} beyond {} bytes, the limit row_bytes_max. The keys of deleted and expired elements count until gc_grace_seconds have passed and a repair has run. To discard them at once, assign the whole collection or delete it. Otherwise, spread the data over several rows",
                         describe_row(),
                         self.context.config.row_bytes_max
                     )));
@@ -140,7 +140,11 @@ impl<W: World> RowLimit<W> {
     }
 
     /// Measures the rows, and returns the worst verdict.
-    async fn judge(&self, check: &Check<'_>) -> Result<RowVerdict, PeerFailure> {
+    async fn judge(
+        &self,
+        table: &TableSchema,
+        check: &Check<'_>,
+    ) -> Result<RowVerdict, PeerFailure> {
         // The stored sizes usually decide, so the written cells are not sent at first. Every replica is asked, because
         // the question also makes it remove deleted cells.
         let empty = Row::default().encode();
@@ -163,6 +167,12 @@ impl<W: World> RowLimit<W> {
             (_, sizes) = self.measure(check, &[host], entries).await?;
             verdict = self.worst(&sizes, only_deletes);
         }
+        if verdict == RowVerdict::Full
+            && !table.dropped_columns.is_empty()
+            && self.delete_dropped_cells(table, check, host).await?
+        {
+            verdict = RowVerdict::Shadowed;
+        }
         for (growth, row) in sizes.iter().zip(&check.rows) {
             let visible = match verdict {
                 RowVerdict::Fits => growth.after,
@@ -174,6 +184,53 @@ impl<W: World> RowLimit<W> {
                 .on_measured(check.mutation, row.entry, bytes, nodes);
         }
         Ok(verdict)
+    }
+
+    /// Deletes the cells of dropped columns from those rows that have some on `host`. Returns whether there were any.
+    ///
+    /// A replica that removed the cells by itself would get them back through repair, so they get a tombstone. No client
+    /// can see that change, so it travels as a read repair does: without Paxos, and without an entry in a feed.
+    async fn delete_dropped_cells(
+        &self,
+        table: &TableSchema,
+        check: &Check<'_>,
+        host: HostId,
+    ) -> Result<bool, PeerFailure> {
+        let now = self.context.clock.now_in_seconds();
+        let tombstone = Tombstone {
+            deleted_at: self.context.clock.next_timestamp().micros(),
+            local_deletion_secs: now.0,
+        };
+        let fragment = dropped_column_deletion(table, tombstone).encode();
+        let key = &check.mutation.key;
+        let mut deletion = Mutation::new(table.id, check.metadata.epoch, key.clone());
+        // One row at a time, because a table can have thousands of dropped columns.
+        for row in &check.rows {
+            let entry = Entry {
+                suffix: row.entry.suffix.clone(),
+                fragment: fragment.clone(),
+            };
+            let (_, sizes) = self.measure(check, &[host], vec![entry.clone()]).await?;
+            if sizes.iter().any(|growth| growth.after < growth.before) {
+                deletion.entries.push(entry);
+            }
+        }
+        if deletion.entries.is_empty() {
+            return Ok(false);
+        }
+        let mut repairs = Vec::new();
+        for replica in self.live_replicas(check) {
+            let deletion = deletion.clone();
+            repairs.push(
+                self.replica
+                    .send_repair(replica, deletion, now, check.deadline),
+            );
+        }
+        // The rows are measured again, so neither a failure nor a slow replica needs to be awaited or reported.
+        let time_left = check.deadline.0.since(self.context.now());
+        let timeout = pin!(self.context.world.sleep(time_left / 4));
+        select(pin!(join_all(repairs)), timeout).await;
+        Ok(true)
     }
 
     fn worst(&self, sizes: &[RowGrowth], only_deletes: bool) -> RowVerdict {

@@ -62,6 +62,58 @@ fn full_row_refuses_growth_but_accepts_overwrites_and_deletions() {
 }
 
 #[test]
+fn dropped_column_does_not_fill_a_row() {
+    let config = NodeConfig {
+        row_bytes_max: 45_000,
+        ..NodeConfig::default()
+    };
+    with_config(3, 0, &config, async |cluster| {
+        create_table(cluster, 3);
+        let insert = "INSERT INTO ks.t (k, v) VALUES (1, 7)";
+        cluster.execute(1, insert, All).await.unwrap();
+        // Each round is measured on another replica, which must have lost the cells of all earlier rounds.
+        for (node, condition) in [(1, ""), (2, " IF EXISTS"), (3, "")] {
+            for key in 1..=4 {
+                let update = put(key) + condition;
+                cluster.execute(node, &update, All).await.unwrap();
+            }
+            assert_refused(cluster, node, &put(5)).await;
+            cluster.publish(&cluster.changed("ALTER TABLE ks.t DROP m"));
+            cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD m map<int, text>"));
+        }
+        let select = "SELECT k FROM ks.t WHERE k = 1 AND v = 7 ALLOW FILTERING";
+        assert_eq!(count_rows(cluster, select, 1 << 20).await, 1);
+    });
+}
+
+#[test]
+fn assigning_a_set_frees_the_space_of_its_deleted_elements() {
+    let config = NodeConfig {
+        row_bytes_max: 45_000,
+        ..NodeConfig::default()
+    };
+    with_config(1, 0, &config, async |cluster| {
+        create_table(cluster, 1);
+        cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD s set<text>"));
+        let update = |operation: &str, number: u32| {
+            format!("UPDATE ks.t SET s = {operation} {{'{number:010000}'}} WHERE k = 1")
+        };
+        for number in 1..=4 {
+            for operation in ["s +", "s -"] {
+                let statement = update(operation, number);
+                cluster.execute(1, &statement, All).await.unwrap();
+            }
+        }
+        let refused = cluster.execute(1, &update("s +", 5), All).await.map(drop);
+        let error = refused.unwrap_err().to_string();
+        assert!(error.contains("assign the whole collection"), "{error}");
+        for statement in [update("", 5), update("s +", 6)] {
+            cluster.execute(1, &statement, All).await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn transaction_cannot_copy_a_value_into_a_full_row() {
     let config = NodeConfig {
         row_bytes_max: 10_100,
