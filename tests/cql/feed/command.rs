@@ -187,6 +187,48 @@ fn large_change_arrives_whole_and_many_rows_continue_in_stored_events() -> anyho
 }
 
 #[test]
+#[ignore = "release tier: process"]
+fn large_row_is_printed_with_each_change_unless_it_is_very_busy() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let client = shop(cluster, 1, &[NOTES]).await?;
+        let large = "x".repeat(100_000);
+        for k in [1, 2] {
+            add_note(&client, k, 0, &format!("{k}{large}")).await?;
+        }
+        let touch = |k: i32| format!("INSERT INTO shop.notes (k, c) VALUES ({k}, 0)");
+        for k in [1, 2, 1] {
+            run(&client, &[&touch(k)]).await?;
+        }
+        let reader = "shop.notes --from oldest --rows";
+        let events = printed(cluster, reader).await?;
+        let changes: Vec<&Value> = events.iter().filter(|e| e["type"] == "change").collect();
+        ensure!(changes.len() == 5);
+        for change in changes {
+            let row = &change["rows"][0];
+            ensure!(row["current"]["v"] == format!("{}{large}", change["key"]["k"]));
+            ensure!(row.get("current_follows").is_none());
+        }
+
+        for _ in 0..400 {
+            run(&client, &[&touch(1)]).await?;
+        }
+        let events = printed(cluster, reader).await?;
+        let mut omitted = 0;
+        for row in events.iter().filter_map(|event| event.pointer("/rows/0")) {
+            if let Some(current) = row.get("current") {
+                ensure!(current.is_object());
+            } else {
+                ensure!(row["current_follows"] == true);
+                omitted += 1;
+            }
+        }
+        ensure!(omitted > 100, "{omitted}");
+        Mirror::of(&events).check(cluster, "shop.notes").await?;
+        Ok(())
+    })
+}
+
+#[test]
 fn cursor_file_resumes_after_signals_and_never_passes_unwritten_output() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let client = shop(cluster, 1, &[NOTES]).await?;

@@ -83,6 +83,8 @@ pub struct RowChange {
     pub current: Option<Values>,
     /// Whether `current` is absent only because a later event of the page has it.
     pub current_follows: bool,
+    /// For a row that the page has only once, a number that all its changes in the page share.
+    pub current_id: Option<u32>,
 }
 
 /// A write to one column, or to one element of it.

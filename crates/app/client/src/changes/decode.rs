@@ -158,6 +158,7 @@ impl Decoder {
                 .current
                 .map(|current| row_of(&self.schema.columns, current.values)),
             current_follows: row.current_follows,
+            current_id: row.current_id,
         })
     }
 

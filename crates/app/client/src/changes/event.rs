@@ -166,6 +166,9 @@ pub struct RowChange {
     /// With [`Changes::with_rows_once`](crate::Changes::with_rows_once), whether [`Self::current`] is `None` only because a
     /// later change in this page has it. A mirror may ignore this, or skip the row.
     pub current_follows: bool,
+    /// With [`Changes::with_rows_once`](crate::Changes::with_rows_once), a number that all changes of a large row in this
+    /// page share. The last of them has [`Self::current`].
+    pub current_id: Option<u32>,
 }
 
 impl RowChange {

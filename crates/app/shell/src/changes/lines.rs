@@ -6,13 +6,23 @@ use quorate_client::{
     PartitionChange, RangeDeletion, Row, RowChange, Scalar, Value,
 };
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// A large row is printed with each of its changes, unless a page would repeat it more often than this, and those
+/// repetitions would also exceed [`REPEATED_BYTES_MAX`]. The output would otherwise be quadratic for a growing row.
+const REPETITIONS_MAX: usize = 100;
+const REPEATED_BYTES_MAX: usize = 8 << 20;
 
 /// A buffer for the text of one page. Each value is written with a comma after it, and the end of an object, an array or
 /// a line removes the last comma.
 pub(super) struct Lines {
     text: Vec<u8>,
     has_rows: bool,
+    /// The JSON of the rows that the page has once, but that are printed with their earlier changes too, by their IDs.
+    repeated: BTreeMap<u32, Vec<u8>>,
+    /// The offsets in the text at which those rows belong. They are not copied there, because a row can be very large.
+    insertions: Vec<(usize, u32)>,
 }
 
 impl Lines {
@@ -20,11 +30,16 @@ impl Lines {
         Self {
             text: Vec::new(),
             has_rows,
+            repeated: BTreeMap::new(),
+            insertions: Vec::new(),
         }
     }
 
-    pub(super) fn format(&mut self, page: &ChangePage, with_cursor: bool) -> &[u8] {
+    /// Returns the text of a page, in pieces.
+    pub(super) fn format(&mut self, page: &ChangePage, with_cursor: bool) -> Vec<&[u8]> {
         self.text.clear();
+        self.insertions.clear();
+        self.repeated = repeated_rows(page);
         let schema = &page.schema;
         for event in &page.events {
             match event {
@@ -47,7 +62,15 @@ impl Lines {
         if with_cursor {
             self.line("cursor", |out| out.key("cursor").put(&page.cursor));
         }
-        &self.text
+        let mut pieces = Vec::new();
+        let mut start = 0;
+        for (offset, id) in &self.insertions {
+            pieces.extend(self.text.get(start..*offset));
+            pieces.extend(self.repeated.get(id).map(Vec::as_slice));
+            start = *offset;
+        }
+        pieces.extend(self.text.get(start..));
+        pieces
     }
 
     fn schema(&mut self, schema: &ChangeSchema) {
@@ -125,13 +148,17 @@ impl Lines {
                 out.column(cells);
             }
         });
-        match &row.current {
-            Some(current) => self.key("current").columns(current),
-            None if self.has_rows => self.key("current").put(()),
-            None => {}
-        }
-        if row.current_follows {
-            self.key("current_follows").put(true);
+        match (&row.current, row.current_id) {
+            (Some(current), _) => self.key("current").columns(current),
+            (None, Some(id)) if self.repeated.contains_key(&id) => {
+                self.key("current");
+                self.insertions.push((self.text.len(), id));
+                self.text.push(b',');
+            }
+            // A null would mean that the row does not exist.
+            (None, _) if row.current_follows => self.key("current_follows").put(true),
+            (None, _) if self.has_rows => self.key("current").put(()),
+            (None, _) => {}
         }
     }
 
@@ -241,4 +268,32 @@ impl Lines {
         self.text.pop_if(|byte| *byte == b',');
         self.text.extend_from_slice(delimiter);
     }
+}
+
+/// Returns the JSON of each row that earlier changes of the page lack, and that is to be printed with them.
+fn repeated_rows(page: &ChangePage) -> BTreeMap<u32, Vec<u8>> {
+    let mut repetitions = BTreeMap::<u32, usize>::new();
+    let mut repeated = BTreeMap::new();
+    for event in &page.events {
+        let ChangeEvent::Change(change) = event else {
+            continue;
+        };
+        for row in &change.partition.rows {
+            let Some(id) = row.current_id else { continue };
+            let count = repetitions.entry(id).or_default();
+            match &row.current {
+                None => *count += 1,
+                Some(current) if *count > 0 => {
+                    let mut json = Lines::new(true);
+                    json.columns(current);
+                    json.end(b"");
+                    if *count <= REPETITIONS_MAX || *count * json.text.len() <= REPEATED_BYTES_MAX {
+                        repeated.insert(id, json.text);
+                    }
+                }
+                Some(_) => {}
+            }
+        }
+    }
+    repeated
 }

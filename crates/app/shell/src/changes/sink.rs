@@ -62,12 +62,14 @@ impl Sink {
     }
 
     fn write(&mut self, page: &ChangePage) -> io::Result<()> {
-        let text = self.lines.format(page, self.prints_cursors);
-        if self.output.is_terminal() {
-            self.output
-                .write_all(printable_lines(&String::from_utf8_lossy(text)).as_bytes())?;
-        } else {
-            self.output.write_all(text)?;
+        let is_terminal = self.output.is_terminal();
+        for text in self.lines.format(page, self.prints_cursors) {
+            if is_terminal {
+                self.output
+                    .write_all(printable_lines(&String::from_utf8_lossy(text)).as_bytes())?;
+            } else {
+                self.output.write_all(text)?;
+            }
         }
         if self.is_regular_file && self.cursor_file.is_some() {
             self.output.sync_data()?;

@@ -33,6 +33,8 @@ pub enum Fit {
 /// The place of a large current row in a page.
 #[derive(Debug, Clone, Copy)]
 struct Holder {
+    /// The number of the row within the page. Its key cannot identify it to a consumer, who may see only a mask.
+    id: u32,
     partition: usize,
     row: usize,
     weight: usize,
@@ -106,17 +108,21 @@ impl PagePlan {
             fit = self.cut_current(&mut change, weight_max);
         }
         let mut large_rows = Vec::new();
+        let mut next_id = self.holders.len() as u32;
         for (index, row) in change.current.iter().enumerate() {
-            let holder = Holder {
-                partition: self.partitions.len(),
-                row: index,
-                weight: self.current_weight(&change.key, row),
-            };
-            weight += holder.weight;
+            let row_weight = self.current_weight(&change.key, row);
+            weight += row_weight;
             if self.has_rows_once && change.key.len() + stored_bytes(row) > REPEATED_ROW_BYTES_MAX {
                 let name = (change.key.clone(), row.suffix.clone());
                 let earlier = self.holders.get(&name);
-                weight -= earlier.map_or(0, |earlier| earlier.weight.min(holder.weight));
+                weight -= earlier.map_or(0, |earlier| earlier.weight.min(row_weight));
+                let holder = Holder {
+                    id: earlier.map_or(next_id, |earlier| earlier.id),
+                    partition: self.partitions.len(),
+                    row: index,
+                    weight: row_weight,
+                };
+                next_id += u32::from(earlier.is_none());
                 large_rows.push((name, holder));
             }
         }
@@ -128,6 +134,7 @@ impl PagePlan {
         }
         // A mirror removes the row at the earlier change, and has it again before the page ends.
         for (name, holder) in large_rows {
+            change.current_ids.push((name.1.clone(), holder.id));
             if let Some(earlier) = self.holders.insert(name, holder)
                 && let Some(partition) = self.partitions.get_mut(earlier.partition)
                 && let Some(row) = partition.current.get_mut(earlier.row)

@@ -17,6 +17,8 @@ pub struct RawPartition {
     pub written: Vec<Entry>,
     /// The live rows that these affect. An empty fragment stands for a row that a later event of the page has.
     pub current: Vec<Entry>,
+    /// The sorted suffixes of the current rows that the page has only once, each with its number within the page.
+    pub current_ids: Vec<(Bytes, u32)>,
     /// The time at which the current rows were read.
     pub now: NowInSeconds,
 }
@@ -26,6 +28,7 @@ pub struct RawPartition {
 pub struct RawRow<'a> {
     pub(super) written: Option<&'a Entry>,
     pub(super) current: Option<&'a Entry>,
+    pub(super) current_id: Option<u32>,
     pub(super) now: NowInSeconds,
 }
 
@@ -34,6 +37,7 @@ pub struct RawRow<'a> {
 pub struct RawRows<'a> {
     written: &'a [Entry],
     current: &'a [Entry],
+    current_ids: &'a [(Bytes, u32)],
     now: NowInSeconds,
 }
 
@@ -53,6 +57,7 @@ impl RawPartition {
             key,
             written,
             current: Vec::new(),
+            current_ids: Vec::new(),
             now: NowInSeconds(0),
         }
     }
@@ -104,6 +109,7 @@ impl RawPartition {
         RawRows {
             written: self.written_of(EntryKind::Static, EntryKind::Row),
             current: &self.current,
+            current_ids: &self.current_ids,
             now: self.now,
         }
     }
@@ -151,7 +157,15 @@ impl<'a> Iterator for RawRows<'a> {
     fn next(&mut self) -> Option<RawRow<'a>> {
         let firsts = self.written.first().into_iter().chain(self.current.first());
         let suffix: &'a Bytes = firsts.map(|entry| &entry.suffix).min()?;
+        let current_id = match self.current_ids {
+            [(first, id), rest @ ..] if first == suffix => {
+                self.current_ids = rest;
+                Some(*id)
+            }
+            _ => None,
+        };
         Some(RawRow {
+            current_id,
             written: take_if_at(&mut self.written, suffix),
             current: take_if_at(&mut self.current, suffix),
             now: self.now,

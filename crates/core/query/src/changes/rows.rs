@@ -77,6 +77,7 @@ impl ChangeDecoder<'_> {
         }
         if let Some(entry) = raw.current {
             row.current_follows = entry.fragment.is_empty();
+            row.current_id = raw.current_id;
             let clustering = if row.current_follows {
                 self.row_clustering(entry, &[])?
             } else {

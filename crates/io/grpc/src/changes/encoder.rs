@@ -267,6 +267,7 @@ impl<'p> PageEncoder<'p> {
                 values: self.values(table.columns(), values),
             }),
             current_follows: row.current_follows,
+            current_id: row.current_id,
         }
     }
 

@@ -150,6 +150,8 @@ fn page_has_a_large_busy_row_once_on_request_and_a_small_one_each_time() {
             .partition(|row| row.cells[0].value.as_ref().unwrap().len() == 500);
         assert_eq!((large.len(), small.len()), (20, 20));
         assert!(small.iter().all(|row| row.current.is_some()));
+        assert!(small.iter().all(|row| row.current_id.is_none()));
+        assert!(large.iter().all(|row| row.current_id == Some(0)));
         let (last, earlier) = large.split_last().unwrap();
         assert!(
             earlier
