@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// The memory limit of the smallest supported node.
 pub(crate) const MEMORY_BYTES: u64 = 512 << 20;
+/// The highest number of a node. The uses `move`, `replace` and `remove` each add one.
+pub(crate) const NODES_MAX: u8 = NODES + 3;
 /// The bystander's table.
 pub(crate) const TABLE: &str = "bystander.t";
 
@@ -100,7 +102,7 @@ async fn wait_for_lost_node(site: &Site) {
 async fn has_lost_node(site: &Site) -> bool {
     let mut cluster = site.cluster().await;
     // A node may have joined. The errors are those of nodes that do not exist, or that a cell has stopped.
-    let loss = (1..=NODES + 1).find_map(|node| {
+    let loss = (1..=NODES_MAX).find_map(|node| {
         match (cluster.exit_status(node), cluster.peak_bytes(node)) {
             (Ok(Some(status)), _) => Some(format!("node {node} ended: {status}")),
             (_, Ok(peak)) if peak > MEMORY_BYTES => {

@@ -4,10 +4,10 @@
 //! They take the place of the procedures, whose rows are small. A shape cannot affect their other options.
 
 use super::admin::REPOSITORY;
-use super::procedure::{perform, profile, run_program};
+use super::procedure::{Move, perform, profile, run_program};
 use super::tables::{Table, TableKind, has_key};
 use crate::cell::Cell;
-use crate::condition::Data;
+use crate::condition::{Data, NODES};
 use crate::conditions::shapes::with_long_timeouts;
 use crate::operation::{Levels, Operation, Profile, Schedule, Seen, Sighting, Step, Turn, ready};
 use crate::outcome::{Failure, Outcome};
@@ -15,6 +15,7 @@ use crate::queries::{execute, execute_at, move_once, once, read};
 use crate::request::{Attempt, Protocol, Receipt, Reply, send};
 use crate::shape::{self, SHARED, Shape};
 use crate::site::{KEYSPACE, STATE_TIMEOUT, Site};
+use crate::watch::NODES_MAX;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use quorate_cluster::TransactionalMode;
@@ -57,6 +58,11 @@ const USES: &[Use] = &[
     Use {
         name: "read",
         body: |stage| Box::pin(read_rows(stage)),
+        ..USE
+    },
+    Use {
+        name: "call_functions",
+        body: |stage| Box::pin(call_functions(stage)),
         ..USE
     },
     Use {
@@ -120,6 +126,23 @@ const USES: &[Use] = &[
     Use {
         name: "move",
         body: |stage| Box::pin(join(stage)),
+        ..LAST
+    },
+    Use {
+        name: "replace",
+        body: |stage| Box::pin(replace(stage)),
+        ..LAST
+    },
+    Use {
+        name: "leave",
+        body: |stage| Box::pin(leave(stage)),
+        ..LAST
+    },
+    Use {
+        name: "remove",
+        body: |stage| Box::pin(remove(stage)),
+        // It costs another join, and its rows travel as those of a replacement do.
+        runs_with: |shape| shape == Shape::Value,
         ..LAST
     },
     Use {
@@ -377,6 +400,44 @@ async fn read_rows(stage: Stage<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Applies conversions, masks, aggregates and the functions of collections to the stored row.
+async fn call_functions(stage: Stage<'_>) -> anyhow::Result<()> {
+    // The results of the first list are small. Those of the second may exceed the memory of a request.
+    let (small, large): (&[&str], &[&str]) = match stage.shape {
+        Shape::Value => (
+            &["writetime(b)", "count(b)", "mask_hash(b, 'SHA-256')"],
+            &["JSON *", "to_json(b)", "text_as_blob(b)", "mask_inner(b, 1, 1)", "max(b)"],
+        ),
+        Shape::Collection => (
+            &["collection_count(s), collection_max(s), collection_avg(s)"],
+            &["JSON *", "to_json(s)", "max(s)"],
+        ),
+        Shape::Tombstones | Shape::Expired => (&["count(s)", "to_json(s)", "JSON *"], &[]),
+        Shape::Columns | Shape::Key | Shape::Tables => {
+            (&["JSON *", "token(k), to_json(k), text_as_blob(k), w + 1", "max(k)"], &[])
+        }
+    };
+    let row = stage.shared_row(&Table::new(PLAIN, ""));
+    for selection in small.iter().chain(large) {
+        let select = format!("SELECT {selection} FROM {row}");
+        let result = stage.ask(Route::QUORUM, &select).await;
+        let failure = result.as_ref().err().and_then(failure_of);
+        let names_limit = failure.is_some_and(|failure| {
+            failure.is_refusal() && failure.message.contains("bytes of memory")
+        });
+        if names_limit && large.contains(selection) {
+            continue;
+        }
+        if let Some(rows) = stage.unless_over_limit(result)? {
+            ensure!(
+                rows.len() == 1 && rows.iter().flatten().all(Option::is_some),
+                "{selection} has no result"
+            );
+        }
+    }
+    Ok(())
+}
+
 /// Writes slightly more than the limit of the shape.
 async fn exceed_limit(stage: Stage<'_>) -> anyhow::Result<()> {
     let (key_bytes, value_bytes) = match stage.shape {
@@ -601,11 +662,80 @@ async fn repair(stage: Stage<'_>) -> anyhow::Result<()> {
         .await
 }
 
+/// Returns the member beyond the first three. It is added unless an earlier use has left one.
+async fn further_node(site: &Site) -> anyhow::Result<u8> {
+    let node = {
+        let mut cluster = site.cluster().await;
+        match (NODES + 1..=NODES_MAX).find(|node| cluster.resident_bytes(*node).is_ok()) {
+            Some(node) => node,
+            None => cluster.add_with(&["--set", "rack=rack4"])?,
+        }
+    };
+    site.wait_until_quiet().await?;
+    Ok(node)
+}
+
 /// Adds a node, which becomes a replica of about three quarters of the shared rows.
 async fn join(stage: Stage<'_>) -> anyhow::Result<()> {
-    let site = stage.site;
-    let node = site.cluster().await.add()?;
-    site.wait_until_quiet().await?;
+    let node = further_node(stage.site).await?;
+    expect_moved_rows(stage, node).await
+}
+
+async fn replace(stage: Stage<'_>) -> anyhow::Result<()> {
+    let lost = further_node(stage.site).await?;
+    // The new node must notice the silence of the old one. The others still ignore silence.
+    let flags = "--replace $id --set rack=rack4 --set phi_threshold=12";
+    let moves = [
+        Move::KeepId(lost),
+        Move::Kill(lost),
+        Move::Start(lost + 1, flags),
+    ];
+    retire(stage, lost, &moves).await?;
+    expect_moved_rows(stage, lost + 1).await
+}
+
+async fn leave(stage: Stage<'_>) -> anyhow::Result<()> {
+    let node = further_node(stage.site).await?;
+    let moves = [Move::Run(node, "admin leave"), Move::Rest, Move::Kill(node)];
+    retire(stage, node, &moves).await?;
+    expect_three_replicas(stage).await
+}
+
+async fn remove(stage: Stage<'_>) -> anyhow::Result<()> {
+    let lost = further_node(stage.site).await?;
+    // The node that takes the command must notice the silence of the lost one.
+    let moves = [
+        Move::KeepId(lost),
+        Move::Kill(3),
+        Move::Start(3, "--set phi_threshold=12"),
+        Move::Settle,
+        Move::Kill(lost),
+        Move::Run(3, "admin remove $id"),
+    ];
+    retire(stage, lost, &moves).await?;
+    expect_three_replicas(stage).await
+}
+
+/// Makes the moves that end the membership of a node, and waits for the movement.
+async fn retire(stage: Stage<'_>, node: u8, moves: &[Move]) -> anyhow::Result<()> {
+    Box::pin(perform(stage.site, stage.cell, moves)).await?;
+    // Later cells must not count it as a member that is down.
+    stage.site.mark_running(node);
+    stage.site.wait_until_quiet().await
+}
+
+/// Checks that the first three nodes are the replicas of all shared rows again, and reads those of one.
+async fn expect_three_replicas(stage: Stage<'_>) -> anyhow::Result<()> {
+    for table in shared_tables() {
+        for node in 1..=NODES {
+            let is_stored = is_stored_on(stage, node, &table).await?;
+            ensure!(is_stored, "node {node} asks another for {}", table.name);
+        }
+    }
+    expect_moved_rows(stage, NODES).await
+}
+
+async fn expect_moved_rows(stage: Stage<'_>, node: u8) -> anyhow::Result<()> {
     let mut moved = 0;
     for table in shared_tables() {
         moved += usize::from(is_stored_on(stage, node, &table).await?);
@@ -613,7 +743,7 @@ async fn join(stage: Stage<'_>) -> anyhow::Result<()> {
             .expect_row(Route::only(node), &stage.shared_row(&table))
             .await?;
     }
-    ensure!(moved > 0, "the new node has none of the rows");
+    ensure!(moved > 0, "node {node} has none of the rows");
     Ok(())
 }
 
@@ -630,6 +760,7 @@ async fn is_stored_on(stage: Stage<'_>, node: u8, table: &Table) -> anyhow::Resu
 async fn back_up_and_restore(stage: Stage<'_>) -> anyhow::Result<()> {
     Box::pin(perform(stage.site, stage.cell, REPOSITORY)).await?;
     stage.run("admin backup run $o m").await?;
+    stage.run("admin backup verify $o").await?;
     stage.run("admin restore $o m --as $o").await?;
     let keyspace = stage.cell.object();
     for table in shared_tables() {
