@@ -406,16 +406,27 @@ async fn call_functions(stage: Stage<'_>) -> anyhow::Result<()> {
     let (small, large): (&[&str], &[&str]) = match stage.shape {
         Shape::Value => (
             &["writetime(b)", "count(b)", "mask_hash(b, 'SHA-256')"],
-            &["JSON *", "to_json(b)", "text_as_blob(b)", "mask_inner(b, 1, 1)", "max(b)"],
+            &[
+                "JSON *",
+                "to_json(b)",
+                "text_as_blob(b)",
+                "mask_inner(b, 1, 1)",
+                "max(b)",
+            ],
         ),
         Shape::Collection => (
             &["collection_count(s), collection_max(s), collection_avg(s)"],
             &["JSON *", "to_json(s)", "max(s)"],
         ),
         Shape::Tombstones | Shape::Expired => (&["count(s)", "to_json(s)", "JSON *"], &[]),
-        Shape::Columns | Shape::Key | Shape::Tables => {
-            (&["JSON *", "token(k), to_json(k), text_as_blob(k), w + 1", "max(k)"], &[])
-        }
+        Shape::Columns | Shape::Key | Shape::Tables => (
+            &[
+                "JSON *",
+                "token(k), to_json(k), text_as_blob(k), w + 1",
+                "max(k)",
+            ],
+            &[],
+        ),
     };
     let row = stage.shared_row(&Table::new(PLAIN, ""));
     for selection in small.iter().chain(large) {

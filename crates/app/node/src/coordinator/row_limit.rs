@@ -8,7 +8,9 @@ use crate::context::peer_calls::PeerFailure;
 use crate::replica::LocalReplica;
 use futures_util::future::{Either, join_all, select, select_ok};
 use quorate_cluster::{Level, Metadata, TableSchema};
-use quorate_coordinator::row_limit::{DueRow, RowVerdict, RowWatch, Sampling, dropped_column_deletion};
+use quorate_coordinator::row_limit::{
+    DueRow, RowVerdict, RowWatch, Sampling, dropped_column_deletion,
+};
 use quorate_data::growth::{RowGrowth, is_row};
 use quorate_data::{Entry, Mutation, ReadCommand, ReadTarget, Row, Tombstone};
 use quorate_types::{Deadline, FailureReason, HostId, RequestError, TableId};

@@ -78,6 +78,8 @@ fn dropped_column_does_not_fill_a_row() {
                 cluster.execute(node, &update, All).await.unwrap();
             }
             assert_refused(cluster, node, &put(5)).await;
+            // The next coordinator's clock must pass the timestamps of these cells.
+            cluster.sleep(Duration::from_secs(1)).await;
             cluster.publish(&cluster.changed("ALTER TABLE ks.t DROP m"));
             cluster.publish(&cluster.changed("ALTER TABLE ks.t ADD m map<int, text>"));
         }
