@@ -25,11 +25,11 @@ mod explain;
 mod feed;
 mod guardrails;
 mod load;
-mod log_table;
 mod modify;
 mod prepare;
 mod report;
 mod request_ids;
+mod rerun;
 mod route;
 mod row_limit;
 mod select;
@@ -39,7 +39,7 @@ pub(crate) mod truncate;
 
 use crate::context::NodeContext;
 use crate::context::history::History;
-use crate::coordinator::read_path::Reader;
+use crate::coordinator::read_path::{ReadResult, Reader};
 use crate::coordinator::recorder::Recorder;
 use crate::coordinator::session::Session;
 use crate::coordinator::write_path::Writer;
@@ -48,6 +48,7 @@ use crate::membership::readiness::ReadinessProbe;
 use crate::metrics::{Answered, Operation};
 use crate::services::counters::CounterService;
 use crate::services::feed::FeedService;
+use crate::services::feed::log_table::{self, LogTables, is_log_table};
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
 use crate::services::prepared::{CachedStatement, PreparedStatements};
@@ -66,12 +67,9 @@ use explain::{Explainer, explained};
 use feed::FeedReader;
 use guardrails::Guardrails;
 use load::BulkLoader;
-use log_table::{LogTables, is_log_table};
 use modify::WriteRunner;
 use prepare::StatementPlanner;
 use quorate_cluster::{Metadata, TableSchema};
-use quorate_coordinator::Receipt;
-use quorate_data::DataReply;
 use quorate_data::counter::operation::named_at;
 use quorate_engine::ReadOrigin;
 use quorate_gossip::ApplicationState;
@@ -129,9 +127,6 @@ impl Request<'_> {
         Deadline(self.started.after(wanted.min(limit)))
     }
 }
-
-/// The reply to one read, with its receipt and the memory that is reserved for it.
-type ReadResult = Result<(DataReply, Option<Box<Receipt>>, Reservation), RequestError>;
 
 /// Admits, plans and authorizes client requests, and passes each to the type that executes its kind.
 pub(crate) struct Executor<W: World> {
@@ -236,7 +231,13 @@ impl<W: World> Executor<W> {
                 &guardrails,
                 &snapshots,
             ),
-            truncator: Truncator::new(context, metadata_service, feeds, &guardrails, &snapshots),
+            truncator: Truncator::new(
+                context,
+                metadata_service,
+                &feeds.drain,
+                &guardrails,
+                &snapshots,
+            ),
             feed_reader: FeedReader::new(context, feeds, &admission, access),
             admission,
             planner,

@@ -3,9 +3,10 @@
 //! The mode decides whether a statement runs as a transaction, so the statement must be planned again from its text.
 //! A write that may have reached a replica never comes here: the coordinator sends the same mutation again.
 
+use super::{Executor, Request};
 use crate::World;
 use crate::services::prepared::CachedStatement;
-use crate::statements::requests::{Executor, Request};
+use quorate_coordinator::may_plan_again;
 use quorate_query::{BoundValue, Plan};
 use quorate_request::Response;
 use quorate_types::RequestError;
@@ -13,22 +14,13 @@ use quorate_types::RequestError;
 impl<W: World> Executor<W> {
     /// Gives the request the current metadata if a mode has changed and `error` proves that nothing was written.
     /// Otherwise returns the error.
-    pub(in crate::statements::requests) fn restart(
+    pub(super) fn restart(
         &self,
         request: &mut Request<'_>,
         error: RequestError,
     ) -> Result<(), RequestError> {
         let metadata = self.context.current_metadata();
-        let has_no_effect = matches!(
-            error,
-            RequestError::Overloaded(_)
-                | RequestError::ConditionalTimeout {
-                    is_applied: false,
-                    ..
-                }
-        );
-        if !has_no_effect || metadata.transactions.periods == request.metadata.transactions.periods
-        {
+        if !may_plan_again(&error, &request.metadata, &metadata) {
             return Err(error);
         }
         self.context.metrics.replanned();
@@ -38,7 +30,7 @@ impl<W: World> Executor<W> {
     }
 
     /// Runs a statement that has failed with `error` again, once for each change of a mode.
-    pub(in crate::statements::requests) async fn run_again(
+    pub(super) async fn run_again(
         &self,
         request: &mut Request<'_>,
         cached: &CachedStatement,
