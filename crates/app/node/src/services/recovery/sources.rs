@@ -91,7 +91,9 @@ impl<'a, W: World> Sources<'a, W> {
     ///
     /// This node may have the only original of a commit unless every majority includes an intact one of the `hosts`.
     pub(super) fn ceiling(&self, metadata: &Metadata, hosts: &[HostId]) -> Option<i64> {
-        let ceiling = metadata.ceiling_of(self.table)?;
+        let ceiling = metadata
+            .absences
+            .ceiling_of(&metadata.keyspaces, self.table)?;
         let context = self.context;
         let is_intact = |host: HostId| {
             hosts.contains(&host)

@@ -78,7 +78,8 @@ impl<W: World> Checks<'_, W> {
                 .keyspaces
                 .values()
                 .flat_map(|keyspace| keyspace.tables.values());
-            let tables = after.table_count() - all.filter(|table| table.id.is_feed_log()).count();
+            let tables = after.keyspaces.directory().table_count()
+                - all.filter(|table| table.id.is_feed_log()).count();
             self.check(Guardrail::Tables, tables as u64, || {
                 format!("the statement results in {tables} tables and views")
             })?;
@@ -94,7 +95,10 @@ impl<W: World> Checks<'_, W> {
                 })
             }
             Change::KeyspaceCreated(name) | Change::KeyspaceAltered(name) => {
-                let factor = after.latest_replication(&name).map_or(0, lowest_factor);
+                let factor = after
+                    .queue
+                    .latest_replication(&after.keyspaces, after.movement.as_ref(), &name)
+                    .map_or(0, lowest_factor);
                 self.check(Guardrail::Replication, factor.into(), || {
                     format!("the statement gives keyspace {name} a replication factor of {factor}")
                 })
