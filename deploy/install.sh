@@ -13,8 +13,9 @@ install -D -m 755 "$program" "$root/usr/bin/quorate"
 install -D -m 644 "$here/debian/quorate.service" "$root/usr/lib/systemd/system/quorate.service"
 install -D -m 644 "$here/debian/quorate.sysusers" "$root/usr/lib/sysusers.d/quorate.conf"
 install -D -m 644 "$here/debian/quorate.sysctl" "$root/usr/lib/sysctl.d/60-quorate.conf"
-for part in operate runbooks reference; do
-    install -D -m 644 -t "$root/usr/share/doc/quorate/$part" "$here/../docs/$part"/*.md
+# Laid out as in the repository, because alerts and findings name their runbooks by that path.
+for part in . start develop operate runbooks reference; do
+    install -D -m 644 -t "$root/usr/share/doc/quorate/docs/$part" "$here/../docs/$part"/*.md
 done
 install -D -m 644 "$here/../LICENSE" "$root/usr/share/doc/quorate/copyright"
 # Not in /usr/share/doc, which minimal images exclude.

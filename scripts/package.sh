@@ -34,5 +34,5 @@ echo "built $package"
 name=quorate_${version}_$architecture
 tar --create --gzip --file "$folder/$name.tar.gz" --owner 0 --group 0 --mode go=rX --transform "s,^,$name/," \
     -C "$folder" quorate \
-    -C "$here/.." LICENSE config/quorate.toml docs/{operate,runbooks,reference} deploy/{install.sh,debian,cloud-init,monitoring}
+    -C "$here/.." LICENSE config/quorate.toml docs deploy/{install.sh,debian,cloud-init,monitoring}
 echo "built $folder/$name.tar.gz"

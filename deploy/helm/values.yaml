@@ -97,6 +97,7 @@ external:
 monitoring:
   serviceMonitor: false # needs the Prometheus Operator
   alerts: false # a PrometheusRule; enable it in one release for each Prometheus
+  repositoryUrl: "" # the URL of your copy of Quorate's repository, which makes each alert's runbook_url a link
   dashboard: false # a ConfigMap for Grafana's sidecar; enable it in one release for each Grafana
   labels: {} # for the ServiceMonitor and the PrometheusRule, if your Prometheus selects by label
   cluster: "" # the label "cluster" of the metrics; NAMESPACE/RELEASE if empty

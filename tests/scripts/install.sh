@@ -51,6 +51,9 @@ install_package() {
     dpkg-deb --extract "${DIST_DIR:-$CARGO_TARGET_DIR/dist}/quorate_${version}_$(dpkg --print-architecture).deb" package
     check "$work/package/usr/bin/quorate"
     [[ -s package/usr/share/man/man1/quorate.1 ]] || fail "the package has no man page"
+    for page in docs/guarantees.md $(grep -oP 'runbook_url: "\K[^"]+' "$checkout/deploy/monitoring/alerts.yaml"); do
+        [[ -s package/usr/share/doc/quorate/$page ]] || fail "the package lacks $page"
+    done
     bash -c '. package/usr/share/bash-completion/completions/quorate && complete -p quorate' >/dev/null ||
         fail "the package has no working completion script for bash"
 }

@@ -40,7 +40,11 @@ metadata:
   name: {{ quote .Release.Name }}
   labels: {{ toJson $labels }}
 spec:
-  {{- .Files.Get "files/alerts.yaml" | nindent 2 }}
+  {{- $rules := .Files.Get "files/alerts.yaml" }}
+  {{- with .Values.monitoring.repositoryUrl }}
+  {{- $rules = replace `runbook_url: "` (printf `runbook_url: "%s/` (trimSuffix "/" .)) $rules }}
+  {{- end }}
+  {{- $rules | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---

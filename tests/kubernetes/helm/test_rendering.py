@@ -62,6 +62,7 @@ class Rendering(unittest.TestCase):
             ("storage.size=large", "size"),
             ("resources.limits=null", "limits"),
             ("backup.repositories.main.bucket=b", "bucket"),
+            ("monitoring.repositoryUrl=git.example.com", "repositoryUrl"),
             ("settings.seeds=a", "managed by the chart"),
             ("console.ingress.enabled=true", "console.ingress.host"),
             ("zones.spread=true,replicas=6", "could share a zone"),
@@ -84,6 +85,15 @@ class Rendering(unittest.TestCase):
         self.assertEqual(variables["MEMORY_BYTES"], "4294967296")
         self.assertEqual(variables["AUDIT_TABLES"], "a,b")
         self.assertEqual(variables["MONITOR_ROLE"], '$$(POD_NAME)"\n')
+
+    def test_repository_url_makes_each_runbook_a_link(self) -> None:
+        alerts = (REPOSITORY / "deploy/monitoring/alerts.yaml").read_text()
+        paths = re.findall(r'runbook_url: "(.*)"', alerts)
+        self.assertTrue(paths)
+        url = "https://git.example.com/quorate"
+        for value in [url, f"{url}/"]:
+            rendered = render(f"--set=monitoring.alerts=true,monitoring.repositoryUrl={value}", *only("monitoring"))
+            self.assertEqual(re.findall(r'runbook_url: "(.*)"', rendered), [f"{url}/{path}" for path in paths])
 
     def test_monitoring_objects_hold_every_alert_and_name_the_cluster(self) -> None:
         values = "--set=monitoring.serviceMonitor=true,monitoring.alerts=true,monitoring.dashboard=true"
