@@ -4,7 +4,7 @@
 
 use std::env;
 use std::error::Error;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 /// The mangled name of `rocksdb::DBImpl::WriteOptionsFile`. `tests/limits/tables.rs` fails if a new RocksDB changes it.
@@ -30,10 +30,19 @@ fn main() -> Result<(), Box<dyn Error>> {
         println!("cargo::rerun-if-changed={}", library.display());
     }
     let headers = library.join("include");
-    let extensions = Path::new(&ask("build.sh", "--source")?).join("c-api-extensions");
+    let source = PathBuf::from(ask("build.sh", "--source")?);
+    let extensions = source.join("c-api-extensions");
+    cxx.include(&headers);
 
-    cxx.include(&headers)
-        .define("RUST_ROCKSDB_SYSTEM_BACKEND", None)
+    // This replaces a part of the library, which is optimized in every profile.
+    cxx.clone()
+        .include(&source)
+        .opt_level(2)
+        .flags(["-include", "cstdint", "-w"])
+        .file("token_memtable.cc")
+        .try_compile("rocksdb_token_memtable")?;
+
+    cxx.define("RUST_ROCKSDB_SYSTEM_BACKEND", None)
         .define("WRITE_OPTIONS_FILE", &*format!("\"{WRITE_OPTIONS_FILE}\""))
         .flags(["-include", "cstdint", "-w"])
         .file("file_keys.cc")

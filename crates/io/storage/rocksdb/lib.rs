@@ -5,6 +5,7 @@
 pub mod file_keys;
 pub mod quota;
 pub mod sst;
+pub mod token_memtable;
 
 // Only RocksDB calls these libraries, and rustc does not link a crate that no code names.
 use lz4_sys as _;

@@ -34,8 +34,8 @@ use rocksdb::{
     DataBlockIndexType, ErrorKind, MergeOperands, Options, ReadOptions, ReadTier, SliceTransform,
     SstFileManager, WriteBufferManager, WriteOptions,
 };
-use rust_librocksdb_sys::quota;
 use rust_librocksdb_sys::sst::{self, Collector};
+use rust_librocksdb_sys::{quota, token_memtable};
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::ffi::CStr;
@@ -141,8 +141,7 @@ impl Shared {
         options.set_max_subcompactions(u32::try_from(self.subcompactions_max).unwrap_or(1));
         #[cfg(test)]
         options.enable_statistics();
-        // Only one thread writes at a time, and it writes merges, so concurrent insertion would only add
-        // overhead.
+        // Only one thread writes at a time, and the token memtable depends on that.
         options.set_allow_concurrent_memtable_write(false);
         options.set_enable_write_thread_adaptive_yield(false);
         // The commit log covers the memtables. A clean shutdown flushes each table explicitly.
@@ -170,7 +169,7 @@ impl Shared {
 
     /// The options that a column family shares with the files that are built for it.
     fn table_options(&self, schema: Option<&TableSchema>) -> Options {
-        let mut options = collecting_options();
+        let mut options = live_options();
         options.set_merge_operator(MERGE_OPERATOR, merge_full, merge_partial);
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
         options.set_write_buffer_size(self.memtable_bytes);
@@ -250,6 +249,19 @@ fn collecting_options() -> Options {
         base_options().get_options_from_string(setting).unwrap_or_else(|error| {
             tracing::error!(%error, "failed to enable garbage statistics; tombstone GC will rewrite whole tables");
             base_options()
+        })
+    });
+    OPTIONS.clone()
+}
+
+/// Returns the options of the node's own tables that the binding cannot set.
+fn live_options() -> Options {
+    static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
+        token_memtable::register(c"TokenMemtable");
+        let options = collecting_options().get_options_from_string("memtable_factory=TokenMemtable");
+        options.unwrap_or_else(|error| {
+            tracing::error!(%error, "failed to enable the token memtable; writes will be slower");
+            collecting_options()
         })
     });
     OPTIONS.clone()
@@ -487,6 +499,9 @@ pub(crate) fn load_contents_summary(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod memtable_tests;
 
 #[cfg(test)]
 mod tests {
