@@ -156,9 +156,10 @@ struct AckSink {
 
 impl Sink for AckSink {
     type Item = Record;
+    type Part = Bytes;
 
-    fn payload(item: &Record) -> Option<&[u8]> {
-        Some(&item.payload)
+    fn payload(item: &Record) -> Option<&[Bytes]> {
+        Some(std::slice::from_ref(&item.payload))
     }
 
     fn apply(

@@ -109,18 +109,34 @@ pub(crate) fn decode_header(magic: [u8; 8], bytes: &[u8]) -> Result<u64, HeaderF
     }
 }
 
-pub(crate) fn encode_record(salt: &Salt, parts: &[&[u8]], out: &mut Vec<u8>) {
-    let bytes: usize = parts.iter().map(|part| part.len()).sum();
+/// Returns the length of the payload that is the concatenation of `parts`.
+pub(crate) fn payload_bytes(parts: &[impl AsRef<[u8]>]) -> usize {
+    parts.iter().map(|part| part.as_ref().len()).sum()
+}
+
+pub(crate) fn encode_record(salt: &Salt, parts: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
+    let mut hasher = begin_record(salt, payload_bytes(parts), out);
+    for part in parts {
+        hasher.update(part.as_ref());
+        out.extend_from_slice(part.as_ref());
+    }
+    end_record(hasher, out);
+}
+
+/// Appends the fields that precede a payload of `bytes`. The payload must be fed to the returned hasher.
+#[inline]
+pub(crate) fn begin_record(salt: &Salt, bytes: usize, out: &mut Vec<u8>) -> Hasher {
     let length = u32::try_from(bytes)
         .expect("callers refuse longer payloads")
         .to_be_bytes();
     out.extend_from_slice(&length);
     out.extend_from_slice(&salt.of(&length));
-    let mut hasher = salt.0.clone();
-    for part in parts {
-        hasher.update(part);
-        out.extend_from_slice(part);
-    }
+    salt.0.clone()
+}
+
+/// Appends the checksum that follows a payload.
+#[inline]
+pub(crate) fn end_record(hasher: Hasher, out: &mut Vec<u8>) {
     out.extend_from_slice(&hasher.finalize().to_be_bytes());
 }
 

@@ -21,6 +21,8 @@ use std::time::Duration;
 /// Appends are written to the operating system once this many bytes are buffered, even without a
 /// sync.
 const BUFFER_BYTES_MAX: usize = 256 << 10;
+/// A part of a payload of this size is written from its own memory. Copying it would cost more than the system call.
+const UNBUFFERED_BYTES_MIN: usize = 64 << 10;
 /// The step in which a segment grows if it was not preallocated.
 const GROWTH_BYTES: u32 = 64 << 10;
 
@@ -144,8 +146,16 @@ impl CommitLog {
 
     /// Appends one record whose payload is the concatenation of `parts`.
     pub fn append_parts(&mut self, parts: &[&[u8]]) -> Result<LogPosition, LogError> {
+        self.append_record(parts)
+    }
+
+    /// Like [`Self::append_parts`], for parts of any type.
+    pub(crate) fn append_record(
+        &mut self,
+        parts: &[impl AsRef<[u8]>],
+    ) -> Result<LogPosition, LogError> {
         self.check_poison()?;
-        let bytes: usize = parts.iter().map(|part| part.len()).sum();
+        let bytes = frame::payload_bytes(parts);
         let bytes_max = self.config.record_bytes_max() as usize;
         if bytes == 0 {
             return Err(LogError::EmptyRecord);
@@ -158,8 +168,12 @@ impl CommitLog {
             self.allocate(frame_bytes + RESERVE_BYTES)?;
         }
         let position = self.end();
-        frame::encode_record(&self.active.salt, parts, &mut self.buffer);
-        self.active.end += frame_bytes;
+        if bytes < UNBUFFERED_BYTES_MIN {
+            frame::encode_record(&self.active.salt, parts, &mut self.buffer);
+            self.active.end += frame_bytes;
+        } else {
+            self.append_large(parts, bytes)?;
+        }
         if self.buffer.len() >= BUFFER_BYTES_MAX {
             self.write_buffered()?;
         }
@@ -168,6 +182,29 @@ impl CommitLog {
                 .request(&mut self.next_id, &mut self.spares);
         }
         Ok(position)
+    }
+
+    /// Appends a record whose large parts bypass the buffer. Until its checksum has been written too, recovery sees a
+    /// torn write.
+    #[inline(never)]
+    fn append_large(&mut self, parts: &[impl AsRef<[u8]>], bytes: usize) -> Result<(), LogError> {
+        let mut hasher = frame::begin_record(&self.active.salt, bytes, &mut self.buffer);
+        for part in parts {
+            let part = part.as_ref();
+            hasher.update(part);
+            if part.len() < UNBUFFERED_BYTES_MIN {
+                self.buffer.extend_from_slice(part);
+                continue;
+            }
+            self.active.end = self.active.written + self.buffer.len() as u32;
+            self.write_buffered()?;
+            let written = self.active.file.write_at(part, u64::from(self.active.written));
+            self.poison_on(written, "write", self.active.id)?;
+            self.active.written += part.len() as u32;
+        }
+        frame::end_record(hasher, &mut self.buffer);
+        self.active.end = self.active.written + self.buffer.len() as u32;
+        Ok(())
     }
 
     /// Claims disk space for `bytes` more, in the next segment if necessary. A full disk must fail the append here,

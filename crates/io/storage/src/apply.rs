@@ -34,6 +34,7 @@ use crate::table::Table;
 use crate::work_queue::BUSY_WRITES;
 use crate::{error, operands};
 use ack::Unanswered;
+use bytes::Bytes;
 use observer::Observer;
 use quorate_commitlog::{Applied, CommitLog, LogError, LogObserver, LogPosition, Sink};
 use quorate_engine::EngineError;
@@ -306,10 +307,11 @@ pub(crate) fn publish_segments(state: &State, log: &CommitLog) {
 
 impl Sink for ApplySink {
     type Item = Item;
+    type Part = Bytes;
 
-    fn payload(item: &Item) -> Option<&[u8]> {
+    fn payload(item: &Item) -> Option<&[Bytes]> {
         match item {
-            Item::Write(write) => Some(write.entries.mutation.bytes()),
+            Item::Write(write) => Some(std::slice::from_ref(write.entries.mutation.bytes())),
             Item::Control(_) => None,
         }
     }

@@ -181,6 +181,52 @@ fn records_that_cannot_be_logged_are_refused_and_the_log_goes_on() {
 }
 
 #[test]
+fn large_parts_bypass_the_buffer_and_are_stored_like_small_ones() {
+    let large = Random::new(1).bytes(UNBUFFERED_BYTES_MIN);
+    let large = large.as_slice();
+    let records: [Vec<&[u8]>; 4] = [
+        vec![b"small".as_slice()],
+        vec![large],
+        vec![&large[..4], large, &large[..0], large, &large[..9]],
+        vec![large, large],
+    ];
+    let [whole, divided] = [usize::MAX, 1_000].map(|part_bytes| {
+        let disk = SimulatedDisk::default();
+        let config = config(1 << 19, CorruptionPolicy::Refuse);
+        let mut log = open_with(&disk, config).unwrap().log;
+        let mut positions = Vec::new();
+        for parts in &records {
+            let parts = parts.iter().flat_map(|part| part.chunks(part_bytes));
+            positions.push(log.append_parts(&parts.collect::<Vec<_>>()).unwrap());
+        }
+        log.sync().unwrap();
+        assert_eq!(log.buffer.capacity() < large.len(), part_bytes == usize::MAX);
+        (positions, log.end(), disk.content(&segment_name(1)))
+    });
+    assert_eq!((whole.0, whole.1), (divided.0, divided.1));
+    assert!(whole.2.iter().eq(&divided.2));
+}
+
+#[test]
+fn large_record_that_fails_at_any_write_is_a_torn_tail() {
+    let large = vec![7; UNBUFFERED_BYTES_MIN];
+    let parts: [&[u8]; 3] = [b"head", &large, b"tail"];
+    let config = config(1 << 19, CorruptionPolicy::Refuse);
+    // The writes of the head, of the large part, and of the tail with the checksum.
+    for step in 1..=3 {
+        let disk = SimulatedDisk::default();
+        let mut log = open_with(&disk, config.clone()).unwrap().log;
+        let earlier = append(&mut log, 0, &[20]);
+        log.sync().unwrap();
+        disk.fail_at(disk.operations() + step, true);
+        let appended = log.append_parts(&parts).and_then(|_| log.sync());
+        assert!(appended.is_err() && log.is_poisoned(), "step {step}");
+        let reopened = open_with(&disk.killed(), config.clone()).unwrap();
+        assert_eq!(reopened.records, earlier, "step {step}");
+    }
+}
+
+#[test]
 fn a_log_cut_at_every_byte_of_its_last_two_records_replays_the_exact_prefix() {
     for synced_between in [true, false] {
         let disk = SimulatedDisk::default();

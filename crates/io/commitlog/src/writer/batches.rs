@@ -8,7 +8,7 @@ use super::clock::Clock;
 use super::delay::GroupCommitDelay;
 use super::pipeline::{Logged, Pipeline};
 use super::{Applied, LogObserver, Queue, Shared, Sink};
-use crate::frame::{RECORD_OVERHEAD, SYNCED_BYTES};
+use crate::frame::{RECORD_OVERHEAD, SYNCED_BYTES, payload_bytes};
 use crate::{CommitLog, LogError, LogPosition, SyncMode};
 use std::time::{Duration, Instant};
 
@@ -82,7 +82,7 @@ impl<S: Sink> Batches<S> {
         let left_bytes = shared.lock().bytes;
         let payloads = items.iter().filter_map(S::payload);
         let bytes: usize = payloads
-            .map(|payload| payload.len() + RECORD_OVERHEAD as usize)
+            .map(|payload| payload_bytes(payload) + RECORD_OVERHEAD as usize)
             .sum();
         if self.log.has_capacity(bytes + SYNCED_BYTES as usize) {
             self.sink_has_deferred = self.commit(items, false, shared) == Applied::Later;
@@ -270,7 +270,7 @@ impl<S: Sink> Batches<S> {
         };
         for item in items {
             let position = match S::payload(&item) {
-                Some(payload) if appended.failure.is_none() => self.log.append(payload),
+                Some(payload) if appended.failure.is_none() => self.log.append_record(payload),
                 Some(_) | None => Ok(self.log.end()),
             };
             let position = match position {

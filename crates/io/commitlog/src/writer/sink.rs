@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 pub trait Sink: Send + 'static {
     /// A submitted item: the bytes to log, and the means to reply to the submitter.
     type Item: Send + 'static;
+    /// A piece of an item's payload.
+    type Part: AsRef<[u8]>;
 
-    /// Bytes to log for this item; `None` when there is nothing to log and only its place in the
-    /// order matters (a control item, such as "run this closure between batches").
-    fn payload(item: &Self::Item) -> Option<&[u8]>;
+    /// The parts of the record to log for this item; `None` when there is nothing to log and only its
+    /// place in the order matters (a control item, such as "run this closure between batches").
+    fn payload(item: &Self::Item) -> Option<&[Self::Part]>;
 
     /// Bytes this item counts for against [`WriterConfig::queue_bytes_max`]. Override it when items
     /// own memory: the default sees only the item itself.

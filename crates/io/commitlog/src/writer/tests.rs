@@ -38,10 +38,11 @@ struct Answers {
 
 impl Sink for Answers {
     type Item = Item;
+    type Part = Vec<u8>;
 
-    fn payload(item: &Item) -> Option<&[u8]> {
+    fn payload(item: &Item) -> Option<&[Vec<u8>]> {
         match item {
-            Item::Write(payload) => Some(payload),
+            Item::Write(payload) => Some(std::slice::from_ref(payload)),
             Item::Control(_) | Item::Panic => None,
         }
     }
