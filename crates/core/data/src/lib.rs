@@ -33,7 +33,7 @@ pub use fragment::{
     Liveness, Row, RowWriter, Tombstone,
 };
 pub use key::{Bound, EntryKind, Slice};
-pub use mutation::{CorruptMutation, EncodedMutation, Mutation};
+pub use mutation::{CorruptMutation, EncodedMutation, Mutation, MutationBytes};
 pub use read::{
     CorruptReadMessage, DataReply, Entry, Limits, PartitionData, Position, ReadBudget, ReadCommand,
     ReadPurpose, ReadTarget, ReplyTrailer, RowDigest, ScanCounts,

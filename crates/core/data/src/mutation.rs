@@ -4,6 +4,10 @@
 //! The coordinator encodes a mutation once, and replicas store its fragments unchanged. Decoding therefore validates
 //! everything.
 
+mod encoding;
+
+pub use encoding::MutationBytes;
+
 use crate::fragment::codec::{self, FragmentWriter, ItemRef};
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, varint_len};
 use crate::key::{header_suffix, range_tombstone_suffix};
@@ -22,6 +26,8 @@ use uuid::Uuid;
 
 /// The format version that is written.
 const VERSION: u8 = 1;
+/// A fragment of this size is not copied into the encoding of an [`EncodedMutation`].
+const SHARED_BYTES_MIN: usize = 64 << 10;
 
 /// A change to one partition of one table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,14 +46,15 @@ pub struct Mutation {
 #[derive(Debug, Clone)]
 pub struct EncodedMutation {
     mutation: Arc<Mutation>,
-    bytes: Bytes,
+    encoding: MutationBytes,
 }
 
 impl EncodedMutation {
     /// Decodes and validates the result of [`Mutation::encode`].
     pub fn decode(bytes: Bytes) -> Result<Self, CorruptMutation> {
         let mutation = Arc::new(Mutation::decode(bytes.clone())?);
-        Ok(Self { mutation, bytes })
+        let encoding = bytes.into();
+        Ok(Self { mutation, encoding })
     }
 
     /// Returns the same mutation with a different epoch.
@@ -60,17 +67,35 @@ impl EncodedMutation {
         mutation.into()
     }
 
-    /// Returns the result of [`Mutation::encode`].
-    pub const fn bytes(&self) -> &Bytes {
-        &self.bytes
+    /// Returns the result of [`Mutation::encode`]. The first call may copy large values, which [`Self::encoding`] and
+    /// [`Self::encoded_len`] never do.
+    #[inline]
+    pub fn bytes(&self) -> &Bytes {
+        self.encoding.joined()
+    }
+
+    /// Returns the result of [`Mutation::encode`], possibly in parts.
+    pub const fn encoding(&self) -> &MutationBytes {
+        &self.encoding
+    }
+
+    /// Returns the length of the encoding.
+    #[inline]
+    pub fn encoded_len(&self) -> usize {
+        self.encoding.len()
     }
 }
 
 impl From<Mutation> for EncodedMutation {
     #[inline]
     fn from(mutation: Mutation) -> Self {
+        let encoding = if mutation.entries.iter().any(is_shared) {
+            mutation.encode_in_parts()
+        } else {
+            mutation.encode().into()
+        };
         Self {
-            bytes: mutation.encode(),
+            encoding,
             mutation: Arc::new(mutation),
         }
     }
@@ -355,15 +380,48 @@ impl Mutation {
 
     /// As [`Mutation::encode`], appending.
     pub fn encode_into(&self, out: &mut Vec<u8>) {
+        self.encode_head(out);
+        for entry in &self.entries {
+            put_sized(&entry.suffix, out);
+            put_sized(&entry.fragment, out);
+        }
+    }
+
+    /// As [`Mutation::encode`], but each large fragment is a part of its own.
+    #[cold]
+    fn encode_in_parts(&self) -> MutationBytes {
+        let shared = self.entries.iter().filter(|entry| is_shared(entry));
+        let shared_bytes: usize = shared.map(|entry| entry.fragment.len()).sum();
+        let mut out = Vec::with_capacity(self.encoded_len() - shared_bytes);
+        let mut gaps = Vec::new();
+        self.encode_head(&mut out);
+        for entry in &self.entries {
+            put_sized(&entry.suffix, &mut out);
+            if is_shared(entry) {
+                put_varint(entry.fragment.len() as u64, &mut out);
+                gaps.push((out.len(), &entry.fragment));
+            } else {
+                put_sized(&entry.fragment, &mut out);
+            }
+        }
+        let copied = Bytes::from(out);
+        let mut parts = Vec::with_capacity(2 * gaps.len() + 1);
+        let mut start = 0;
+        for (end, fragment) in gaps {
+            parts.extend([copied.slice(start..end), fragment.clone()]);
+            start = end;
+        }
+        parts.push(copied.slice(start..));
+        MutationBytes::of_parts(parts)
+    }
+
+    #[inline]
+    fn encode_head(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
         out.extend_from_slice(self.table.0.as_bytes());
         put_varint(self.epoch.0, out);
         put_sized(&self.key, out);
         put_varint(self.entries.len() as u64, out);
-        for entry in &self.entries {
-            put_sized(&entry.suffix, out);
-            put_sized(&entry.fragment, out);
-        }
     }
 
     /// Returns the length of the result of [`Mutation::encode`].
@@ -453,6 +511,11 @@ impl Mutation {
 
 /// The maximum capacity that is preallocated for a count received from a peer.
 const ENTRIES_RESERVED_MAX: usize = 1024;
+
+#[inline]
+fn is_shared(entry: &Entry) -> bool {
+    entry.fragment.len() >= SHARED_BYTES_MIN
+}
 
 fn merged(a: &[u8], b: &[u8]) -> Bytes {
     Bytes::from(merge_or_quarantine(Some(a), iter::once(b)))

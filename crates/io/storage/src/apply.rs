@@ -187,7 +187,7 @@ impl ApplySink {
                 key,
             );
         }
-        let (bytes, entries) = (mutation.bytes().len(), mutation.entries.len());
+        let (bytes, entries) = (mutation.encoded_len(), mutation.entries.len());
         if let Some((token, samples)) = self.sampler.note(&write.entries.prefix, bytes, entries) {
             let queue = &state.backlog.measurements;
             queue.push(write.table.id, token, samples);
@@ -311,7 +311,7 @@ impl Sink for ApplySink {
 
     fn payload(item: &Item) -> Option<&[Bytes]> {
         match item {
-            Item::Write(write) => Some(std::slice::from_ref(write.entries.mutation.bytes())),
+            Item::Write(write) => Some(write.entries.mutation.encoding().parts()),
             Item::Control(_) => None,
         }
     }
@@ -320,7 +320,7 @@ impl Sink for ApplySink {
         match item {
             Item::Write(write) => {
                 let entries = write.entries.mutation.entries.len();
-                let bytes = write.entries.mutation.bytes().len() + write.entries.derived_bytes();
+                let bytes = write.entries.mutation.encoded_len() + write.entries.derived_bytes();
                 size_of::<Write>() + 2 * bytes + 64 * entries
             }
             Item::Control(_) => size_of::<Item>(),
@@ -331,7 +331,7 @@ impl Sink for ApplySink {
         match item {
             Item::Write(write) => {
                 let entries = &write.entries;
-                entries.mutation.bytes().len() + entries.derived_bytes() > QUICK_BYTES_MAX
+                entries.mutation.encoded_len() + entries.derived_bytes() > QUICK_BYTES_MAX
             }
             Item::Control(_) => true,
         }

@@ -217,7 +217,7 @@ impl DiskEngine {
             ack = write_stall::charge(
                 &self.inner.state,
                 Arc::clone(&table),
-                mutation.bytes().len(),
+                mutation.encoded_len(),
                 ack,
             );
         }
@@ -237,7 +237,7 @@ impl DiskEngine {
     fn writable_table(&self, mutation: &EncodedMutation) -> Result<Arc<Table>, EngineError> {
         let state = &self.inner.state;
         state.health.check_writable()?;
-        let (bytes, bytes_max) = (mutation.bytes().len(), self.inner.record_bytes_max);
+        let (bytes, bytes_max) = (mutation.encoded_len(), self.inner.record_bytes_max);
         if bytes > bytes_max {
             return Err(EngineError::TooLarge { bytes, bytes_max });
         }

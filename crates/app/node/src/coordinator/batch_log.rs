@@ -157,7 +157,7 @@ impl<W: World> Writer<W> {
         let replicas = self.batch_log_replicas(request, &[])?;
         let key = Bytes::copy_from_slice(&self.context.world.random().to_be_bytes());
         let timestamp = request.timestamp.micros();
-        let encoded = planned.iter().map(|planned| &planned.hint.mutation);
+        let encoded = planned.iter().map(|planned| planned.hint.mutation.joined());
         let stored = batch_record(&key, self.context.clock.write_millis(), timestamp, encoded);
         let contacted = self.store_batch(request, replicas, stored.into()).await?;
         let contacted = contacted.ok_or_else(refusal)?;

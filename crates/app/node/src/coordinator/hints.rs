@@ -3,10 +3,10 @@
 use crate::World;
 use crate::context::NodeContext;
 use crate::metrics::HintOutcome;
-use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_coordinator::HintRefusal;
 use quorate_coordinator::write::{Input, WritePlan};
+use quorate_data::MutationBytes;
 use quorate_engine::Hint;
 use quorate_engine::prelude::*;
 use quorate_types::sync::lock;
@@ -27,7 +27,7 @@ const DEPARTURE_WAIT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub(crate) struct PendingHint {
     /// The encoded mutation.
-    pub(crate) mutation: Bytes,
+    pub(crate) mutation: MutationBytes,
     pub(crate) created_millis: u64,
     pub(crate) gc_grace_secs: u32,
 }
@@ -142,7 +142,7 @@ impl<W: World> HintStore<W> {
                 service
                     .context
                     .lag
-                    .record_lost_write(target, &work.mutation);
+                    .record_lost_write(target, work.mutation.joined());
                 return Input::HintRefused(target);
             }
             if service.context.health.is_full(service.context.me()) {
@@ -150,14 +150,14 @@ impl<W: World> HintStore<W> {
                 service
                     .context
                     .lag
-                    .record_lost_write(target, &work.mutation);
+                    .record_lost_write(target, work.mutation.joined());
                 return Input::HintFailed(target);
             }
-            let bytes = work.mutation.len() as u64;
+            let bytes = work.mutation.joined().len() as u64;
             let hint = Hint {
                 created_millis: work.created_millis,
                 gc_grace_secs: work.gc_grace_secs,
-                mutation: work.mutation,
+                mutation: work.mutation.joined().clone(),
             };
             let book = &service.hints;
             let counted = InFlight::new(&book.in_flight);

@@ -109,7 +109,7 @@ impl<W: World> Writer<W> {
             &shares.old_writes
         };
         let place = share
-            .enter_within(&self.context.world, mutation.bytes().len(), timeout / 2)
+            .enter_within(&self.context.world, mutation.encoded_len(), timeout / 2)
             .await?;
         let metadata = self.context.current_metadata();
         let Some(schema) = metadata.table_by_id(mutation.table) else {

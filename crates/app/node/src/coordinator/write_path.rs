@@ -373,7 +373,7 @@ impl<W: World> Writer<W> {
         mutation: &EncodedMutation,
     ) -> Result<(), RequestError> {
         let (bytes, bytes_max) = (
-            mutation.bytes().len() + change_entries::headroom(mutation),
+            mutation.encoded_len() + change_entries::headroom(mutation),
             self.context.config.mutation_bytes_max,
         );
         if bytes <= bytes_max {
@@ -430,8 +430,16 @@ impl<W: World> Writer<W> {
         };
         self.context.fencing.check_not_superseded()?;
         self.hint_store.refuse_when_hints_overflow(&plan)?;
+        // Peers need the bytes in one piece. A write that waits for them must not hold the parts as well.
+        let me = self.context.me();
+        let mut replicas = plan.contacts.iter().chain(&plan.down);
+        let encoding = if replicas.all(|replica| replica.host_id == me) {
+            mutation.encoding().clone()
+        } else {
+            mutation.bytes().clone().into()
+        };
         let hint = PendingHint {
-            mutation: mutation.bytes().clone(),
+            mutation: encoding,
             created_millis,
             gc_grace_secs: self.replica.watermarks.grace_secs(table),
         };
@@ -528,7 +536,7 @@ impl<W: World> Writer<W> {
         let can_meet_level = plan.is_ok();
         let planned = PlannedWrite {
             hint: PendingHint {
-                mutation: decided.bytes().clone(),
+                mutation: decided.bytes().clone().into(),
                 created_millis: since_millis,
                 gc_grace_secs: self.replica.watermarks.grace_secs(table),
             },
@@ -550,7 +558,7 @@ impl<W: World> Writer<W> {
     ) -> impl Future<Output = AttemptResult> {
         let planned = PlannedWrite {
             hint: PendingHint {
-                mutation: counted.bytes().clone(),
+                mutation: counted.bytes().clone().into(),
                 ..planned.hint
             },
             mutation: counted,

@@ -27,11 +27,11 @@ impl<W: World> LocalReplica<W> {
     ) -> Result<(), EngineError> {
         let mut rest = mutations.into_iter().peekable();
         while let Some(first) = rest.next() {
-            let mut bytes = first.bytes().len();
+            let mut bytes = first.encoded_len();
             let mut group = vec![first];
-            while let Some(next) = rest.next_if(|next| bytes + next.bytes().len() <= BYTES_AT_ONCE)
+            while let Some(next) = rest.next_if(|next| bytes + next.encoded_len() <= BYTES_AT_ONCE)
             {
-                bytes += next.bytes().len();
+                bytes += next.encoded_len();
                 group.push(next);
             }
             let writes = stream::iter(group).map(|mutation| self.apply_unless_obsolete(mutation));
@@ -47,7 +47,7 @@ impl<W: World> LocalReplica<W> {
         self: &Arc<Self>,
         mutation: EncodedMutation,
     ) -> Result<(), EngineError> {
-        let _place = self.queue_shares.copies.enter(mutation.bytes().len()).await;
+        let _place = self.queue_shares.copies.enter(mutation.encoded_len()).await;
         let mut applied = self.apply_here(mutation.clone()).await;
         for _ in 1..ATTEMPTS_MAX {
             if applied != Err(EngineError::LogQueueFull) {

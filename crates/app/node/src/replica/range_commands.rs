@@ -21,7 +21,7 @@ impl<W: World> LocalReplica<W> {
         let _place = self
             .queue_shares
             .copies
-            .enter_within(&self.context.world, mutation.bytes().len(), PAGE_TIMEOUT)
+            .enter_within(&self.context.world, mutation.encoded_len(), PAGE_TIMEOUT)
             .await?;
         let (table, token) = (mutation.table, mutation.token());
         let watermarks = self.watermarks.current();

@@ -279,7 +279,7 @@ impl Counters {
     ) -> Result<Option<Box<Receipt>>, RequestError> {
         let mut request = request.clone();
         loop {
-            let (increment, made) = (planned.hint.mutation.clone(), planned.hint.created_millis);
+            let (increment, made) = (planned.hint.mutation.joined().clone(), planned.hint.created_millis);
             let counted = self.increment_as_planned(service, &request, planned, operation);
             let (host, timeout_error) = match counted.await {
                 Ok(receipt) => return Ok(receipt),
@@ -345,7 +345,7 @@ impl Counters {
                 continue;
             }
             let message = PeerRequest::Increment {
-                mutation: planned.hint.mutation.clone(),
+                mutation: planned.hint.mutation.joined().clone(),
                 level: request.level,
                 attempt,
                 wants_holders: request.wants_holders()

@@ -37,6 +37,33 @@ fn inserts_at_the_same_suffix_are_merged() {
     assert_eq!(mutation.entries[0].fragment, merged);
 }
 
+#[test]
+fn encoding_in_parts_equals_the_plain_one_and_shares_large_fragments() {
+    let value = vec![7; SHARED_BYTES_MIN];
+    // Each bit makes one of three rows large.
+    for large_rows in 0..8_u8 {
+        let mut mutation = empty();
+        for row in 0..3 {
+            let bytes = if large_rows & (1 << row) == 0 { 10 } else { value.len() };
+            let suffix = row_suffix(&[0x40, row, 0x38]);
+            mutation.insert(suffix, &insert(1, [live(1, 1, &value[..bytes])]));
+        }
+        let plain = mutation.encode();
+        let encoded = EncodedMutation::from(mutation);
+        let parts = encoded.encoding().parts();
+        assert_eq!(parts.concat(), plain);
+        assert_eq!(encoded.encoded_len(), plain.len());
+        let shared = encoded.entries.iter().filter(|entry| {
+            parts.iter().any(|part| part.as_ptr() == entry.fragment.as_ptr())
+        });
+        assert_eq!(shared.count(), large_rows.count_ones() as usize);
+        // Clones share one joined copy.
+        let clone = encoded.encoding().clone();
+        assert_eq!(*clone.joined(), plain);
+        assert_eq!(clone.joined().as_ptr(), encoded.bytes().as_ptr());
+    }
+}
+
 /// Encodes the entries without validation, and returns the decoder's reason for rejecting them.
 fn refusal(entries: Vec<(Bytes, Row)>) -> &'static str {
     let entries = entries.into_iter().map(|(suffix, row)| Entry {

@@ -241,7 +241,7 @@ fn abandoned_hint_write_is_removed_from_the_in_flight_count() {
         let table = cluster.create_table(1, WEEK);
         let nothing = Mutation::new(table.id, table.epoch, Bytes::new());
         let work = PendingHint {
-            mutation: nothing.encode(),
+            mutation: nothing.encode().into(),
             created_millis: 1,
             gc_grace_secs: WEEK,
         };

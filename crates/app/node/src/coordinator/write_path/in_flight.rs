@@ -294,7 +294,7 @@ impl<W: World> InFlightWrite<W> {
     /// Sends the mutation as a late write, so that the replica checks its age and any truncation.
     fn send_late(self: &Arc<Self>, host: HostId) {
         let (running, hint) = (Arc::clone(self), &self.hint);
-        let mutation = hint.mutation.clone();
+        let mutation = hint.mutation.joined().clone();
         let sent = self.writer.send_late(
             host,
             mutation,
@@ -347,7 +347,7 @@ impl<W: World> InFlightWrite<W> {
             let (answered, trailer) = call.check(&running.writer.context.calls);
             running.on_peer_reply(host, answered, trailer);
         };
-        let request = self.mode().request(self.hint.mutation.clone());
+        let request = self.mode().request(self.hint.mutation.joined().clone());
         self.writer
             .context
             .calls
@@ -382,7 +382,7 @@ impl<W: World> InFlightWrite<W> {
 
     /// Decodes the mutation.
     pub(super) fn mutation(&self) -> Result<Mutation, RequestError> {
-        Mutation::decode(self.hint.mutation.clone())
+        Mutation::decode(self.hint.mutation.joined().clone())
             .map_err(|corruption| RequestError::Server(corruption.to_string()))
     }
 

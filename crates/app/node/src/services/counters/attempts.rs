@@ -237,7 +237,7 @@ impl<W: World> CounterService<W> {
         host: HostId,
         attempt: Attempt,
     ) -> (HostId, Result<bool, PeerFailure>) {
-        let mutation = planned.hint.mutation.clone();
+        let mutation = planned.hint.mutation.joined().clone();
         if host == self.context.me() {
             return (
                 host,

@@ -68,7 +68,7 @@ impl<W: World> ForwardedWrite<W> {
             progress: Mutex::new(RouteProgress::new(route, is_detour)),
         });
         let step = ForwardStep::Distribute(write.mode(), route.recipients.clone());
-        forwarded.call(route.forwarder, step, write.hint.mutation.clone());
+        forwarded.call(route.forwarder, step, write.hint.mutation.joined().clone());
         for host in &route.recipients {
             forwarded.claim(*host);
         }

@@ -51,7 +51,7 @@ impl<W: World> Rounds<W> {
     ) -> Result<(), RoundError> {
         let (context, ballot) = (&self.lwt.context, proposal.ballot);
         let decided = encode_decided(&round_context.metadata, &proposal);
-        if decided.bytes().len() > context.config.mutation_bytes_max {
+        if decided.encoded_len() > context.config.mutation_bytes_max {
             return Err(RoundError::Changed);
         }
         let state = proposal.transactions.as_ref();

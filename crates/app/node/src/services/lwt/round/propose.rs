@@ -105,7 +105,7 @@ impl<W: World> Rounds<W> {
             Some(undecided) if !applies => undecided,
             _ => &decided,
         };
-        let bytes = change(false).bytes().len().max(decided.bytes().len());
+        let bytes = change(false).encoded_len().max(decided.encoded_len());
         self.check_size(items, bytes, reproposes)?;
         let write = items
             .iter()
