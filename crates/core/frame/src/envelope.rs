@@ -61,6 +61,14 @@ impl EnvelopeReader {
         self.body_bytes_max = body_bytes_max;
     }
 
+    /// Supplies the empty buffer in which the next envelope is reassembled, so that it need not grow. Does nothing if
+    /// part of an envelope is buffered.
+    pub fn reassemble_in(&mut self, buffer: BytesMut) {
+        if !self.has_partial_envelope() && buffer.is_empty() {
+            self.joined = buffer;
+        }
+    }
+
     /// Adds a payload.
     pub fn push(&mut self, payload: Bytes) {
         if self.whole.is_empty() && self.joined.is_empty() {

@@ -150,7 +150,7 @@ pub(crate) async fn run<F: Frontend>(
                 plain = connection.decompressor.done(), if is_decompressing => {
                     connection.due = Some(plain?);
                 }
-                received = reader.read_buf(&mut connection.incoming.received),
+                received = reader.read_buf(connection.incoming.buffer()),
                     if may_begin && !was_throttled =>
                 {
                     let received = received?;
@@ -307,7 +307,7 @@ impl<F: Frontend> Connection<F> {
                 break;
             }
             self.incoming.reserve(false);
-            let reading = reader.read_buf(&mut self.incoming.received);
+            let reading = reader.read_buf(self.incoming.buffer());
             match reading.now_or_never() {
                 // End of file is detected again by the read below.
                 None | Some(Ok(0)) => break,

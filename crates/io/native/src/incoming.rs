@@ -7,6 +7,7 @@ use quorate_frame::{
 };
 use quorate_request::{FREE_BYTES, MemoryExhausted, Reservation, Share};
 use quorate_types::RequestError;
+use std::mem;
 
 /// Bounds of the socket read size. It starts small, because thousands of connections may be idle,
 /// and grows when a read fills the buffer.
@@ -14,6 +15,8 @@ const RECEIVE_BYTES_MIN: usize = 1 << 10;
 const RECEIVE_BYTES_MAX: usize = 64 << 10;
 /// Maximum read size of an idle connection.
 const IDLE_BYTES_MAX: usize = 4 << 10;
+/// A frame of this size gets a buffer of its own.
+const LARGE_BYTES_MIN: usize = 128 << 10;
 /// Frame size limit until the client has completed its handshake and login.
 const HANDSHAKE_FRAME_BYTES_MAX: u32 = 64 << 10;
 
@@ -32,8 +35,8 @@ pub(crate) enum Received {
 /// A connection's receive buffer and frame parser.
 #[derive(Debug)]
 pub(crate) struct Incoming {
-    /// The raw bytes from the socket.
-    pub(crate) received: BytesMut,
+    /// The raw bytes from the socket, until segments begin.
+    received: BytesMut,
     /// Version 5 wraps everything after the handshake in segments.
     segments: Option<(SegmentReader, EnvelopeReader)>,
     body_bytes_max: u32,
@@ -67,6 +70,15 @@ impl Incoming {
         }
     }
 
+    /// Returns the buffer into which the socket is read.
+    #[inline]
+    pub(crate) fn buffer(&mut self) -> &mut BytesMut {
+        match &mut self.segments {
+            Some((segments, _)) => segments.buffer(),
+            None => &mut self.received,
+        }
+    }
+
     /// Reserves buffer space for the next read. Shrinks the buffers first if the connection is
     /// idle.
     pub(crate) fn reserve(&mut self, is_idle: bool) {
@@ -79,23 +91,27 @@ impl Incoming {
                 envelopes.shrink();
             }
         }
-        self.len_before_read = self.received.len();
-        self.received.reserve(self.read_size);
+        let read_size = self.read_size;
+        let buffer = self.buffer();
+        // Making room for a full read at the end of a large frame would copy the frame.
+        let is_large = buffer.capacity() >= LARGE_BYTES_MIN;
+        if !is_large || buffer.capacity() - buffer.len() < RECEIVE_BYTES_MIN {
+            buffer.reserve(read_size);
+        }
+        self.len_before_read = buffer.len();
     }
 
-    /// Adapts the read size after a read, and passes the bytes to the segment reader if there is
-    /// one.
+    /// Adapts the read size after a read.
     pub(crate) fn note_received(&mut self) {
-        let received = self.received.len() - self.len_before_read;
-        self.may_have_more = received >= self.read_size;
+        let buffer = self.buffer();
+        let length = buffer.len();
+        let is_full = length == buffer.capacity();
+        let received = length - self.len_before_read;
+        self.may_have_more = received >= self.read_size || is_full;
         if self.may_have_more {
             self.read_size = (self.read_size * 4).min(RECEIVE_BYTES_MAX);
         } else if received < self.read_size / 8 {
             self.read_size = (self.read_size / 2).max(RECEIVE_BYTES_MIN);
-        }
-        if let Some((segments, _)) = &mut self.segments {
-            segments.push(&self.received);
-            self.received.clear();
         }
     }
 
@@ -103,8 +119,7 @@ impl Incoming {
     pub(crate) fn switch(&mut self, segments: Option<SegmentReader>) {
         self.segments = segments.map(|mut segments| {
             // Bytes that arrived in the same read as STARTUP are already segments.
-            segments.push(&self.received);
-            self.received.clear();
+            segments.push(&mem::take(&mut self.received));
             (segments, EnvelopeReader::new(HANDSHAKE_FRAME_BYTES_MAX))
         });
     }
@@ -152,7 +167,22 @@ impl Incoming {
             return Ok(Some(refused));
         }
         let envelope = split_envelope(&mut self.received, self.body_bytes_max)?;
+        if envelope.is_none() && self.arriving.bytes() >= LARGE_BYTES_MIN {
+            self.make_room_for_large_frame();
+        }
         Ok(envelope.map(|(header, body)| self.whole(header, body)))
+    }
+
+    /// Moves the start of the arriving frame to a buffer that can take all of it. Its memory is already reserved.
+    #[cold]
+    fn make_room_for_large_frame(&mut self) {
+        // The last read can then include the next header.
+        let bytes = HEADER_BYTES + self.arriving.bytes() + RECEIVE_BYTES_MIN;
+        if self.received.capacity() < bytes {
+            let mut buffer = large_buffer(bytes);
+            buffer.extend_from_slice(&self.received);
+            self.received = buffer;
+        }
     }
 
     fn next_in_segments(&mut self) -> Result<Option<Received>, RequestError> {
@@ -190,6 +220,9 @@ impl Incoming {
             let Some((_, envelopes)) = &mut self.segments else {
                 return Ok(None);
             };
+            if self.arriving.bytes() >= LARGE_BYTES_MIN && !envelopes.has_partial_envelope() {
+                envelopes.reassemble_in(large_buffer(HEADER_BYTES + self.arriving.bytes()));
+            }
             envelopes.push(segment.payload);
             if segment.is_self_contained && envelopes.has_partial_envelope() {
                 // A segment that claims to be self-contained must contain the end of its first frame.
@@ -233,6 +266,9 @@ impl Incoming {
 
     #[inline]
     fn whole(&mut self, header: Header, body: Bytes) -> Received {
+        if body.len() >= LARGE_BYTES_MIN {
+            self.leave_buffer_to(&body);
+        }
         if self.arriving.bytes() > 0 {
             self.arriving = self.share.arriving();
         }
@@ -242,12 +278,26 @@ impl Incoming {
         }
     }
 
+    /// Lets go of the buffer of a large frame, which is then freed with the frame.
+    #[cold]
+    fn leave_buffer_to(&mut self, body: &[u8]) {
+        if let Some((_, envelopes)) = &mut self.segments {
+            envelopes.shrink();
+        } else if self.received.len() <= body.len() / 4 {
+            self.received = BytesMut::from(&self.received[..]);
+        }
+    }
+
     /// Discards the received part of a rejected frame.
     fn skip(&mut self) {
         let now = self.skipping.min(self.received.len());
         self.received.advance(now);
         self.skipping -= now;
     }
+}
+
+fn large_buffer(bytes: usize) -> BytesMut {
+    BytesMut::with_capacity(bytes)
 }
 
 #[cfg(test)]
@@ -277,7 +327,7 @@ mod tests {
         let mut found = Vec::new();
         for piece in bytes.chunks(piece) {
             incoming.reserve(false);
-            incoming.received.put_slice(piece);
+            incoming.buffer().put_slice(piece);
             incoming.note_received();
             while let Some(received) = incoming.next().unwrap() {
                 found.push(match received {
@@ -325,11 +375,72 @@ mod tests {
         }
     }
 
+    /// Feeds `bytes` as a socket would, in reads of at most `piece`. Returns the frames, each encoded again, and the
+    /// number of bytes that the buffer held when it was moved.
+    fn receive(incoming: &mut Incoming, mut bytes: &[u8], piece: usize) -> (Vec<Vec<u8>>, usize) {
+        let mut frames = Vec::new();
+        let mut moved = 0;
+        let mut end = std::ptr::null();
+        while !bytes.is_empty() {
+            incoming.reserve(false);
+            let buffer = incoming.buffer();
+            if buffer.as_ptr_range().end != end {
+                moved += buffer.len();
+            }
+            let count = piece.min(bytes.len()).min(buffer.capacity() - buffer.len());
+            buffer.put_slice(&bytes[..count]);
+            bytes = &bytes[count..];
+            end = buffer.as_ptr_range().end;
+            incoming.note_received();
+            while let Some(received) = incoming.next().unwrap() {
+                let Received::Frame(header, body, _) = received else {
+                    panic!("{received:?}");
+                };
+                let head = frame(header.stream as u8, header.body_bytes);
+                frames.push([&head[..HEADER_BYTES], &body[..]].concat());
+            }
+        }
+        (frames, moved)
+    }
+
+    #[test]
+    fn large_frames_arrive_intact_without_being_moved() {
+        let sizes = [10, 1 << 20, 0, 1 << 20, 140_000, 70_000, 900_000, 3];
+        let pattern: Vec<u8> = (0..251).collect();
+        let frames: Vec<Vec<u8>> = (0..)
+            .zip(sizes)
+            .map(|(stream, body_bytes)| {
+                let mut frame = frame(stream, body_bytes);
+                for chunk in frame[HEADER_BYTES..].chunks_mut(200 + usize::from(stream)) {
+                    chunk.copy_from_slice(&pattern[..chunk.len()]);
+                }
+                frame
+            })
+            .collect();
+        let plain = frames.concat();
+        let mut in_segments = BytesMut::new();
+        for frame in &frames {
+            segment::encode(frame, false, &mut in_segments);
+        }
+        for piece in [1_500, 65_000, usize::MAX] {
+            let mut incoming = Incoming::new(share());
+            incoming.allow(2 << 20);
+            let (received, moved) = receive(&mut incoming, &plain, piece);
+            assert!(received.iter().eq(&frames), "reads of {piece}");
+            assert!(moved < plain.len() / 5, "{moved} bytes in reads of {piece}");
+
+            incoming.switch(Some(SegmentReader::new(false)));
+            incoming.allow(2 << 20);
+            let (received, _) = receive(&mut incoming, &in_segments, piece);
+            assert!(received.iter().eq(&frames), "segments in reads of {piece}");
+        }
+    }
+
     #[test]
     fn oversized_frame_before_handshake_is_fatal() {
         let mut incoming = Incoming::new(share());
         incoming.reserve(false);
-        incoming.received.put_slice(&frame(1, 100_000));
+        incoming.buffer().put_slice(&frame(1, 100_000));
         incoming.note_received();
         assert!(incoming.next().is_err());
     }
