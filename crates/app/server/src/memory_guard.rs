@@ -5,6 +5,7 @@ use crate::budget::Budget;
 use crate::limits::anonymous_rss_bytes;
 use crate::monitor::Monitor;
 use quorate_request::Memory;
+use quorate_types::buffers;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ pub(crate) fn spawn(budget: Budget, monitor: Arc<Monitor>, memory: Arc<Memory>) 
     let mut cache_bytes = budget.engine.block_cache_bytes;
     let (mut had_enough, mut warned_at) = (Instant::now(), None::<Instant>);
     let mut check = move || {
+        buffers::free_unused();
         let (node, taken) = (monitor.node().ok()?, anonymous_rss_bytes().unwrap_or(0));
         cache_bytes = budget.next_cache_bytes(cache_bytes, node.engine().cache_bytes(), taken);
         let is_short = taken > budget.low_memory_threshold();

@@ -16,7 +16,7 @@ pub(crate) mod reader;
 use crate::reconcile::merge_rows;
 use bytes::Bytes;
 use codec::{ActiveTombstones, FragmentWriter, Head, ItemRef, Items};
-use quorate_types::NowInSeconds;
+use quorate_types::{NowInSeconds, buffers};
 
 /// A column's number, unique for the life of its table: a dropped and re-added column gets a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -107,9 +107,26 @@ pub struct CorruptFragment {
 impl Row {
     /// Returns the canonical encoding. Cells may be in any order; data covered by the row's own tombstones is omitted.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(self.value_bytes() + 16 * (1 + self.cells.len()));
-        self.encode_into(&mut out);
-        Bytes::from(out)
+        self.encode_in(Vec::with_capacity(self.encoded_bytes_estimate()))
+    }
+
+    /// Like [`Row::encode`], for a write. A large row borrows its buffer from the pool.
+    pub(crate) fn encode_pooled(&self) -> Bytes {
+        let bytes = self.encoded_bytes_estimate();
+        if bytes < buffers::LARGE_BYTES_MIN {
+            return self.encode_in(Vec::with_capacity(bytes));
+        }
+        buffers::recycled(self.encode_in(buffers::take(bytes)))
+    }
+
+    fn encoded_bytes_estimate(&self) -> usize {
+        self.value_bytes() + 16 * (1 + self.cells.len())
+    }
+
+    #[inline]
+    fn encode_in(&self, mut buffer: Vec<u8>) -> Bytes {
+        self.encode_into(&mut buffer);
+        Bytes::from(buffer)
     }
 
     /// Appends the result of [`Row::encode`] to `out`.

@@ -185,7 +185,7 @@ impl Mutation {
     /// Writes a row fragment (or static row, or partition deletion) at a suffix; merged with what
     /// the mutation already writes there. Static rows have no liveness, headers only a deletion.
     pub fn insert(&mut self, suffix: Bytes, row: &Row) {
-        self.insert_encoded(suffix, row.encode());
+        self.insert_encoded(suffix, row.encode_pooled());
     }
 
     /// Like [`Self::insert`], for an encoded row.

@@ -5,6 +5,7 @@
 //! invariants (a [`Token`] is never the ring's minimum; a [`ConsistencyLevel`] has one wire code). Start with
 //! [`Token`] and [`ConsistencyLevel`].
 
+pub mod buffers;
 mod consistency;
 mod error;
 mod ids;

@@ -7,6 +7,7 @@ use quorate_frame::{
 };
 use quorate_request::{FREE_BYTES, MemoryExhausted, Reservation, Share};
 use quorate_types::RequestError;
+use quorate_types::buffers::{self, LARGE_BYTES_MIN};
 use std::mem;
 
 /// Bounds of the socket read size. It starts small, because thousands of connections may be idle,
@@ -15,8 +16,6 @@ const RECEIVE_BYTES_MIN: usize = 1 << 10;
 const RECEIVE_BYTES_MAX: usize = 64 << 10;
 /// Maximum read size of an idle connection.
 const IDLE_BYTES_MAX: usize = 4 << 10;
-/// A frame of this size gets a buffer of its own.
-const LARGE_BYTES_MIN: usize = 128 << 10;
 /// Frame size limit until the client has completed its handshake and login.
 const HANDSHAKE_FRAME_BYTES_MAX: u32 = 64 << 10;
 
@@ -265,9 +264,10 @@ impl Incoming {
     }
 
     #[inline]
-    fn whole(&mut self, header: Header, body: Bytes) -> Received {
+    fn whole(&mut self, header: Header, mut body: Bytes) -> Received {
         if body.len() >= LARGE_BYTES_MIN {
             self.leave_buffer_to(&body);
+            body = buffers::recycled(body);
         }
         if self.arriving.bytes() > 0 {
             self.arriving = self.share.arriving();
@@ -297,7 +297,8 @@ impl Incoming {
 }
 
 fn large_buffer(bytes: usize) -> BytesMut {
-    BytesMut::with_capacity(bytes)
+    // Neither conversion copies or loses capacity.
+    Bytes::from(buffers::take(bytes)).into()
 }
 
 #[cfg(test)]

@@ -64,6 +64,16 @@ fn encoding_in_parts_equals_the_plain_one_and_shares_large_fragments() {
     }
 }
 
+#[test]
+fn row_in_a_reused_buffer_is_encoded_like_any_other() {
+    for (byte, bytes) in [(1, 200_000), (2, 199_000), (3, 200_500)] {
+        let row = insert(1, [live(1, 1, &vec![byte; bytes])]);
+        let mut mutation = empty();
+        mutation.insert(row_suffix(b"8"), &row);
+        assert_eq!(mutation.entries[0].fragment, row.encode());
+    }
+}
+
 /// Encodes the entries without validation, and returns the decoder's reason for rejecting them.
 fn refusal(entries: Vec<(Bytes, Row)>) -> &'static str {
     let entries = entries.into_iter().map(|(suffix, row)| Entry {
