@@ -259,10 +259,16 @@ fn live_options() -> Options {
     static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
         token_memtable::register(c"TokenMemtable");
         let options = collecting_options().get_options_from_string("memtable_factory=TokenMemtable");
-        options.unwrap_or_else(|error| {
+        let mut options = options.unwrap_or_else(|error| {
             tracing::error!(%error, "failed to enable the token memtable; writes will be slower");
             collecting_options()
-        })
+        });
+        // While blocks do not shrink, only one in eight is compressed. A thread carries its estimate over to the next
+        // file, which may be another table's, so it must soon notice a change.
+        let skip = "{auto_skip=true;auto_skip_min_sample_every=8}";
+        let setting = format!("compression_opts={skip};bottommost_compression_opts={skip}");
+        // The RocksDB of development builds lacks these options.
+        options.get_options_from_string(setting).unwrap_or(options)
     });
     OPTIONS.clone()
 }

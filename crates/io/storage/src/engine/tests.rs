@@ -24,6 +24,7 @@ mod garbage;
 mod indexes;
 mod journal;
 mod large_partitions;
+mod large_values;
 mod log_hold;
 mod lost_writes;
 mod model;
