@@ -209,6 +209,8 @@ impl Shared {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&self.cache);
         blocks.set_block_size(BLOCK_BYTES);
+        // A lookup decodes the keys from the preceding restart point on.
+        blocks.set_block_restart_interval(4);
         // RocksDB's own readahead restarts with each page of a scan, and its small requests preempt the kernel's.
         blocks.set_max_auto_readahead_size(0);
         blocks.set_format_version(6);
