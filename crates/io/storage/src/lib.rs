@@ -48,6 +48,7 @@ mod journal;
 mod journal_state;
 mod keys;
 mod large_partitions;
+mod large_values;
 mod log_hold;
 mod log_hold_state;
 mod maintenance;

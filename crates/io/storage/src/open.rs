@@ -17,7 +17,7 @@ use crate::log_hold_state::LogHold;
 use crate::outbox_state::Allowance;
 use crate::replay_floor_file::ReplayFloors;
 use crate::rocks::{
-    BackgroundListener, Shared, load_contents_summary, position_value, write_options,
+    BackgroundListener, FlushListener, Shared, load_contents_summary, position_value, write_options,
 };
 use crate::signal::Signal;
 use crate::snapshot_catalog::Catalog;
@@ -234,6 +234,7 @@ fn open_rocksdb(
     rocks_log::install(&mut options, &path);
     options.set_max_open_files(config.table_files_max);
     options.add_event_listener(BackgroundListener(Arc::clone(&health)));
+    options.add_event_listener(FlushListener(Arc::clone(&shared.flushes)));
     let db = open_database(options, &path, &families, &health)
         .map_err(|error| error::rocksdb("open RocksDB", &error))?;
     let state = State {

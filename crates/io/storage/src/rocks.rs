@@ -24,6 +24,7 @@ use quorate_cluster::TableSchema;
 use quorate_commitlog::LogPosition;
 use quorate_data::reconcile::{Versions, merge_or_quarantine};
 use quorate_engine::EngineError;
+use quorate_types::TableId;
 use quorate_types::sync::lock;
 use rocksdb::event_listener::{
     CompactionJobInfo, DBBackgroundErrorReason, EventListener, FlushJobInfo, MutableStatus,
@@ -38,9 +39,10 @@ use rust_librocksdb_sys::sst::{self, Collector};
 use rust_librocksdb_sys::{quota, token_memtable};
 use smallvec::SmallVec;
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex};
 use uuid::Uuid;
 
 /// The size of its value without recent changes.
@@ -58,8 +60,20 @@ const SPACE_LIMIT_OFFSET_BYTES: u64 = 1 << 60;
 /// would fall behind and stall writes. Flushes keep the normal priority, because `DROP` and `TRUNCATE` wait for them.
 const COMPACTION_NICENESS: i32 = 10;
 
+/// The totals of a table's recently flushed files.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Flushed {
+    pub(crate) entries: u64,
+    /// The size of the values before compression.
+    pub(crate) value_bytes: u64,
+}
+
+/// The flushes that `large_values` has not seen yet.
+pub(crate) type RecentFlushes = Arc<Mutex<BTreeMap<TableId, Flushed>>>;
+
 /// The resources that all column families share.
 pub(crate) struct Shared {
+    pub(crate) flushes: RecentFlushes,
     cache: Cache,
     files: SstFileManager,
     write_buffers: WriteBufferManager,
@@ -81,6 +95,7 @@ impl Shared {
         let files = SstFileManager::new();
         files.set_compaction_buffer_size(SPACE_LIMIT_OFFSET_BYTES);
         Self {
+            flushes: RecentFlushes::default(),
             files,
             cache: Cache::new_hyper_clock_cache(memory.block_cache_bytes, 0),
             write_buffers: WriteBufferManager::new_write_buffer_manager(
@@ -414,6 +429,23 @@ impl EventListener for BackgroundListener {
             self.0.poison(&EngineError::Poisoned(reason));
         } else if status.severity() == StatusSeverity::KHardError && is_disk_full(error) {
             self.0.rocksdb_failed("flush", error);
+        }
+    }
+}
+
+/// Records the sizes of flushed values.
+pub(crate) struct FlushListener(pub(crate) RecentFlushes);
+
+impl EventListener for FlushListener {
+    fn on_flush_completed(&self, job: &FlushJobInfo) {
+        if let Some(family) = job.cf_name()
+            && let Some(table) = table_of_family(&String::from_utf8_lossy(&family))
+        {
+            let properties = job.table_properties();
+            let mut flushes = lock(&self.0);
+            let flushed = flushes.entry(table).or_default();
+            flushed.entries += properties.num_entries();
+            flushed.value_bytes += properties.raw_value_size();
         }
     }
 }

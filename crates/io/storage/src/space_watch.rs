@@ -1,7 +1,8 @@
 //! The thread that watches the free disk space, and applies the rules of `space`. It also updates the tables' queue shares
-//! and isolates corrupt files.
+//! and the depth of their level 0, and isolates corrupt files.
 
 use crate::dropping::delete_next;
+use crate::large_values::DeepTables;
 use crate::space::{FLUSHED_BYTES_MAX, Space, delete_reserve, next_admission, resume_threshold};
 use crate::state::State;
 use crate::stats::{compaction_backlog, note_stall};
@@ -49,8 +50,10 @@ pub(crate) fn spawn_watcher(
         .name("space".to_owned())
         .spawn(move || {
             let mut has_limited_tables = false;
+            let mut deep_tables = DeepTables::default();
             while stop.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let is_starved = check_space(&state, &mut has_reserve);
+                deep_tables.update(&state);
                 if note_stall(&state, CHECK_INTERVAL) || is_starved || has_limited_tables {
                     has_limited_tables = update_shares(&state);
                 }

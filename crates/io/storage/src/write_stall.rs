@@ -2,7 +2,7 @@
 //!
 //! RocksDB throttles the whole database when one column family has 20 level 0 files or 64 GiB to compact, and stops it
 //! at 36 files or 256 GiB. All writes share one queue, so such a table may hold only a small part of that queue, and
-//! its writes are rejected before they would stop the database.
+//! its writes are rejected before they would stop the database. `large_values` raises the first limit for some tables.
 
 use crate::apply::{Ack, Completion};
 use crate::error;
@@ -11,19 +11,22 @@ use crate::state::State;
 use crate::stats::compaction_backlog;
 use crate::table::Table;
 use quorate_engine::EngineError;
+use quorate_types::sync::lock;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The queued bytes of a throttled table. RocksDB starts to throttle at 16 MiB per second.
 const THROTTLED_BYTES_MAX: usize = 1 << 20;
 
-/// RocksDB's limits on the compaction backlog: the option, its default, and a value that is never reached.
-const STALL_LIMITS: [(&str, &str, &str); 4] = [
-    ("level0_slowdown_writes_trigger", "20", "1000000"),
-    ("level0_stop_writes_trigger", "36", "1000000"),
-    ("soft_pending_compaction_bytes_limit", "64G", "1000000G"),
-    ("hard_pending_compaction_bytes_limit", "256G", "1000000G"),
-];
+/// Returns RocksDB's limits on the compaction backlog: the option, its usual value, and one that is never reached.
+const fn stall_limits(throttle_files: &str) -> [(&'static str, &str, &'static str); 4] {
+    [
+        ("level0_slowdown_writes_trigger", throttle_files, "1000000"),
+        ("level0_stop_writes_trigger", "36", "1000000"),
+        ("soft_pending_compaction_bytes_limit", "64G", "1000000G"),
+        ("hard_pending_compaction_bytes_limit", "256G", "1000000G"),
+    ]
+}
 
 /// Counts a write against its table's share until it is answered.
 #[cold]
@@ -46,7 +49,8 @@ pub(crate) fn update_shares(state: &State) -> bool {
             _ if table.queue_share.is_starved.load(Relaxed) => 0,
             // Four memtables may still be waiting for their flush.
             (31.., _) | (_, 192..) => 0,
-            (20.., _) | (_, 64..) => THROTTLED_BYTES_MAX,
+            (_, 64..) => THROTTLED_BYTES_MAX,
+            _ if level0_files >= table.queue_share.throttle_files() => THROTTLED_BYTES_MAX,
             _ => usize::MAX,
         };
         table.queue_share.bytes_max.store(bytes_max, Relaxed);
@@ -69,15 +73,15 @@ pub(crate) fn without_stalls<T>(
     if level0_files < 10 && pending_bytes < 32 << 30 {
         return work();
     }
+    let _changing = lock(&table.queue_share.changing_limits);
+    let throttle_files = table.queue_share.throttle_files().to_string();
+    let limits = stall_limits(&throttle_files);
     let result = state
         .db
-        .set_options_cf(
-            family,
-            &STALL_LIMITS.map(|(name, _, lifted)| (name, lifted)),
-        )
+        .set_options_cf(family, &limits.map(|(name, _, lifted)| (name, lifted)))
         .map_err(|error| error::rocksdb("lift the write stall limits", &error))
         .and_then(|()| work());
-    let defaults = STALL_LIMITS.map(|(name, default, _)| (name, default));
+    let defaults = limits.map(|(name, default, _)| (name, default));
     if let Err(error) = state.db.set_options_cf(family, &defaults) {
         tracing::warn!(table = %table.id, %error, "failed to reset the write stall limits; they may stay lifted until a restart");
     }
