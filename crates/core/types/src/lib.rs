@@ -8,6 +8,7 @@
 pub mod buffers;
 mod consistency;
 mod error;
+pub mod history;
 mod ids;
 mod murmur3;
 mod pasted_text;

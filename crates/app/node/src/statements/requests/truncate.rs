@@ -7,7 +7,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::recorder::Recorder;
 use crate::membership::metadata_log::{CommitError, MetadataService};
-use crate::services::feed::FeedService;
+use crate::services::feed::drain::OutboxDrain;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::{Level, Metadata, SchemaChange, TableSchema, Transformation};
@@ -40,7 +40,7 @@ fn commit_failure(error: CommitError, consequence: &str) -> RequestError {
 pub(crate) struct Truncator<W: World> {
     context: Arc<NodeContext<W>>,
     metadata_service: Arc<MetadataService<W>>,
-    feeds: Arc<FeedService<W>>,
+    outboxes: Arc<OutboxDrain<W>>,
     guardrails: Arc<Guardrails<W>>,
     snapshots: Arc<SnapshotCheck<W>>,
 }
@@ -49,14 +49,14 @@ impl<W: World> Truncator<W> {
     pub(super) fn new(
         context: &Arc<NodeContext<W>>,
         metadata_service: &Arc<MetadataService<W>>,
-        feeds: &Arc<FeedService<W>>,
+        outboxes: &Arc<OutboxDrain<W>>,
         guardrails: &Arc<Guardrails<W>>,
         snapshots: &Arc<SnapshotCheck<W>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
-            feeds: feeds.clone(),
+            outboxes: outboxes.clone(),
             guardrails: guardrails.clone(),
             snapshots: snapshots.clone(),
         })
@@ -171,14 +171,7 @@ impl<W: World> Truncator<W> {
         table: &TableSchema,
         deadline: Deadline,
     ) -> Result<Epoch, RequestError> {
-        if !self
-            .feeds
-            .drain
-            .wait_for_handovers(table.id, deadline)
-            .await
-        {
-            return Err(RequestError::Truncate("a decommissioned node has not yet handed over its unpublished changes; the table was not truncated".to_owned()));
-        }
+        self.outboxes.before_pause(table.id, deadline).await?;
         let prepare = Transformation::Schema(SchemaChange::PrepareTruncate { table: table.id });
         let (metadata, prepared) = loop {
             let committed = self.metadata_service.commit(prepare.clone()).await;
@@ -198,16 +191,13 @@ impl<W: World> Truncator<W> {
             self.check_majorities(&metadata, table, &|host| drained.contains(&host))
                 .is_ok()
         };
-        if !self
-            .feeds
-            .drain
-            .wait_for_outboxes(table.id, deadline, is_enough)
+        if let Err(error) = self
+            .outboxes
+            .before_truncate(table.id, deadline, is_enough)
             .await
         {
             self.cancel_truncate(table.id, prepared).await;
-            return Err(RequestError::Truncate(
-                "the table's change feed has changes that could not be published in time; the table was not truncated; run `quorate admin doctor`".to_owned(),
-            ));
+            return Err(error);
         }
         Ok(prepared)
     }
@@ -232,7 +222,7 @@ impl<W: World> Truncator<W> {
         let mut seen = 0;
         let mut deadlines = BTreeMap::new();
         loop {
-            let truncating = self.context.current_metadata().truncating.clone();
+            let truncating = self.context.current_metadata().truncating.0.clone();
             deadlines.retain(|(table, prepared), _| truncating.get(table) == Some(prepared));
             if truncating.is_empty() {
                 seen = self.context.changes.after(seen).await;
@@ -336,6 +326,7 @@ impl<W: World> Truncator<W> {
         let (level, strategy) = (ConsistencyLevel::EachQuorum, &keyspace.replication);
         let here = &self.context.identity().datacenter;
         metadata
+            .topology()
             .replica_ranges(keyspace)
             .iter()
             // With fewer nodes than the replication factor, a quorum may not exist. If all replicas take part, none is
@@ -345,7 +336,7 @@ impl<W: World> Truncator<W> {
                 WritePlan::new(level, strategy, replicas, here, counts).map(drop)
             })?;
         for (_, replicas) in metadata.ranges_of(table) {
-            if let Some(shortfall) = metadata.policy_shortfall(&replicas, counts) {
+            if let Some(shortfall) = metadata.topology().policy_shortfall(&replicas, counts) {
                 return Err(RequestError::Unavailable {
                     level,
                     required: shortfall.required as u32,

@@ -4,7 +4,6 @@
 use super::{Checks, Guardrails};
 use crate::World;
 use crate::statements::requests::Request;
-use crate::statements::requests::log_table::log_table_count;
 use quorate_cluster::{
     Change, Guardrail, ReplicationStrategy, SchemaChange, TableChange, Transformation, ViewChange,
 };
@@ -74,7 +73,13 @@ impl<W: World> Checks<'_, W> {
             return Ok(());
         };
         if matches!(change, Change::TableCreated { .. }) {
-            let tables = after.table_count() - log_table_count(&after);
+            // No statement has created the log tables explicitly.
+            let all = after
+                .keyspaces
+                .values()
+                .flat_map(|keyspace| keyspace.tables.values());
+            let tables = after.keyspaces.directory().table_count()
+                - all.filter(|table| table.id.is_feed_log()).count();
             self.check(Guardrail::Tables, tables as u64, || {
                 format!("the statement results in {tables} tables and views")
             })?;
@@ -90,7 +95,10 @@ impl<W: World> Checks<'_, W> {
                 })
             }
             Change::KeyspaceCreated(name) | Change::KeyspaceAltered(name) => {
-                let factor = after.latest_replication(&name).map_or(0, lowest_factor);
+                let factor = after
+                    .queue
+                    .latest_replication(&after.keyspaces, after.movement.as_ref(), &name)
+                    .map_or(0, lowest_factor);
                 self.check(Guardrail::Replication, factor.into(), || {
                     format!("the statement gives keyspace {name} a replication factor of {factor}")
                 })

@@ -1,32 +1,25 @@
 //! Adds the entry for the outbox to the plain writes of a table that has a change feed, and keeps it up to date.
 
-use crate::World;
-use crate::context::NodeContext;
 use quorate_cluster::Metadata;
 use quorate_data::change::{ChangeId, TransactionTag};
 use quorate_data::paxos_state::Commit;
 use quorate_data::{EncodedMutation, Mutation};
 
+/// An upper bound for the bytes of an entry in a mutation, without its partition key.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
+
 /// Gives a new write its change ID. One that is planned again keeps its ID (**CF1**).
 #[inline]
-pub(super) fn stamp<W: World>(
-    context: &NodeContext<W>,
-    metadata: &Metadata,
-    mutation: &mut Mutation,
-) {
+pub fn stamp(metadata: &Metadata, mutation: &mut Mutation, new_id: impl FnOnce() -> ChangeId) {
     if let Some(feed) = metadata.feed_of(mutation.table)
         && !mutation.has_changes()
     {
-        let id = ChangeId {
-            micros: context.clock.next_timestamp().micros().unsigned_abs(),
-            unique: context.world.random(),
-        };
-        feed.id.stamp(mutation, id);
+        feed.id.stamp(mutation, new_id());
     }
 }
 
 /// Updates the entries of writes that were sent under earlier metadata.
-pub(super) fn replan(metadata: &Metadata, mutations: &mut [Mutation]) {
+pub fn replan(metadata: &Metadata, mutations: &mut [Mutation]) {
     for mutation in mutations {
         match (
             metadata.feed_of(mutation.table),
@@ -39,7 +32,7 @@ pub(super) fn replan(metadata: &Metadata, mutations: &mut [Mutation]) {
 }
 
 /// Updates the entry of a late write that predates the table's feed, or whose change ID may have been deleted (**CF7**).
-pub(super) fn update_late(
+pub fn update_late(
     metadata: &Metadata,
     late: EncodedMutation,
     created_millis: u64,
@@ -65,7 +58,7 @@ pub(super) fn update_late(
 }
 
 /// Tells the consumers of change feeds which writes belong to one transaction.
-pub(crate) fn tag_changes(metadata: &Metadata, commit: &Commit, mutations: &mut [Mutation]) {
+pub fn tag_changes(metadata: &Metadata, commit: &Commit, mutations: &mut [Mutation]) {
     if metadata.feeds.by_table.is_empty() {
         return;
     }
@@ -92,10 +85,16 @@ pub(crate) fn tag_changes(metadata: &Metadata, commit: &Commit, mutations: &mut 
 
 /// Returns the bytes by which a write's change can exceed the write. A leaving node sends it on as a mutation.
 #[inline]
-pub(super) fn headroom(mutation: &Mutation) -> usize {
+pub fn headroom(mutation: &Mutation) -> usize {
     if mutation.has_changes() {
         mutation.key.len() + 32
     } else {
         0
     }
+}
+
+/// Returns the most bytes that [`stamp`] adds to a mutation.
+pub fn added_bytes_max(metadata: &Metadata, mutation: &Mutation) -> usize {
+    let feed = metadata.feed_of(mutation.table);
+    feed.map_or(0, |_| mutation.key.len() + ENTRY_OVERHEAD_BYTES)
 }
