@@ -3,6 +3,7 @@
 use super::*;
 use crate::Node;
 use crate::testing::{Faults, TestCluster, TestWorld, host, with_nodes};
+use bytes::Bytes;
 use quorate_data::Mutation;
 use quorate_types::{ConsistencyLevel, Deadline, Token};
 
