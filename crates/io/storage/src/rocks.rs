@@ -24,6 +24,7 @@ use quorate_cluster::TableSchema;
 use quorate_commitlog::LogPosition;
 use quorate_data::reconcile::{Versions, merge_or_quarantine};
 use quorate_engine::EngineError;
+use quorate_types::TableId;
 use quorate_types::sync::lock;
 use rocksdb::event_listener::{
     CompactionJobInfo, DBBackgroundErrorReason, EventListener, FlushJobInfo, MutableStatus,
@@ -34,13 +35,14 @@ use rocksdb::{
     DataBlockIndexType, ErrorKind, MergeOperands, Options, ReadOptions, ReadTier, SliceTransform,
     SstFileManager, WriteBufferManager, WriteOptions,
 };
-use rust_librocksdb_sys::quota;
 use rust_librocksdb_sys::sst::{self, Collector};
+use rust_librocksdb_sys::{quota, token_memtable};
 use smallvec::SmallVec;
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex};
 use uuid::Uuid;
 
 /// The size of its value without recent changes.
@@ -58,8 +60,20 @@ const SPACE_LIMIT_OFFSET_BYTES: u64 = 1 << 60;
 /// would fall behind and stall writes. Flushes keep the normal priority, because `DROP` and `TRUNCATE` wait for them.
 const COMPACTION_NICENESS: i32 = 10;
 
+/// The totals of a table's recently flushed files.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Flushed {
+    pub(crate) entries: u64,
+    /// The size of the values before compression.
+    pub(crate) value_bytes: u64,
+}
+
+/// The flushes that `large_values` has not seen yet.
+pub(crate) type RecentFlushes = Arc<Mutex<BTreeMap<TableId, Flushed>>>;
+
 /// The resources that all column families share.
 pub(crate) struct Shared {
+    pub(crate) flushes: RecentFlushes,
     cache: Cache,
     files: SstFileManager,
     write_buffers: WriteBufferManager,
@@ -81,6 +95,7 @@ impl Shared {
         let files = SstFileManager::new();
         files.set_compaction_buffer_size(SPACE_LIMIT_OFFSET_BYTES);
         Self {
+            flushes: RecentFlushes::default(),
             files,
             cache: Cache::new_hyper_clock_cache(memory.block_cache_bytes, 0),
             write_buffers: WriteBufferManager::new_write_buffer_manager(
@@ -141,8 +156,7 @@ impl Shared {
         options.set_max_subcompactions(u32::try_from(self.subcompactions_max).unwrap_or(1));
         #[cfg(test)]
         options.enable_statistics();
-        // Only one thread writes at a time, and it writes merges, so concurrent insertion would only add
-        // overhead.
+        // Only one thread writes at a time, and the token memtable depends on that.
         options.set_allow_concurrent_memtable_write(false);
         options.set_enable_write_thread_adaptive_yield(false);
         // The commit log covers the memtables. A clean shutdown flushes each table explicitly.
@@ -170,7 +184,7 @@ impl Shared {
 
     /// The options that a column family shares with the files that are built for it.
     fn table_options(&self, schema: Option<&TableSchema>) -> Options {
-        let mut options = collecting_options();
+        let mut options = live_options();
         options.set_merge_operator(MERGE_OPERATOR, merge_full, merge_partial);
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
         options.set_write_buffer_size(self.memtable_bytes);
@@ -210,6 +224,8 @@ impl Shared {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&self.cache);
         blocks.set_block_size(BLOCK_BYTES);
+        // A lookup decodes the keys from the preceding restart point on.
+        blocks.set_block_restart_interval(4);
         // RocksDB's own readahead restarts with each page of a scan, and its small requests preempt the kernel's.
         blocks.set_max_auto_readahead_size(0);
         blocks.set_format_version(6);
@@ -251,6 +267,25 @@ fn collecting_options() -> Options {
             tracing::error!(%error, "failed to enable garbage statistics; tombstone GC will rewrite whole tables");
             base_options()
         })
+    });
+    OPTIONS.clone()
+}
+
+/// Returns the options of the node's own tables that the binding cannot set.
+fn live_options() -> Options {
+    static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
+        token_memtable::register(c"TokenMemtable");
+        let options = collecting_options().get_options_from_string("memtable_factory=TokenMemtable");
+        let mut options = options.unwrap_or_else(|error| {
+            tracing::error!(%error, "failed to enable the token memtable; writes will be slower");
+            collecting_options()
+        });
+        // While blocks do not shrink, only one in eight is compressed. A thread carries its estimate over to the next
+        // file, which may be another table's, so it must soon notice a change.
+        let skip = "{auto_skip=true;auto_skip_min_sample_every=8}";
+        let setting = format!("compression_opts={skip};bottommost_compression_opts={skip}");
+        // The RocksDB of development builds lacks these options.
+        options.get_options_from_string(setting).unwrap_or(options)
     });
     OPTIONS.clone()
 }
@@ -398,6 +433,23 @@ impl EventListener for BackgroundListener {
     }
 }
 
+/// Records the sizes of flushed values.
+pub(crate) struct FlushListener(pub(crate) RecentFlushes);
+
+impl EventListener for FlushListener {
+    fn on_flush_completed(&self, job: &FlushJobInfo) {
+        if let Some(family) = job.cf_name()
+            && let Some(table) = table_of_family(&String::from_utf8_lossy(&family))
+        {
+            let properties = job.table_properties();
+            let mut flushes = lock(&self.0);
+            let flushed = flushes.entry(table).or_default();
+            flushed.entries += properties.num_entries();
+            flushed.value_bytes += properties.raw_value_size();
+        }
+    }
+}
+
 /// Lowers the priority of the calling thread, which must be one of RocksDB's. Linux has a priority for each thread.
 fn lower_thread_priority() {
     thread_local!(static IS_NICE: Cell<bool> = const { Cell::new(false) });
@@ -487,6 +539,9 @@ pub(crate) fn load_contents_summary(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod memtable_tests;
 
 #[cfg(test)]
 mod tests {
