@@ -658,6 +658,8 @@ pub(crate) struct Faults {
     pub(crate) paxos_state_fails: bool,
     /// Mutations never complete.
     pub(crate) writes_stall: bool,
+    /// The engine reports that its compactions are behind.
+    pub(crate) is_behind_on_writes: bool,
     /// Schema changes never complete.
     pub(crate) schema_stalls: bool,
     /// State files cannot be written.
@@ -893,6 +895,12 @@ impl quorate_engine::Rows for TestEngine {
         let table = stored.tables.get(&table);
         let row = table.and_then(|table| Pairs::get(table, storage_key).unwrap());
         row.map_or(i64::MIN, |row| newest_timestamp(&row).unwrap_or(i64::MAX))
+    }
+
+    fn limit_read_waits(&self, _partition: Duration, _range: Duration) {}
+
+    fn is_behind_on_writes(&self, _table: TableId) -> bool {
+        lock(&self.0).faults.is_behind_on_writes
     }
 
     fn legacy_truncation_millis(&self, _table: TableId) -> Option<u64> {

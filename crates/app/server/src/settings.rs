@@ -627,6 +627,7 @@ impl Settings {
             timestamp_ahead_max: (self.timestamp_ahead_max_ms > 0)
                 .then(|| Duration::from_millis(self.timestamp_ahead_max_ms)),
             mutation_bytes_max,
+            log_queue_bytes: self.budget().engine.queue_bytes,
             row_bytes_max: match self.row_bytes_max {
                 0 => self.budget().row_bytes_max(),
                 bytes => bytes,

@@ -74,6 +74,11 @@ impl Header {
         self.flags & flag::COMPRESSED != 0 && self.version < Version::V5.byte()
     }
 
+    /// Whether the body begins with a custom payload.
+    pub const fn has_custom_payload(&self) -> bool {
+        self.flags & flag::CUSTOM_PAYLOAD != 0
+    }
+
     /// Whether the sender opts in to a beta protocol version.
     pub const fn uses_beta(&self) -> bool {
         self.flags & flag::USE_BETA != 0

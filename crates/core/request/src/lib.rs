@@ -3,8 +3,10 @@
 //!
 //! A protocol server decodes an [`Execute`], a [`Batch`] or a prepare request, passes it to its [`Frontend`],
 //! and encodes the [`Response`] or [`Failure`]. The crate also accounts for the memory that clients use
-//! (`Memory`) and limits the requests in flight on a connection (`ResponseThrottle`). Start with [`Frontend`].
+//! (`Memory`), and limits the requests in flight by the size of their responses (`ResponseThrottle`) and by their
+//! waiting time (`Backlog`). Start with [`Frontend`].
 
+mod backlog;
 mod changes;
 mod failure;
 mod markers;
@@ -12,7 +14,9 @@ mod memory;
 mod schema_events;
 mod shedding;
 mod throttle;
+mod wait_limit;
 
+pub use backlog::{Backlog, BacklogEntry, Backlogged, RequestKind};
 pub use changes::{ChangeEvent, ChangePage, LoggedChange, RowLookups, Subscription};
 pub use failure::Failure;
 pub use markers::{check_marker_digest, marker_digest};
@@ -25,6 +29,7 @@ pub use quorate_diagnostics::trace_context::TraceParent;
 pub use quorate_system::{ClientView, SslView, keyspaces_in as system_keyspaces};
 pub use shedding::{IN_FLIGHT_MAX, LoadShedder};
 pub use throttle::ResponseThrottle;
+pub use wait_limit::{Bounds, start_within};
 
 use bytes::Bytes;
 use quorate_cluster::{Metadata, RoutineKind, RoutineName};

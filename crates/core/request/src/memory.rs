@@ -17,6 +17,7 @@
 
 mod feeds;
 
+use crate::backlog::Backlog;
 use feeds::{FeedUsage, Purpose};
 use quorate_query::EVALUATION_BYTES_MAX;
 use quorate_types::RequestError;
@@ -63,6 +64,7 @@ struct Account {
     purpose: Purpose,
     /// The separate account for the pages of the connection's change feeds.
     feed_pages: OnceLock<Share>,
+    backlog: Backlog,
 }
 
 /// A memory reservation, released on drop. The default value belongs to no connection and is not counted.
@@ -156,6 +158,7 @@ impl Memory {
             used: AtomicUsize::new(0),
             purpose,
             feed_pages: OnceLock::new(),
+            backlog: Backlog::default(),
         }))
     }
 }
@@ -164,6 +167,12 @@ impl Share {
     /// Returns a number that identifies the connection while it is open. Two connections rarely have the same.
     pub fn connection_id(&self) -> u32 {
         (Arc::as_ptr(&self.0).addr() / size_of::<Account>()) as u32
+    }
+
+    /// Returns the connection's requests in progress.
+    #[inline]
+    pub fn backlog(&self) -> &Backlog {
+        &self.0.backlog
     }
 
     /// Returns the bytes reserved by the connection.

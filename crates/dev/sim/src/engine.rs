@@ -481,6 +481,13 @@ impl quorate_engine::Rows for SimEngine {
         self.timestamp_bound(table)
     }
 
+    // The simulated engine has no read threads and no compactions.
+    fn limit_read_waits(&self, _partition: Duration, _range: Duration) {}
+
+    fn is_behind_on_writes(&self, _table: TableId) -> bool {
+        false
+    }
+
     fn legacy_truncation_millis(&self, _table: TableId) -> Option<u64> {
         None
     }

@@ -10,7 +10,6 @@ use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::BodyExt;
 use prost::Message;
-use quorate_proto::decode_request;
 use quorate_types::sync::lock;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -67,13 +66,12 @@ impl MessageReader {
         }
     }
 
-    /// Returns the next message, or `None` if the client has ended or cancelled the call. It is cancellation-safe.
-    pub(crate) async fn message<T: Message + Default + 'static>(
-        &mut self,
-    ) -> Result<Option<T>, Status> {
+    /// Returns the next message undecoded, or `None` if the client has ended or cancelled the call. It is
+    /// cancellation-safe.
+    pub(crate) async fn message(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(message) = self.buffered()? {
-                return decode_request(message).map(Some);
+                return Ok(Some(message));
             }
             match self
                 .body
@@ -233,6 +231,11 @@ mod tests {
         (body.to_bytes(), code)
     }
 
+    async fn decoded(reader: &mut MessageReader) -> Result<Option<Bytes>, Status> {
+        let message = reader.message().await?;
+        message.map(quorate_proto::decode_request).transpose()
+    }
+
     #[tokio::test]
     async fn messages_are_read_from_frames_of_any_size() {
         let messages = [3, 0, 100_000, 1, 40_000, 70_000].map(|size| Bytes::from(vec![7; size]));
@@ -241,11 +244,11 @@ mod tests {
         for frame_bytes in [3, 16 << 10, bytes.len()] {
             let mut reader = reader(&bytes, frame_bytes);
             for expected in &messages {
-                let message: Bytes = reader.message().await.unwrap().unwrap();
+                let message = decoded(&mut reader).await.unwrap().unwrap();
                 assert_eq!(message, expected);
                 assert!(message.len() < KEPT_BYTES_MAX || message.is_unique());
             }
-            assert_eq!(reader.message::<Bytes>().await.unwrap(), None);
+            assert_eq!(decoded(&mut reader).await.unwrap(), None);
         }
     }
 
@@ -269,7 +272,7 @@ mod tests {
             &[1, 0, 0, 0, 0],
             &[0, 0, 0, 0, 1, 0xff],
         ] {
-            let error = reader(bytes, 1).message::<Bytes>().await.unwrap_err();
+            let error = decoded(&mut reader(bytes, 1)).await.unwrap_err();
             assert_eq!(error.code(), Code::Internal, "{bytes:?}");
         }
     }

@@ -9,6 +9,7 @@ mod admission;
 mod changes;
 mod connection;
 mod convert;
+mod early_refusal;
 mod errors;
 mod framing;
 mod identity;

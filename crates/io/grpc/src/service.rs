@@ -4,11 +4,12 @@ use crate::admission::{Caller, Outgoing, Unsent, UnsentResponses};
 use crate::framing::{MessageBody, MessageReader, Outbound, RawBody};
 use crate::proto::quorate_server::Quorate;
 use crate::values::{ValueFormat, decoded_bytes, parts_bytes};
-use crate::{changes, convert, errors, load, proto, snapshot};
+use crate::{changes, convert, early_refusal, errors, load, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
 use quorate_coordinator::RequestOutcome;
+use quorate_proto::decode_request;
 use quorate_request::{
     FREE_BYTES, Failure, Frontend, Options, Reservation, ResponseThrottle, Share,
 };
@@ -493,18 +494,27 @@ async fn serve_session<F: Frontend>(
                 && pace.has_capacity_beside(in_flight.len()));
         let ready = tokio::select! {
             received = requests.message(), if open && has_capacity => {
-                match received {
-                    Ok(Some(request)) => {
-                        caller.connection.count_request();
-                        in_flight.push(answer(&frontend, &caller, request));
+                let refusal = match &received {
+                    Ok(Some(message)) => early_refusal::of_message(caller.share.backlog(), message),
+                    _ => None,
+                };
+                if let Some((id, failure)) = refusal {
+                    caller.connection.count_request();
+                    Some(session_response(&caller, id, Err(failure)))
+                } else {
+                    match received.and_then(|message| message.map(decode_request).transpose()) {
+                        Ok(Some(request)) => {
+                            caller.connection.count_request();
+                            in_flight.push(answer(&frontend, &caller, request));
+                        }
+                        Ok(None) => open = false,
+                        Err(status) => {
+                            broken = Some(status);
+                            open = false;
+                        }
                     }
-                    Ok(None) => open = false,
-                    Err(status) => {
-                        broken = Some(status);
-                        open = false;
-                    }
+                    None
                 }
-                None
             }
             // Polling an empty set completes at once, so without the guard this loop would spin.
             response = in_flight.next(), if !in_flight.is_empty() => response,
@@ -560,12 +570,23 @@ async fn answer<F: Frontend>(
         Answer::Execute(response) => response.applied,
         _ => None,
     });
+    session_response(caller, request.id, outcome)
+}
+
+/// Builds the response to one request of a session, with the reservation for its memory.
+#[inline]
+fn session_response(
+    caller: &Caller,
+    id: u64,
+    outcome: Outcome<proto::session_response::Response>,
+) -> (proto::SessionResponse, Reservation) {
+    use proto::session_response::Response as Answer;
     let (response, held) = outcome.unwrap_or_else(|failure| {
         let error = Answer::Error(errors::detail_with_receipt(&failure));
         (error, Reservation::default())
     });
     let response = proto::SessionResponse {
-        id: request.id,
+        id,
         response: Some(response),
     };
     if held.bytes() > 0 {

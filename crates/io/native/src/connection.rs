@@ -26,7 +26,7 @@ use crate::outgoing::Outgoing;
 use crate::requests::{Answer, Caller, RequestContext};
 use crate::session::Session;
 use crate::shared::Shared;
-use crate::{convert, operation, payload, receipt};
+use crate::{convert, early_refusal, operation, payload, receipt};
 use bytes::Bytes;
 use futures_util::stream::unfold;
 use futures_util::{FutureExt, StreamExt};
@@ -487,6 +487,12 @@ impl<F: Frontend> Connection<F> {
                 return None;
             }
         };
+        if let Ok(body) = &body
+            && let Some(refusal) = early_refusal::of(self.pace.share().backlog(), &header, body)
+        {
+            self.answer(header.stream, refusal);
+            return None;
+        }
         let decoded =
             body.and_then(|body| Ok((decode_request(version, &header, body.clone())?, body)));
         let (frame, received) = match decoded {

@@ -8,6 +8,7 @@
 mod connection;
 mod convert;
 mod decompression;
+mod early_refusal;
 mod events;
 mod executor;
 mod incoming;

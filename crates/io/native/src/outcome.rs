@@ -19,6 +19,13 @@ pub(crate) struct ErrorForm {
 }
 
 impl ErrorForm {
+    /// The form for a statement without a custom payload.
+    pub(crate) const PLAIN: Self = Self {
+        runs_statements: true,
+        is_retry: false,
+        asks_for_outcome: false,
+    };
+
     pub(crate) fn of(frame: &RequestFrame) -> Self {
         Self {
             runs_statements: matches!(

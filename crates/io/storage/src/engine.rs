@@ -359,6 +359,15 @@ impl quorate_engine::Rows for DiskEngine {
         read(&self.inner.state, &self.inner.readers, origin, command)
     }
 
+    fn limit_read_waits(&self, partition: Duration, range: Duration) {
+        self.inner.readers.limit_waits(partition, range);
+    }
+
+    #[inline]
+    fn is_behind_on_writes(&self, table: TableId) -> bool {
+        write_stall::is_behind(&self.inner.state, table)
+    }
+
     fn outboxes(&self, table: TableId) -> Vec<OutboxSummary> {
         let table = self.inner.state.stored_table(table);
         table.map_or_else(Vec::new, |table| table.outboxes.summaries())

@@ -34,6 +34,8 @@ pub(crate) struct Health {
     pub(crate) memory_short: AtomicBool,
     /// Whether memory is low and the memtables also exceed their budget.
     pub(crate) memtables_full: AtomicBool,
+    /// Whether any table may use only a share of the commit log's queue.
+    pub(crate) has_limited_tables: AtomicBool,
 }
 
 impl Health {

@@ -11,6 +11,7 @@ use crate::state::State;
 use crate::stats::compaction_backlog;
 use crate::table::Table;
 use quorate_engine::EngineError;
+use quorate_types::TableId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -52,7 +53,21 @@ pub(crate) fn update_shares(state: &State) -> bool {
         table.queue_share.bytes_max.store(bytes_max, Relaxed);
         is_any_limited |= table.queue_share.is_limited();
     }
+    let health = &state.health;
+    health.has_limited_tables.store(is_any_limited, Relaxed);
     is_any_limited
+}
+
+/// Returns whether a write to the table would be refused because flushes or compactions are behind.
+#[inline]
+pub(crate) fn is_behind(state: &State, table: TableId) -> bool {
+    let is_refusing = |table: Arc<Table>| {
+        let checked = table.queue_share.check();
+        checked.is_err_and(|refusal| refusal.is_overloaded())
+    };
+    state.health.memtables_full.load(Relaxed)
+        || (state.health.has_limited_tables.load(Relaxed)
+            && state.stored_table(table).is_some_and(is_refusing))
 }
 
 /// Runs `work` while the table's backlog cannot stall RocksDB. The flush of an export would otherwise wait for

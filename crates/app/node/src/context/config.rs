@@ -74,6 +74,8 @@ pub struct NodeConfig {
     pub timestamp_ahead_max: Option<Duration>,
     /// The maximum size of a mutation in bytes. It must fit into the commit log of every replica.
     pub mutation_bytes_max: usize,
+    /// The size of the commit log's queue. A coordinator assumes that the replicas have the same.
+    pub log_queue_bytes: usize,
     /// The size beyond which the writes that this node coordinates may not grow a row.
     pub row_bytes_max: usize,
     /// The maximum number of cached prepared statements.
@@ -202,6 +204,7 @@ impl Default for NodeConfig {
             phi_threshold: 8.0,
             timestamp_ahead_max: None,
             mutation_bytes_max: (16 << 20) - 64,
+            log_queue_bytes: 64 << 20,
             row_bytes_max: 256 << 20,
             prepared_statements_max: 10_000,
             prepared_statements_bytes_max: 64 << 20,

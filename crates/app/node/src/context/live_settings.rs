@@ -9,6 +9,8 @@ use futures_util::future::{Either, select};
 use quorate_cluster::{Guardrail, Metadata, Setting, Violation};
 use quorate_diagnostics::rate_limit::RateLimiter;
 use quorate_diagnostics::settings::{SettingReport, SettingSource};
+use quorate_engine::prelude::*;
+use quorate_request::start_within;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -79,6 +81,10 @@ impl<W: World> LiveSettings<W> {
             let value = effective_value(setting, &self.config, metadata);
             has_changed |= slot.swap(value, Relaxed) != value;
         }
+        self.world.engine().limit_read_waits(
+            start_within(self.duration(Setting::ReadTimeout)),
+            start_within(self.duration(Setting::RangeTimeout)),
+        );
         let has_guardrails = Guardrail::ALL
             .into_iter()
             .any(|guardrail| self.is_configured(guardrail));

@@ -33,6 +33,7 @@ use quorate_coordinator::{Receipt, check_mode, is_past_gc_grace};
 use quorate_data::change::ChangeId;
 use quorate_data::counter::may_delete;
 use quorate_data::{EncodedMutation, Mutation};
+use quorate_engine::prelude::*;
 use quorate_feed::change_entries;
 use quorate_lwt::accept::{has_no_local_replica, needs_quorum_too};
 use quorate_types::{
@@ -98,6 +99,22 @@ pub(crate) struct PlannedWrite {
     /// Whether the write awaits all live replicas. Any of them may lead the next increment, and would lose it in a
     /// shard that the others have deleted.
     deletes_counters: bool,
+}
+
+/// Refuses a write whose level needs the local replica, which would refuse it after others may have applied it.
+#[cold]
+fn refuse_if_needed(plan: &WritePlan, me: HostId) -> Result<(), RequestError> {
+    let contacts = plan.contacts.iter();
+    let others = contacts.filter(|replica| replica.host_id != me);
+    if plan.block_for.level() == ConsistencyLevel::Any
+        || plan.block_for.check_available(others.map(AsRef::as_ref)).is_ok()
+    {
+        return Ok(());
+    }
+    Err(RequestError::Overloaded(
+        "The node is overloaded: its flushes or compactions are too far behind; retry later"
+            .to_owned(),
+    ))
 }
 
 /// Coordinates writes, including logged batches and the view entries that a write requires.
@@ -438,6 +455,9 @@ impl<W: World> Writer<W> {
         };
         self.context.fencing.check_not_superseded()?;
         self.hint_store.refuse_when_hints_overflow(&plan)?;
+        if matches!(kind, WriteKind::New) && self.context.engine().is_behind_on_writes(table.id) {
+            refuse_if_needed(&plan, self.context.me())?;
+        }
         let hint = PendingHint {
             mutation: mutation.bytes().clone(),
             created_millis,

@@ -11,12 +11,14 @@
 //! ```
 //!
 //! [`Executor`] takes the steps of the first line, and `route.rs` chooses the branch for statements on rows. Each branch
-//! is a type that holds only the services that it calls. So are the shared steps: `admission.rs` limits the requests in
-//! progress, `prepare.rs` plans statements, `guardrails.rs` and `row_limit.rs` check them, and `calls.rs` runs
-//! user-defined functions. `context.rs` provides the context for binding plans, and `load.rs` executes bulk loads.
+//! is a type that holds only the services that it calls. So are the shared steps: `admission.rs`, `backlog.rs` and
+//! `write_room.rs` limit the requests in progress, `prepare.rs` plans statements, `guardrails.rs` and `row_limit.rs`
+//! check them, and `calls.rs` runs user-defined functions.
+//! `context.rs` provides the context for binding plans, and `load.rs` executes bulk loads.
 //! Replicas are chosen in the coordinator layer (`write_path.rs` and `read_path.rs`).
 
 mod admission;
+mod backlog;
 mod calls;
 mod change;
 mod conditional;
@@ -36,6 +38,7 @@ mod select;
 mod snapshot_check;
 mod transaction;
 pub(crate) mod truncate;
+mod write_room;
 
 use crate::context::NodeContext;
 use crate::context::history::History;
@@ -60,6 +63,7 @@ use crate::statements::system_tables::SystemTables;
 use crate::statements::traces::Tracer;
 use crate::{Condition, World};
 use admission::{RequestAdmission, hold_plans};
+use backlog::RequestBacklog;
 use calls::FunctionCalls;
 use change::SchemaChanger;
 use conditional::ConditionalRunner;
@@ -136,6 +140,7 @@ pub(crate) struct Executor<W: World> {
     access: Arc<AccessControl<W>>,
     system_tables: Arc<SystemTables<W>>,
     admission: Arc<RequestAdmission<W>>,
+    backlog: RequestBacklog<W>,
     planner: Arc<StatementPlanner<W>>,
     calls: Arc<FunctionCalls<W>>,
     reporter: Arc<RequestReporter<W>>,
@@ -240,6 +245,7 @@ impl<W: World> Executor<W> {
             ),
             feed_reader: FeedReader::new(context, feeds, &admission, access),
             admission,
+            backlog: RequestBacklog::new(context),
             planner,
             calls,
             reporter,
@@ -284,6 +290,7 @@ impl<W: World> Executor<W> {
             &mut summary.audit,
         )?;
         check_marker_digest(execute.options.marker_digest, [&cached.prepared])?;
+        let admitted = self.backlog.admit_statement(&request, cached)?;
         let _computed = if cached.prepared.computes_values() {
             let (values, names) = (&mut execute.values, execute.names.take());
             Some(Box::pin(self.calls.compute_values(&request, cached, values, names)).await?)
@@ -298,6 +305,9 @@ impl<W: World> Executor<W> {
                 Box::pin(self.run_again(&mut request, cached, values, names, error)).await?
             }
         };
+        if let Some(admitted) = admitted {
+            admitted.succeed(&response);
+        }
         // The result columns of an LWT are known only with its result.
         if is_prepared && !is_conditional(plan) {
             response.columns = Some(ResultColumns {
@@ -318,6 +328,7 @@ impl<W: World> Executor<W> {
         let _guard = self.admission.admit(share)?;
         let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
         let mut request = self.begin(&batch.options, summary)?;
+        let admitted = self.backlog.admit_batch(&request)?;
         let mut prepared: Vec<(Arc<CachedStatement>, _)> =
             Vec::with_capacity(batch.statements.len());
         let mut computed: Vec<Reservation> = Vec::new();
@@ -358,6 +369,7 @@ impl<W: World> Executor<W> {
                 .await
             {
                 Ok(mut response) => {
+                    admitted.succeed(&response);
                     response.session_token = request.session.token();
                     return Ok(response);
                 }

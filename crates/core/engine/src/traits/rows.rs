@@ -6,6 +6,7 @@ use quorate_data::outbox::{OutboxId, OutboxPage, OutboxQuery, OutboxSummary};
 use quorate_data::{DataReply, EncodedMutation, ReadCommand};
 use quorate_types::{Epoch, TableId, TokenRange};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The rows of the tables, and the outboxes of their change feeds.
 pub trait Rows: Send + Sync + 'static {
@@ -28,6 +29,13 @@ pub trait Rows: Send + Sync + 'static {
         origin: ReadOrigin,
         command: ReadCommand,
     ) -> impl Future<Output = Result<DataReply, EngineError>> + Send;
+
+    /// Sets how long a client's read of one partition, and any other read of a client, may wait for a thread. It then
+    /// fails as overloaded instead of starting.
+    fn limit_read_waits(&self, partition: Duration, range: Duration);
+
+    /// Returns whether a write to the table would be refused now, because flushes or compactions are behind.
+    fn is_behind_on_writes(&self, table: TableId) -> bool;
 
     /// Describes the outboxes of a table that may have changes. Does not read the disk.
     fn outboxes(&self, table: TableId) -> Vec<OutboxSummary>;

@@ -9,6 +9,8 @@
 //!
 //! Each attempt starts from the beginning. The pools share no threads, so no class of reads can starve another.
 //!
+//! A client's read that has waited for most of its timeout is refused, because its reply would come too late.
+//!
 //! Every reply is charged to a pool of memory by the thread that has read it, because its caller may be slow to take it.
 
 use super::pool::Pool;
@@ -21,13 +23,14 @@ use crate::state::State;
 use crate::table::Table;
 use crate::work_budget::WorkBudget;
 use quorate_data::read::ReadMemory;
-use quorate_data::{DataReply, ReadCommand, ReadTarget};
+use quorate_data::{DataReply, ReadCommand, ReadPurpose, ReadTarget};
 use quorate_engine::{EngineError, ReadOrigin};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// The budget of a short read, in steps.
@@ -43,6 +46,10 @@ pub(crate) struct Readers {
     memory: Arc<ReadMemory>,
     /// Bulk reads have their own memory, so that they and those of clients do not make each other fail.
     bulk_memory: Arc<ReadMemory>,
+    /// The longest wait of a client's read of one partition, in microseconds.
+    partition_wait_micros: AtomicU64,
+    /// The same for other reads.
+    range_wait_micros: AtomicU64,
 }
 
 impl Readers {
@@ -53,7 +60,28 @@ impl Readers {
             bulk: Pool::new("read ranges", config.bulk_read_threads, 0),
             memory: ReadMemory::new(config.memory.reply_bytes),
             bulk_memory: ReadMemory::new(config.memory.reply_bytes),
+            partition_wait_micros: AtomicU64::new(u64::MAX),
+            range_wait_micros: AtomicU64::new(u64::MAX),
         }
+    }
+
+    /// See [`quorate_engine::Rows::limit_read_waits`].
+    pub(crate) fn limit_waits(&self, partition: Duration, range: Duration) {
+        let micros = |wait: Duration| u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
+        self.partition_wait_micros.store(micros(partition), Relaxed);
+        self.range_wait_micros.store(micros(range), Relaxed);
+    }
+
+    /// Returns the time by which a read that is queued now must start. The node's own work waits without a limit.
+    fn last_start(&self, origin: ReadOrigin, command: &ReadCommand) -> Option<Instant> {
+        if origin == ReadOrigin::Node || command.purpose != ReadPurpose::Client {
+            return None;
+        }
+        let micros = match command.target {
+            ReadTarget::Partition(_) | ReadTarget::Entries(..) => &self.partition_wait_micros,
+            _ => &self.range_wait_micros,
+        };
+        Instant::now().checked_add(Duration::from_micros(micros.load(Relaxed)))
     }
 
     /// Starts one thread in each pool.
@@ -144,6 +172,7 @@ pub(crate) async fn read(
     let job = Arc::new(Job {
         state: Arc::clone(state),
         flow: Flow::of(origin, &command),
+        last_start: readers.last_start(origin, &command),
         memory: Arc::clone(readers.memory_for(&command)),
         table,
         command,
@@ -171,6 +200,7 @@ fn charge(memory: &Arc<ReadMemory>, mut reply: DataReply) -> Result<DataReply, E
 struct Job {
     state: Arc<State>,
     flow: Flow,
+    last_start: Option<Instant>,
     memory: Arc<ReadMemory>,
     table: Arc<Table>,
     command: ReadCommand,
@@ -229,6 +259,10 @@ impl Job {
             command,
             ..
         } = self;
+        if self.last_start.is_some_and(|last| Instant::now() >= last) {
+            let late = EngineError::Overloaded("the read has waited too long for a thread");
+            return Err(ReadStop::Failed(late));
+        }
         let fill_cache = matches!(
             command.target,
             ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Points(..)

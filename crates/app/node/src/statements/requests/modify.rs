@@ -5,6 +5,7 @@ use super::guardrails::Guardrails;
 use super::report::RequestReporter;
 use super::route::key_not_supported;
 use super::row_limit::RowSizeCheck;
+use super::write_room::WriteRoom;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::history::History;
@@ -31,6 +32,7 @@ pub(super) struct WriteRunner<W: World> {
     guardrails: Arc<Guardrails<W>>,
     row_sizes: Arc<RowSizeCheck<W>>,
     reporter: Arc<RequestReporter<W>>,
+    room: WriteRoom<W>,
 }
 
 impl<W: World> WriteRunner<W> {
@@ -57,6 +59,7 @@ impl<W: World> WriteRunner<W> {
             guardrails: guardrails.clone(),
             row_sizes: row_sizes.clone(),
             reporter: reporter.clone(),
+            room: WriteRoom::new(context),
         })
     }
 
@@ -144,6 +147,10 @@ impl<W: World> WriteRunner<W> {
             self.reporter
                 .sample_partitions(request, true, all.map(|one| (one.table, &one.key)));
         }
+        let _room = match self.room.needed_for(request, &mutations) {
+            Some(slots) => Some(Box::pin(self.room.take(request, &mutations, slots)).await?),
+            None => None,
+        };
         if let Some(share) = &request.options.share {
             share.check_writable()?;
         }

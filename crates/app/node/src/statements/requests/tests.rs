@@ -3,6 +3,7 @@
 mod large_pages;
 mod large_rows;
 mod monitor;
+mod overload;
 mod prepared;
 mod receipts;
 mod slow_scans;

@@ -222,6 +222,7 @@ fn table_with_a_compaction_backlog_cannot_fill_the_queue_of_other_tables() {
     assert_eq!([accepted(), accepted()], [[3, 5]; 2]);
     flush_until(31);
     assert_eq!(accepted(), [0, 5]);
+    assert!(engine.is_behind_on_writes(table_id(1)) && !engine.is_behind_on_writes(table_id(2)));
     block_on(engine.compact(table_id(1))).unwrap();
     assert_eq!(accepted(), [5, 5]);
 }

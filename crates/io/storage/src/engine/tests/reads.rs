@@ -110,6 +110,21 @@ fn no_read_of_another_client_waits_for_32_scans() {
 }
 
 #[test]
+fn only_reads_of_clients_are_refused_after_their_longest_wait() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+    insert_rows(&engine, b"k", 2, b"v");
+    engine.limit_read_waits(HANG_LIMIT, Duration::ZERO);
+    let late = block_on(engine.read_for(SCANNER, scan()));
+    assert!(late.unwrap_err().is_overloaded());
+    assert_eq!(rows(block_on(engine.read_for(SCANNER, slice(b"k")))), 2);
+    assert_eq!(rows(block_on(engine.read_for(SCANNER, whole_table(1)))), 2);
+    assert_eq!(rows(block_on(engine.read(scan()))), 2);
+    engine.limit_read_waits(Duration::ZERO, HANG_LIMIT);
+    assert_eq!(rows(block_on(engine.read_for(SCANNER, scan()))), 2);
+}
+
+#[test]
 fn large_replies_are_processed_off_the_caller_and_in_turn() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[]);

@@ -1,0 +1,438 @@
+//! Limits a queue by the time that its requests wait.
+//!
+//! A queue that serves `r` requests per second keeps them for `w` seconds if it holds `r × w` of them. [`WaitLimit`]
+//! measures `r`, and refuses the requests beyond that length. The rate of a short queue says nothing about its capacity,
+//! so there is no limit until the queue has backed up.
+//!
+//! ```text
+//!   idle ── a slow success ──▶ watching ── the queue is long, and waits are long or growing ──▶ limiting
+//!     ▲                           │ a fast success, or an empty queue                              │
+//!     └───────────────────────────┴───────────────────────────────────── waits are short again ◀───┘
+//! ```
+//!
+//! Only successes start the watch, and one fast success ends it. A stall, a replica that does not answer and a few slow
+//! requests among fast ones therefore cause no limit.
+
+use quorate_types::Monotonic;
+use std::time::Duration;
+
+/// The number of [`Bounds::wait`]s for which a limit outlasts the last sign of overload. Requests that have timed out
+/// may have left work behind.
+const HOLD_WAITS: u32 = 8;
+/// A shorter timeout counts as this one, so that no period is empty.
+const TIMEOUT_MILLIS_MIN: u32 = 16;
+
+/// Returns the wait after which work with this timeout is refused instead of started. The rest is for the work itself.
+pub fn start_within(timeout: Duration) -> Duration {
+    timeout / 4 * 3
+}
+
+/// The aims of a limit on waiting time. It is small, because every request holds two.
+#[derive(Debug, Clone, Copy)]
+pub struct Bounds {
+    timeout_millis: u32,
+    wait_eighths: u8,
+    len_min: u8,
+}
+
+impl Bounds {
+    /// Returns the bounds for the requests of one connection.
+    #[inline]
+    pub fn of_connection(timeout: Duration) -> Self {
+        let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
+        Self {
+            timeout_millis: millis.max(TIMEOUT_MILLIS_MIN),
+            wait_eighths: 4,
+            len_min: 8,
+        }
+    }
+
+    /// Returns the bounds for all requests of a node. They are wider, so that the connections that cause the load
+    /// reach their own limits first.
+    #[inline]
+    pub fn of_node(timeout: Duration) -> Self {
+        Self {
+            wait_eighths: 5,
+            len_min: 64,
+            ..Self::of_connection(timeout)
+        }
+    }
+
+    fn timeout(self) -> Duration {
+        Duration::from_millis(self.timeout_millis.into())
+    }
+
+    /// Returns the time that requests take in a full queue.
+    #[inline]
+    fn wait(self) -> Duration {
+        Duration::from_micros(u64::from(self.timeout_millis) * 125 * u64::from(self.wait_eighths))
+    }
+
+    /// Returns the number of requests that are always admitted.
+    fn len_min(self) -> usize {
+        self.len_min.into()
+    }
+
+    /// Returns the time from which a request is slow. It is also the least length of a period.
+    #[inline]
+    pub(crate) fn slow(self) -> Duration {
+        self.wait() / 8
+    }
+}
+
+/// The successes of one period of measurement.
+#[derive(Debug, Clone, Copy)]
+struct Period {
+    began: Monotonic,
+    served: u32,
+    fastest: Duration,
+    slowest: Duration,
+    len_max: usize,
+    has_refused: bool,
+}
+
+impl Period {
+    const fn new(began: Monotonic, has_refused: bool) -> Self {
+        Self {
+            began,
+            served: 0,
+            fastest: Duration::MAX,
+            slowest: Duration::ZERO,
+            len_max: 0,
+            has_refused,
+        }
+    }
+
+    fn rate(&self, now: Monotonic, bounds: Bounds) -> Rate {
+        Rate {
+            served: f64::from(self.served),
+            seconds: now.since(self.began).max(bounds.slow()).as_secs_f64(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Rate {
+    served: f64,
+    seconds: f64,
+}
+
+impl Rate {
+    fn served_in(self, time: Duration) -> f64 {
+        self.served / self.seconds * time.as_secs_f64()
+    }
+
+    /// Adds a later measurement. Earlier ones fade once they cover more than `memory`.
+    fn followed_by(self, later: Self, memory: Duration) -> Self {
+        let seconds = self.seconds + later.seconds;
+        let kept = (memory.as_secs_f64() / seconds).min(1.0);
+        Self {
+            served: (self.served + later.served) * kept,
+            seconds: seconds * kept,
+        }
+    }
+}
+
+/// The state of a limit that is not idle.
+#[derive(Debug)]
+struct Watch {
+    period: Period,
+    rate: Option<Rate>,
+    /// The fastest success of the previous period, if the queue was long then.
+    fastest_before: Option<Duration>,
+    limits_until: Option<Monotonic>,
+    last_ended: Monotonic,
+    is_refusing: bool,
+}
+
+impl Watch {
+    /// Returns whether a queue of this length admits no request. Once it refuses, it continues until an eighth of it is
+    /// free, so that a caller can refuse a run of requests without looking at them.
+    fn is_full(&self, len: usize, bounds: Bounds) -> bool {
+        let Some(rate) = self.rate.filter(|_| self.limits_until.is_some()) else {
+            return false;
+        };
+        let len_max = (rate.served_in(bounds.wait()) as usize).max(bounds.len_min());
+        let margin = if self.is_refusing { len_max / 8 } else { 0 };
+        len >= len_max - margin
+    }
+
+    fn limit(&mut self, now: Monotonic, bounds: Bounds) {
+        self.limits_until = Some(now.after(bounds.wait().saturating_mul(HOLD_WAITS)));
+    }
+
+    /// Starts the next period. Returns whether the watch continues.
+    fn end_period(&mut self, now: Monotonic, bounds: Bounds) -> bool {
+        let ended = std::mem::replace(&mut self.period, Period::new(now, self.is_refusing));
+        let (latest, wait) = (ended.rate(now, bounds), bounds.wait());
+        let Some(rate) = self.rate.filter(|_| self.limits_until.is_some()) else {
+            let is_long = ended.len_max >= bounds.len_min()
+                && ended.len_max as f64 > latest.served_in(wait / 2);
+            let is_growing = self
+                .fastest_before
+                .is_some_and(|before| ended.fastest >= before + bounds.slow() / 4);
+            if is_long && (is_growing || ended.slowest >= wait / 4 * 3) {
+                self.limit(now, bounds);
+            }
+            self.rate = Some(latest);
+            self.fastest_before = is_long.then_some(ended.fastest);
+            return true;
+        };
+        let is_backed_up = ended.fastest >= bounds.slow() && ended.slowest >= wait / 2;
+        if is_backed_up {
+            self.limit(now, bounds);
+        }
+        // A low rate shows the capacity only if requests were waiting.
+        if is_backed_up || latest.served_in(wait) > rate.served_in(wait) {
+            self.rate = Some(rate.followed_by(latest, wait.saturating_mul(2)));
+        }
+        ended.slowest >= bounds.slow() || ended.has_refused
+    }
+}
+
+/// Decides whether a queue admits a request. While it is idle, its caller may omit all calls except
+/// [`Self::note_end`] for slow successes.
+#[derive(Debug, Default)]
+pub(crate) struct WaitLimit {
+    /// The number of requests that have entered and not left.
+    len: usize,
+    watch: Option<Watch>,
+}
+
+impl WaitLimit {
+    pub(crate) const fn is_idle(&self) -> bool {
+        self.watch.is_none()
+    }
+
+    /// Returns whether the last request was refused, and the next one would be too.
+    pub(crate) fn is_refusing(&self) -> bool {
+        self.watch.as_ref().is_some_and(|watch| watch.is_refusing)
+    }
+
+    /// Returns whether a request is admitted. If so, it must [leave](Self::leave).
+    pub(crate) fn enter(&mut self, now: Monotonic, bounds: Bounds) -> bool {
+        self.expire(now);
+        let is_empty = self.len == 0;
+        self.watch
+            .take_if(|watch| is_empty && now.since(watch.last_ended) >= bounds.wait());
+        if let Some(watch) = &mut self.watch {
+            watch.is_refusing = watch.is_full(self.len, bounds);
+            if watch.is_refusing {
+                watch.period.has_refused = true;
+                return false;
+            }
+        }
+        self.len += 1;
+        true
+    }
+
+    /// Removes a request that has entered.
+    pub(crate) fn leave(&mut self, bounds: Bounds) {
+        self.len -= 1;
+        let len = self.len;
+        self.watch
+            .take_if(|watch| len == 0 && watch.limits_until.is_none());
+        if let Some(watch) = &mut self.watch {
+            watch.is_refusing = watch.is_refusing && watch.is_full(len, bounds);
+        }
+    }
+
+    /// Notes the end of a request, before it leaves.
+    pub(crate) fn note_end(
+        &mut self,
+        now: Monotonic,
+        took: Duration,
+        has_succeeded: bool,
+        bounds: Bounds,
+    ) {
+        self.expire(now);
+        if took > bounds.timeout() {
+            self.note_timeout(now, bounds);
+        } else if has_succeeded {
+            self.note_success(now, took, bounds);
+        }
+    }
+
+    /// A queue can grow so quickly that its requests time out before two periods have ended.
+    fn note_timeout(&mut self, now: Monotonic, bounds: Bounds) {
+        let Some(watch) = &mut self.watch else {
+            return;
+        };
+        watch.last_ended = now;
+        if self.len >= bounds.len_min() {
+            watch.rate = Some(watch.rate.unwrap_or(watch.period.rate(now, bounds)));
+            watch.limit(now, bounds);
+        }
+    }
+
+    fn note_success(&mut self, now: Monotonic, took: Duration, bounds: Bounds) {
+        let is_slow = took >= bounds.slow();
+        let Some(watch) = &mut self.watch else {
+            self.watch = is_slow.then_some(Watch {
+                period: Period::new(now, false),
+                rate: None,
+                fastest_before: None,
+                limits_until: None,
+                last_ended: now,
+                is_refusing: false,
+            });
+            return;
+        };
+        watch.last_ended = now;
+        let period = &mut watch.period;
+        period.served = period.served.saturating_add(1);
+        period.fastest = period.fastest.min(took);
+        period.slowest = period.slowest.max(took);
+        period.len_max = period.len_max.max(self.len);
+        let is_due = now.since(period.began) >= bounds.slow();
+        let continues =
+            (is_slow || watch.limits_until.is_some()) && (!is_due || watch.end_period(now, bounds));
+        if !continues {
+            self.watch = None;
+        }
+    }
+
+    fn expire(&mut self, now: Monotonic) {
+        self.watch
+            .take_if(|watch| watch.limits_until.is_some_and(|until| now >= until));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::VecDeque;
+
+    const TIMEOUT_MS: u64 = 2_000;
+    const RUN_MS: u64 = 20_000;
+
+    /// A server that needs one millisecond for each request.
+    #[derive(Clone, Copy)]
+    struct Server {
+        /// The number of requests that it may finish together, as a group commit does.
+        group_max: usize,
+        /// The time that a reply takes to arrive.
+        delay_ms: u64,
+        is_stalled: fn(u64) -> bool,
+    }
+
+    const PLAIN: Server = Server {
+        group_max: 1,
+        delay_ms: 0,
+        is_stalled: |_| false,
+    };
+
+    #[derive(Debug, Default)]
+    struct Totals {
+        served: u64,
+        late: u64,
+        refused: u64,
+    }
+
+    /// Runs the server behind a limit. `arrivals` returns the number of new requests in each millisecond.
+    fn simulate(server: Server, arrivals: impl Fn(u64) -> u64) -> Totals {
+        let bounds = Bounds::of_connection(Duration::from_millis(TIMEOUT_MS));
+        let (mut limit, mut totals) = (WaitLimit::default(), Totals::default());
+        let mut waiting: VecDeque<(u64, bool)> = VecDeque::new();
+        let mut replies: VecDeque<(u64, (u64, bool))> = VecDeque::new();
+        let (mut group, mut done) = (0, 0);
+        for ms in 0..RUN_MS {
+            let now = Monotonic(ms * 1_000);
+            for _ in 0..arrivals(ms) {
+                let enters = !limit.is_idle();
+                if enters && !limit.enter(now, bounds) {
+                    totals.refused += 1;
+                } else {
+                    waiting.push_back((ms, enters));
+                }
+            }
+            if !waiting.is_empty() && !(server.is_stalled)(ms) {
+                if done == 0 {
+                    group = server.group_max.min(waiting.len());
+                }
+                done = (done + 1) % group;
+                if done == 0 {
+                    let due = ms + server.delay_ms;
+                    replies.extend(waiting.drain(..group).map(|request| (due, request)));
+                }
+            }
+            while let Some(&(due, (arrived, has_entered))) = replies.front()
+                && due <= ms
+            {
+                replies.pop_front();
+                let took = ms - arrived;
+                totals.served += u64::from(took <= TIMEOUT_MS);
+                totals.late += u64::from(took > TIMEOUT_MS);
+                limit.note_end(now, Duration::from_millis(took), true, bounds);
+                if has_entered {
+                    limit.leave(bounds);
+                }
+            }
+        }
+        totals
+    }
+
+    #[test]
+    fn overload_keeps_the_goodput_and_causes_no_timeout() {
+        for (times, group_max) in [(2, 1), (2, 400), (3, 1), (3, 100), (5, 1)] {
+            let totals = simulate(Server { group_max, ..PLAIN }, |_| times);
+            assert!(totals.served > RUN_MS * 95 / 100, "{times}: {totals:?}");
+            assert_eq!(totals.late, 0, "{times}, {group_max}");
+        }
+    }
+
+    #[test]
+    fn a_queue_that_has_outgrown_the_timeout_recovers() {
+        let group_max = usize::MAX;
+        let totals = simulate(Server { group_max, ..PLAIN }, |_| 3);
+        assert!(totals.served > RUN_MS * 80 / 100, "{totals:?}");
+        let totals = simulate(PLAIN, |ms| if ms == 0 { 5_003 } else { 3 });
+        assert!(totals.late < 5_000, "{totals:?}");
+    }
+
+    #[test]
+    fn stalls_at_half_load_cause_no_refusal() {
+        let stalls: [fn(u64) -> bool; 2] = [
+            |ms| (1_000..1_300).contains(&(ms % 5_000)),
+            |ms| (1_000..2_900).contains(&(ms % 5_000)),
+        ];
+        for is_stalled in stalls {
+            for group_max in [1, 100, usize::MAX] {
+                let server = Server {
+                    group_max,
+                    delay_ms: 0,
+                    is_stalled,
+                };
+                let totals = simulate(server, |ms| u64::from(ms.is_multiple_of(2)));
+                assert_eq!(totals.refused, 0, "{group_max}");
+            }
+        }
+    }
+
+    #[test]
+    fn bursts_that_fit_into_the_timeout_are_served() {
+        let totals = simulate(PLAIN, |ms| 1_500 * u64::from(ms.is_multiple_of(4_000)));
+        assert_eq!((totals.served, totals.refused), (7_500, 0));
+    }
+
+    #[test]
+    fn distant_replicas_are_not_mistaken_for_a_queue() {
+        for delay_ms in [150, 400] {
+            let totals = simulate(Server { delay_ms, ..PLAIN }, |ms| {
+                100 * u64::from(ms.is_multiple_of(1_500)) + u64::from(ms.is_multiple_of(50))
+            });
+            assert_eq!(totals.refused, 0, "{delay_ms}");
+        }
+    }
+
+    #[test]
+    fn timeouts_alone_start_no_watch() {
+        let bounds = Bounds::of_connection(Duration::from_secs(2));
+        let mut limit = WaitLimit::default();
+        for second in 0..10 {
+            let (now, took) = (Monotonic(second * 1_000_000), Duration::from_secs(3));
+            limit.note_end(now, took, false, bounds);
+            assert!(limit.is_idle());
+        }
+    }
+}
