@@ -6,6 +6,7 @@ mod cell;
 mod condition;
 mod conditions;
 mod exceptions;
+mod flood;
 mod guarantees;
 mod history;
 mod injected;

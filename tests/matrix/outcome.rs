@@ -30,6 +30,7 @@ const OVERLOADED: u32 = 0x1001;
 const BOOTSTRAPPING: u32 = 0x1002;
 const READ_TIMEOUT: u32 = 0x1200;
 const READ_FAILURE: u32 = 0x1300;
+const WRITE_FAILURE: u32 = 0x1500;
 const FUNCTION_FAILURE: u32 = 0x1400;
 /// The lowest code of the errors that blame the request.
 const SYNTAX: u32 = 0x2000;
@@ -66,6 +67,10 @@ impl Failure {
 
     pub(crate) fn is_overloaded(&self) -> bool {
         self.code == Some(OVERLOADED)
+    }
+
+    pub(crate) fn is_write_failure(&self) -> bool {
+        self.code == Some(WRITE_FAILURE)
     }
 
     pub(crate) fn is_server_error(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use crate::cell::Cell;
 use crate::condition::Plan;
+use crate::flood::Flood;
 use crate::queries::Memo;
 use crate::topology::Topology;
 use crate::watch::Watch;
@@ -32,6 +33,7 @@ pub(crate) struct Site {
     pub(crate) plan: Plan,
     pub(crate) memo: Memo,
     pub(crate) watch: Watch,
+    pub(crate) flood: RefCell<Option<Flood>>,
     /// The cluster from which the importer reads, once a cell needs it.
     pub(crate) source: OnceCell<Cluster>,
     cluster: Mutex<Cluster>,
@@ -68,6 +70,7 @@ impl Site {
             plan,
             memo: Memo::default(),
             watch: Watch::default(),
+            flood: RefCell::default(),
             network: cluster.host(1).trim_end_matches('1').to_owned(),
             cluster: Mutex::new(cluster),
             state: RefCell::new(State {

@@ -1,7 +1,10 @@
 //! Conditions in which memory, the network or the capacity for requests is scarce.
 
 use crate::condition::{Condition, Scope};
+use crate::flood;
+use crate::operation::ready;
 use crate::site::Site;
+use crate::trial::Trial;
 use std::time::Duration;
 
 /// The number of requests that an overloaded node admits at once.
@@ -31,6 +34,24 @@ pub(crate) const CONDITIONS: &[Condition] = &[
             plan.concurrency = 3 * CAPACITY;
             plan.configure(|setup| setup.set(&format!("requests_in_flight_max={CAPACITY}")));
         },
+        ..Condition::HEALTHY
+    },
+    Condition {
+        name: "three_times_capacity",
+        plan: |plan| {
+            plan.scope = Scope::RowsAtQuorum;
+            // The cells start together, so that the load is brief.
+            plan.cells_max = 48;
+            plan.concurrency = 48;
+        },
+        // A cell that was refused or slow must succeed in a later trial, without the load.
+        begin: |site| match site.plan.trial {
+            Trial::First => Box::pin(flood::begin(site)),
+            Trial::Second | Trial::Last => ready(()),
+        },
+        after_attempts: |site| Box::pin(flood::end(site)),
+        // The load's rows are read at `ALL`.
+        is_pairable: false,
         ..Condition::HEALTHY
     },
 ];
