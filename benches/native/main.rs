@@ -1,11 +1,12 @@
 //! Benchmarks real nodes over the CQL native protocol with latte, a load generator for Cassandra.
 //! Reports server CPU time per prepared point write and read, client-side latency, and the cost of idle
-//! native and gRPC connections.
+//! native and gRPC connections. The section `overload` reports the goodput at three times the capacity.
 //!
 //! Latte's rows and statements (`benches/latte/points.rn`) are those of the benchmark `cluster`, so
 //! the two protocols can be compared.
 
 mod connections;
+mod overload;
 
 use anyhow::Context;
 use quorate_benches::latte::{Job, Latte, Length};
@@ -53,6 +54,9 @@ fn main() -> anyhow::Result<()> {
         table.print();
         if run.wants("connections") {
             connections::measure().await?.print();
+        }
+        if run.wants("overload") {
+            overload::measure(&run).await?.print();
         }
         Ok(())
     })
