@@ -290,7 +290,7 @@ impl<W: World> Executor<W> {
             &mut summary.audit,
         )?;
         check_marker_digest(execute.options.marker_digest, [&cached.prepared])?;
-        let admitted = self.backlog.admit_statement(&request, cached)?;
+        let mut admitted = self.backlog.admit_statement(&request, cached)?;
         let _computed = if cached.prepared.computes_values() {
             let (values, names) = (&mut execute.values, execute.names.take());
             Some(Box::pin(self.calls.compute_values(&request, cached, values, names)).await?)
@@ -305,7 +305,7 @@ impl<W: World> Executor<W> {
                 Box::pin(self.run_again(&mut request, cached, values, names, error)).await?
             }
         };
-        if let Some(admitted) = admitted {
+        if let Some(admitted) = &mut admitted {
             admitted.succeed(&response);
         }
         // The result columns of an LWT are known only with its result.
@@ -328,7 +328,7 @@ impl<W: World> Executor<W> {
         let _guard = self.admission.admit(share)?;
         let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
         let mut request = self.begin(&batch.options, summary)?;
-        let admitted = self.backlog.admit_batch(&request)?;
+        let mut admitted = self.backlog.admit_batch(&request)?;
         let mut prepared: Vec<(Arc<CachedStatement>, _)> =
             Vec::with_capacity(batch.statements.len());
         let mut computed: Vec<Reservation> = Vec::new();

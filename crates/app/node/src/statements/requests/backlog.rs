@@ -125,9 +125,9 @@ impl<W: World> RequestBacklog<W> {
 }
 
 impl<W: World> Admitted<'_, W> {
-    /// Ends a request that has succeeded.
+    /// Notes that the request has succeeded.
     #[inline]
-    pub(super) fn succeed(mut self, response: &Response) {
+    pub(super) fn succeed(&mut self, response: &Response) {
         self.has_succeeded = true;
         self.has_more_pages =
             matches!(&response.outcome, Outcome::Rows(rows) if rows.paging_state.is_some());
