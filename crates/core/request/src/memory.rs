@@ -20,6 +20,7 @@
 
 mod feeds;
 
+use crate::backlog::Backlog;
 use feeds::{FeedUsage, Purpose};
 use quorate_query::EVALUATION_BYTES_MAX;
 use quorate_types::RequestError;
@@ -73,6 +74,7 @@ struct Account {
     purpose: Purpose,
     /// The separate account for the pages of the connection's change feeds.
     feed_pages: OnceLock<Share>,
+    backlog: Backlog,
 }
 
 /// A memory reservation, released on drop. The default value belongs to no connection and is not counted.
@@ -177,6 +179,7 @@ impl Memory {
             used: AtomicUsize::new(0),
             purpose,
             feed_pages: OnceLock::new(),
+            backlog: Backlog::default(),
         });
         Share(Arc::new(Scope {
             account,
@@ -207,6 +210,12 @@ impl Share {
     /// Returns a number that identifies the connection while it is open. Two connections rarely have the same.
     pub fn connection_id(&self) -> u32 {
         (Arc::as_ptr(&self.0.account).addr() / size_of::<Account>()) as u32
+    }
+
+    /// Returns the connection's requests in progress.
+    #[inline]
+    pub fn backlog(&self) -> &Backlog {
+        &self.0.account.backlog
     }
 
     /// Returns the bytes reserved by the connection.

@@ -4,6 +4,7 @@ mod large_loads;
 mod large_pages;
 mod large_rows;
 mod monitor;
+mod overload;
 mod prepared;
 mod receipts;
 mod slow_scans;
