@@ -1,14 +1,16 @@
 //! Runs a connection's requests on its own worker thread, and offloads some to idle workers.
 //!
-//! Requests are offloaded when a burst takes longer to process than waking another worker does.
-//! This helps clients that send many requests over one connection. With many connections, no worker
-//! is idle.
+//! Requests are offloaded when the worker is saturated, and a burst takes longer to process than
+//! waking another worker does. This helps clients that send many requests over one connection. With
+//! many connections, no worker is idle.
 
+mod load;
 mod pending;
 
 use futures_util::future::{Either, Map};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use load::{WorkerLoad, thread_time};
 use pending::Pending;
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -22,6 +24,8 @@ use tokio::task::yield_now;
 /// Time spent on a burst before requests are offloaded. Waking another worker costs a good part of
 /// it.
 const OFFLOAD_AFTER: Duration = Duration::from_micros(200);
+/// The most requests that start between two readings of the clock.
+const CLOCK_INTERVAL: u32 = 8;
 /// Offloaded requests that finish within this window wake the connection only once.
 const REPLY_BATCH_WINDOW: Duration = Duration::from_micros(50);
 
@@ -31,18 +35,24 @@ type Offloaded<T> = Map<oneshot::Receiver<T>, fn(Result<T, RecvError>) -> io::Re
 
 /// The requests in progress on one connection. An error result means that the worker to which a
 /// request was offloaded has shut down.
-pub(crate) struct Executor<R: Future>(Pending<Started<R, R::Output>>);
+pub(crate) struct Executor<R: Future> {
+    pending: Pending<Started<R, R::Output>>,
+    load: WorkerLoad,
+}
 
 impl<R> Executor<R>
 where
     R: Future<Output: Send> + Send + Unpin + 'static,
 {
     pub(crate) fn new() -> Self {
-        Self(Pending::new())
+        Self {
+            pending: Pending::new(),
+            load: WorkerLoad::default(),
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.pending.len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -50,42 +60,53 @@ where
     }
 
     /// Starts all requests in `arrived`. Calls `finish` as soon as one completes, because responses
-    /// can be large. If the burst takes long, idle workers get a share of the rest.
+    /// can be large. If the burst takes long and this worker is saturated, idle workers get a share
+    /// of the rest.
     pub(crate) fn begin<'c, C: Iterator<Item = &'c Handle>>(
         &mut self,
         arrived: &mut VecDeque<R>,
         idle_workers: impl Fn() -> C,
         mut finish: impl FnMut(R::Output),
     ) -> io::Result<()> {
-        let mut burst_start = Instant::now();
+        // A single request needs no clock.
+        let (mut burst_start, mut count) = ((arrived.len() > 1).then(Instant::now), 0_u32);
         while let Some(request) = arrived.pop_front() {
-            if let Some(done) = self.0.start(Either::Left(request.map(Ok))) {
+            if let Some(done) = self.pending.start(Either::Left(request.map(Ok))) {
                 finish(done?);
             }
-            if arrived.is_empty() {
-                break;
+            count += 1;
+            // The first checks are closer together, so that a few long requests are shared too.
+            let is_due = count.is_power_of_two() || count.is_multiple_of(CLOCK_INTERVAL);
+            let Some(begun) = burst_start.filter(|_| is_due && !arrived.is_empty()) else {
+                continue;
+            };
+            let now = Instant::now();
+            let elapsed = now.saturating_duration_since(begun);
+            if elapsed < OFFLOAD_AFTER {
+                continue;
             }
-            if burst_start.elapsed() >= OFFLOAD_AFTER {
+            if self.load.is_saturated(now, thread_time) {
                 let mut helpers = idle_workers();
                 if let Some(core) = helpers.next() {
                     // Divide the rest among that worker, the other idle ones and this one.
                     let share = arrived.len().div_ceil(helpers.count() + 2);
+                    self.load.note_offloaded(elapsed / count * share as u32);
                     self.offload(core, arrived.split_off(arrived.len() - share));
                 }
-                burst_start = Instant::now();
             }
+            (burst_start, count) = (Some(Instant::now()), 0);
         }
         Ok(())
     }
 
     /// Waits for the next completed request. Returns `None` if none is in progress.
     pub(crate) async fn next(&mut self) -> Option<io::Result<R::Output>> {
-        poll_fn(|context| self.0.poll_next(context)).await
+        poll_fn(|context| self.pending.poll_next(context)).await
     }
 
     /// Returns another request that completes together with the one from [`Self::next`], if any.
     pub(crate) fn next_ready(&mut self) -> Option<io::Result<R::Output>> {
-        self.0.next_due()
+        self.pending.next_due()
     }
 
     fn offload(&mut self, core: &Handle, requests: VecDeque<R>) {
@@ -95,7 +116,7 @@ where
             offloaded.push(request.map(|done| (done, answer)));
             let answered: Offloaded<_> = answered.map(|done| done.map_err(io::Error::other));
             // This has no output yet, because the request has not been spawned.
-            self.0.start(Either::Right(answered));
+            self.pending.start(Either::Right(answered));
         }
         core.spawn(run_offloaded(offloaded));
     }
@@ -146,13 +167,15 @@ mod tests {
 
     /// Runs a burst of requests and returns their results.
     async fn answers<R>(
+        is_saturated: bool,
         idle_workers: &[Handle],
         requests: impl Iterator<Item = R>,
     ) -> io::Result<Vec<R::Output>>
     where
         R: Future<Output: Send> + Send + Unpin + 'static,
     {
-        let (mut executor, mut done) = (Executor::new(), Vec::new());
+        let (mut executor, mut done) = (Executor::<R>::new(), Vec::new());
+        executor.load = WorkerLoad::fixed(is_saturated);
         let mut arrived = requests.collect();
         let finish = |answer| done.push(answer);
         executor.begin(&mut arrived, || idle_workers.iter(), finish)?;
@@ -172,7 +195,7 @@ mod tests {
         let (here, other) = (HashSet::from([thread::current().id()]), one_core());
         let cores = [other.handle().clone()];
         let worked = async |cores, count, micros| {
-            let answers = answers(cores, (0..count).map(|_| busy(micros))).await;
+            let answers = answers(true, cores, (0..count).map(|_| busy(micros))).await;
             let answers = answers.unwrap();
             assert_eq!(answers.len(), count, "all are answered");
             HashSet::from_iter(answers)
@@ -180,6 +203,15 @@ mod tests {
         assert_eq!(worked(&cores, 20, 200).await.len(), 2);
         assert_eq!(worked(&[], 20, 200).await, here, "nobody sleeps");
         assert_eq!(worked(&cores, 1, 1_000).await, here, "nothing to share");
+        other.shutdown_background();
+    }
+
+    #[tokio::test]
+    async fn worker_with_spare_time_keeps_a_long_burst() {
+        let other = one_core();
+        let cores = [other.handle().clone()];
+        let threads = answers(false, &cores, (0..20).map(|_| busy(200))).await;
+        assert_eq!(threads.unwrap(), [thread::current().id(); 20]);
         other.shutdown_background();
     }
 
@@ -199,7 +231,7 @@ mod tests {
             busy(200).map(move |at| (at, turns.load(Relaxed)))
         });
         let cores = [other.handle().clone()];
-        let mut answers = answers(&cores, requests).await.unwrap();
+        let mut answers = answers(true, &cores, requests).await.unwrap();
         answers.retain(|(at, _)| *at != here);
         let seen: HashSet<_> = answers.iter().collect();
         assert!(seen.len() > 1, "{answers:?}");
@@ -226,6 +258,7 @@ mod tests {
         let other = one_core();
         let cores = [other.handle().clone()];
         other.shutdown_background();
-        assert!(answers(&cores, (0..20).map(|_| busy(200))).await.is_err());
+        let requests = (0..20).map(|_| busy(200));
+        assert!(answers(true, &cores, requests).await.is_err());
     }
 }
