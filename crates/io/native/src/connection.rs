@@ -17,23 +17,23 @@
 //!   output, the socket is not read and buffered requests wait.
 //! * **NC4** Until a client is ready, its time and bytes are limited.
 
+use crate::convert;
 use crate::decompression::{Decompressor, PlainFrame};
 use crate::executor::Executor;
 use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
 use crate::outcome::ErrorForm;
 use crate::outgoing::Outgoing;
-use crate::requests::{Answer, Caller, RequestContext};
+use crate::requests::{Answer, Arrival, Caller, Completed};
 use crate::session::Session;
 use crate::shared::Shared;
-use crate::{convert, operation, payload, receipt};
 use bytes::Bytes;
 use futures_util::stream::unfold;
 use futures_util::{FutureExt, StreamExt};
 use quorate_frame::segment::SegmentReader;
 use quorate_frame::{
     Compression, Event, EventKind, HEADER_BYTES, Header, Opcode, ProtocolViolation, Request,
-    RequestFrame, Response, ResponseFrame, Version, decode_request,
+    Response, Version, decode_request,
 };
 use quorate_net::{
     ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck, SendProgress, send,
@@ -100,7 +100,7 @@ pub(crate) async fn run<F: Frontend>(
         let _ = when_woken(stops_later.wait_for(|stops| *stops)).await;
         tokio::time::sleep(DRAIN_TIMEOUT).await;
     });
-    let mut executor = Executor::new();
+    let mut executor = Executor::<Arrival<F>>::new();
     let mut arrived = VecDeque::new();
     let mut deadline = pin!(tokio::time::sleep(LOGIN_TIMEOUT));
     let mut sending = SendProgress::default();
@@ -109,8 +109,8 @@ pub(crate) async fn run<F: Frontend>(
             let was_ready = connection.phase == Phase::Ready;
             // Release the memory of the bytes that were sent.
             connection.outgoing.count();
-            let (running, take_next) = (executor.len(), Connection::take_next);
-            connection.take_requests(&mut reader, running, &mut arrived, take_next)?;
+            let running = executor.len();
+            connection.take_requests(&mut reader, running, &mut arrived)?;
             // NC3: complete frames may be left in the buffer, and must start before more is read.
             let was_throttled = !connection.may_begin(running + arrived.len());
             let sleeping = || permit.idle_runtimes();
@@ -196,13 +196,6 @@ fn is_statement(header: &Header) -> bool {
     })
 }
 
-/// A completed request.
-struct Completed {
-    answer: Answer,
-    /// The decompressed request frame, kept for retrying a postponed read.
-    frame: (Header, Bytes),
-}
-
 struct Connection<F> {
     shared: Arc<Shared<F>>,
     session: Arc<Session>,
@@ -284,21 +277,20 @@ impl<F: Frontend> Connection<F> {
     }
 
     /// Moves the requests that may start to `arrived`, while `running` others are in progress. Never
-    /// waits for the socket. `take_next` is [`Self::take_next`], whose result type cannot be named.
+    /// waits for the socket.
     #[inline]
-    fn take_requests<R>(
+    fn take_requests(
         &mut self,
         reader: &mut (impl AsyncRead + Unpin),
         running: usize,
-        arrived: &mut VecDeque<R>,
-        take_next: impl Fn(&mut Self, usize) -> Option<R>,
+        arrived: &mut VecDeque<Arrival<F>>,
     ) -> io::Result<()> {
         if self.has_due(running) {
-            arrived.extend(take_next(self, running));
+            arrived.extend(self.take_next(running));
         }
         for _ in 0..READS_MAX {
             while self.may_begin(running + arrived.len())
-                && let Some(request) = take_next(self, running + arrived.len())
+                && let Some(request) = self.take_next(running + arrived.len())
             {
                 arrived.push_back(request);
             }
@@ -427,9 +419,9 @@ impl<F: Frontend> Connection<F> {
         }
     }
 
-    /// Starts the next completely received request, or returns `None`. `in_flight` is the number of
+    /// Takes the next completely received request, or returns `None`. `in_flight` is the number of
     /// requests in progress.
-    fn take_next(&mut self, in_flight: usize) -> Option<impl Future<Output = Completed> + use<F>> {
+    fn take_next(&mut self, in_flight: usize) -> Option<Arrival<F>> {
         if let Some(plain) = self.due.take() {
             return self.take(plain);
         }
@@ -474,12 +466,8 @@ impl<F: Frontend> Connection<F> {
         None
     }
 
-    /// Handles one frame. Responds to a control message at once, or returns the future of a
-    /// request.
-    fn take(
-        &mut self,
-        (header, body, held): PlainFrame,
-    ) -> Option<impl Future<Output = Completed> + use<F>> {
+    /// Handles one frame. Responds to a control message at once, or returns a request to start.
+    fn take(&mut self, (header, body, held): PlainFrame) -> Option<Arrival<F>> {
         let version = match self.version_of(&header) {
             Ok(version) => version,
             Err(error) => {
@@ -487,6 +475,21 @@ impl<F: Frontend> Connection<F> {
                 return None;
             }
         };
+        match body {
+            // A statement is decoded when it starts.
+            Ok(body) if self.phase == Phase::Ready && is_statement(&header) => {
+                self.begin(version, (header, body), held)
+            }
+            body => self.take_other(version, (header, body, held)),
+        }
+    }
+
+    /// Handles a control message, a frame that could not be decompressed, or any frame of a client that is not ready.
+    fn take_other(
+        &mut self,
+        version: Version,
+        (header, body, held): PlainFrame,
+    ) -> Option<Arrival<F>> {
         let decoded =
             body.and_then(|body| Ok((decode_request(version, &header, body.clone())?, body)));
         let (frame, received) = match decoded {
@@ -506,7 +509,7 @@ impl<F: Frontend> Connection<F> {
             (Phase::Authenticating, Request::AuthResponse(_)) => {
                 self.phase = Phase::LoggingIn;
                 self.password_check = Some(self.permit.begin_password_check());
-                return self.begin(version, frame, received, held);
+                return self.begin(version, received, held);
             }
             (Phase::Authenticating | Phase::LoggingIn, other) => {
                 let message = format!(
@@ -540,7 +543,7 @@ impl<F: Frontend> Connection<F> {
                 header.stream,
                 &RequestError::Protocol("Unexpected message AUTH_RESPONSE".to_owned()),
             ),
-            (Phase::Ready, _) => return self.begin(version, frame, received, held),
+            (Phase::Ready, _) => return self.begin(version, received, held),
             (Phase::Closing, _) => {}
         }
         None
@@ -552,44 +555,33 @@ impl<F: Frontend> Connection<F> {
     fn begin(
         &mut self,
         version: Version,
-        frame: RequestFrame,
-        received: (Header, Bytes),
+        frame: (Header, Bytes),
         held: Reservation,
-    ) -> Option<impl Future<Output = Completed> + use<F>> {
-        let stream = received.0.stream;
+    ) -> Option<Arrival<F>> {
         let is_alone = self.pace.share().used() <= held.bytes();
         if self.throws_on_overload && !is_alone && !self.pace.has_capacity_beside(0) {
-            let message = "Request breached limit on bytes in flight. Server is currently in an overloaded state and cannot accept more requests.";
-            let error = RequestError::Overloaded(message.to_owned());
-            self.answer(stream, ErrorForm::of(&frame).response(&error.into()));
+            self.refuse_for_memory(version, frame);
             return None;
         }
-        let options = operation::of_payload(&frame.custom_payload)
-            .and_then(|operation| Ok((operation, payload::options_of(&frame.custom_payload)?)));
-        let (operation, payload) = match options {
-            Ok(options) => options,
-            Err(error) => {
-                self.answer(stream, ErrorForm::of(&frame).response(&error.into()));
-                return None;
-            }
-        };
         self.session.count_request();
-        let work = RequestContext {
+        Some(Arrival {
             caller: Arc::clone(&self.caller),
             version,
-            tracing: frame.tracing,
-            wants_receipt: frame.custom_payload.contains_key(receipt::KEY),
-            operation,
-            payload,
-        };
-        let answer = work.answer(stream, frame);
-        Some(answer.map(move |answer| {
-            drop(held);
-            Completed {
-                answer,
-                frame: received,
-            }
-        }))
+            keyspace: self.session.keyspace(),
+            frame,
+            held,
+        })
+    }
+
+    /// Refuses a request of a `THROW_ON_OVERLOAD` client. Its custom payload determines the form of the error.
+    #[cold]
+    fn refuse_for_memory(&mut self, version: Version, (header, body): (Header, Bytes)) {
+        let message = "Request breached limit on bytes in flight. Server is currently in an overloaded state and cannot accept more requests.";
+        let error = RequestError::Overloaded(message.to_owned());
+        match decode_request(version, &header, body) {
+            Ok(frame) => self.answer(header.stream, ErrorForm::of(&frame).response(&error.into())),
+            Err(violation) => self.refuse(header.stream, &violation.into()),
+        }
     }
 
     fn too_large(&self, header: &Header) -> RequestError {
@@ -675,9 +667,8 @@ impl<F: Frontend> Connection<F> {
     }
 
     fn answer(&mut self, stream: i16, response: Response) {
-        let frame = ResponseFrame::new(stream, response);
         self.outgoing
-            .push(&Answer::Frame(frame), Reservation::default());
+            .push(&Answer::plain(stream, response), Reservation::default());
     }
 
     fn refuse(&mut self, stream: i16, error: &RequestError) {

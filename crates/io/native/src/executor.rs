@@ -35,14 +35,17 @@ type Offloaded<T> = Map<oneshot::Receiver<T>, fn(Result<T, RecvError>) -> io::Re
 
 /// The requests in progress on one connection. An error result means that the worker to which a
 /// request was offloaded has shut down.
-pub(crate) struct Executor<R: Future> {
-    pending: Pending<Started<R, R::Output>>,
+///
+/// A request becomes a future only when it starts, on the thread that runs it. One that completes at once leaves its
+/// memory to the next, while that is still in the processor's cache.
+pub(crate) struct Executor<R: IntoFuture> {
+    pending: Pending<Started<R::IntoFuture, R::Output>>,
     load: WorkerLoad,
 }
 
 impl<R> Executor<R>
 where
-    R: Future<Output: Send> + Send + Unpin + 'static,
+    R: IntoFuture<Output: Send, IntoFuture: Send + Unpin> + Send + 'static,
 {
     pub(crate) fn new() -> Self {
         Self {
@@ -71,7 +74,8 @@ where
         // A single request needs no clock.
         let (mut burst_start, mut count) = ((arrived.len() > 1).then(Instant::now), 0_u32);
         while let Some(request) = arrived.pop_front() {
-            if let Some(done) = self.pending.start(Either::Left(request.map(Ok))) {
+            let local: Local<R::IntoFuture, R::Output> = IntoFuture::into_future(request).map(Ok);
+            if let Some(done) = self.pending.start(Either::Left(local)) {
                 finish(done?);
             }
             count += 1;
@@ -113,7 +117,7 @@ where
         let offloaded = FuturesUnordered::new();
         for request in requests {
             let (answer, answered) = oneshot::channel();
-            offloaded.push(request.map(|done| (done, answer)));
+            offloaded.push(async move { (request.await, answer) });
             let answered: Offloaded<_> = answered.map(|done| done.map_err(io::Error::other));
             // This has no output yet, because the request has not been spawned.
             self.pending.start(Either::Right(answered));
@@ -145,7 +149,7 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures_util::future::lazy;
+    use futures_util::future::{BoxFuture, lazy};
     use std::collections::HashSet;
     use std::sync::Arc;
     use std::sync::atomic::AtomicUsize;
@@ -251,6 +255,29 @@ mod tests {
             held.fetch_sub(1, Relaxed);
         });
         begun.unwrap();
+    }
+
+    /// A request that counts the futures that exist together, and returns the number of others.
+    struct Counted(Arc<AtomicUsize>);
+
+    impl IntoFuture for Counted {
+        type Output = usize;
+        type IntoFuture = BoxFuture<'static, usize>;
+
+        fn into_future(self) -> Self::IntoFuture {
+            self.0.fetch_add(1, Relaxed);
+            Box::pin(lazy(move |_| self.0.fetch_sub(1, Relaxed) - 1))
+        }
+    }
+
+    #[test]
+    fn request_that_completes_at_once_ends_before_the_next_future_is_built() {
+        let futures = Arc::new(AtomicUsize::new(0));
+        let mut arrived = (0..20).map(|_| Counted(Arc::clone(&futures))).collect();
+        let (mut executor, mut others) = (Executor::<Counted>::new(), Vec::new());
+        let begun = executor.begin(&mut arrived, std::iter::empty, |count| others.push(count));
+        begun.unwrap();
+        assert_eq!(others, [0; 20]);
     }
 
     #[tokio::test]

@@ -4,7 +4,8 @@ use crate::requests::{Answer, RowsAnswer};
 use crate::send_queue::{IDLE_BYTES_MAX, SendQueue};
 use bytes::BytesMut;
 use quorate_frame::{
-    ColumnRef, Compression, ResponseFrame, RowsRef, Version, encode_response, encode_rows, segment,
+    ColumnRef, Compression, Response, ResponseFrame, RowsRef, Version, encode_response,
+    encode_rows, segment,
 };
 use quorate_request::Reservation;
 
@@ -101,6 +102,10 @@ impl Outgoing {
 
 fn encode(version: Version, answer: &Answer, compression: Option<Compression>, out: &mut BytesMut) {
     match answer {
+        Answer::Void(stream) => {
+            let frame = ResponseFrame::new(*stream, Response::Void);
+            encode_response(version, &frame, compression, out);
+        }
         Answer::Frame(frame) => encode_response(version, frame, compression, out),
         Answer::Rows(rows) => encode_rows_answer(version, rows, compression, out),
     }

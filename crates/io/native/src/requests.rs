@@ -1,17 +1,19 @@
-//! Executes native protocol requests through the frontend, and converts the results to responses.
+//! Decodes native protocol requests, executes them through the frontend, and converts the results to responses.
+//!
+//! A request is small while it waits ([`Arrival`]) and when it has ended ([`Completed`]). In between, its state stays in
+//! one allocation, and its large parts are passed by reference.
 
-use crate::convert::{bound_value, prepared_of, schema_change, statement_id};
+use crate::convert::{self, bound_value, prepared_of, schema_change, statement_id};
 use crate::login::log_in;
 use crate::outcome::ErrorForm;
-use crate::payload::{APPLIED_KEY, PayloadOptions, SESSION_KEY};
-use crate::receipt;
+use crate::payload::{self, APPLIED_KEY, PayloadOptions, SESSION_KEY};
 use crate::session::Session;
+use crate::{operation, receipt};
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorate_frame::{
-    Batch, BatchKind, BatchQuery, QueryParameters, Request, RequestFrame, Response, ResponseFrame,
-    Version,
+    Batch, BatchKind, BatchQuery, Header, QueryParameters, Request, RequestFrame, Response,
+    ResponseFrame, Version, decode_request,
 };
 use quorate_query::ResultSet;
 use quorate_request::{
@@ -19,15 +21,18 @@ use quorate_request::{
 };
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use std::collections::BTreeMap;
+use std::mem::{replace, take};
 use std::sync::Arc;
 use uuid::Uuid;
 
 /// A response to the client.
 pub(crate) enum Answer {
-    /// A response other than rows.
-    Frame(ResponseFrame),
+    /// A result without rows, warnings or reports, on this stream.
+    Void(i16),
+    /// Any other response without rows.
+    Frame(Box<ResponseFrame>),
     /// A result set, which is encoded without an intermediate copy.
-    Rows(RowsAnswer),
+    Rows(Box<RowsAnswer>),
 }
 
 /// A result set, with the options for encoding it and its metadata.
@@ -43,6 +48,11 @@ pub(crate) struct RowsAnswer {
 }
 
 impl Answer {
+    /// Returns a response without warnings or reports.
+    pub(crate) fn plain(stream: i16, response: Response) -> Self {
+        Self::Frame(Box::new(ResponseFrame::new(stream, response)))
+    }
+
     /// Returns an ERROR frame, with the receipt and the trace if the client asked for them.
     #[cold]
     fn of_failure(stream: i16, form: ErrorForm, failure: &Failure) -> Self {
@@ -50,14 +60,14 @@ impl Answer {
         let mut frame = ResponseFrame::new(stream, form.response(failure));
         frame.tracing_id = failure.tracing_id;
         frame.custom_payload = receipt.map(receipt::payload).unwrap_or_default();
-        Self::Frame(frame)
+        Self::Frame(Box::new(frame))
     }
 
     /// Takes the response's memory reservation.
     pub(crate) fn take_held(&mut self) -> Reservation {
         match self {
-            Self::Frame(_) => Reservation::default(),
-            Self::Rows(rows) => std::mem::take(&mut rows.held),
+            Self::Void(_) | Self::Frame(_) => Reservation::default(),
+            Self::Rows(rows) => take(&mut rows.held),
         }
     }
 }
@@ -69,54 +79,134 @@ pub(crate) struct Caller<F> {
     pub(crate) share: Share,
 }
 
-/// The context in which one request is executed.
-pub(crate) struct RequestContext<F> {
+/// A request that has been received, but not decoded.
+pub(crate) struct Arrival<F> {
     pub(crate) caller: Arc<Caller<F>>,
     pub(crate) version: Version,
+    /// The session's keyspace when the request arrived. A later `USE` may run before the request does.
+    pub(crate) keyspace: Option<String>,
+    /// The decompressed frame.
+    pub(crate) frame: (Header, Bytes),
+    /// The reservation for the frame.
+    pub(crate) held: Reservation,
+}
+
+/// A completed request.
+pub(crate) struct Completed {
+    pub(crate) answer: Answer,
+    /// The decompressed request frame, kept for retrying a postponed read.
+    pub(crate) frame: (Header, Bytes),
+}
+
+impl<F: Frontend> IntoFuture for Arrival<F> {
+    type Output = Completed;
+    type IntoFuture = BoxFuture<'static, Completed>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        // `Box::pin` would build the whole future on the stack and copy it.
+        let space = Box::new_uninit();
+        let state = Box::write(space, self.run());
+        Box::into_pin(state)
+    }
+}
+
+impl<F: Frontend> Arrival<F> {
+    #[inline]
+    async fn run(self) -> Completed {
+        let (header, body) = self.frame;
+        let stream = header.stream;
+        let mut decoded = decode_request(self.version, &header, body.clone());
+        let answer = match &mut decoded {
+            Ok(frame) => {
+                let mut context = RequestContext {
+                    caller: self.caller,
+                    version: self.version,
+                    keyspace: self.keyspace,
+                    tracing: frame.tracing,
+                    wants_receipt: false,
+                    operation: None,
+                    payload: None,
+                };
+                context.answer(stream, frame).await
+            }
+            Err(violation) => {
+                let error = RequestError::from(violation.clone());
+                Answer::plain(stream, convert::error(&error))
+            }
+        };
+        drop(self.held);
+        Completed {
+            answer,
+            frame: (header, body),
+        }
+    }
+}
+
+/// The context in which one request is executed.
+struct RequestContext<F> {
+    caller: Arc<Caller<F>>,
+    version: Version,
+    /// The session's keyspace, until the request's options take it.
+    keyspace: Option<String>,
     /// Whether the client wants the request traced.
-    pub(crate) tracing: bool,
+    tracing: bool,
     /// Whether the client asked for a receipt.
-    pub(crate) wants_receipt: bool,
+    wants_receipt: bool,
     /// The idempotency key of a counter update or an LWT.
-    pub(crate) operation: Option<Operation>,
-    pub(crate) payload: Option<Box<PayloadOptions>>,
+    operation: Option<Operation>,
+    payload: Option<Box<PayloadOptions>>,
 }
 
 impl<F: Frontend> RequestContext<F> {
-    /// Executes a request. The future is built in place on the heap, because it is large and would
-    /// otherwise be moved several times.
-    pub(crate) fn answer(
-        self,
-        stream: i16,
-        frame: RequestFrame,
-    ) -> impl Future<Output = Answer> + use<F> {
-        let form = ErrorForm::of(&frame);
-        let work: BoxFuture<'static, _> = match frame.request {
+    /// Executes a request, and takes the parts of `frame` that it needs.
+    async fn answer(&mut self, stream: i16, frame: &mut RequestFrame) -> Answer {
+        let form = ErrorForm::of(frame);
+        if !frame.custom_payload.is_empty()
+            && let Err(error) = self.read_payload(&frame.custom_payload)
+        {
+            return Answer::of_failure(stream, form, &Failure::from(error));
+        }
+        let (statement, known_metadata, parameters) = match &mut frame.request {
             Request::Query { text, parameters } => {
-                let statement = Ok(Statement::Text(text));
-                Box::pin(self.execute(stream, statement, None, parameters))
+                (Ok(Statement::Text(take(text))), None, parameters)
             }
             Request::Execute {
                 id,
                 result_metadata_id,
                 parameters,
             } => {
-                let statement = statement_id(&id).map(Statement::Prepared);
-                Box::pin(self.execute(stream, statement, result_metadata_id, parameters))
+                let statement = statement_id(id).map(Statement::Prepared);
+                (statement, result_metadata_id.as_deref(), parameters)
             }
-            other => Box::pin(self.execute_other(stream, other)),
+            other => {
+                let request = replace(other, Request::Options);
+                let answer = Box::pin(self.execute_other(stream, request)).await;
+                return answer.unwrap_or_else(|failure| Answer::of_failure(stream, form, &failure));
+            }
         };
-        work.map(move |outcome| {
-            outcome.unwrap_or_else(|failure| Answer::of_failure(stream, form, &failure))
-        })
+        let request = match self.execute_of(statement, parameters) {
+            Ok(request) => request,
+            Err(error) => return Answer::of_failure(stream, form, &Failure::from(error)),
+        };
+        match self.caller.frontend.execute_reported(request).await {
+            Ok(response) => self.result(stream, response, parameters.skip_metadata, known_metadata),
+            Err(failure) => Answer::of_failure(stream, form, &failure),
+        }
+    }
+
+    fn read_payload(&mut self, entries: &BTreeMap<String, Bytes>) -> Result<(), RequestError> {
+        self.wants_receipt = entries.contains_key(receipt::KEY);
+        self.operation = operation::of_payload(entries)?;
+        self.payload = payload::options_of(entries)?;
+        Ok(())
     }
 
     /// Executes the less frequent requests: PREPARE, BATCH and AUTH_RESPONSE.
-    async fn execute_other(self, stream: i16, request: Request) -> Result<Answer, Failure> {
+    async fn execute_other(&mut self, stream: i16, request: Request) -> Result<Answer, Failure> {
         match request {
             Request::Prepare { text, keyspace } => {
                 let options = Options {
-                    keyspace: keyspace.or_else(|| self.caller.session.keyspace()),
+                    keyspace: keyspace.or(self.keyspace.take()),
                     login: self.caller.session.login(),
                     share: Some(self.caller.share.clone()),
                     trace: self.tracing,
@@ -127,7 +217,7 @@ impl<F: Frontend> RequestContext<F> {
                 let response = Response::Prepared(prepared_of(&prepared, self.version));
                 let mut frame = ResponseFrame::new(stream, response);
                 frame.tracing_id = prepared.tracing_id;
-                Ok(Answer::Frame(frame))
+                Ok(Answer::Frame(Box::new(frame)))
             }
             Request::Batch(batch) => {
                 let batch = self.batch(batch)?;
@@ -138,10 +228,7 @@ impl<F: Frontend> RequestContext<F> {
                 let from = self.caller.session.address.ip();
                 let login = log_in(&self.caller.frontend, token.as_deref(), from).await?;
                 self.caller.session.log_in(login);
-                Ok(Answer::Frame(ResponseFrame::new(
-                    stream,
-                    Response::AuthSuccess(None),
-                )))
+                Ok(Answer::plain(stream, Response::AuthSuccess(None)))
             }
             other => Err(RequestError::Server(format!(
                 "internal error: unexpected {} message",
@@ -151,26 +238,12 @@ impl<F: Frontend> RequestContext<F> {
         }
     }
 
-    fn execute(
-        self,
-        stream: i16,
-        statement: Result<Statement, RequestError>,
-        known_metadata: Option<Bytes>,
-        parameters: QueryParameters,
-    ) -> impl Future<Output = Result<Answer, Failure>> + use<F> {
-        let skip_metadata = parameters.skip_metadata;
-        let request = statement.and_then(|statement| self.execute_of(statement, parameters));
-        async move {
-            let response = self.caller.frontend.execute_reported(request?).await?;
-            Ok(self.result(stream, response, skip_metadata, known_metadata))
-        }
-    }
-
     fn execute_of(
-        &self,
-        statement: Statement,
-        parameters: QueryParameters,
+        &mut self,
+        statement: Result<Statement, RequestError>,
+        parameters: &mut QueryParameters,
     ) -> Result<Execute, RequestError> {
+        let statement = statement?;
         let page_size = match parameters.page_size {
             // Without a page size, the result is not paged.
             None => u32::MAX,
@@ -181,17 +254,18 @@ impl<F: Frontend> RequestContext<F> {
             }
             Some(size) => u32::try_from(size).unwrap_or(u32::MAX),
         };
+        let values = take(&mut parameters.values);
         Ok(Execute {
             statement,
-            values: parameters.values.into_iter().map(bound_value).collect(),
-            names: parameters.names,
+            values: values.into_iter().map(bound_value).collect(),
+            names: parameters.names.take(),
             options: Options {
                 page_size: Some(page_size),
-                paging_state: parameters.paging_state,
+                paging_state: parameters.paging_state.take(),
                 ..self.options(
                     parameters.consistency,
                     parameters.serial_consistency,
-                    parameters.keyspace,
+                    parameters.keyspace.take(),
                     parameters.timestamp,
                     parameters.now_in_seconds,
                 )?
@@ -199,7 +273,7 @@ impl<F: Frontend> RequestContext<F> {
         })
     }
 
-    fn batch(&self, batch: Batch) -> Result<quorate_request::Batch, RequestError> {
+    fn batch(&mut self, batch: Batch) -> Result<quorate_request::Batch, RequestError> {
         let kind = match batch.kind {
             BatchKind::Logged => quorate_query::BatchKind::Logged,
             BatchKind::Unlogged => quorate_query::BatchKind::Unlogged,
@@ -227,7 +301,7 @@ impl<F: Frontend> RequestContext<F> {
     }
 
     fn options(
-        &self,
+        &mut self,
         consistency: quorate_types::ConsistencyLevel,
         serial_consistency: Option<quorate_types::ConsistencyLevel>,
         keyspace: Option<String>,
@@ -244,7 +318,7 @@ impl<F: Frontend> RequestContext<F> {
         Ok(Options {
             consistency: Some(consistency),
             serial_consistency,
-            keyspace: keyspace.or_else(|| self.caller.session.keyspace()),
+            keyspace: keyspace.or(self.keyspace.take()),
             timestamp: timestamp.map_err(|error| RequestError::Invalid(error.to_string()))?,
             now: now.transpose()?,
             caches_result_metadata: true,
@@ -268,7 +342,7 @@ impl<F: Frontend> RequestContext<F> {
         stream: i16,
         mut response: quorate_request::Response,
         skip_metadata: bool,
-        known_metadata: Option<Bytes>,
+        known_metadata: Option<&[u8]>,
     ) -> Answer {
         if let Some(options) = &self.payload {
             response.warnings.extend(options.warning.clone());
@@ -284,15 +358,15 @@ impl<F: Frontend> RequestContext<F> {
         }
         let result = match response.outcome {
             Outcome::Rows(result) => {
-                let is_known = columns.is_some_and(|columns| {
-                    known_metadata.is_some_and(|known| known == columns.id[..])
-                });
+                let is_known =
+                    columns.is_some_and(|columns| known_metadata == Some(columns.id.as_slice()));
                 let new_metadata_id = columns
                     .filter(|_| self.version >= Version::V5 && !is_known)
                     .map(|columns| columns.id);
                 // Version 4 cannot signal that the client's cached result metadata is stale.
                 let is_certain = columns.is_some_and(|columns| !columns.have_changed);
-                return Answer::Rows(RowsAnswer {
+                let space = Box::new_uninit();
+                let rows = RowsAnswer {
                     stream,
                     warnings: response.warnings,
                     result,
@@ -301,7 +375,15 @@ impl<F: Frontend> RequestContext<F> {
                     tracing_id: response.tracing_id,
                     custom_payload,
                     held: response.held,
-                });
+                };
+                return Answer::Rows(Box::write(space, rows));
+            }
+            Outcome::Void
+                if response.warnings.is_empty()
+                    && response.tracing_id.is_none()
+                    && custom_payload.is_empty() =>
+            {
+                return Answer::Void(stream);
             }
             Outcome::Void => Response::Void,
             Outcome::SetKeyspace(keyspace) => {
@@ -315,6 +397,18 @@ impl<F: Frontend> RequestContext<F> {
         frame.warnings = response.warnings;
         frame.tracing_id = response.tracing_id;
         frame.custom_payload = custom_payload;
-        Answer::Frame(frame)
+        Answer::Frame(Box::new(frame))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The connection and its executor move both several times.
+    #[test]
+    fn waiting_and_completed_requests_are_small() {
+        assert!(size_of::<Arrival<()>>() <= 112);
+        assert!(size_of::<Completed>() <= 64);
     }
 }

@@ -250,6 +250,22 @@ async fn a_throttled_connection_does_not_read_ahead_of_its_requests() {
     assert!(read < 300_000, "{read} bytes were read");
 }
 
+/// **NC1**. A statement is decoded only when it starts.
+#[tokio::test]
+async fn malformed_statement_gets_an_error_and_leaves_the_connection_open() {
+    const CUT: &[u8] = b"\x04\x00\x00\x01\x07\x00\x00\x00\x05\x00\x00\x00\x09x";
+    const SHORT_ID: &[u8] = b"\x04\x00\x00\x01\x0a\x00\x00\x00\x06\x00\x01x\x00\x01\x00";
+    const SHORT_KEY: &[u8] = b"\x04\x04\x00\x01\x07\x00\x00\x00\x22\
+        \x00\x01\x00\x11quorate-operation\x00\x00\x00\x01k\x00\x00\x00\x01x\x00\x01\x00";
+    let server = Server::new(None);
+    let mut client = server.connect().await;
+    assert_eq!(request(&mut client, STARTUP).await, READY);
+    for frame in [CUT, SHORT_ID, SHORT_KEY] {
+        assert_eq!(request(&mut client, frame).await, ERROR);
+        assert_eq!(request(&mut client, OPTIONS).await, SUPPORTED);
+    }
+}
+
 #[tokio::test]
 async fn response_overtakes_an_earlier_request_and_has_its_own_stream_id() {
     let server = Server::new(None);
