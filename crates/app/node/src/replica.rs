@@ -204,7 +204,7 @@ impl<W: World> LocalReplica<W> {
     pub(crate) fn read_for(
         &self,
         origin: ReadOrigin,
-        command: ReadCommand,
+        mut command: ReadCommand,
     ) -> impl Future<Output = Result<DataReply, PeerFailure>> {
         async move {
             if self.snapshot_copies.includes(command.table) {
@@ -223,10 +223,11 @@ impl<W: World> LocalReplica<W> {
                 _ => None,
             };
             let is_measurement = matches!(command.target, ReadTarget::Growth(..));
+            self.watermarks.limit_purge_cutoff_in_place(&mut command);
             let reply = self
                 .context
                 .engine()
-                .read_for(origin, self.watermarks.limit_purge_cutoff(command))
+                .read_for(origin, command)
                 .await
                 .map_err(PeerFailure::of_read)?;
             self.load.end_sample(sample);

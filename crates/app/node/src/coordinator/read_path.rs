@@ -126,9 +126,19 @@ impl<W: World> Reader<W> {
     pub(crate) async fn read(
         self: &Arc<Self>,
         request: &ReadRequest,
-        command: ReadCommand,
+        mut command: ReadCommand,
+    ) -> Result<ReadAnswer, RequestError> {
+        self.read_in_place(request, &mut command).await
+    }
+
+    /// Like [`Self::read`], without moving the command, which is large. It must not be used afterwards.
+    pub(crate) async fn read_in_place(
+        self: &Arc<Self>,
+        request: &ReadRequest,
+        command: &mut ReadCommand,
     ) -> Result<ReadAnswer, RequestError> {
         if request.level.is_serial() {
+            let command = take_command(command);
             if request.freshness.is_required() {
                 return Box::pin(self.read_serial_in_session(request, command)).await;
             }
@@ -180,7 +190,8 @@ impl<W: World> Reader<W> {
             if request.deadline.has_passed(self.context.now()) {
                 return Err(outdated.timeout_error);
             }
-            match self.read_as_planned(&request, outdated.command).await {
+            let attempt = self.read_as_planned(&request, &mut outdated.command).await;
+            match attempt {
                 Ok(read) => return Ok(read),
                 Err(ReadAttemptError::Failed(error)) => return Err(error),
                 Err(ReadAttemptError::StalePlan(again)) => outdated = again,
@@ -191,7 +202,7 @@ impl<W: World> Reader<W> {
     async fn read_as_planned(
         self: &Arc<Self>,
         request: &ReadRequest,
-        mut command: ReadCommand,
+        command: &mut ReadCommand,
     ) -> Result<ReadAnswer, ReadAttemptError> {
         command.epoch = request.metadata.epoch;
         let keyspace = request
@@ -199,8 +210,8 @@ impl<W: World> Reader<W> {
             .keyspace(&request.table.keyspace)
             .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
         match &command.target {
-            _ if is_vector_search(&command) => {
-                Box::pin(self.read_nearest(request, keyspace, command)).await
+            _ if is_vector_search(command) => {
+                Box::pin(self.read_nearest(request, keyspace, take_command(command))).await
             }
             ReadTarget::Partition(key) => {
                 // The schema of the statement's plan may have the quorum policy of another epoch.
@@ -211,11 +222,12 @@ impl<W: World> Reader<W> {
                 let replicas = request
                     .metadata
                     .table_replicas(keyspace, table, Token::of_key(key));
-                self.read_part(request, keyspace, &replicas, command).await
+                self.read_part_in_place(request, keyspace, &replicas, command)
+                    .await
             }
             ReadTarget::Range(range) => {
                 let range = *range;
-                Box::pin(self.read_ranges(request, keyspace, range, command)).await
+                Box::pin(self.read_ranges(request, keyspace, range, take_command(command))).await
             }
             ReadTarget::Entries(..)
             | ReadTarget::Copy(_)
@@ -381,6 +393,15 @@ impl<W: World> Reader<W> {
                 fixed,
             } => Some(percentile(share).map_or(fixed, |measured| measured.max(fixed))),
         }
+    }
+}
+
+/// Moves a command out of its place. Its slices, of which there can be thousands, are not copied.
+pub(crate) fn take_command(command: &mut ReadCommand) -> ReadCommand {
+    let slices = std::mem::take(&mut command.slices);
+    ReadCommand {
+        slices,
+        ..command.clone()
     }
 }
 

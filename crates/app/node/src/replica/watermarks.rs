@@ -135,6 +135,12 @@ impl<W: World> Watermarks<W> {
     /// Lowers the purge cutoff of a read, so that it omits only tombstones that all replicas are known to
     /// have.
     pub(crate) fn limit_purge_cutoff(&self, mut command: ReadCommand) -> ReadCommand {
+        self.limit_purge_cutoff_in_place(&mut command);
+        command
+    }
+
+    /// Like [`Self::limit_purge_cutoff`], without moving the command.
+    pub(crate) fn limit_purge_cutoff_in_place(&self, command: &mut ReadCommand) {
         if command.purge_before_secs > 0 {
             let range = command.target.tokens();
             let cutoff = match command.target {
@@ -147,7 +153,6 @@ impl<W: World> Watermarks<W> {
             };
             command.purge_before_secs = command.purge_before_secs.min(cutoff);
         }
-        command
     }
 
     /// Returns an upper bound on the ballots whose state may have been purged, or will be without another repair.

@@ -261,11 +261,13 @@ impl<W: World> Executor<W> {
         self.reporter.monitor()
     }
 
+    /// Executes a statement, and fills in `response`. Returning it would copy it at every level.
     async fn execute_planned(
         &self,
         execute: &mut Execute,
         summary: &mut RequestSummary<'_>,
-    ) -> Result<Response, RequestError> {
+        response: &mut Response,
+    ) -> Result<(), RequestError> {
         let share = execute.options.share.as_ref();
         let _guard = self.admission.admit(share)?;
         let _planned = hold_plans(share, [&execute.statement])?;
@@ -292,12 +294,16 @@ impl<W: World> Executor<W> {
         };
         let names = execute.names.as_deref();
         let values = execute.values.as_slice();
-        let mut response = match self.run(&request, cached, values, names).await {
-            Ok(response) => response,
-            Err(error) => {
-                Box::pin(self.run_again(&mut request, cached, values, names, error)).await?
+        if let Plan::Rows(rows) = plan {
+            let given = (values, names);
+            let result = self.run_rows(&request, cached, rows, given, response).await;
+            if let Err(error) = result {
+                *response =
+                    Box::pin(self.run_again(&mut request, cached, values, names, error)).await?;
             }
-        };
+        } else {
+            *response = Box::pin(self.run(&request, cached, values, names)).await?;
+        }
         // The result columns of an LWT are known only with its result.
         if is_prepared && !is_conditional(plan) {
             response.columns = Some(ResultColumns {
@@ -306,7 +312,7 @@ impl<W: World> Executor<W> {
             });
         }
         response.session_token = request.session.token();
-        Ok(response)
+        Ok(())
     }
 
     async fn run_batch(
@@ -406,7 +412,10 @@ impl<W: World> Executor<W> {
         })?;
         let found = self.writes.find(request, reads).await?;
         let bound = self.writes.bind_batch(request, kind, &statements, &found)?;
-        self.writes.write_bound(request, bound).await
+        let written = self.writes.write_bound(request, bound).await?;
+        let mut response = Response::from(Outcome::Void);
+        written.add_to(&mut response);
+        Ok(response)
     }
 
     async fn run_load(
@@ -449,16 +458,29 @@ impl<W: World> Executor<W> {
 
 /// The methods behind the node's `Frontend` implementation.
 impl<W: World> Executor<W> {
-    pub(crate) async fn execute_reported(&self, mut execute: Execute) -> Result<Response, Failure> {
-        let mut summary = self.reporter.summarize(&execute.options, false);
-        summary.is_other_text = is_other_text(&execute.statement);
-        let mut answer = self.execute_planned(&mut execute, &mut summary).await;
-        let (options, subject) = (&execute.options, Subject::Statement(&execute.statement));
-        if let Ok(response) = &mut answer {
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "an async fn would hold the request twice"
+    )]
+    pub(crate) fn execute_reported(
+        &self,
+        mut execute: Execute,
+    ) -> impl Future<Output = Result<Response, Failure>> {
+        async move {
+            let mut summary = self.reporter.summarize(&execute.options, false);
+            summary.is_other_text = is_other_text(&execute.statement);
+            let mut response = Response::from(Outcome::Void);
+            let result = self
+                .execute_planned(&mut execute, &mut summary, &mut response)
+                .await;
+            let (options, subject) = (&execute.options, Subject::Statement(&execute.statement));
+            if let Err(error) = result {
+                return Err(self.reporter.failed(&mut summary, options, subject, error));
+            }
             self.reporter
-                .succeeded(&mut summary, options, subject, response);
+                .succeeded(&mut summary, options, subject, &mut response);
+            Ok(response)
         }
-        answer.map_err(|error| self.reporter.failed(&mut summary, options, subject, error))
     }
 
     pub(crate) fn prepare(
@@ -632,9 +654,10 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
-        // Rare cases are boxed, because the future of every request is as large as its largest case.
         match &cached.prepared.plan {
-            Plan::Rows(rows) => self.run_rows(request, cached, rows, values, names).await,
+            Plan::Rows(rows) => {
+                Box::pin(self.rows_response(request, cached, rows, values, names)).await
+            }
             Plan::Settle {
                 table,
                 instance,
@@ -673,7 +696,7 @@ impl<W: World> Executor<W> {
             }
             Plan::ExplainConsistency(rows) => {
                 let response =
-                    Box::pin(self.run_rows(request, cached, rows, values, names)).await?;
+                    Box::pin(self.rows_response(request, cached, rows, values, names)).await?;
                 let rows = explained(
                     &response.outcome,
                     response.receipt.as_deref(),
@@ -688,7 +711,8 @@ impl<W: World> Executor<W> {
         }
     }
 
-    async fn run_rows(
+    /// Like [`Self::run_rows`], but returns the response.
+    async fn rows_response(
         &self,
         request: &Request<'_>,
         cached: &Arc<CachedStatement>,
@@ -696,26 +720,50 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
+        let mut response = Response::from(Outcome::Void);
+        self.run_rows(request, cached, plan, (values, names), &mut response)
+            .await?;
+        Ok(response)
+    }
+
+    /// Runs a statement on rows, and fills in an empty `response`, which stays unchanged after an error.
+    async fn run_rows(
+        &self,
+        request: &Request<'_>,
+        cached: &Arc<CachedStatement>,
+        plan: &RowPlan,
+        (values, names): (&[BoundValue], Option<&[String]>),
+        response: &mut Response,
+    ) -> Result<(), RequestError> {
+        // Rare cases are boxed, because the future of every request is as large as its largest case.
         match (Route::of([plan]), plan) {
             (Route::Conditional, _) => {
                 let given = [(Arc::clone(cached), values, names)];
                 let is_batch = matches!(plan, RowPlan::Batch(_));
-                Box::pin(self.conditionals.run_conditional(request, &given, is_batch)).await
+                *response =
+                    Box::pin(self.conditionals.run_conditional(request, &given, is_batch)).await?;
             }
             (Route::Plain, RowPlan::Select(select)) => {
-                self.selects.select(request, select, values, names).await
+                self.selects
+                    .select(request, select, values, names, response)
+                    .await?;
             }
             (Route::Plain, RowPlan::Modify(modify)) => {
-                self.writes.modify(request, modify, values, names).await
+                let written = self.writes.modify(request, modify, values, names).await?;
+                written.add_to(response);
             }
             (Route::Plain, RowPlan::Batch(batch)) => {
-                Box::pin(self.writes.batch_statement(request, batch, values, names)).await
+                let written =
+                    Box::pin(self.writes.batch_statement(request, batch, values, names)).await?;
+                written.add_to(response);
             }
             (Route::Transaction, _) | (_, RowPlan::Transaction(_)) => {
                 let given = [(Arc::clone(cached), values, names)];
-                Box::pin(self.transaction_runner.run_transaction(request, &given)).await
+                *response =
+                    Box::pin(self.transaction_runner.run_transaction(request, &given)).await?;
             }
         }
+        Ok(())
     }
 }
 

@@ -21,10 +21,10 @@ use quorate_types::sync::lock;
 use quorate_types::{Deadline, FailureReason, HostId, Monotonic, ProtocolBug};
 use smallvec::SmallVec;
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::task::{Context, Poll, Waker};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 /// A read in progress. The caller that waits for it owns it, and the replica connections advance it through
@@ -122,14 +122,17 @@ impl<W: World> InFlightRead<W> {
     /// Waits for the result. After `timeout`, a speculative retry is sent to another replica.
     pub(super) async fn answered(
         self: &Arc<Self>,
-        mut local: Pin<&mut Option<impl Future<Output = Input>>>,
+        mut local: Option<impl Future<Output = Input> + Unpin>,
         timeout: Option<Duration>,
     ) -> Result<DataReply, AttemptError> {
         let slow = timeout.map(|timeout| self.reader.context.world.request_timer(timeout));
         let mut slow = pin!(OptionFuture::from(slow).fuse());
         let mut is_first_wait = true;
         poll_fn(|context| {
-            if let Some(input) = poll_local(local.as_mut(), context) {
+            if let Some(read) = &mut local
+                && let Poll::Ready(input) = read.poll_unpin(context)
+            {
+                local = None;
                 if self.freshness.is_required() {
                     self.on_planned_local_read(input);
                 } else {
@@ -543,27 +546,7 @@ pub(super) struct LocalRead {
     is_digest: bool,
 }
 
-/// Polls a local read, if there is one, and removes it when it has ended.
-#[inline]
-pub(super) fn poll_local(
-    mut local: Pin<&mut Option<impl Future<Output = Input>>>,
-    context: &mut Context<'_>,
-) -> Option<Input> {
-    let Poll::Ready(input) = local.as_mut().as_pin_mut()?.poll(context) else {
-        return None;
-    };
-    local.set(None);
-    Some(input)
-}
-
 impl LocalRead {
-    pub(super) const fn of_rows(command: ReadCommand) -> Self {
-        Self {
-            command,
-            is_digest: false,
-        }
-    }
-
     /// Not an `async fn`, whose future would hold another copy of the command.
     pub(super) fn execute<W: World>(
         self,
@@ -577,7 +560,7 @@ impl LocalRead {
 
     /// Converts the result of the read. `digested` is its command, if only a digest is wanted.
     #[inline]
-    fn input(
+    pub(super) fn input(
         host: HostId,
         read: Result<DataReply, PeerFailure>,
         digested: Option<&ReadCommand>,

@@ -3,20 +3,21 @@
 //! If the plan names only this node, and its replica answers at once, the state machine would have nothing to decide,
 //! and is not started.
 
-use super::in_flight::{InFlightRead, LocalRead, poll_local};
-use super::{ReadAnswer, ReadAttemptError, ReadRequest, Reader};
+use super::in_flight::{InFlightRead, LocalRead};
+use super::{ReadAnswer, ReadAttemptError, ReadRequest, Reader, take_command};
 use crate::World;
 use crate::context::peers::Peers;
 use crate::coordinator::sampling;
+use futures_util::FutureExt;
 use quorate_cluster::{Keyspace, ReadRepair, ReplicaSet};
-use quorate_coordinator::read::{Input, Read, ReadPlan, Requirement};
+use quorate_coordinator::read::{Read, ReadPlan, Requirement};
 use quorate_coordinator::{Coverage, DigestVerdict};
 use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_types::{ConsistencyLevel, HostId, RequestError};
 use std::iter::once;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 struct PlannedRead {
@@ -77,37 +78,51 @@ impl<W: World> Reader<W> {
         request: &ReadRequest,
         keyspace: &Keyspace,
         replicas: &ReplicaSet,
-        command: ReadCommand,
+        mut command: ReadCommand,
     ) -> Result<ReadAnswer, ReadAttemptError> {
-        let mut local = pin!(None);
-        // The block keeps its large variables out of each request's future.
-        let (running, speculation_delay, planned_after) = {
-            let planned = self.plan_part(request, keyspace, replicas, &command)?;
-            let coverage = self.coverage_if_local(request, &planned, &command);
-            let mut early = None;
-            if let Some(coverage) = coverage {
-                local.set(Some(
-                    LocalRead::of_rows(command.clone()).execute(self, request.origin),
-                ));
-                // An unfinished read is polled again below, with the task's waker.
-                early = poll_local(local.as_mut(), &mut Context::from_waker(Waker::noop()));
-                if let Some(Input::Data(_, reply)) = &mut early
-                    && self.conclude_local(request, &planned.plan, &command, coverage, reply)
-                {
-                    return Ok((std::mem::take(reply), None));
-                }
-            }
-            let planned_after = planned.planned_after;
-            let (running, wanted, speculation_delay) = self.start_read(request, planned, command);
-            if let Some(input) = early {
-                running.on_input(input);
-            } else if let (Some(wanted), None) = (wanted, coverage) {
-                local.set(Some(wanted.execute(self, request.origin)));
-            }
-            (running, speculation_delay, planned_after)
-        };
+        self.read_part_in_place(request, keyspace, replicas, &mut command)
+            .await
+    }
+
+    /// Like [`Self::read_part`], without moving the command. It must not be used afterwards.
+    pub(super) async fn read_part_in_place(
+        self: &Arc<Self>,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        replicas: &ReplicaSet,
+        command: &mut ReadCommand,
+    ) -> Result<ReadAnswer, ReadAttemptError> {
+        let planned = self.plan_part(request, keyspace, replicas, command)?;
+        let (origin, planned_after) = (request.origin, planned.planned_after);
         // R4 Track the replies, and retry speculatively.
-        let answer = running.answered(local, speculation_delay).await;
+        let (running, answer) = if let Some(coverage) =
+            self.coverage_if_local(request, &planned, command)
+        {
+            let mut local = pin!(self.replica.read_for(origin, command.clone()));
+            // An unfinished read is polled again below, with the task's waker.
+            let mut early = local.poll_unpin(&mut Context::from_waker(Waker::noop()));
+            if let Poll::Ready(Ok(reply)) = &mut early
+                && self.conclude_local(request, &planned.plan, command, coverage, reply)
+            {
+                return Ok((std::mem::take(reply), None));
+            }
+            let (running, _, delay) = self.start_read(request, planned, take_command(command));
+            let me = self.context.me();
+            let unfinished = match early {
+                Poll::Ready(read) => {
+                    running.on_input(LocalRead::input(me, read, None));
+                    None
+                }
+                Poll::Pending => Some(local.map(move |read| LocalRead::input(me, read, None))),
+            };
+            let answer = running.answered(unfinished, delay).await;
+            (running, answer)
+        } else {
+            let (running, wanted, delay) = self.start_read(request, planned, take_command(command));
+            let local = pin!(wanted.map(|wanted| wanted.execute(self, origin)));
+            let answer = running.answered(local.as_pin_mut(), delay).await;
+            (running, answer)
+        };
         running.conclude(request, replicas, planned_after, answer)
     }
 

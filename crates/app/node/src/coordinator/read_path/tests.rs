@@ -1,13 +1,13 @@
 //! Tests of range reads that span several replica sets.
 
-use crate::testing::{TestCluster, with_nodes};
+use crate::testing::{Faults, TestCluster, with_nodes};
 use bytes::Bytes;
 use quorate_cluster::Level;
 use quorate_data::ReadCommand;
 use quorate_internode::PeerRequest;
 use quorate_query::ResultSet;
 use quorate_request::{Execute, Frontend, Memory, Options, Outcome, Statement};
-use quorate_types::{ConsistencyLevel, RequestError};
+use quorate_types::{ConsistencyLevel, RequestError, Token};
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -52,6 +52,63 @@ fn deleted_rows_do_not_fill_a_page() {
         let one = page(cluster, 1).await;
         assert_eq!(one.rows.len(), 1);
         assert!(one.paging_state.is_some());
+    });
+}
+
+/// A receipt makes a read start the state machine. Without one, the machine takes over only from a replica that is slow
+/// or fails.
+#[test]
+fn read_of_the_local_replica_returns_the_same_with_and_without_the_state_machine() {
+    with_nodes(1, async |cluster| {
+        cluster.create_table(1, DAY);
+        for text in [
+            "INSERT INTO ks.t (k, v) VALUES (1, 10)",
+            "INSERT INTO ks.t (k, v) VALUES (2, 20)",
+            "INSERT INTO ks.t (k, v) VALUES (3, 30)",
+            "DELETE FROM ks.t WHERE k = 2",
+        ] {
+            let written = cluster.execute(1, text, ConsistencyLevel::One).await;
+            written.unwrap();
+        }
+        let node = cluster.node(1);
+        for is_slow in [false, true] {
+            node.engine().set_faults(Faults {
+                read_delay: is_slow.then(|| (cluster.clone(), Duration::from_millis(5))),
+                corrupt_tokens: vec![Token::of_key(&9_i32.to_be_bytes())],
+                ..Faults::default()
+            });
+            for (keys, count) in [
+                ("1", Some(1)),
+                ("2", Some(0)),
+                ("4", Some(0)),
+                ("1, 2, 3, 4", Some(2)),
+                ("9", None),
+                ("1, 9", None),
+            ] {
+                let mut results = Vec::new();
+                for receipt in [false, true] {
+                    let text = format!("SELECT * FROM ks.t WHERE k IN ({keys})");
+                    let request = Execute {
+                        statement: Statement::Text(text),
+                        values: Vec::new(),
+                        names: None,
+                        options: Options {
+                            consistency: Some(ConsistencyLevel::One),
+                            receipt,
+                            ..Options::default()
+                        },
+                    };
+                    let response = node.execute(request).await;
+                    results.push(response.map(|response| match response.outcome {
+                        Outcome::Rows(rows) => rows.rows,
+                        other => panic!("{other:?}"),
+                    }));
+                }
+                assert_eq!(results[0], results[1], "{keys}");
+                assert_eq!(results[0].as_ref().ok().map(Vec::len), count, "{keys}");
+            }
+        }
+        node.engine().set_faults(Faults::default());
     });
 }
 

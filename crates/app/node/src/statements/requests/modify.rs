@@ -16,10 +16,24 @@ use quorate_coordinator::{Guarantee, Receipt};
 use quorate_data::counter::operation::check_id;
 use quorate_data::{Mutation, ReadCommand};
 use quorate_query::{BatchKind, BatchPlan, BoundValue, Context, Found, ModifyPlan, Writes};
-use quorate_request::{Operation, Outcome, Response};
+use quorate_request::{Operation, Response};
 use quorate_types::{ConsistencyLevel, RequestError, WriteType};
 use quorate_verify::Superseded;
 use std::sync::Arc;
+
+/// The parts of a response that a write provides.
+pub(super) struct Written {
+    warnings: Vec<String>,
+    receipt: Option<Box<Receipt>>,
+}
+
+impl Written {
+    #[inline]
+    pub(super) fn add_to(self, response: &mut Response) {
+        response.warnings = self.warnings;
+        response.receipt = self.receipt;
+    }
+}
 
 /// Executes plain writes and batches, including those of counters.
 pub(super) struct WriteRunner<W: World> {
@@ -67,7 +81,7 @@ impl<W: World> WriteRunner<W> {
         plan: &ModifyPlan,
         values: &[BoundValue],
         names: Option<&[String]>,
-    ) -> Result<Response, RequestError> {
+    ) -> Result<Written, RequestError> {
         let mut found = Found::default();
         if plan.needs_rows() {
             let reads = request
@@ -96,7 +110,7 @@ impl<W: World> WriteRunner<W> {
         plan: &BatchPlan,
         values: &[BoundValue],
         names: Option<&[String]>,
-    ) -> Result<Response, RequestError> {
+    ) -> Result<Written, RequestError> {
         let reads =
             request.with_context(&self.context, values, names, |context| plan.reads(context))?;
         let found = self.find(request, reads).await?;
@@ -129,7 +143,7 @@ impl<W: World> WriteRunner<W> {
         &self,
         request: &Request<'_>,
         bound: Writes,
-    ) -> Result<Response, RequestError> {
+    ) -> Result<Written, RequestError> {
         let Writes {
             mut mutations,
             increments,
@@ -210,10 +224,9 @@ impl<W: World> WriteRunner<W> {
             self.history
                 .finish_observation(observation, None, &mut receipt);
         }
-        Ok(Response {
+        Ok(Written {
             warnings,
             receipt: receipt.filter(|_| request.wants_receipt),
-            ..Outcome::Void.into()
         })
     }
 

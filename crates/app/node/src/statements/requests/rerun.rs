@@ -7,7 +7,7 @@ use super::{Executor, Request};
 use crate::World;
 use crate::services::prepared::CachedStatement;
 use quorate_coordinator::may_plan_again;
-use quorate_query::{BoundValue, Plan};
+use quorate_query::BoundValue;
 use quorate_request::Response;
 use quorate_types::RequestError;
 
@@ -29,7 +29,7 @@ impl<W: World> Executor<W> {
         Ok(())
     }
 
-    /// Runs a statement that has failed with `error` again, once for each change of a mode.
+    /// Runs a statement on rows that has failed with `error` again, once for each change of a mode.
     pub(super) async fn run_again(
         &self,
         request: &mut Request<'_>,
@@ -38,9 +38,6 @@ impl<W: World> Executor<W> {
         names: Option<&[String]>,
         mut error: RequestError,
     ) -> Result<Response, RequestError> {
-        if !matches!(cached.prepared.plan, Plan::Rows(_)) {
-            return Err(error);
-        }
         loop {
             self.restart(request, error)?;
             let planned = self.planner.plan_again(request, cached)?;

@@ -8,7 +8,7 @@ use super::{ReadResult, Request};
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::history::{History, Observation};
-use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest, Reader};
+use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest, Reader, take_command};
 use crate::services::feed::log_table::{LogTables, is_log_table, no_staleness};
 use crate::services::lwt::ROUND_READ_BYTES;
 use crate::services::transactions::snapshot_too_large;
@@ -22,7 +22,7 @@ use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::read::{Charge, ExpiryWindow, is_changed_by_expiry};
 use quorate_data::{DataReply, ReadCommand};
 use quorate_engine::{EngineError, ReadOrigin};
-use quorate_query::{BoundValue, ResultSet, SelectExecution, SelectPlan};
+use quorate_query::{BoundValue, SelectExecution, SelectPlan};
 use quorate_request::{FREE_BYTES, Outcome, Reservation, Response, Share};
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError};
 use smallvec::SmallVec;
@@ -83,13 +83,15 @@ impl<W: World> SelectRunner<W> {
     }
 
     // R2 Build the `ReadCommand`.
+    /// Reads one page into `response`, which stays unchanged after an error.
     pub(super) async fn select(
         &self,
         request: &Request<'_>,
         plan: &SelectPlan,
         values: &[BoundValue],
         names: Option<&[String]>,
-    ) -> Result<Response, RequestError> {
+        response: &mut Response,
+    ) -> Result<(), RequestError> {
         let mut time = request.now;
         let mut execution = self.bind_select(request, plan, (values, names), time)?;
         let timeout = self.context.live.duration(timeout_setting(plan));
@@ -149,8 +151,6 @@ impl<W: World> SelectRunner<W> {
             if request.sample_weight > 0 {
                 self.reporter.sample_reads(request, &commands);
             }
-            let is_single = commands.len() == 1;
-            let read_one = |command| self.read_one(request, &read, command, is_single);
             let mut reads = if is_log_table(&read.table) {
                 Box::pin(self.log_tables.read(
                     request.options,
@@ -159,8 +159,8 @@ impl<W: World> SelectRunner<W> {
                     execution.warnings_mut(),
                 ))
                 .await
-            } else if is_single {
-                vec![read_one(commands.swap_remove(0)).await]
+            } else if let [command] = commands.as_mut_slice() {
+                vec![self.read_one(request, &read, command, true).await]
             } else if needs_snapshot {
                 Box::pin(
                     self.transaction_runner
@@ -168,7 +168,11 @@ impl<W: World> SelectRunner<W> {
                 )
                 .await
             } else {
-                Box::pin(join_all(commands.into_iter().map(read_one))).await
+                let mut each = Vec::with_capacity(commands.len());
+                for command in &mut commands {
+                    each.push(self.read_one(request, &read, command, false));
+                }
+                Box::pin(join_all(each)).await
             };
             let timed_out =
                 |read: &Result<_, _>| matches!(read, Err(RequestError::ReadTimeout { .. }));
@@ -198,12 +202,15 @@ impl<W: World> SelectRunner<W> {
             }
             let mut replies = Vec::with_capacity(reads.len());
             let mut arrived = SmallVec::<[Reservation; 1]>::new();
-            for outcome in reads {
-                let (reply, part, held) =
-                    outcome.inspect_err(|_| self.reader.count_bounded_page(&read, false))?;
-                replies.push(reply);
-                arrived.push(held);
-                receipt = Receipt::sum(receipt, part);
+            // Taking the parts in place copies each reply once instead of three times.
+            for outcome in &mut reads {
+                let (reply, part, held) = outcome.as_mut().map_err(|error| {
+                    self.reader.count_bounded_page(&read, false);
+                    error.clone()
+                })?;
+                replies.push(std::mem::take(reply));
+                arrived.push(std::mem::take(held));
+                receipt = Receipt::sum(receipt, part.take());
             }
             if serial_reads == 1
                 && let now = self.context.clock.now_in_seconds()
@@ -276,7 +283,11 @@ impl<W: World> SelectRunner<W> {
         if let Some(receipt) = &mut receipt {
             receipt.scanned = Some(scanned);
         }
-        Ok(response(rows, receipt, held))
+        response.warnings = std::mem::take(&mut rows.warnings);
+        response.outcome = Outcome::Rows(rows);
+        response.receipt = receipt;
+        response.held = held;
+        Ok(())
     }
 
     /// Runs one read of a page, and reserves memory for its reply. `is_single` is whether no others run with it.
@@ -284,20 +295,20 @@ impl<W: World> SelectRunner<W> {
         &self,
         request: &Request<'_>,
         read: &ReadRequest,
-        command: ReadCommand,
+        command: &mut ReadCommand,
         is_single: bool,
     ) -> ReadResult {
         let nothing = || request.empty_reservation();
         let (mut reply, receipt) = if read.table.view.is_some() {
-            Box::pin(self.views.read_view(read, command, &nothing)).await?
+            Box::pin(self.views.read_view(read, take_command(command), &nothing)).await?
         } else if is_single
             && let Some(observation) =
                 self.history
-                    .observe_read(&read.table, &command, read.started, read.wants_receipt)
+                    .observe_read(&read.table, command, read.started, read.wants_receipt)
         {
             Box::pin(self.read_observed(read, command, &observation)).await?
         } else {
-            self.reader.read(read, command).await?
+            self.reader.read_in_place(read, command).await?
         };
         let (mut held, bytes) = (Reservation::default(), reply.memory_bytes());
         // A single reply is consumed at once, and its rows are counted then.
@@ -315,12 +326,13 @@ impl<W: World> SelectRunner<W> {
     async fn read_observed(
         &self,
         read: &ReadRequest,
-        mut command: ReadCommand,
+        command: &mut ReadCommand,
         observation: &Observation,
     ) -> Result<(DataReply, Option<Box<Receipt>>), RequestError> {
         // The version of a row depends on all its cells.
         command.include_all_cells();
-        let (reply, mut receipt) = self.reader.read(&read.with_receipt(), command).await?;
+        let read = read.with_receipt();
+        let (reply, mut receipt) = self.reader.read_in_place(&read, command).await?;
         self.history
             .finish_observation(observation, Some(&reply), &mut receipt);
         Ok((reply, receipt))
@@ -593,19 +605,5 @@ fn page_time_max(execution: &SelectExecution, timeout: Duration) -> Duration {
         PAGE_TIME.min(timeout * 4 / 5)
     } else {
         timeout * 4 / 5
-    }
-}
-
-#[inline]
-fn response(mut rows: ResultSet, receipt: Option<Box<Receipt>>, held: Reservation) -> Response {
-    Response {
-        warnings: std::mem::take(&mut rows.warnings),
-        outcome: Outcome::Rows(rows),
-        receipt,
-        columns: None,
-        tracing_id: None,
-        session_token: None,
-        applied: None,
-        held,
     }
 }

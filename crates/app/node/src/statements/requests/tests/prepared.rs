@@ -107,8 +107,7 @@ fn changed_marker_type_makes_the_client_prepare_again() {
     });
 }
 
-/// Protocol servers wrap this future in about 1 KiB of their own state and move it. From 8 KiB on, glibc copies with an
-/// instruction that `make budget` counts once for each byte.
+/// Every request in progress holds this future, in about 1 KiB of its protocol server's own state.
 #[test]
 fn the_future_of_a_request_stays_small() {
     with_nodes(1, async |cluster| {
@@ -119,6 +118,6 @@ fn the_future_of_a_request_stays_small() {
             names: None,
             options: Options::default(),
         });
-        assert!(size_of_val(&future) < 6_800, "{}", size_of_val(&future));
+        assert!(size_of_val(&future) < 6_200, "{}", size_of_val(&future));
     });
 }
