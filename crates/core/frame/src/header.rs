@@ -5,7 +5,7 @@
 //! ```
 
 use crate::{ProtocolViolation, Version};
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
 /// Length of a header. Versions 1 and 2 had eight bytes; the first byte identifies the version.
 pub const HEADER_BYTES: usize = 9;
@@ -62,11 +62,10 @@ impl Header {
     /// Appends the header.
     pub fn encode(&self, out: &mut BytesMut) {
         let direction = if self.is_response { RESPONSE_BIT } else { 0 };
-        out.put_u8(self.version & !RESPONSE_BIT | direction);
-        out.put_u8(self.flags);
-        out.put_i16(self.stream);
-        out.put_u8(self.opcode);
-        out.put_u32(self.body_bytes);
+        let version = self.version & !RESPONSE_BIT | direction;
+        let ([s0, s1], [b0, b1, b2, b3]) =
+            (self.stream.to_be_bytes(), self.body_bytes.to_be_bytes());
+        out.extend_from_slice(&[version, self.flags, s0, s1, self.opcode, b0, b1, b2, b3]);
     }
 
     /// Whether the body is compressed (versions 3 and 4; version 5 compresses segments instead).

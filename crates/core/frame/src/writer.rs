@@ -35,27 +35,29 @@ impl<'a> Writer<'a> {
     }
 
     pub(crate) fn u8(&mut self, byte: u8) {
-        self.out.put_u8(byte);
+        self.slice(&[byte]);
     }
 
     pub(crate) fn u16(&mut self, short: u16) {
-        self.out.put_u16(short);
+        self.slice(&short.to_be_bytes());
     }
 
     pub(crate) fn i32(&mut self, int: i32) {
-        self.out.put_i32(int);
+        self.slice(&int.to_be_bytes());
     }
 
     pub(crate) fn u32(&mut self, int: u32) {
-        self.out.put_u32(int);
+        self.slice(&int.to_be_bytes());
     }
 
     pub(crate) fn i64(&mut self, long: i64) {
-        self.out.put_i64(long);
+        self.slice(&long.to_be_bytes());
     }
 
+    /// Unlike the methods of `BufMut`, this is inlined, so a number needs no call of `memcpy`.
+    #[inline]
     pub(crate) fn slice(&mut self, bytes: &[u8]) {
-        self.out.put_slice(bytes);
+        self.out.extend_from_slice(bytes);
     }
 
     /// Writes `count` as a `[short]`, saturating, and returns the number of items to write.

@@ -199,14 +199,17 @@ impl SelectPlan {
 impl Shape {
     /// Returns whether masks must be applied for `actor`.
     fn hides_masked(&self, metadata: &Metadata, actor: Option<&str>) -> bool {
-        let (table, is_masked) = (of_table(&self.table), !self.masks.is_empty());
+        if self.masks.is_empty() {
+            return false;
+        }
+        let table = of_table(&self.table);
         let may_see = |actor| {
             metadata
                 .roles
                 .authorize(actor, Permission::Unmask, &table)
                 .is_ok()
         };
-        is_masked && !actor.is_none_or(may_see)
+        !actor.is_none_or(may_see)
     }
 
     /// Returns whether the selection has non-aggregate columns, which are taken from a group's first row.

@@ -254,7 +254,9 @@ impl SelectExecution {
         if let Some(aggregate_states) = aggregate_states {
             collector.resume(&aggregate_states)?;
         }
-        Ok(Box::new(Self {
+        // `Box::new` would build the execution on the stack and copy it.
+        let space = Box::new_uninit();
+        let execution = Self {
             is_fully_pushed_down,
             sorted_page: page_rows.filter(|_| is_sorted),
             is_paged: page_rows.is_some(),
@@ -277,7 +279,8 @@ impl SelectExecution {
             page_left,
             page_bytes_max,
             current,
-        }))
+        };
+        Ok(Box::write(space, execution))
     }
 
     /// Returns the bound of USING MAX_STALENESS, which the caller must apply to the reads.

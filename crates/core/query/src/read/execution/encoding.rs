@@ -68,7 +68,9 @@ impl SelectExecution {
         &mut self,
         entries: &'e [Entry],
     ) -> Result<&'e [Entry], RequestError> {
-        let (mut cells, mut last, mut left) = (ColumnValues::default(), None, &[][..]);
+        // As part of a tuple, this large value would be copied.
+        let mut cells = ColumnValues::default();
+        let (mut last, mut left) = (None, &[][..]);
         for (index, entry) in entries
             .iter()
             .enumerate()

@@ -208,12 +208,14 @@ impl Reader {
             }));
             self.next = end;
         }
-        let commands: Vec<ReadCommand> = self
-            .pending
-            .iter()
-            .filter(|pending| pending.reply.is_none())
-            .filter_map(|pending| self.command(shape, pending, rows, rows_per_partition))
-            .collect();
+        let mut commands = Vec::with_capacity(self.pending.len());
+        for pending in &self.pending {
+            if pending.reply.is_none()
+                && let Some(command) = self.command(shape, pending, rows, rows_per_partition)
+            {
+                commands.push(command);
+            }
+        }
         self.awaited_replies = commands.len();
         commands
     }
