@@ -473,7 +473,7 @@ async fn serve_session<F: Frontend>(
     frontend: F,
     caller: Caller,
     mut requests: MessageReader,
-    responses: mpsc::Sender<Outgoing<proto::SessionResponse>>,
+    responses: mpsc::Sender<Outgoing<Box<proto::SessionResponse>>>,
     mut stops: watch::Receiver<bool>,
 ) {
     let mut shutdown = pin!(async {
@@ -531,24 +531,41 @@ async fn serve_session<F: Frontend>(
     }
 }
 
-async fn answer<F: Frontend>(
+/// A response in a session, with its memory reservation. It is boxed, because it is large and passes through several
+/// queues.
+type SessionAnswer = (Box<proto::SessionResponse>, Reservation);
+
+/// Returns the future of a request in a session. It is built on the heap, because the set of requests in flight would
+/// copy it twice.
+#[inline]
+fn answer<F: Frontend>(
     frontend: &F,
     caller: &Caller,
     request: proto::SessionRequest,
-) -> (proto::SessionResponse, Reservation) {
+) -> impl Future<Output = SessionAnswer> {
+    let space = Box::new_uninit();
+    let state = Box::write(space, run_in_session(frontend, caller, request));
+    Box::into_pin(state)
+}
+
+async fn run_in_session<F: Frontend>(
+    frontend: &F,
+    caller: &Caller,
+    request: proto::SessionRequest,
+) -> SessionAnswer {
     use proto::session_request::Request as Kind;
     use proto::session_response::Response as Answer;
     let outcome = match request.request {
         Some(Kind::Execute(request)) => execute(frontend, request, caller, None)
             .await
             .map(|(response, held)| (Answer::Execute(response), held)),
-        Some(Kind::Prepare(request)) => prepare(frontend, request, caller)
+        // The others are boxed, so that they do not enlarge the future of every request.
+        Some(Kind::Prepare(request)) => Box::pin(prepare(frontend, request, caller))
             .await
             .map(|(response, held)| (Answer::Prepare(response), held)),
-        Some(Kind::Batch(request)) => batch(frontend, request, caller, None)
+        Some(Kind::Batch(request)) => Box::pin(batch(frontend, request, caller, None))
             .await
             .map(|(response, held)| (Answer::Execute(response), held)),
-        // Boxed, so that it does not enlarge the future of every request.
         Some(Kind::Load(request)) => Box::pin(load_rows(frontend, request, caller, None))
             .await
             .map(|(response, _)| (Answer::Load(response), Reservation::default())),
@@ -564,10 +581,10 @@ async fn answer<F: Frontend>(
         let error = Answer::Error(errors::detail_with_receipt(&failure));
         (error, Reservation::default())
     });
-    let response = proto::SessionResponse {
+    let response = Box::new(proto::SessionResponse {
         id: request.id,
         response: Some(response),
-    };
+    });
     if held.bytes() > 0 {
         return (response, held);
     }
