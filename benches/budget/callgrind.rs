@@ -1,4 +1,4 @@
-//! Runs nodes under Valgrind's callgrind to count their instructions, allocations and atomic operations.
+//! Runs nodes under Valgrind's callgrind to count their instructions, allocations, atomic operations and copies.
 
 use anyhow::{Context, ensure};
 use std::collections::HashSet;
@@ -15,6 +15,9 @@ const IDLE: Duration = Duration::from_secs(5);
 /// because their number depends on how much callgrind slows a request down.
 const DEADLINE_CHECK: &str = "InProgress>::check_deadline";
 
+/// The width of the vector registers with which glibc copies under Valgrind.
+const STORE_BYTES: f64 = 32.0;
+
 /// The work of all nodes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counts {
@@ -22,6 +25,9 @@ pub(crate) struct Counts {
     pub(crate) allocations: f64,
     /// The atomic read-modify-write operations of the first node alone, which is the coordinator.
     pub(crate) atomics: f64,
+    /// The bytes that `memcpy` and `memmove` have stored, or zero without [`counting_copies`]. Stores overlap at the ends of
+    /// a copy, so this exceeds the sum of the lengths. From 8 KiB on, each byte counts as a whole store.
+    pub(crate) copied_bytes: f64,
 }
 
 impl Counts {
@@ -30,6 +36,7 @@ impl Counts {
             instructions: combine(self.instructions, other.instructions),
             allocations: combine(self.allocations, other.allocations),
             atomics: combine(self.atomics, other.atomics),
+            copied_bytes: combine(self.copied_bytes, other.copied_bytes),
         }
     }
 }
@@ -98,6 +105,12 @@ pub(crate) fn launcher(folder: &Path) -> Vec<String> {
     ]
 }
 
+/// Makes a [`launcher`] count stores too, which slows the node down further.
+pub(crate) fn counting_copies(mut launcher: Vec<String>) -> Vec<String> {
+    launcher.push("--cache-sim=yes".to_owned());
+    launcher
+}
+
 /// An active measurement of these processes, which lasts until [`Counting::end`].
 struct Counting<'a> {
     folder: &'a Path,
@@ -127,6 +140,7 @@ impl<'a> Counting<'a> {
             let counted = read(&kept)?;
             sum.instructions += counted.instructions;
             sum.allocations += counted.allocations;
+            sum.copied_bytes += counted.copied_bytes;
             if number == 0 {
                 sum.atomics = counted.atomics;
             }
@@ -162,11 +176,14 @@ fn newest(folder: &Path, process: u32) -> anyhow::Result<PathBuf> {
     Ok(newest.context("callgrind wrote no profile")?.1)
 }
 
-/// Reads a profile's totals and its number of calls to allocation functions.
+/// Reads a profile's totals, its number of calls to allocation functions, and the stores of the functions that copy.
 fn read(path: &Path) -> anyhow::Result<Counts> {
     let mut counted = Counts::default();
     let mut allocators = HashSet::new();
     let mut deadline_checks = HashSet::new();
+    let (mut copiers, mut is_copier) = (HashSet::new(), false);
+    // The columns of atomic operations and of stores. The first column is a label or a position.
+    let (mut atomics, mut stores) = (None, None);
     let (mut calls_allocator, mut is_deadline_check, mut is_call) = (false, false, false);
     for line in BufReader::new(File::open(path)?).lines() {
         let line = line?;
@@ -181,24 +198,39 @@ fn read(path: &Path) -> anyhow::Result<Counts> {
             if name.ends_with(DEADLINE_CHECK) {
                 deadline_checks.insert(id.to_owned());
             }
+            if name.starts_with("__memcpy_") || name.starts_with("__memmove_") {
+                copiers.insert(id.to_owned());
+            }
             if line.starts_with("fn=") {
                 is_deadline_check = deadline_checks.contains(id);
+                is_copier = copiers.contains(id);
             }
             calls_allocator = line.starts_with('c') && allocators.contains(id);
         } else if let Some(calls) = line.strip_prefix("calls=").filter(|_| calls_allocator) {
             let count = calls.split(' ').next().unwrap_or_default();
             counted.allocations += count.parse::<f64>()?;
-        } else if let Some(sum) = line.strip_prefix("totals:") {
-            let mut sums = sum.split_whitespace().map(str::parse);
-            counted.instructions = sums.next().unwrap_or(Ok(0.0))?;
-            counted.atomics += sums.next().unwrap_or(Ok(0.0))?;
-        } else if is_deadline_check && !follows_call && !line.contains('=') {
-            // A position, instructions, and atomic operations if there are any.
-            counted.atomics -= line.split(' ').nth(2).map_or(Ok(0.0), str::parse)?;
+        } else if line.starts_with("events:") {
+            let find = |event: &str| line.split_whitespace().position(|name| name == event);
+            (atomics, stores) = (find("Ge"), find("Dw"));
+        } else if line.starts_with("totals:") {
+            counted.instructions = cost(&line, Some(1))?;
+            counted.atomics += cost(&line, atomics)?;
+        } else if !follows_call && !line.contains('=') {
+            if is_deadline_check {
+                counted.atomics -= cost(&line, atomics)?;
+            } else if is_copier {
+                counted.copied_bytes += cost(&line, stores)? * STORE_BYTES;
+            }
         }
     }
     ensure!(counted.instructions > 0.0, "{} has no sum", path.display());
     Ok(counted)
+}
+
+/// Returns a column of a line of costs. Callgrind leaves out the zeros at the end of a line.
+fn cost(line: &str, column: Option<usize>) -> anyhow::Result<f64> {
+    let text = column.and_then(|column| line.split_whitespace().nth(column));
+    Ok(text.map_or(Ok(0.0), str::parse::<f64>)?)
 }
 
 fn allocates(function: &str) -> bool {

@@ -20,12 +20,15 @@ const BUDGETS: [(&str, Kind, usize, [f64; 2]); 4] = [
     ("batch", Kind::Batch, COUNTED / 20, [645_000.0, 560_000.0]),
 ];
 
+/// The bytes that a request may store through `memcpy`. The others make copies that are too long to be counted.
+const COPY_BUDGETS: [(&str, f64); 2] = [("point read", 20_000.0), ("insert", 16_000.0)];
+
 pub(crate) fn measure(
     runtime: &tokio::runtime::Runtime,
     folder: &Path,
     verdict: &mut Verdict,
 ) -> anyhow::Result<()> {
-    let launcher = callgrind::launcher(folder);
+    let launcher = callgrind::counting_copies(callgrind::launcher(folder));
     let cluster = Cluster::start_with(&launcher, &memory_directory(), 1, &SETTINGS)?;
     runtime.block_on(cluster.wait_until_ready())?;
     let connection = Connection::open(&cluster.native_address(1), ConsistencyLevel::One)?;
@@ -40,20 +43,30 @@ pub(crate) fn measure(
             "budget",
             "allocations",
             "atomic operations",
+            "copied, KB",
+            "budget",
         ],
     );
     let has_pgo = std::env::var("PGO").is_ok_and(|value| value == "1");
     for (name, kind, count, [plain, optimized]) in BUDGETS {
         let budget = if has_pgo { optimized } else { plain };
         let cost = meter.least(name, ROUNDS, count, |count| application.drive(kind, count))?;
+        let copy_budget = COPY_BUDGETS.iter().find(|(request, _)| *request == name);
+        let copy_budget = copy_budget.map(|(_, bytes)| *bytes);
+        let kilobytes = |bytes: f64| format!("{:.1}", bytes / 1e3);
         table.row([
             name.to_owned(),
             format!("{:.1}", cost.instructions / 1e3),
             format!("{:.1}", budget / 1e3),
             format!("{:.1}", cost.allocations),
             format!("{:.0}", cost.atomics),
+            copy_budget.map_or_else(String::new, |_| kilobytes(cost.copied_bytes)),
+            copy_budget.map_or_else(String::new, kilobytes),
         ]);
         verdict.check(name, "instructions", cost.instructions, budget);
+        if let Some(bytes) = copy_budget {
+            verdict.check(name, "copied bytes", cost.copied_bytes, bytes);
+        }
     }
     table.print();
     Ok(())
