@@ -82,6 +82,8 @@ pub(crate) struct Caller<F> {
 /// A request that has been received, but not decoded.
 pub(crate) struct Arrival<F> {
     pub(crate) caller: Arc<Caller<F>>,
+    /// The memory that is reserved for the request's frame.
+    pub(crate) message_bytes: usize,
     pub(crate) version: Version,
     /// The session's keyspace when the request arrived. A later `USE` may run before the request does.
     pub(crate) keyspace: Option<String>,
@@ -208,7 +210,7 @@ impl<F: Frontend> RequestContext<F> {
                 let options = Options {
                     keyspace: keyspace.or(self.keyspace.take()),
                     login: self.caller.session.login(),
-                    share: Some(self.caller.share.clone()),
+                    share: Some(self.caller.share.for_request(self.message_bytes)),
                     trace: self.tracing,
                     client: Some(self.caller.session.address.ip()),
                     ..Options::default()
@@ -332,7 +334,7 @@ impl<F: Frontend> RequestContext<F> {
             traceparent: payload.and_then(|options| options.traceparent.map(Box::new)),
             client: Some(self.caller.session.address.ip()),
             login: self.caller.session.login(),
-            share: Some(self.caller.share.clone()),
+            share: Some(self.caller.share.for_request(self.message_bytes)),
             ..Options::default()
         })
     }
