@@ -566,7 +566,6 @@ impl<F: Frontend> Connection<F> {
         self.session.count_request();
         Some(Arrival {
             caller: Arc::clone(&self.caller),
-            message_bytes: held.bytes(),
             version,
             keyspace: self.session.keyspace(),
             frame,
