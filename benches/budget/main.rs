@@ -144,6 +144,7 @@ fn three_nodes(
             instructions,
             allocations,
             atomics,
+            ..
         } = counted;
         let [switches, cpu_micros] = paced;
         table.row([
