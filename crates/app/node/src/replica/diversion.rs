@@ -59,7 +59,7 @@ impl Diversion {
             tables.remove(&mutation.table);
         }
         tables.get(&mutation.table)?;
-        let bytes = mutation.bytes().len() as u64 + HINT_OVERHEAD_BYTES;
+        let bytes = mutation.encoded_len() as u64 + HINT_OVERHEAD_BYTES;
         if self.bytes_left.fetch_sub(bytes, Ordering::Relaxed) < bytes {
             tables.clear();
             return None;
