@@ -193,6 +193,7 @@ fn messages(bench: &mut Bench) -> anyhow::Result<()> {
         }],
         stopped_at: None,
         is_partial: false,
+        omitted: quorate_data::read::OmittedRows::NONE,
     };
     let sent = reply.encode();
     bench.measure("encode a reply of one row, 10 cells", || {
@@ -278,6 +279,7 @@ fn statements(bench: &mut Bench) -> anyhow::Result<()> {
         }],
         stopped_at: None,
         is_partial: false,
+        omitted: quorate_data::read::OmittedRows::NONE,
     };
     let bounds = values.get(..2).unwrap_or_default();
     bench.measure("bind a SELECT, shape 100 rows of 7 expressions", || {

@@ -124,6 +124,7 @@ pub fn point_read(number: u64) -> ReadCommand {
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     }
 }
 

@@ -13,6 +13,9 @@
 //! their candidate rows are compared, and on a mismatch the rows are read unfiltered. If an index drives the read,
 //! the keys of all replicas' candidates are collected first, and only those rows are read.
 //!
+//! Replies may omit deleted rows. After a mismatch, the replicas are asked to return the last of those. If the rest
+//! differs too, they are asked for all.
+//!
 //! # Invariants
 //!
 //! * **CR1** A read is answered, or planned again, exactly once.
@@ -37,7 +40,7 @@ pub use requirement::{Dependencies, Dependency, Evidence, ReplicaStatus, Require
 
 use crate::{BlockFor, DigestVerdict, Replicas, Tally};
 use quorate_cluster::Replica;
-use quorate_data::read::merge_replies;
+use quorate_data::read::{OmittedRows, merge_replies};
 use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReplyTrailer, RowDigest};
 use quorate_types::{FailureReason, HostId, RequestError};
 use smallvec::SmallVec;
@@ -415,7 +418,8 @@ impl Read {
         others.all(|digest| digest == expected)
     }
 
-    /// Requests data from every replica that sent a digest. Data already received is kept, unless it was filtered.
+    /// Requests data from every replica that sent a digest. Data already received is kept, unless it was filtered or
+    /// omits rows.
     fn start_reconciling(&mut self, effects: &mut Vec<Effect>) {
         self.phase = Phase::Reconciling;
         self.verdict = DigestVerdict::Differed;
@@ -435,7 +439,11 @@ impl Read {
                 self.command.remove_filter();
             }
         }
-        self.ask_again(uses_index.is_some(), effects);
+        let omitted = self
+            .first_data()
+            .map_or(OmittedRows::NONE, |data| data.omitted);
+        self.command.return_recent_dead_rows(omitted);
+        self.ask_again(uses_index.is_some() || omitted.count > 0, effects);
     }
 
     /// Takes the union of the candidate keys of replicas that satisfy the level. A matching row that was
@@ -498,11 +506,24 @@ impl Read {
             .is_some_and(|partial| !self.digests_agree(partial))
     }
 
+    /// Returns whether the data replies omit different rows. A late reply to an earlier command can cause that too.
+    fn has_differing_omissions(&self) -> bool {
+        let first = self.first_data().map(|data| data.omitted);
+        self.contacts.iter().any(
+            |contact| matches!(&contact.reply, Reply::Data(data) if Some(data.omitted) != first),
+        )
+    }
+
     fn reconcile(&mut self, effects: &mut Vec<Effect>) {
         let tally = self.tally(true);
         self.received = tally.received();
         if !tally.is_satisfied() || !self.check_requirement(effects) {
             return;
+        }
+        if self.has_differing_omissions() {
+            // OM2
+            self.command.omitted_rows_max = 0;
+            return self.ask_again(true, effects);
         }
         if self.has_differing_partial_rows() {
             // CE2: the omitted cells may decide whether a row is live, and read repair needs their values.

@@ -20,7 +20,7 @@ mod vector_search;
 use crate::index::SuspectEntry;
 use crate::key::{KeySplitter, ONLY_ROW_SUFFIX, after_partition, partition_prefix, token_bounds};
 use crate::read::{Point, ReadOutput};
-use crate::skip_index::{Skip, SkippableSpan};
+use crate::skip_index::{DeadSkip, DeadSpan, Skip, SkippableSpan, TakeSpan};
 use crate::{
     CorruptFragment, DataReply, Entry, EntryKind, PartitionData, Position, ReadCommand, ReadTarget,
 };
@@ -86,6 +86,14 @@ pub trait PairCursor {
 
     /// Passes a span to the store's skip index, if it has one.
     fn report_span(&self, _span: &SkippableSpan) {}
+
+    /// Offers the spans of dead rows that follow the row at `key`, if the store has a skip index.
+    fn skip_dead_spans(&self, _key: &[u8], _reversed: bool, _take: TakeSpan<'_>) -> DeadSkip {
+        DeadSkip::Unknown
+    }
+
+    /// Passes a span of dead rows to the store's skip index, if it has one.
+    fn report_dead_span(&self, _span: &DeadSpan<'_>) {}
 }
 
 /// The failure of a read on a replica.
@@ -127,8 +135,9 @@ pub enum ReadError<E> {
 /// Executes a read (R6).
 ///
 /// The reply contains the surviving part of each entry (see [`normalize`](crate::reconcile::normalize)), including
-/// deleted rows, which are needed for merging with other replicas. It contains only the range tombstones that affect
-/// the rows in the range that was read. Single rows are looked up; everything else is scanned.
+/// deleted rows, which are needed for merging with other replicas, unless the command lets it
+/// [omit](crate::read::OmittedRows) them. It contains only the range tombstones that affect the rows in the range that
+/// was read. Single rows are looked up; everything else is scanned.
 pub fn read<P: Pairs>(pairs: &P, command: &ReadCommand) -> Result<DataReply, ReadError<P::Error>> {
     read_counting(pairs, command, &mut 0)
 }

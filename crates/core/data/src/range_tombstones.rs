@@ -64,6 +64,16 @@ impl RangeTombstones {
         slice.contains(framed_clustering).then_some(*tombstone)
     }
 
+    /// Numbers the intervals into which the tombstones divide the rows. All rows of one interval have the same
+    /// [covering](Self::covering) tombstone.
+    pub(crate) fn interval_of(&self, framed_clustering: &[u8]) -> usize {
+        let index = self
+            .segments
+            .partition_point(|(slice, _)| &slice.end.0[..] < framed_clustering);
+        let segment = self.segments.get(index);
+        2 * index + usize::from(segment.is_some_and(|(slice, _)| slice.contains(framed_clustering)))
+    }
+
     /// Returns, sorted by slice, the tombstones that pass `matters` and are the greatest of these somewhere in
     /// `window`. The others have no effect on a read of `window`.
     pub fn visible<'a>(

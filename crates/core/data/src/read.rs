@@ -46,6 +46,9 @@ pub struct ReadCommand {
     pub choice: Option<ReplicaFilter>,
     /// The cells to return of a large row, or `None` for all. Requires format level 6.
     pub cells: Option<Arc<CellSelection>>,
+    /// The number of deleted and expired rows that an unfiltered read of one partition may leave out of its reply. Any
+    /// value but zero requires format level 6.
+    pub omitted_rows_max: u32,
 }
 
 /// The kind of work that a read serves.
@@ -143,6 +146,8 @@ pub struct DataReply {
     pub charge: Charge,
     /// Whether the command's selection was applied to a row. It is not digested.
     pub is_partial: bool,
+    /// The deleted and expired rows that the replica has left out.
+    pub omitted: OmittedRows,
 }
 
 impl Eq for DataReply {}
@@ -153,6 +158,7 @@ impl PartialEq for DataReply {
             && self.stopped_at == other.stopped_at
             && self.chosen == other.chosen
             && self.is_partial == other.is_partial
+            && self.omitted == other.omitted
     }
 }
 
@@ -179,6 +185,7 @@ mod extract;
 mod filter;
 mod merge;
 mod nearest;
+mod omitted;
 mod points;
 mod predicate;
 mod rows;
@@ -186,6 +193,7 @@ mod selection;
 pub(crate) mod window;
 
 pub use budget::{Charge, OverBudget, ReadBudget, ReadMemory, ReadTotal};
+pub(crate) use cells::REDUCED_BYTES_MIN;
 pub use cells::{CellSelection, PageParts};
 pub use codec::CorruptReadMessage;
 pub use counts::{ReplyTrailer, ScanCounts};
@@ -195,6 +203,7 @@ pub use extract::{ExtractSummary, Extractor};
 pub use filter::{Chosen, Nearest, ReadOutput, ReplicaFilter};
 pub use merge::{MergedRead, merge_replies};
 pub use nearest::{NearestRows, Ranked};
+pub use omitted::OmittedRows;
 pub use points::Point;
 pub use predicate::{Comparison, PredicateTarget, Source, Test};
 pub use rows::{ColumnValues, LiveCells, LivePartition, live_rows};
@@ -230,6 +239,7 @@ impl ReadCommand {
             },
             after: None,
             cells: None,
+            omitted_rows_max: 0,
         }
     }
 

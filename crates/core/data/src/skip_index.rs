@@ -1,7 +1,8 @@
 //! An in-memory index of the key spans that reads can skip (`docs/decisions/0038-skip-index.md`).
 //!
 //! Shadowed entries stay in the store until tombstone GC removes them. A read that has stepped over many of them
-//! reports their span, and later reads seek past it. The index is only a cache: it never changes a reply.
+//! reports their span, and later reads seek past it. The same holds for the deleted and expired rows that a reply
+//! omits, whose spans are in `dead_rows`. The index is only a cache: it never changes a reply.
 //!
 //! Each change of the table increments a *version*. A read passes the version that was visible before it took its
 //! snapshot.
@@ -11,8 +12,14 @@
 //! * **SI1** No key of a piece has been written since the piece was created.
 //! * **SI2** A read confirms or skips a piece only if its snapshot includes all changes up to the piece's version.
 
+mod dead_rows;
+
+pub(crate) use dead_rows::SPAN_ROWS_MAX;
+pub use dead_rows::{DeadRows, DeadSkip, DeadSpan, TakeSpan};
+
 use crate::EntryKind;
 use bytes::Bytes;
+use dead_rows::DeadSpans;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
@@ -92,6 +99,8 @@ pub struct SkipIndex {
     /// The prefix and version of recently deleted partitions, by the first byte of their token. They become pieces
     /// only when a read needs them, because most deleted partitions are small.
     emptied: BTreeMap<u8, (Vec<u8>, u64)>,
+    dead_ascending: DeadSpans,
+    dead_descending: DeadSpans,
 }
 
 impl SkipIndex {
@@ -107,6 +116,14 @@ impl SkipIndex {
         if !self.pieces.is_empty() || !self.emptied.is_empty() {
             self.invalidate(key);
         }
+        if !self.dead_ascending.is_empty() || !self.dead_descending.is_empty() {
+            self.invalidate_dead_rows(key);
+        }
+    }
+
+    fn invalidate_dead_rows(&mut self, key: &[u8]) {
+        self.dead_ascending.invalidate(key);
+        self.dead_descending.invalidate(key);
     }
 
     fn invalidate(&mut self, key: &[u8]) {
@@ -133,9 +150,12 @@ impl SkipIndex {
         }
     }
 
-    /// Records that tombstone GC is about to remove entries, which older snapshots will still contain.
-    pub const fn note_purge(&mut self) {
+    /// Records that tombstone GC is about to remove or rewrite entries, which older snapshots will still contain.
+    pub fn note_purge<'k>(&mut self, keys: impl IntoIterator<Item = &'k [u8]>) {
         self.version += 1;
+        for key in keys {
+            self.invalidate_dead_rows(key);
+        }
     }
 
     /// Records that any key may be about to change.
@@ -232,6 +252,33 @@ impl SkipIndex {
         self.join(span)
     }
 
+    /// Offers the spans of dead rows that follow the row at `key` to a read with the version `seen`.
+    pub fn skip_dead_spans(
+        &self,
+        key: &[u8],
+        reversed: bool,
+        seen: u64,
+        take: TakeSpan<'_>,
+    ) -> DeadSkip {
+        let spans = if reversed {
+            &self.dead_descending
+        } else {
+            &self.dead_ascending
+        };
+        spans.skip(key, reversed, seen, take)
+    }
+
+    /// Records a span of dead rows that a read with the version `seen` has found.
+    pub fn record_dead_span(&mut self, span: &DeadSpan<'_>, seen: u64) {
+        self.limit_size();
+        let spans = if span.last < span.anchor {
+            &mut self.dead_descending
+        } else {
+            &mut self.dead_ascending
+        };
+        spans.record(span, seen, self.version);
+    }
+
     /// Joins the old shadowed pieces of a span. Returns whether one of them has reached [`SWEEP_ENTRIES`].
     fn join(&mut self, span: &SkippableSpan) -> bool {
         let mut at = self
@@ -322,6 +369,10 @@ impl SkipIndex {
     }
 
     fn limit_size(&mut self) {
+        if self.bytes + self.dead_ascending.bytes + self.dead_descending.bytes > BYTES_MAX {
+            self.dead_ascending = DeadSpans::default();
+            self.dead_descending = DeadSpans::default();
+        }
         if self.bytes > BYTES_MAX {
             (self.pieces, self.bytes) = (BTreeMap::new(), 0);
         }

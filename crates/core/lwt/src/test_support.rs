@@ -182,6 +182,7 @@ pub(crate) fn read_command(rows: u32) -> ReadCommand {
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     }
 }
 

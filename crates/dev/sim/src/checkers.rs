@@ -112,5 +112,6 @@ pub(crate) fn full_scan(table: TableId, now: u32, gc_grace: Duration) -> ReadCom
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     }
 }

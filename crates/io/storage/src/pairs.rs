@@ -12,7 +12,7 @@ use crate::work_queue::Backlog;
 use bytes::Bytes;
 use quorate_data::outbox::OutboxId;
 use quorate_data::partition::{PairCursor, Pairs};
-use quorate_data::skip_index::{Skip, SkippableSpan};
+use quorate_data::skip_index::{DeadSkip, DeadSpan, Skip, SkippableSpan, TakeSpan};
 use quorate_engine::EngineError;
 use quorate_types::TableId;
 use rocksdb::{
@@ -325,6 +325,21 @@ impl PairCursor for StoredCursor<'_> {
             && let Some(token) = span.start.first_chunk()
         {
             backlog.sweep(table.id, *token);
+        }
+    }
+
+    fn skip_dead_spans(&self, key: &[u8], reversed: bool, take: TakeSpan<'_>) -> DeadSkip {
+        let Some(Skipping { table, seen, .. }) = self.skipping else {
+            return DeadSkip::Unknown;
+        };
+        table
+            .skip_index()
+            .skip_dead_spans(key, reversed, seen, take)
+    }
+
+    fn report_dead_span(&self, span: &DeadSpan<'_>) {
+        if let Some(Skipping { table, seen, .. }) = self.skipping {
+            table.skip_index().record_dead_span(span, seen);
         }
     }
 

@@ -629,6 +629,7 @@ fn every_batch(now: NowInSeconds) -> ReadCommand {
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     }
 }
 

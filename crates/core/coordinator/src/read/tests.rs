@@ -62,6 +62,7 @@ fn command() -> ReadCommand {
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     }
 }
 
@@ -197,6 +198,47 @@ fn partial_rows_that_differ_are_read_again_whole() {
     assert_eq!(
         run_script((read, Vec::new()), "a=7 b=8 a~"),
         "repair a x1; rows 8"
+    );
+}
+
+/// **OM2**.
+#[test]
+fn replies_that_omit_rows_are_merged_only_if_they_omit_the_same() {
+    let omitting = |name, timestamp, count, digest| {
+        let reply = DataReply {
+            omitted: OmittedRows { count, digest },
+            ..rows(timestamp)
+        };
+        Input::Data(host(name), reply)
+    };
+    let after_mismatch = || {
+        let command = ReadCommand {
+            omitted_rows_max: u32::MAX,
+            ..command()
+        };
+        let quorum = plan(ConsistencyLevel::Quorum, "").unwrap();
+        let (mut read, _) = Read::compared(quorum, command, true);
+        let data = omitting('a', 7, 1_000, 1);
+        assert!(read.on(Duration::ZERO, data).is_empty());
+        // The replicas differ only in the omitted rows.
+        let differed = read.on(Duration::ZERO, input("b#7"));
+        assert_eq!(describe(differed), ["data? a", "data? b"]);
+        assert_eq!(read.command().omitted_rows_max, 936);
+        assert!(read.on(Duration::ZERO, omitting('a', 7, 936, 2)).is_empty());
+        read
+    };
+    let same = after_mismatch().on(Duration::ZERO, omitting('b', 8, 936, 2));
+    assert_eq!(describe(same), ["repair a x1"]);
+
+    let mut read = after_mismatch();
+    let different = read.on(Duration::ZERO, omitting('b', 8, 936, 3));
+    assert_eq!(describe(different), ["data? a", "data? b"]);
+    assert_eq!(read.command().omitted_rows_max, 0);
+    let late = omitting('a', 7, 936, 2);
+    assert!(read.on(Duration::ZERO, late).is_empty());
+    assert_eq!(
+        run_script((read, Vec::new()), "b=8 a=7 b=8 a~"),
+        "data? a; data? b; repair a x1; rows 8"
     );
 }
 

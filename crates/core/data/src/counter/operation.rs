@@ -224,6 +224,7 @@ mod tests {
             },
             after: None,
             cells: None,
+            omitted_rows_max: 0,
         };
         let reply = partition::read(table, &command).unwrap();
         reply.partitions.iter().map(|one| one.entries.len()).sum()

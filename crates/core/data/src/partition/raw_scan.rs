@@ -286,6 +286,7 @@ mod tests {
             limits,
             after: None,
             cells: None,
+            omitted_rows_max: 0,
         };
         loop {
             let reply = read(table, &command).unwrap();

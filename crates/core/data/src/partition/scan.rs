@@ -4,6 +4,7 @@
 //! The reply is written into one buffer and sliced into entries at the end, so that a row needs no allocation of its
 //! own.
 
+mod dead_rows;
 mod ranges;
 mod single_rows;
 mod walk;
@@ -15,13 +16,15 @@ use crate::key::{
     static_suffix,
 };
 use crate::read::window::Window;
-use crate::read::{Charge, NearestRows, ReadOutput};
+use crate::read::{Charge, NearestRows, OmittedRows, ReadOutput};
 use crate::reconcile::{RowVerdict, SweepVerdict, normalize, sweep};
+use crate::skip_index::DeadRows;
 use crate::{
     CorruptFragment, DataReply, Entry, EntryKind, FragmentView, PartitionData, Position,
     ReadCommand, Row, ScanCounts, Tombstone,
 };
 use bytes::Bytes;
+use dead_rows::Omission;
 use quorate_types::{NowInSeconds, Token};
 use quorate_value::CorruptKey;
 use ranges::RangeProgress;
@@ -40,10 +43,12 @@ struct Span {
 }
 
 /// The result of processing a row.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 enum RowOutcome {
     /// A partition or range tombstone covers all of it.
     Shadowed,
+    /// It is dead, and the reply leaves it out.
+    Omitted(DeadRows),
     Read,
     /// A limit stops the read after it.
     Last,
@@ -58,8 +63,8 @@ pub(super) struct Scan<'c> {
     /// The size of the data that the previous page also contained. It does not count against the byte limit; otherwise
     /// a large static row would reduce every page to one row.
     repeated_bytes: usize,
-    /// The size of the partition keys beyond [`FREE_KEY_BYTES`] each. They are not in the buffer.
-    key_bytes: usize,
+    /// The size of the partition keys beyond [`FREE_KEY_BYTES`] each, and of the omitted rows.
+    unbuffered_bytes: usize,
     /// The bytes for which the rows count that the command's selection was applied to. They add to the buffer's size.
     selected_bytes: usize,
     /// The key of each finished partition, and its number of `spans`.
@@ -73,6 +78,7 @@ pub(super) struct Scan<'c> {
     /// The number of range tombstones stepped over, whether relevant or not.
     pub(super) ranges_read: u32,
     filter_state: Option<Box<FilterState<'c>>>,
+    omission: Option<Box<Omission>>,
 }
 
 /// The state of the read within the current partition.
@@ -103,7 +109,7 @@ impl<'c> Scan<'c> {
             stopped_at: None,
             buffer: Vec::with_capacity(command.reply_capacity()),
             repeated_bytes: 0,
-            key_bytes: 0,
+            unbuffered_bytes: 0,
             selected_bytes: 0,
             partitions: SmallVec::new(),
             spans: Vec::new(),
@@ -115,6 +121,7 @@ impl<'c> Scan<'c> {
                 .choice
                 .as_ref()
                 .map(|choice| FilterState::new(choice, command.now)),
+            omission: None,
         }
     }
 
@@ -182,10 +189,14 @@ impl<'c> Scan<'c> {
         self.live_rows >= self.command.limits.rows.max(1)
     }
 
-    fn has_enough_bytes(&self) -> bool {
+    /// Returns the size that counts against the byte limit.
+    fn used_bytes(&self) -> usize {
         (self.buffer.len() + self.selected_bytes).saturating_sub(self.repeated_bytes)
-            + self.key_bytes
-            >= self.command.limits.reply_bytes.bytes()
+            + self.unbuffered_bytes
+    }
+
+    fn has_enough_bytes(&self) -> bool {
+        self.used_bytes() >= self.command.limits.reply_bytes.bytes()
     }
 
     /// Appends the surviving part of an entry to the buffer.
@@ -259,7 +270,7 @@ impl<'c> Scan<'c> {
             self.close_unfiltered(partition)
         };
         if self.partitions.len() > count {
-            self.key_bytes += key_len.saturating_sub(FREE_KEY_BYTES);
+            self.unbuffered_bytes += key_len.saturating_sub(FREE_KEY_BYTES);
         }
         Ok(stop)
     }
@@ -431,6 +442,7 @@ impl<'c> Scan<'c> {
             stopped_at: self.stopped_at,
             charge: Charge::default(),
             is_partial: self.selected_bytes > 0,
+            omitted: self.omission.map_or(OmittedRows::NONE, |it| it.omitted),
         }
     }
 }
@@ -554,7 +566,8 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         };
         let suffix = storage_key.get(self.prefix.len()..).unwrap_or_default();
         self.load_ranges_for_row(pairs, scan, suffix)?;
-        Ok(self.take_row(scan, suffix, &fragment)? == RowOutcome::Last)
+        let outcome = self.take_row(scan, suffix, &fragment)?;
+        Ok(matches!(outcome, RowOutcome::Last))
     }
 
     /// Stops the read after this suffix, unless it has already stopped.
@@ -675,6 +688,16 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         Ok(has_read_enough || scan.has_enough_rows() || scan.has_enough_bytes())
     }
 
+    /// Returns the greatest partition or range tombstone over a row.
+    #[inline]
+    fn covering(&self, suffix: &[u8]) -> Option<Tombstone> {
+        if self.ranges.is_empty() {
+            return self.deletion;
+        }
+        let clustering = suffix.get(1..).unwrap_or_default();
+        self.deletion.max(self.ranges.covering(clustering))
+    }
+
     #[inline]
     fn take_row<E>(
         &mut self,
@@ -682,11 +705,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         suffix: &[u8],
         fragment: &[u8],
     ) -> Result<RowOutcome, ReadError<E>> {
-        let clustering = suffix.get(1..).unwrap_or_default();
-        let mut covering = self.deletion;
-        if !self.ranges.is_empty() {
-            covering = covering.max(self.ranges.covering(clustering));
-        }
+        let covering = self.covering(suffix);
         let (verdict, span) = scan
             .keep(suffix, fragment, covering)
             .map_err(|source| self.corrupt_fragment(suffix, source))?;
@@ -696,6 +715,9 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             && sweep(fragment, covering, NowInSeconds(0), 0) == Ok(SweepVerdict::Drop)
         {
             return Ok(RowOutcome::Shadowed);
+        }
+        if !verdict.live && scan.command.omits_dead_rows() {
+            return self.take_dead_row(scan, (suffix, fragment), verdict, span);
         }
         let is_last = if scan.filter_state.is_some() {
             self.filter_row(scan, suffix, verdict, span)?

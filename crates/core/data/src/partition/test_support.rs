@@ -343,6 +343,7 @@ pub(crate) fn everything() -> ReadCommand {
         limits: UNLIMITED,
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     }
 }
 

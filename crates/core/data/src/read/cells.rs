@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// The number of parts of a row. A replica reads the whole row for each, so a fixed number keeps the cost linear.
 const PARTS: u8 = 8;
 /// The size above which a row is reduced to the columns of a query.
-const REDUCED_BYTES_MIN: usize = 64 << 10;
+pub(crate) const REDUCED_BYTES_MIN: usize = 64 << 10;
 /// The stored bytes of a reduced row that count as one byte of its reply.
 const SCANNED_PER_REPLY_BYTE: usize = 16;
 

@@ -1,6 +1,6 @@
 //! The wire encoding of read commands, replies and positions (`docs/formats/read-reply.md`).
 
-use super::{CellSelection, Chosen, Point, ReplicaFilter};
+use super::{CellSelection, Chosen, OmittedRows, Point, ReplicaFilter};
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, read_bool};
 use crate::{
     Bound, DataReply, Entry, EntryKind, Limits, PartitionData, Position, ReadBudget, ReadCommand,
@@ -23,6 +23,8 @@ const VERSION_FILTERED: u8 = 2;
 const VERSION_KEYS: u8 = 3;
 /// The bit of the version byte that marks a command with a selection of cells, and a reply to which it was applied.
 const HAS_SELECTION: u8 = 0x40;
+/// The bit of the version byte that marks a command that may omit dead rows, and a reply that omits some.
+const HAS_OMISSION: u8 = 0x20;
 
 const TARGET_PARTITION: u8 = 0;
 const TARGET_RANGE: u8 = 1;
@@ -60,7 +62,11 @@ impl ReadCommand {
     /// Returns the wire encoding. Empty slices are omitted.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(COMMAND_BYTES_USUAL);
-        out.push(version_with(self.choice.is_some()) | selection_bit(self.cells.is_some()));
+        out.push(
+            version_with(self.choice.is_some())
+                | selection_bit(self.cells.is_some())
+                | omission_bit(self.omitted_rows_max),
+        );
         out.extend_from_slice(self.table.0.as_bytes());
         put_varint(self.epoch.0, &mut out);
         out.extend_from_slice(&self.now.0.to_be_bytes());
@@ -121,6 +127,9 @@ impl ReadCommand {
         if let Some(selection) = &self.cells {
             selection.put(&mut out);
         }
+        if self.omitted_rows_max > 0 {
+            put_varint(u64::from(self.omitted_rows_max), &mut out);
+        }
         Bytes::from(out)
     }
 
@@ -157,6 +166,8 @@ impl ReadCommand {
         let choice = choice.transpose()?;
         let selection = has_selection(&bytes).then(|| CellSelection::read(&mut input, &bytes));
         let selection = selection.transpose()?.map(Arc::new);
+        let omitted_rows_max = has_omission(&bytes).then(|| OmittedRows::read_count(&mut input));
+        let omitted_rows_max = omitted_rows_max.transpose()?.unwrap_or(0);
         input.end()?;
         Ok(Self {
             choice,
@@ -171,6 +182,7 @@ impl ReadCommand {
             limits,
             after,
             cells: selection,
+            omitted_rows_max,
         })
     }
 }
@@ -226,7 +238,7 @@ impl DataReply {
             Some(chosen) if chosen.is_keys => VERSION_KEYS,
             chosen => version_with(chosen.is_some()),
         };
-        out.push(version | selection_bit(self.is_partial));
+        out.push(version | selection_bit(self.is_partial) | omission_bit(self.omitted.count));
         put_varint(self.partitions.len() as u64, &mut out);
         for partition in &self.partitions {
             put_sized(&partition.key, &mut out);
@@ -243,6 +255,7 @@ impl DataReply {
             put_varint(u64::from(chosen.rows_read), &mut out);
             put_position(chosen.read_to.as_ref(), &mut out);
         }
+        self.omitted.put(&mut out);
         Bytes::from(out)
     }
 
@@ -268,12 +281,15 @@ impl DataReply {
         let stopped_at = read_position(&mut input, &bytes)?;
         let chosen = is_chosen.then(|| read_chosen(&mut input, &bytes));
         let chosen = chosen.transpose()?;
+        let omitted = has_omission(&bytes).then(|| OmittedRows::read(&mut input));
+        let omitted = omitted.transpose()?.unwrap_or_default();
         input.end()?;
         Ok(Self {
             chosen,
             partitions,
             stopped_at,
             is_partial: has_selection(&bytes),
+            omitted,
             ..Self::default()
         })
     }
@@ -315,9 +331,19 @@ fn has_selection(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|byte| byte & HAS_SELECTION != 0)
 }
 
+const fn omission_bit(count: u32) -> u8 {
+    if count > 0 { HAS_OMISSION } else { 0 }
+}
+
+fn has_omission(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(|byte| byte & HAS_OMISSION != 0)
+}
+
 /// Returns the version of a command or reply.
 fn version_of(bytes: &[u8]) -> u8 {
-    bytes.first().map_or(VERSION, |byte| byte & !HAS_SELECTION)
+    bytes
+        .first()
+        .map_or(VERSION, |byte| byte & !(HAS_SELECTION | HAS_OMISSION))
 }
 
 /// Reads the version byte. Also returns whether a filter or a filter summary follows at the end of the message.

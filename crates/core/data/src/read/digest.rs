@@ -51,6 +51,7 @@ impl DataReply {
         if let Some(position) = &self.stopped_at {
             position.put(&mut content);
         }
+        self.omitted.put(&mut content);
         hash(&content)
     }
 }

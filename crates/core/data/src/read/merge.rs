@@ -36,6 +36,16 @@ pub fn merge_replies(
     command: &ReadCommand,
     replies: &[DataReply],
 ) -> Result<MergedRead, CorruptFragment> {
+    // OM2
+    if replies
+        .windows(2)
+        .any(|pair| matches!(pair, [one, next] if one.omitted != next.omitted))
+    {
+        return Err(CorruptFragment {
+            offset: 0,
+            what: "replies that omit the same rows",
+        });
+    }
     let mut merged = MergedRead {
         repairs: vec![Vec::new(); replies.len()],
         ..MergedRead::default()

@@ -17,7 +17,11 @@ use std::cell::RefCell;
 use std::convert::Infallible;
 
 /// A snapshot or its cursor, with the shared index and the snapshot's version.
-struct Indexed<'a, T>(T, &'a RefCell<SkipIndex>, u64);
+pub(super) struct Indexed<'a, T>(
+    pub(super) T,
+    pub(super) &'a RefCell<SkipIndex>,
+    pub(super) u64,
+);
 
 impl Pairs for Indexed<'_, MemoryTable> {
     type Error = Infallible;
@@ -64,6 +68,14 @@ impl PairCursor for Indexed<'_, MemoryCursor<'_>> {
 
     fn report_span(&self, span: &SkippableSpan) {
         self.1.borrow_mut().record(span, self.2);
+    }
+
+    fn skip_dead_spans(&self, key: &[u8], reversed: bool, take: TakeSpan<'_>) -> DeadSkip {
+        self.1.borrow().skip_dead_spans(key, reversed, self.2, take)
+    }
+
+    fn report_dead_span(&self, span: &DeadSpan<'_>) {
+        self.1.borrow_mut().record_dead_span(span, self.2);
     }
 }
 
@@ -125,12 +137,12 @@ fn check(history: Vec<(Mutation, Vec<(usize, ReadCommand)>)>) {
     );
 }
 
-fn any_age() -> impl Strategy<Value = usize> {
+pub(super) fn any_age() -> impl Strategy<Value = usize> {
     prop_oneof![Just(0), 0usize..8]
 }
 
 /// A prefix, a suffix or a short range of 40 rows.
-fn any_range() -> impl Strategy<Value = Slice> {
+pub(super) fn any_range() -> impl Strategy<Value = Slice> {
     (1u8..40, 0u8..6).prop_map(|(row, kind)| Slice {
         start: if kind == 0 {
             Bound::BOTTOM

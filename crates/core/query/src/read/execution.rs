@@ -179,6 +179,11 @@ impl SelectExecution {
         let (result_bytes_max, page_bytes_max) = (context.result_bytes_max, context.page_bytes_max);
         let ids = setup::ids(&shape, context);
         let selects_cells = context.format_level >= Level::LARGE_ROWS;
+        // The reads of a view and of a feed's log are not sent to replicas as they are.
+        let omits_dead_rows = context.format_level >= Level::OMITTED_ROWS
+            && !shape.table.clustering().is_empty()
+            && shape.table.view.is_none()
+            && !shape.table.id.is_feed_log();
         let mut scope = Scope {
             markers: &markers,
             json: &[],
@@ -217,6 +222,7 @@ impl SelectExecution {
             )
         });
         let mut reader = Reader::new(&shape, metadata, now, choice, &mut scope)?;
+        reader.omits_dead_rows = omits_dead_rows;
         if selects_cells {
             reader.cells = shape.needed_cells.bind(&scope)?;
         }
@@ -296,9 +302,10 @@ impl SelectExecution {
         self.reader.tombstones_max = count;
     }
 
-    /// Makes replicas return all cells of large rows, and not only those that the query needs.
+    /// Makes replicas return all cells of large rows and all deleted rows, and not only what the query needs.
     pub fn read_whole_rows(&mut self) {
         self.reader.cells = None;
+        self.reader.omits_dead_rows = false;
     }
 
     /// Returns the keys of the partitions that the query names. A scan has none.

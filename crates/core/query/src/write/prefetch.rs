@@ -81,6 +81,7 @@ pub(super) fn row_read(
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     }
 }
 

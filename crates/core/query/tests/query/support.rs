@@ -645,7 +645,8 @@ impl TestDb {
                 return shown(&execution.finish().unwrap());
             }
             let mut replies = Vec::new();
-            for command in reads {
+            for mut command in reads {
+                command.omitted_rows_max = 0;
                 let mine = self.reply(&command);
                 let stores = std::mem::replace(&mut self.stores, other.clone());
                 let theirs = self.reply(&command);

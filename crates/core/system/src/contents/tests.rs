@@ -209,6 +209,7 @@ fn rows(name: &str, snapshot: &Snapshot<'_>) -> Vec<String> {
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     };
     let reply = read(&filled, &command).unwrap();
     let mut lines = Vec::new();

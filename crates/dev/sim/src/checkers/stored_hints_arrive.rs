@@ -83,6 +83,7 @@ fn partition_of(table: &MemoryTable, mutation: &Mutation) -> Option<DataReply> {
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     };
     partition::read(table, &command).ok()
 }

@@ -182,6 +182,7 @@ pub(crate) fn command(table: u128, target: ReadTarget, slices: Vec<Slice>) -> Re
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     }
 }
 

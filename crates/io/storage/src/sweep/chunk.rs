@@ -135,7 +135,8 @@ impl SweepChunk {
             }
         }
         if !batch.is_empty() {
-            self.table.skip_index().note_purge();
+            let keys = self.candidates.iter().map(|candidate| &candidate.key[..]);
+            self.table.skip_index().note_purge(keys);
             state
                 .db
                 .write_opt(&batch, context.options)

@@ -546,6 +546,7 @@ fn read_command<W: World>(
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     }
 }
 

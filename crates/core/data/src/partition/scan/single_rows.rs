@@ -137,7 +137,7 @@ impl Scan<'_> {
         }
         self.live_rows += u32::from(is_selected);
         if is_selected && !self.wants(&ReadOutput::Count) {
-            self.key_bytes += keys.key().len().saturating_sub(FREE_KEY_BYTES);
+            self.unbuffered_bytes += keys.key().len().saturating_sub(FREE_KEY_BYTES);
             self.partitions.push((keys.shared_key(), 1));
             self.spans.push(span);
         } else {

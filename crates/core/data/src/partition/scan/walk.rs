@@ -4,9 +4,17 @@ use super::{PartitionScan, RowOutcome, Scan};
 use crate::key::{header_suffix, is_row_suffix, static_suffix};
 use crate::partition::skipping::ShadowedRows;
 use crate::partition::{Pair, PairCursor, ReadError};
-use crate::skip_index::{Skip, Skippable};
+use crate::skip_index::{Skip, Skippable, successor};
 use crate::{Bound, EntryKind, Slice};
 use bytes::Bytes;
+
+/// The move of a scan after a row.
+enum Step {
+    Next,
+    /// Continue after this storage key. The rows up to it have been counted.
+    Past(Bytes),
+    Stop,
+}
 
 impl PartitionScan<'_, '_> {
     /// Reads the header, first range tombstones and static row, from a cursor at the partition's first entry.
@@ -99,6 +107,7 @@ impl PartitionScan<'_, '_> {
             self.scan_forward(cursor, scan, slices, &mut shadowed)
         };
         shadowed.finish(cursor);
+        scan.finish_dead_run(cursor);
         result
     }
 
@@ -123,16 +132,18 @@ impl PartitionScan<'_, '_> {
             };
             if !is_in_slice && precedes(suffix, &slice.start) {
                 shadowed.finish(cursor);
+                scan.finish_dead_run(cursor);
                 cursor.seek(&self.row_key(&slice.start.0));
                 continue;
             }
             is_in_slice = true;
-            if self.visit_row(cursor, scan, (key, fragment), shadowed)? {
-                return Ok(false);
-            }
-            match shadowed.skip(cursor, Skip::Forward(&Skippable::Shadowed)) {
-                Some(end) => cursor.seek(&end),
-                None => cursor.next(),
+            match self.visit_row(cursor, scan, (key, fragment), slice, shadowed)? {
+                Step::Next => match shadowed.skip(cursor, Skip::Forward(&Skippable::Shadowed)) {
+                    Some(end) => cursor.seek(&end),
+                    None => cursor.next(),
+                },
+                Step::Past(last) => cursor.seek(&successor(&last)),
+                Step::Stop => return Ok(false),
             }
         }
         Ok(true)
@@ -148,31 +159,34 @@ impl PartitionScan<'_, '_> {
         for slice in slices.iter().rev().filter(|slice| !slice.is_empty()) {
             let from = self.row_key(&slice.start.0);
             shadowed.finish(cursor);
+            scan.finish_dead_run(cursor);
             cursor.seek_for_prev(&self.row_key(&slice.end.0));
             while let Some((key, fragment)) = cursor.item().map_err(ReadError::Store)?
                 && key > &from[..]
             {
-                if self.visit_row(cursor, scan, (key, fragment), shadowed)? {
-                    return Ok(());
-                }
-                match shadowed.skip(cursor, Skip::Backward) {
-                    Some(start) => cursor.seek_for_prev(&start),
-                    None => cursor.prev(),
+                match self.visit_row(cursor, scan, (key, fragment), slice, shadowed)? {
+                    Step::Next => match shadowed.skip(cursor, Skip::Backward) {
+                        Some(start) => cursor.seek_for_prev(&start),
+                        None => cursor.prev(),
+                    },
+                    Step::Past(last) => seek_before(cursor, &last).map_err(ReadError::Store)?,
+                    Step::Stop => return Ok(()),
                 }
             }
         }
         Ok(())
     }
 
-    /// Processes the row at the cursor. Returns whether a limit stops the read after it.
+    /// Processes the row at the cursor, which lies in `slice`.
     #[inline]
     fn visit_row<C: PairCursor>(
         &mut self,
         cursor: &C,
         scan: &mut Scan<'_>,
         (key, fragment): Pair<'_>,
+        slice: &Slice,
         shadowed: &mut ShadowedRows,
-    ) -> Result<bool, ReadError<C::Error>> {
+    ) -> Result<Step, ReadError<C::Error>> {
         let suffix = key.get(self.prefix.len()..).unwrap_or_default();
         if !is_row_suffix(suffix) {
             self.kind_of(suffix)?;
@@ -180,9 +194,18 @@ impl PartitionScan<'_, '_> {
         match self.take_row(scan, suffix, fragment)? {
             RowOutcome::Shadowed => shadowed.push(key),
             RowOutcome::Read => shadowed.finish(cursor),
-            RowOutcome::Last => self.stopped_after = Some(Bytes::copy_from_slice(suffix)),
+            RowOutcome::Omitted(row) => {
+                shadowed.finish(cursor);
+                let skipped = self.skip_dead_rows(cursor, scan, (key, &row), slice);
+                return Ok(skipped.map_or(Step::Next, Step::Past));
+            }
+            RowOutcome::Last => {
+                self.stopped_after = Some(Bytes::copy_from_slice(suffix));
+                return Ok(Step::Stop);
+            }
         }
-        Ok(self.stopped_after.is_some())
+        scan.finish_dead_run(cursor);
+        Ok(Step::Next)
     }
 
     /// Returns the suffix and fragment at the cursor, if that entry belongs to this partition.
@@ -197,6 +220,15 @@ impl PartitionScan<'_, '_> {
     fn kind_of<E>(&self, suffix: &[u8]) -> Result<EntryKind, ReadError<E>> {
         EntryKind::check_suffix(suffix).map_err(|source| self.corrupt_key(suffix, source))
     }
+}
+
+/// Moves a cursor to the last key before `key`.
+fn seek_before<C: PairCursor>(cursor: &mut C, key: &[u8]) -> Result<(), C::Error> {
+    cursor.seek_for_prev(key);
+    if cursor.item()?.is_some_and(|(found, _)| found == key) {
+        cursor.prev();
+    }
+    Ok(())
 }
 
 /// Returns whether the entry with this suffix sorts before a bound among the rows.

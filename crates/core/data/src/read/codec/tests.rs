@@ -38,6 +38,7 @@ fn encoding_matches_documented_examples() {
         },
         after: None,
         cells: None,
+        omitted_rows_max: 0,
     };
     let bytes = command.encode();
     assert_eq!(bytes, example(FORMAT, "command"), "{:02x?}", &bytes[..]);
@@ -56,6 +57,7 @@ fn encoding_matches_documented_examples() {
         }],
         stopped_at: Some(position()),
         is_partial: false,
+        omitted: OmittedRows::NONE,
     };
     let bytes = reply.encode();
     assert_eq!(bytes, example(FORMAT, "reply"), "{:02x?}", &bytes[..]);

@@ -33,6 +33,7 @@ pub(super) fn digest(reply: &DataReply, now: NowInSeconds) -> RowDigest {
     if let Some(position) = &reply.stopped_at {
         position.put(&mut end);
     }
+    reply.omitted.put(&mut end);
     let mut content = Chunks {
         current: io::Cursor::new(start),
         rest: partitions.chain(iter::once(end)),

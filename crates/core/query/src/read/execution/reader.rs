@@ -58,6 +58,8 @@ pub(super) struct Reader {
     pub(super) choice: Option<ReplicaFilter>,
     /// The cells that replicas return of a large row.
     pub(super) cells: Option<Arc<CellSelection>>,
+    /// Whether replicas may leave deleted and expired rows out of an unfiltered reply for one partition.
+    pub(super) omits_dead_rows: bool,
 }
 
 #[derive(Debug)]
@@ -118,6 +120,7 @@ impl Reader {
             reply_bytes: 0,
             choice,
             cells: None,
+            omits_dead_rows: false,
         })
     }
 
@@ -251,13 +254,17 @@ impl Reader {
             Some(choice) if choice.wanted != ReadOutput::Rows => u32::MAX,
             _ => u32::try_from(rows).map_or(Limits::ROWS_MAX, |rows| rows.min(Limits::ROWS_MAX)),
         };
+        let target = self.targets.get(pending.index)?;
+        let omits_dead_rows = self.omits_dead_rows
+            && self.choice.is_none()
+            && matches!(target, ReadTarget::Partition(_));
         Some(ReadCommand {
             choice: self.choice.clone(),
             table: shape.table.id,
             epoch: shape.table.epoch,
             now: self.now,
             purge_before_secs: u32::MAX,
-            target: self.targets.get(pending.index)?.clone(),
+            target: target.clone(),
             slices: self.slices.clone(),
             reversed: shape.reversed,
             purpose: ReadPurpose::Client,
@@ -269,6 +276,7 @@ impl Reader {
             },
             after: pending.after.clone(),
             cells: self.cells.clone(),
+            omitted_rows_max: if omits_dead_rows { u32::MAX } else { 0 },
         })
     }
 

@@ -44,6 +44,7 @@ impl Conditional<'_> {
             },
             after: None,
             cells: None,
+            omitted_rows_max: 0,
         };
         let points = |rows: &BTreeSet<&Bytes>| {
             let rows = rows.iter().filter_map(|row| row.get(1..));

@@ -131,6 +131,67 @@ fn reading_a_queue_does_not_revisit_earlier_trims() {
     }
 }
 
+/// Reads the first live row, and lets the reply omit the dead ones before it.
+fn queue_head(reversed: bool) -> ReadCommand {
+    let mut command = partition(reversed).for_client(u32::MAX);
+    command.limits.rows = 1;
+    command.omitted_rows_max = u32::MAX;
+    command
+}
+
+#[test]
+fn reading_a_queue_does_not_revisit_deleted_or_expired_rows() {
+    for direction in [1, -1] {
+        let (engine, _dir) = start();
+        for round in 0..100 {
+            let dead = (round * 10..round * 10 + 10).map(|n| match n % 2 {
+                0 => delete(KEY, row_suffix(&clustering(n * direction)), 2),
+                _ => expired_row(KEY, n * direction).into(),
+            });
+            let head = insert(1, KEY, (round * 10 + 10) * direction, b"v", 1);
+            apply_all(&engine, dead.chain([head]));
+            expect_rows(&engine, &queue_head(direction < 0), 1, 30);
+        }
+    }
+}
+
+#[test]
+fn changes_within_skipped_dead_rows_are_seen() {
+    let (engine, _dir) = start();
+    let row = |c| row_suffix(&clustering(c));
+    let (mut command, plain) = (queue_head(false), partition(false).for_client(u32::MAX));
+    command.limits.rows = u32::MAX;
+    // Checks the next read and a repeated one. Returns the number of tombstones.
+    let check = |live: usize, steps_max: u64| {
+        expect_rows(&engine, &command, live, steps_max);
+        expect_rows(&engine, &command, live, 80);
+        let [reply, whole] =
+            [&command, &plain].map(|one| block_on(engine.read(one.clone())).unwrap());
+        assert_eq!(reply.scanned, whole.scanned);
+        whole.scanned.tombstones
+    };
+    apply_all(&engine, (0..3_000).map(|c| delete(KEY, row(2 * c), 5)));
+    assert_eq!(check(0, 3_020), 3_000);
+    apply(&engine, insert(1, KEY, 1_000, b"older", 4));
+    assert_eq!(check(0, 600), 3_000);
+    apply(&engine, insert(1, KEY, 2_000, b"newer", 6));
+    check(1, 600);
+    apply(&engine, insert(1, KEY, 3_001, b"between", 1));
+    check(2, 600);
+    apply(&engine, delete_range(4_000, 4_198, 7));
+    assert_eq!(check(2, 1_200), 2_901);
+
+    let page = PartitionData {
+        key: KEY.into(),
+        entries: insert(1, KEY, 5_001, b"ingested", 1).entries.clone(),
+    };
+    ingest_pages(&engine, (table_id(1), Epoch(1)), [vec![page]]).unwrap();
+    check(3, 3_100);
+    let policy = PurgePolicy::after_gc_grace(quorate_types::NowInSeconds(5_000));
+    block_on(engine.sweep(table_id(1), TokenRange::FULL, policy)).unwrap();
+    assert_eq!(check(3, 20), 0);
+}
+
 #[test]
 fn a_point_read_skips_the_range_tombstones_of_other_rows() {
     let (engine, _dir) = start();
