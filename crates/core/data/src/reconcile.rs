@@ -11,6 +11,7 @@
 //! * **M2** Merging fragments is encoding the merge of their rows.
 //! * **M3** No bytes are ever lost in a merge, readable or not.
 
+mod merge_tokens;
 mod normalize;
 mod overwrite;
 mod quarantine;
@@ -24,6 +25,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 pub use crate::fragment::codec::QUARANTINED;
+pub use merge_tokens::MergeTokens;
 pub use normalize::{RowVerdict, SweepVerdict, normalize, sweep};
 pub use overwrite::{NotedWrite, Version, Versions, newest_timestamp, oldest_timestamp};
 pub use quarantine::{Quarantined, merge_or_quarantine};

@@ -28,8 +28,8 @@ use crate::truncation::truncate;
 use crate::truncation_file::{Truncation, Truncations};
 use crate::work_queue::Backlog;
 use crate::{
-    EngineConfig, error, index, journal, log_hold, non_row_recovery, replay_floors, rocks_log,
-    snapshot,
+    EngineConfig, error, index, journal, log_hold, replay_floors, rocks_log, snapshot,
+    token_recovery,
 };
 use quorate_cluster::TableSchema;
 use quorate_commitlog::{
@@ -288,7 +288,7 @@ fn open_rocksdb(
             table.assume_any_contents();
         }
     }
-    non_row_recovery::load_all(&state);
+    token_recovery::load_all(&state);
     for (id, schema) in schemas {
         if state.stored_table(id).is_none() {
             let table = Table::new(id, Some(Arc::clone(schema)));

@@ -16,6 +16,7 @@ use crate::error::is_disk_full;
 use crate::garbage_property::SummaryCollector;
 use crate::health::Health;
 use crate::keys::{POSITION_KEY, PREFIX_BYTES};
+use crate::merge_property::MergeTokenCollector;
 use crate::merge_watch::note_merge;
 use crate::non_row_tokens::PartCollector;
 use crate::table::{AllVersions, Table, table_of_family};
@@ -245,7 +246,13 @@ fn collecting_options() -> Options {
     static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
         sst::register::<SummaryCollector>();
         sst::register::<PartCollector>();
-        let names = [SummaryCollector::NAME, PartCollector::NAME].map(CStr::to_string_lossy);
+        sst::register::<MergeTokenCollector>();
+        let names = [
+            SummaryCollector::NAME,
+            PartCollector::NAME,
+            MergeTokenCollector::NAME,
+        ];
+        let names = names.map(CStr::to_string_lossy);
         let setting = format!("table_properties_collectors={}", names.join(":"));
         base_options().get_options_from_string(setting).unwrap_or_else(|error| {
             tracing::error!(%error, "failed to enable garbage statistics; tombstone GC will rewrite whole tables");

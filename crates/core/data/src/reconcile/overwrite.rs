@@ -2,12 +2,14 @@
 //!
 //! If a version is newer than all earlier versions and writes every column that any of them wrote, merging it with them
 //! yields the same version, byte for byte. `Versions` tracks the written columns and the newest timestamps of a whole
-//! table in a few kilobytes. Rows that hash to the same slot are treated as one row.
+//! table in a few kilobytes. Rows that hash to the same slot are treated as one row. Row deletions and
+//! whatever else an overwrite would not replace are tracked by token, in [`MergeTokens`].
 //!
 //! A column is assumed to be either simple or a collection in all versions of a row. Column IDs are never reused.
 
 use super::codec;
 use super::codec::ItemRef;
+use super::merge_tokens::MergeTokens;
 use crate::{CellStateRef, CorruptFragment};
 use std::cmp::Ordering;
 use std::ops::BitOr;
@@ -56,6 +58,10 @@ impl ColumnSet {
 
     const fn include(self, others: Self) -> bool {
         others.0 & !self.0 == 0
+    }
+
+    const fn without(self, others: Self) -> Self {
+        Self(self.0 & !others.0)
     }
 }
 
@@ -117,6 +123,11 @@ impl Version {
         Ok(version)
     }
 
+    /// Returns whether a part of the version may remain after a newer one has written all columns.
+    pub const fn outlasts_overwrites(self) -> bool {
+        self.columns.include(ColumnSet::OTHERS)
+    }
+
     /// Returns whether the version replaces everything older in these columns.
     const fn covers(self, columns: ColumnSet) -> bool {
         self.deletes_row
@@ -163,6 +174,8 @@ impl NotedWrite {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versions {
     columns: ColumnSet,
+    /// The tokens at which [`ColumnSet::OTHERS`] may have been written.
+    merge_tokens: MergeTokens,
     /// An upper bound on all timestamps.
     newest: i64,
     /// The upper bound for the rows in each slot. Empty until the first write.
@@ -180,24 +193,25 @@ impl Versions {
     const fn with(columns: ColumnSet, newest: i64) -> Self {
         Self {
             columns,
+            merge_tokens: MergeTokens::new(columns.include(ColumnSet::OTHERS)),
             newest,
             slots: Vec::new(),
             ties: Vec::new(),
         }
     }
 
-    /// Records a write to the row with hash `row`. Returns whether it overwrites all earlier versions, so that merging
-    /// would leave it unchanged.
+    /// Records a write to the row with hash `row`, at an unknown token. Returns whether it overwrites all earlier
+    /// versions, so that merging would leave it unchanged.
     #[must_use]
     pub fn note(&mut self, row: u32, fragment: &[u8]) -> bool {
-        self.record(row, Version::of(fragment).ok()).overwrites
+        self.record(&[], row, Version::of(fragment).ok()).overwrites
     }
 
     /// Like [`Versions::note`], but also returns the timestamps that show whether the write may be superseded.
-    /// `version` is `None` for a corrupt fragment.
-    pub fn record(&mut self, row: u32, version: Option<Version>) -> NotedWrite {
+    /// `prefix` is the start of the row's storage key, and `version` is `None` for a corrupt fragment.
+    pub fn record(&mut self, prefix: &[u8], row: u32, version: Option<Version>) -> NotedWrite {
         self.ties.clear();
-        self.record_in_slot(row, version)
+        self.record_in_slot(prefix, row, version)
     }
 
     /// Like [`Versions::note`], for Paxos state. The writes of one ballot and of its continuation have the same
@@ -211,7 +225,7 @@ impl Versions {
     ) -> bool {
         self.ties.resize(SLOTS, UNBEATEN);
         let columns = self.columns;
-        let noted = self.record_in_slot(row, version);
+        let noted = self.record_in_slot(&[], row, version);
         let (Some(version), Some(tie)) = (version, self.ties.get_mut(row as usize % SLOTS)) else {
             return false;
         };
@@ -231,7 +245,7 @@ impl Versions {
     }
 
     #[inline]
-    fn record_in_slot(&mut self, row: u32, version: Option<Version>) -> NotedWrite {
+    fn record_in_slot(&mut self, prefix: &[u8], row: u32, version: Option<Version>) -> NotedWrite {
         let Some(version) = version else {
             *self = Self::UNKNOWN;
             return NotedWrite::UNKNOWN;
@@ -242,8 +256,15 @@ impl Versions {
         let Some(newest) = self.slots.get_mut(row as usize % SLOTS) else {
             return NotedWrite::UNKNOWN;
         };
+        let mut columns = self.columns;
+        if columns.include(ColumnSet::OTHERS) && !self.merge_tokens.may_contain(prefix) {
+            columns = columns.without(ColumnSet::OTHERS);
+        }
+        if version.outlasts_overwrites() {
+            self.merge_tokens.insert(prefix);
+        }
         let noted = NotedWrite {
-            overwrites: version.covers(self.columns) && version.oldest > *newest,
+            overwrites: version.covers(columns) && version.oldest > *newest,
             oldest: version.oldest,
             previous: *newest,
         };
@@ -268,7 +289,23 @@ impl Versions {
 
     /// Records all the writes that `other` summarizes.
     pub fn include(&mut self, other: &Self) {
-        *self = Self::with(self.columns | other.columns, self.newest.max(other.newest));
+        let mut merge_tokens = std::mem::take(&mut self.merge_tokens);
+        merge_tokens.include(&other.merge_tokens);
+        *self = Self {
+            merge_tokens,
+            ..Self::with(self.columns | other.columns, self.newest.max(other.newest))
+        };
+    }
+
+    /// Returns whether writes at some token must be merged.
+    pub fn has_merge_tokens(&self) -> bool {
+        self.merge_tokens.may_contain(&[])
+    }
+
+    /// Replaces the tokens at which writes must be merged. They must include that of every stored version that
+    /// [outlasts overwrites](Version::outlasts_overwrites).
+    pub fn set_merge_tokens(&mut self, tokens: MergeTokens) {
+        self.merge_tokens = tokens;
     }
 
     /// Encodes the summary, to be stored with the rows so that it survives a restart.
@@ -276,7 +313,8 @@ impl Versions {
         (((self.columns.0 as u128) << 64) | (self.newest as u64 as u128)).to_be_bytes()
     }
 
-    /// Decodes the result of [`Versions::to_bytes`]. Every slot conservatively gets the table's newest timestamp.
+    /// Decodes the result of [`Versions::to_bytes`]. Every slot conservatively gets the table's newest timestamp. If
+    /// writes had to be merged at any token, they now must at all.
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         let both = u128::from_be_bytes(bytes);
         Self::with(ColumnSet((both >> 64) as u64), both as u64 as i64)
@@ -350,18 +388,28 @@ mod tests {
         })
     }
 
-    /// Applies numbered row versions, simulating a restart before write `stops_at`. Returns the number of overwrites.
+    /// Applies numbered row versions, each row at its own token, and simulates a restart before write `stops_at`.
+    /// Returns the number of overwrites.
     fn replaced(rows: &[(u32, Row)], stops_at: usize) -> usize {
         let mut store: BTreeMap<u32, Vec<u8>> = BTreeMap::new();
         let (mut versions, mut replaced) = (Versions::NONE, 0);
         for (number, (row, version)) in rows.iter().enumerate() {
             if number == stops_at {
                 versions = Versions::from_bytes(versions.to_bytes());
+                // The files have only the merged rows.
+                let mut listed = MergeTokens::default();
+                for (row, stored) in &store {
+                    if Version::of(stored).unwrap().outlasts_overwrites() {
+                        listed.insert(&row.to_le_bytes());
+                    }
+                }
+                versions.set_merge_tokens(listed);
             }
             let fragment = version.encode();
             let before = store.get(row).map(Vec::as_slice);
             let merged = merge_or_quarantine(before, std::iter::once(&fragment[..]));
-            if versions.note(*row, &fragment) {
+            let noted = versions.record(&row.to_le_bytes(), *row, Version::of(&fragment).ok());
+            if noted.overwrites {
                 assert_eq!(merged, fragment, "{version:?} after {before:?}");
                 replaced += 1;
             }
@@ -463,6 +511,34 @@ mod tests {
         let mut add = assign(20);
         add.1.column_deletions.clear();
         assert_eq!(replaced(&[assign(10), add], 1), 1);
+    }
+
+    #[test]
+    fn a_deletion_or_an_element_ends_overwrites_only_at_its_token() {
+        let element = update([at_path(b"key", live(COLLECTION, 1, b"e"))]);
+        for (first, overwrites) in [(deleted(1, 100), 3), (element, 2)] {
+            let rows = [(0, first), (0, whole(2)), (1, whole(3)), (1, whole(4))];
+            for stops_at in 0..5 {
+                assert_eq!(replaced(&rows, stops_at), overwrites);
+            }
+        }
+    }
+
+    #[test]
+    fn included_summaries_keep_their_tokens() {
+        let overwrites = |versions: &mut Versions, prefix: &[u8], row: &Row| {
+            let version = Version::of(&row.encode()).ok();
+            versions.record(prefix, 0, version).overwrites
+        };
+        let (mut ours, mut theirs) = (Versions::NONE, Versions::NONE);
+        overwrites(&mut ours, b"aa", &deleted(1, 100));
+        overwrites(&mut theirs, b"bb", &deleted(2, 100));
+        ours.include(&theirs);
+        assert!(!overwrites(&mut ours, b"aa", &whole(3)));
+        assert!(!overwrites(&mut ours, b"bb", &whole(4)));
+        assert!(overwrites(&mut ours, b"cc", &whole(5)));
+        ours.include(&Versions::from_bytes(theirs.to_bytes()));
+        assert!(!overwrites(&mut ours, b"cc", &whole(6)));
     }
 
     #[test]

@@ -39,7 +39,7 @@ impl AllVersions {
     pub(super) fn arrive(&mut self, prefix: &[u8], entry: &Entry, parsed: &ParsedEntry) -> Arrival {
         let kind = entry.suffix.first().copied();
         if kind == Some(EntryKind::Row.byte()) {
-            let noted = self.rows.record(parsed.hash, parsed.version);
+            let noted = self.rows.record(prefix, parsed.hash, parsed.version);
             Arrival {
                 overwrites: noted.overwrites,
                 may_lose: noted.oldest < noted.previous.max(self.newest_deletion),

@@ -13,7 +13,7 @@ use crate::table::Table;
 use bytes::Bytes;
 use quorate_commitlog::LogWriter;
 use quorate_data::key::{partition_prefix, write_partition_prefix};
-use quorate_data::reconcile::merge_or_quarantine;
+use quorate_data::reconcile::{Version, merge_or_quarantine};
 use quorate_data::{Entry, EntryKind, Mutation, PartitionData};
 use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::{Epoch, ProtocolBug, TableId};
@@ -139,7 +139,9 @@ impl<'a> NewFile<'a> {
                 key.clone_from(&prefix);
                 key.extend_from_slice(suffix);
                 match EntryKind::of_suffix(suffix) {
-                    Some(EntryKind::Row) => _ = versions.rows.note(0, fragment),
+                    Some(EntryKind::Row) => {
+                        versions.rows.record(&prefix, 0, Version::of(fragment).ok());
+                    }
                     Some(EntryKind::PaxosState) => _ = versions.paxos_states.note(0, fragment),
                     _ => {
                         self.summary.note_non_row(partition.token());

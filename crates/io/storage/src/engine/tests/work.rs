@@ -404,6 +404,45 @@ fn a_hot_row_is_collapsed_whether_or_not_it_is_read() {
 }
 
 #[test]
+fn only_writes_at_the_token_of_a_deletion_or_an_element_are_merged() {
+    let (mut engine, dir) = start();
+    let row = || row_suffix(&clustering(0));
+    apply(&engine, delete(b"deleted", row(), 1));
+    // The value is large, because RocksDB can store such values in another way.
+    let (mut write, mut element) = (mutation(1, b"element"), live_row(&[7; 100 << 10], 1));
+    element.cells[0].column = quorate_data::ColumnId(9);
+    element.cells[0].path = Some(Bytes::from_static(b"path"));
+    write.insert(row(), &element);
+    apply(&engine, write.into());
+    let page = PartitionData {
+        key: Bytes::from_static(b"ingested"),
+        entries: delete(b"ingested", row(), 1).entries.clone(),
+    };
+    ingest_pages(&engine, (table_id(1), Epoch(1)), [vec![page]]).unwrap();
+    for round in 1..5 {
+        let stored = |key: &[u8]| {
+            apply(&engine, insert(1, key, 0, b"v", 2 * round));
+            let reply = block_on(engine.read(point(1, key, 0))).unwrap();
+            Row::decode(&reply.partitions[0].entries[0].fragment).unwrap()
+        };
+        assert!(stored(b"deleted").deletion.is_some());
+        assert!(stored(b"ingested").deletion.is_some());
+        assert_eq!(stored(b"element").cells.len(), 2);
+        apply(&engine, insert(1, KEY, 0, b"v", 2 * round + 1));
+        assert_eq!(operands(&engine), 0, "round {round}");
+        // The next round starts after a crash, with new files, or with compacted files.
+        if round > 1 {
+            block_on(engine.flush(None)).unwrap();
+        }
+        if round > 2 {
+            block_on(engine.compact(table_id(1))).unwrap();
+        }
+        drop(engine);
+        engine = open(dir.path(), &[schema(1, 100)]).0;
+    }
+}
+
+#[test]
 fn a_few_large_operands_are_collapsed() {
     let (engine, _dir) = start();
     apply_all(&engine, (0..6).map(|at| set_elements(0..10_000, at)));
