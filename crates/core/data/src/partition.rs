@@ -55,6 +55,16 @@ pub trait Pairs {
     /// Returns the merged fragment at a key.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Self::Error>;
 
+    /// Like [`Self::get`] for a row or static row, but lends the fragment to `visit`, so that the store need not copy
+    /// it.
+    fn visit_row<R>(
+        &self,
+        key: &[u8],
+        visit: impl FnOnce(&[u8]) -> R,
+    ) -> Result<Option<R>, Self::Error> {
+        Ok(self.get(key)?.map(|fragment| visit(&fragment)))
+    }
+
     /// Returns a cursor over the keys from `lower` (inclusive) to `upper` (exclusive, or unbounded if `None`). It has
     /// no position until the first seek.
     fn cursor<'a>(&'a self, lower: &[u8], upper: Option<&[u8]>) -> Self::Cursor<'a>;

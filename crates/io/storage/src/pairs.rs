@@ -163,6 +163,33 @@ impl<'db> StoredPairs<'db> {
         &self.family
     }
 
+    /// Passes the stored value of a key to `visit`, without copying it.
+    fn look_up<R>(
+        &self,
+        key: &[u8],
+        options: &ReadOptions,
+        visit: impl FnOnce(&[u8]) -> R,
+    ) -> Result<Option<R>, ReadStop> {
+        #[cfg(test)]
+        BEFORE_LOOKUP.with_borrow_mut(|hook| {
+            if let Some(hook) = hook {
+                hook(key, self.snapshot.is_some());
+            }
+        });
+        if self.budget.is_some_and(WorkBudget::is_spent) {
+            return Err(ReadStop::WouldBlock);
+        }
+        let pinned = self
+            .db
+            .get_pinned_cf_opt(&self.family, key, options)
+            .map_err(|error| stop(self.table, key, &error))?;
+        let value = pinned.as_deref();
+        if let Some(budget) = self.budget {
+            budget.charge(value.map_or(0, <[u8]>::len));
+        }
+        Ok(value.map(visit))
+    }
+
     /// Returns a cursor over a key range, which may span tokens and partitions.
     pub(crate) fn scan(&self, lower: &[u8], upper: Option<&[u8]>) -> StoredCursor<'_> {
         let mut options = options(self.tier, self.snapshot.as_ref());
@@ -217,15 +244,6 @@ impl Pairs for StoredPairs<'_> {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ReadStop> {
-        #[cfg(test)]
-        BEFORE_LOOKUP.with_borrow_mut(|hook| {
-            if let Some(hook) = hook {
-                hook(key, self.snapshot.is_some());
-            }
-        });
-        if self.budget.is_some_and(WorkBudget::is_spent) {
-            return Err(ReadStop::WouldBlock);
-        }
         let mut latest = None;
         if let (Some(change), Some(skipping)) = (OutboxId::split_key(key), self.skipping) {
             if let Some(recent) = skipping.table.outboxes.recent(change) {
@@ -234,19 +252,16 @@ impl Pairs for StoredPairs<'_> {
             // The change may have been spilled after the snapshot was taken.
             latest = Some(options(self.tier, None));
         }
-        let value = self
-            .db
-            .get_pinned_cf_opt(
-                &self.family,
-                key,
-                latest.as_ref().unwrap_or(&self.get_options),
-            )
-            .map_err(|error| stop(self.table, key, &error))?
-            .map(|value| Bytes::copy_from_slice(&value));
-        if let Some(budget) = self.budget {
-            budget.charge(value.as_ref().map_or(0, Bytes::len));
-        }
-        Ok(value)
+        let options = latest.as_ref().unwrap_or(&self.get_options);
+        self.look_up(key, options, Bytes::copy_from_slice)
+    }
+
+    fn visit_row<R>(
+        &self,
+        key: &[u8],
+        visit: impl FnOnce(&[u8]) -> R,
+    ) -> Result<Option<R>, ReadStop> {
+        self.look_up(key, &self.get_options, visit)
     }
 
     fn cursor<'a>(&'a self, lower: &[u8], upper: Option<&[u8]>) -> StoredCursor<'a> {

@@ -4,6 +4,7 @@
 //! canonical: integers are minimal, items ascend, fields equal to the context are omitted, and no data is covered by a
 //! tombstone of the same fragment. Two fragments are therefore equal exactly when their bytes are.
 
+mod elements;
 mod plain;
 
 pub(crate) use plain::{PLAIN_COLUMNS, plain_row};

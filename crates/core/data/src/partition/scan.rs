@@ -538,10 +538,12 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
                 self.range_progress.until = Some(Bytes::new());
             }
         }
-        if pairs.may_hold_static_rows()
-            && let Some(fragment) = get(&self.storage_key(&static_suffix()))?
-        {
-            self.take_static(scan, &fragment)?;
+        if pairs.may_hold_static_rows() {
+            let key = self.storage_key(&static_suffix());
+            let taken = pairs.visit_row(&key, |fragment| {
+                self.take_static::<P::Error>(scan, fragment)
+            });
+            taken.map_err(ReadError::Store)?.transpose()?;
         }
         self.enter(scan)
     }
@@ -561,13 +563,16 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         scan: &mut Scan<'_>,
         storage_key: &[u8],
     ) -> Result<bool, ReadError<P::Error>> {
-        let Some(fragment) = pairs.get(storage_key).map_err(ReadError::Store)? else {
-            return Ok(false);
-        };
         let suffix = storage_key.get(self.prefix.len()..).unwrap_or_default();
-        self.load_ranges_for_row(pairs, scan, suffix)?;
-        let outcome = self.take_row(scan, suffix, &fragment)?;
-        Ok(matches!(outcome, RowOutcome::Last))
+        let take = |fragment: &[u8]| -> Result<bool, ReadError<P::Error>> {
+            self.load_ranges_for_row(pairs, scan, suffix)?;
+            let outcome = self.take_row::<P::Error>(scan, suffix, fragment)?;
+            Ok(matches!(outcome, RowOutcome::Last))
+        };
+        let taken = pairs
+            .visit_row(storage_key, take)
+            .map_err(ReadError::Store)?;
+        taken.unwrap_or(Ok(false))
     }
 
     /// Stops the read after this suffix, unless it has already stopped.

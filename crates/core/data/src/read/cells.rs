@@ -7,7 +7,7 @@
 //! * **CE2** A row that is reduced to some columns is live exactly if the whole row is. It may contain cells without
 //!   their values, so it must never be stored, nor merged with a row that differs from it.
 
-use crate::fragment::codec::{self, FragmentWriter, ItemRef};
+use crate::fragment::codec::{self, FragmentWriter, ItemRef, Items};
 use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
 use crate::{
     CellRef, CellStateRef, ColumnId, CorruptFragment, Position, ReadCommand, Tombstone, spelling,
@@ -89,6 +89,19 @@ impl CellSelection {
         covering: Option<Tombstone>,
         now: NowInSeconds,
     ) -> Result<Vec<u8>, CorruptFragment> {
+        self.apply_with(fragment, covering, now, |item, items| {
+            self.skip_unselected(item, items);
+        })
+    }
+
+    /// Implements [`Self::apply`]. `skip` may pass over unselected cells of the column whose item was read last.
+    fn apply_with(
+        &self,
+        fragment: &[u8],
+        covering: Option<Tombstone>,
+        now: NowInSeconds,
+        skip: impl Fn(&ItemRef<'_>, &mut Items<'_>),
+    ) -> Result<Vec<u8>, CorruptFragment> {
         let (head, mut items) = codec::open(fragment)?;
         let is_visible = |timestamp: i64| covering.is_none_or(|over| timestamp > over.deleted_at);
         let is_live = |cell: &CellRef<'_>| {
@@ -106,6 +119,9 @@ impl CellSelection {
         while needs_witnesses && let Some(item) = ahead.next()? {
             needs_witnesses =
                 !matches!(item, ItemRef::Cell(cell) if self.includes(&cell) && is_live(&cell));
+            if needs_witnesses {
+                skip(&item, &mut ahead);
+            }
         }
         let mut out = Vec::new();
         let mut writer = FragmentWriter::new(&head, &mut out);
@@ -124,8 +140,25 @@ impl CellSelection {
                 }
                 ItemRef::ColumnDeletion(..) | ItemRef::Cell(_) => {}
             }
+            if !needs_witnesses || witnessed == Some(item.key().0) {
+                skip(&item, &mut items);
+            }
         }
         Ok(out)
+    }
+
+    /// After an element, skips to the next selected element of its column, or to the end of that column.
+    fn skip_unselected(&self, item: &ItemRef<'_>, items: &mut Items<'_>) {
+        if let Self::Columns { whole, elements } = self
+            && let ItemRef::Cell(cell) = item
+            && let Some(path) = cell.path
+            && cell.column != spelling::COLUMN
+            && whole.binary_search(&cell.column).is_err()
+        {
+            let index = elements.partition_point(|(id, own)| (*id, &**own) <= (cell.column, path));
+            let next = elements.get(index).filter(|(id, _)| *id == cell.column);
+            items.skip_elements(next.map(|(_, own)| &**own));
+        }
     }
 
     fn includes(&self, cell: &CellRef<'_>) -> bool {

@@ -1,10 +1,14 @@
 //! Tests of reads that return a part of a large row.
 
 use super::*;
+use crate::fragment::samples::{any_row, any_tombstone, at_path, dead, expiring, live, update};
 use crate::key::{header_suffix, row_suffix, static_suffix};
 use crate::memory::MemoryTable;
 use crate::partition::read;
 use crate::{Cell, CellState, DataReply, Mutation, ReadTarget, Row};
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::*;
 use quorate_types::{Epoch, TableId, TokenRange};
 use uuid::Uuid;
 
@@ -145,4 +149,62 @@ fn reduced_row_has_the_selected_cells_and_is_live_like_the_whole_row() {
     assert_eq!(reduced(1, vec![], vec![]), [(SMALL, 0), (MAP, 0)], "CE2");
     assert_eq!(reduced(6, vec![SMALL], vec![]), [(MAP, 0)], "CE2");
     assert!(reduced(9, vec![SMALL], vec![]).is_empty(), "CE2");
+}
+
+#[test]
+fn only_the_first_and_the_selected_elements_of_a_collection_are_decoded() {
+    let element = |number: u16| {
+        let at = 1_000 * i64::from(number);
+        let cell = match number % 3 {
+            0 => live(MAP.0, at, b"v"),
+            1 => expiring(MAP.0, at, 100, u32::from(number) + 100, b"v"),
+            _ => dead(MAP.0, at, number.into()),
+        };
+        at_path(&path(number), cell)
+    };
+    let fragment = update((0..1_000).map(element)).encode();
+    let selection = CellSelection::of_columns(vec![SMALL], vec![(MAP, path(600))]);
+    let decoded = std::cell::Cell::new(0);
+    let reduced = selection.apply_with(&fragment, None, NowInSeconds(2), |item, items| {
+        decoded.set(decoded.get() + 1);
+        selection.skip_unselected(item, items);
+    });
+    assert_eq!(reduced.unwrap(), update([element(600)]).encode().to_vec());
+    // Both passes decode the first element of each kind. Only the second goes on after the selected one.
+    assert_eq!(decoded.get(), 7);
+}
+
+/// Generates rows with several elements in each of a few collections.
+fn any_row_with_collections() -> impl Strategy<Value = Row> {
+    let timestamp = prop_oneof![1_i64..9, any::<i64>()];
+    let element = (0_u16..4, 0_u16..12, timestamp, 0_u8..5, 98_u32..103).prop_map(
+        |(column, number, at, kind, secs)| {
+            let cell = match kind {
+                0 => dead(column, at, secs),
+                1 => expiring(column, at, 5, secs, b"expiring"),
+                2 => live(column, at, &[7; 200]),
+                _ => live(column, at, b"v"),
+            };
+            at_path(&path(number), cell)
+        },
+    );
+    (any_row(), vec(element, 0..40)).prop_map(|(mut row, elements)| {
+        row.cells.extend(elements);
+        row
+    })
+}
+
+proptest! {
+    #[test]
+    fn skipping_elements_does_not_change_a_reduced_row(
+        row in any_row_with_collections(),
+        whole in vec((0_u16..4).prop_map(ColumnId), 0..2),
+        elements in vec(((0_u16..4).prop_map(ColumnId), (0_u16..12).prop_map(path)), 0..5),
+        covering in option::weighted(0.3, any_tombstone()),
+    ) {
+        let (selection, fragment) = (CellSelection::of_columns(whole, elements), row.encode());
+        let now = NowInSeconds(100);
+        let plain = selection.apply_with(&fragment, covering, now, |_, _| {});
+        prop_assert_eq!(selection.apply(&fragment, covering, now).unwrap(), plain.unwrap());
+    }
 }
