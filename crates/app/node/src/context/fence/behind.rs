@@ -37,7 +37,9 @@ impl<W: World> Fencing<W> {
     pub(crate) fn check_for_movement(&self, planned: (TableId, Epoch)) -> Result<(), PeerFailure> {
         let is_needed = || {
             let metadata = self.cluster.current_metadata();
-            metadata.repairs_while_behind(planned.0, self.cluster.me())
+            metadata
+                .participants()
+                .repairs_while_behind(planned.0, self.cluster.me())
         };
         match self.check_not_behind(planned) {
             // A coordinator that knows the record sends this node no other read, and those of clients are checked again.
@@ -57,7 +59,11 @@ impl<W: World> Fencing<W> {
     ) -> Result<(), PeerFailure> {
         let is_stranded = || {
             let metadata = self.cluster.current_metadata();
-            metadata.are_stranded_together(planned.0, [from, self.cluster.me()])
+            metadata.catch_up.are_stranded_together(
+                metadata.topology(),
+                planned.0,
+                [from, self.cluster.me()],
+            )
         };
         match self.check_for_movement(planned) {
             Err(_) if self.is_fenced_for(from, planned.0) => Ok(()),
@@ -66,8 +72,8 @@ impl<W: World> Fencing<W> {
         }
     }
 
-    /// Lowers the future timestamps in a page that a recovery or a movement has read from this node, if the node has missed
-    /// the start of the table's `transactional_mode` and is still behind.
+    /// Lowers the future timestamps in a page that a recovery, a movement or a stranded peer has read from this node, if the
+    /// node has missed the start of the table's `transactional_mode` and is still behind.
     ///
     /// The node cannot first find out which of its rows the others lack, because that needs a fenced or dead replica. It
     /// has taken part in no transaction, so another source has the original of every row that a majority has seen, and that wins.
@@ -83,10 +89,16 @@ impl<W: World> Fencing<W> {
             let tokens = command.target.tokens();
             let replicas = metadata.replicas_in(command.table, tokens.end());
             // CU5: this node may have the only original of a transaction's write.
-            if replicas.is_some_and(|set| metadata.catch_up.is_stranded(command.table, &set)) {
+            if replicas.is_some_and(|set| metadata.catch_up.is_lost(command.table, &set)) {
                 return None;
             }
-            metadata.ceiling_while_behind(self.cluster.me(), command.table, tokens)
+            metadata.absences.ceiling_while_behind(
+                &metadata.keyspaces,
+                &metadata.catch_up,
+                self.cluster.me(),
+                command.table,
+                tokens,
+            )
         });
         let Some(ceiling) = ceiling else {
             return Ok(());

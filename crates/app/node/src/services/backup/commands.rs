@@ -1,12 +1,12 @@
 //! The operator's commands. Each validates its request and commits one metadata entry. Those that start a job return
 //! its ID without waiting for it.
 
-use super::sources::{Planner, Provenance, ResolvedSource, partial_warning, unreplaced_warning};
+use super::sources::{Planner, Provenance, ResolvedSource};
 use super::{BackupError, BackupService};
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::world::random_bytes;
-use quorate_backup::Retention;
+use quorate_backup::{Retention, partial_warning, unreplaced_warning};
 use quorate_cluster::{
     BackupChange, Change, JobOutcome, Level, Metadata, RestoreOptions, RestorePlan, RestoreSource,
     RestoreState, Schedule, Selection, StagingTable, Task, Transformation,
@@ -331,12 +331,12 @@ impl<W: World> BackupService<W> {
                 let schemas = tables
                     .iter()
                     .filter_map(|table| found.catalog.table_by_id(table.source));
-                let names = schemas
-                    .filter(|schema| schema.is_transactional())
-                    .map(|schema| schema.full_name());
-                found.warnings.extend(partial_warning(names.collect()));
+                found.warnings.extend(partial_warning(schemas));
             } else {
-                found.catalog.check_covers(&tables, has)?;
+                found
+                    .catalog
+                    .catch_up
+                    .check_covers(found.catalog.topology(), &tables, has)?;
             }
             found.bytes = tables
                 .iter()
@@ -407,7 +407,7 @@ impl<W: World> BackupService<W> {
                         allows_partial,
                     },
                     description: format!("snapshot {name}"),
-                    catalog: metadata.snapshot_catalog(epoch)?,
+                    catalog: metadata.backups.snapshot_catalog(epoch)?,
                     bytes: BTreeMap::new(),
                     archived_until_secs: None,
                     provenance: Provenance::default(),
@@ -473,7 +473,7 @@ fn check_disk_space<W: World>(
 ) -> Result<(), BackupError> {
     let mut needed: BTreeMap<HostId, u64> = BTreeMap::new();
     for (table, bytes) in tables {
-        for (range, replicas) in metadata.staging_ranges(table) {
+        for (range, replicas) in metadata.topology().staging_ranges(table) {
             for replica in replicas.natural.iter() {
                 *needed.entry(replica.host_id).or_default() +=
                     (*bytes as f64 * range.fraction()) as u64;
@@ -560,7 +560,9 @@ fn check_nodes_are_up<W: World>(
     };
     let mut down = state.waits_for.clone();
     down.retain(|host| !context.is_peer_up(*host));
-    Ok(started.check_restore_without(plan, &state.tables, &down)?)
+    Ok(started
+        .backups
+        .check_restore_without(started.topology(), plan, &state.tables, &down)?)
 }
 
 pub(super) fn parse_retention(text: &str) -> Result<Retention, BackupError> {

@@ -2,7 +2,6 @@
 
 use super::calls::FunctionCalls;
 use super::guardrails::Guardrails;
-use super::log_table::{LogTables, is_log_table, no_staleness};
 use super::report::RequestReporter;
 use super::transaction::{TransactionRunner, reads_serially};
 use super::{ReadResult, Request};
@@ -10,6 +9,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::history::{History, Observation};
 use crate::coordinator::read_path::{Freshness, NearestRequest, ReadRequest, Reader};
+use crate::services::feed::log_table::{LogTables, is_log_table, no_staleness};
 use crate::services::lwt::ROUND_READ_BYTES;
 use crate::services::transactions::snapshot_too_large;
 use crate::services::views::ViewService;
@@ -152,10 +152,12 @@ impl<W: World> SelectRunner<W> {
             let is_single = commands.len() == 1;
             let read_one = |command| self.read_one(request, &read, command, is_single);
             let mut reads = if is_log_table(&read.table) {
-                Box::pin(
-                    self.log_tables
-                        .read(request, &read, commands, execution.warnings_mut()),
-                )
+                Box::pin(self.log_tables.read(
+                    request.options,
+                    &read,
+                    commands,
+                    execution.warnings_mut(),
+                ))
                 .await
             } else if is_single {
                 vec![read_one(commands.swap_remove(0)).await]
@@ -420,6 +422,9 @@ fn fitting_count(request: &Request<'_>, results: &[ReadResult]) -> Option<usize>
         match result {
             Ok((_, _, held)) => bytes += held.bytes(),
             Err(RequestError::Overloaded(_)) => return Some(index),
+            Err(error) if share.is_some_and(|share| share.is_too_large(error)) => {
+                return Some(index);
+            }
             Err(_) => return None,
         }
         if index > 0 && share.is_some_and(|share| bytes > share.result_bytes_max()) {
