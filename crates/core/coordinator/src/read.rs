@@ -506,22 +506,17 @@ impl Read {
             .is_some_and(|partial| !self.digests_agree(partial))
     }
 
-    /// Returns whether the data replies omit different rows. A late reply to an earlier command can cause that too.
-    fn has_differing_omissions(&self) -> bool {
-        let first = self.first_data().map(|data| data.omitted);
-        self.contacts.iter().any(
-            |contact| matches!(&contact.reply, Reply::Data(data) if Some(data.omitted) != first),
-        )
-    }
-
     fn reconcile(&mut self, effects: &mut Vec<Effect>) {
         let tally = self.tally(true);
         self.received = tally.received();
         if !tally.is_satisfied() || !self.check_requirement(effects) {
             return;
         }
-        if self.has_differing_omissions() {
-            // OM2
+        let omitted = self.first_data().map(|data| data.omitted);
+        let mut replies = self.contacts.iter().map(|contact| &contact.reply);
+        if replies.any(|reply| matches!(reply, Reply::Data(data) if Some(data.omitted) != omitted))
+        {
+            // OM2. A late reply to an earlier command also leads here.
             self.command.omitted_rows_max = 0;
             return self.ask_again(true, effects);
         }

@@ -312,3 +312,50 @@ fn list_update_reads_only_its_lists_and_has_no_tombstone_limit() {
         assert_eq!(reads, 2);
     });
 }
+
+#[test]
+fn replicas_omit_deleted_rows_from_level_6_and_still_repair_them() {
+    with_nodes(2, async |cluster| {
+        cluster.create_table(2, DAY);
+        let create = "CREATE TABLE ks.q (k int, c int, PRIMARY KEY (k, c))";
+        cluster.publish(&cluster.changed(create));
+        let (one, all) = (ConsistencyLevel::One, ConsistencyLevel::All);
+        let rows: Vec<_> = (0..200).map(|c: i32| (2 * c).to_string()).collect();
+        let rows = rows.join(", ");
+        let delete = format!("DELETE FROM ks.q WHERE k = 0 AND c IN ({rows})");
+        cluster.execute(1, &delete, all).await.unwrap();
+        let insert = "INSERT INTO ks.q (k, c) VALUES (0, 1000)";
+        cluster.execute(1, insert, all).await.unwrap();
+        // Reads the head, and returns how many rows each request let the other node omit.
+        let read_head = async || {
+            cluster.take_calls();
+            let select = "SELECT c FROM ks.q WHERE k = 0 LIMIT 1";
+            let Outcome::Rows(found) = cluster.execute(1, select, all).await.unwrap().outcome
+            else {
+                panic!("no rows")
+            };
+            let head = Bytes::copy_from_slice(&1_000_i32.to_be_bytes());
+            assert_eq!(found.rows, [[Some(head)]]);
+            let mut limits = Vec::new();
+            for (.., request) in cluster.take_calls() {
+                if let PeerRequest::Read(bytes) | PeerRequest::ReadDigest(bytes) = request {
+                    limits.push(ReadCommand::decode(bytes).unwrap().omitted_rows_max);
+                }
+            }
+            limits
+        };
+        assert_eq!(read_head().await, [0]);
+        cluster.finalize();
+        assert_eq!(read_head().await, [u32::MAX]);
+
+        // Node 2 misses a deletion near the head, and then one far from it. It has neither row.
+        for (c, limits) in [(399, &[u32::MAX, 136][..]), (11, &[u32::MAX, 137, 0][..])] {
+            cluster.set_up(2, false);
+            let delete = format!("DELETE FROM ks.q WHERE k = 0 AND c = {c}");
+            cluster.execute(1, &delete, one).await.unwrap();
+            cluster.set_up(2, true);
+            assert_eq!(read_head().await, limits);
+            assert_eq!(read_head().await, [u32::MAX], "node 2 was repaired");
+        }
+    });
+}
