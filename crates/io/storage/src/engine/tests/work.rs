@@ -131,6 +131,67 @@ fn reading_a_queue_does_not_revisit_earlier_trims() {
     }
 }
 
+/// Reads the first live row, and lets the reply omit the dead ones before it.
+fn queue_head(reversed: bool) -> ReadCommand {
+    let mut command = partition(reversed).for_client(u32::MAX);
+    command.limits.rows = 1;
+    command.omitted_rows_max = u32::MAX;
+    command
+}
+
+#[test]
+fn reading_a_queue_does_not_revisit_deleted_or_expired_rows() {
+    for direction in [1, -1] {
+        let (engine, _dir) = start();
+        for round in 0..100 {
+            let dead = (round * 10..round * 10 + 10).map(|n| match n % 2 {
+                0 => delete(KEY, row_suffix(&clustering(n * direction)), 2),
+                _ => expired_row(KEY, n * direction).into(),
+            });
+            let head = insert(1, KEY, (round * 10 + 10) * direction, b"v", 1);
+            apply_all(&engine, dead.chain([head]));
+            expect_rows(&engine, &queue_head(direction < 0), 1, 30);
+        }
+    }
+}
+
+#[test]
+fn changes_within_skipped_dead_rows_are_seen() {
+    let (engine, _dir) = start();
+    let row = |c| row_suffix(&clustering(c));
+    let (mut command, plain) = (queue_head(false), partition(false).for_client(u32::MAX));
+    command.limits.rows = u32::MAX;
+    // Checks the next read and a repeated one. Returns the number of tombstones.
+    let check = |live: usize, steps_max: u64| {
+        expect_rows(&engine, &command, live, steps_max);
+        expect_rows(&engine, &command, live, 80);
+        let [reply, whole] =
+            [&command, &plain].map(|one| block_on(engine.read(one.clone())).unwrap());
+        assert_eq!(reply.scanned, whole.scanned);
+        whole.scanned.tombstones
+    };
+    apply_all(&engine, (0..3_000).map(|c| delete(KEY, row(2 * c), 5)));
+    assert_eq!(check(0, 3_020), 3_000);
+    apply(&engine, insert(1, KEY, 1_000, b"older", 4));
+    assert_eq!(check(0, 600), 3_000);
+    apply(&engine, insert(1, KEY, 2_000, b"newer", 6));
+    check(1, 600);
+    apply(&engine, insert(1, KEY, 3_001, b"between", 1));
+    check(2, 600);
+    apply(&engine, delete_range(4_000, 4_198, 7));
+    assert_eq!(check(2, 1_200), 2_901);
+
+    let page = PartitionData {
+        key: KEY.into(),
+        entries: insert(1, KEY, 5_001, b"ingested", 1).entries.clone(),
+    };
+    ingest_pages(&engine, (table_id(1), Epoch(1)), [vec![page]]).unwrap();
+    check(3, 3_100);
+    let policy = PurgePolicy::after_gc_grace(quorate_types::NowInSeconds(5_000));
+    block_on(engine.sweep(table_id(1), TokenRange::FULL, policy)).unwrap();
+    assert_eq!(check(3, 20), 0);
+}
+
 #[test]
 fn a_point_read_skips_the_range_tombstones_of_other_rows() {
     let (engine, _dir) = start();
@@ -340,6 +401,45 @@ fn a_hot_row_is_collapsed_whether_or_not_it_is_read() {
         block_on(open(dir.path(), &[schema(1, 100)]).0.read(point(1, KEY, 0))),
         before
     );
+}
+
+#[test]
+fn only_writes_at_the_token_of_a_deletion_or_an_element_are_merged() {
+    let (mut engine, dir) = start();
+    let row = || row_suffix(&clustering(0));
+    apply(&engine, delete(b"deleted", row(), 1));
+    // The value is large, because RocksDB can store such values in another way.
+    let (mut write, mut element) = (mutation(1, b"element"), live_row(&[7; 100 << 10], 1));
+    element.cells[0].column = quorate_data::ColumnId(9);
+    element.cells[0].path = Some(Bytes::from_static(b"path"));
+    write.insert(row(), &element);
+    apply(&engine, write.into());
+    let page = PartitionData {
+        key: Bytes::from_static(b"ingested"),
+        entries: delete(b"ingested", row(), 1).entries.clone(),
+    };
+    ingest_pages(&engine, (table_id(1), Epoch(1)), [vec![page]]).unwrap();
+    for round in 1..5 {
+        let stored = |key: &[u8]| {
+            apply(&engine, insert(1, key, 0, b"v", 2 * round));
+            let reply = block_on(engine.read(point(1, key, 0))).unwrap();
+            Row::decode(&reply.partitions[0].entries[0].fragment).unwrap()
+        };
+        assert!(stored(b"deleted").deletion.is_some());
+        assert!(stored(b"ingested").deletion.is_some());
+        assert_eq!(stored(b"element").cells.len(), 2);
+        apply(&engine, insert(1, KEY, 0, b"v", 2 * round + 1));
+        assert_eq!(operands(&engine), 0, "round {round}");
+        // The next round starts after a crash, with new files, or with compacted files.
+        if round > 1 {
+            block_on(engine.flush(None)).unwrap();
+        }
+        if round > 2 {
+            block_on(engine.compact(table_id(1))).unwrap();
+        }
+        drop(engine);
+        engine = open(dir.path(), &[schema(1, 100)]).0;
+    }
 }
 
 #[test]
