@@ -777,6 +777,14 @@ impl quorate_engine::Rows for TestEngine {
         Either::Right(ready(stored.apply(&mutation)))
     }
 
+    fn apply_group(
+        &self,
+        mutations: Vec<EncodedMutation>,
+    ) -> impl Future<Output = Vec<Result<bool, EngineError>>> + Send + 'static {
+        let writes = mutations.into_iter().map(|one| self.apply(one));
+        join_all(writes.map(|applied| applied.map(|result| result.map(|()| false))))
+    }
+
     fn read(
         &self,
         command: ReadCommand,

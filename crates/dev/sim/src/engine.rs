@@ -204,7 +204,10 @@ impl SimEngine {
             drop(state.queues.take_syncing());
         }
         for jobs in state.queues.take_syncing() {
-            let survivors = state.rng.index(jobs.len() + 1);
+            let mut survivors = state.rng.index(jobs.len() + 1);
+            while jobs.get(survivors).is_some_and(|job| job.continues_group) {
+                survivors -= 1;
+            }
             let mut disk = lock(&self.0.disk);
             for job in jobs.into_iter().take(survivors) {
                 drop(job.effect.apply_effect(&mut disk));
@@ -241,17 +244,22 @@ impl SimEngine {
         kind: QueueKind,
         effect: Effect,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + use<> {
+        let answer = self.admit(&effect).map(|()| self.enqueue(kind, effect));
+        async move { answer?.await.unwrap_or_else(|_| Err(EngineError::Closed)) }
+    }
+
+    /// Fails if the engine is closed, or the disk too full for a change.
+    fn admit(&self, effect: &Effect) -> Result<(), EngineError> {
         let profile = *lock(&self.0.profile);
         let is_full =
             profile.is_full || profile.is_at_reserve && !matches!(effect, Effect::Blob(..));
-        let answer = if lock(&self.0.state).closed {
+        if lock(&self.0.state).closed {
             Err(EngineError::Closed)
         } else if is_full && effect.needs_disk_space(lock(&self.0.state).is_starting) {
             Err(EngineError::DiskFull(DISK_FULL.to_owned()))
         } else {
-            Ok(self.enqueue(kind, effect))
-        };
-        async move { answer?.await.unwrap_or_else(|_| Err(EngineError::Closed)) }
+            Ok(())
+        }
     }
 
     fn read_latency(&self) -> Duration {
@@ -368,6 +376,30 @@ impl quorate_engine::Rows for SimEngine {
                 (true, _) => Ok(()),
                 (false, synced) => synced.await,
             }
+        }
+    }
+
+    fn apply_group(
+        &self,
+        mutations: Vec<EncodedMutation>,
+    ) -> impl Future<Output = Vec<Result<bool, EngineError>>> + Send + 'static {
+        let count = mutations.len();
+        let checked = mutations.iter().try_for_each(|one| self.check_write(one));
+        let effects: Vec<_> = mutations.into_iter().map(Effect::Write).collect();
+        let queued = checked
+            .and_then(|()| effects.iter().try_for_each(|one| self.admit(one)))
+            .map(|()| self.enqueue_group(effects));
+        async move {
+            let answers = match queued {
+                Ok(answers) => answers,
+                Err(refused) => return vec![Err(refused); count],
+            };
+            let mut results = Vec::with_capacity(count);
+            for answer in answers {
+                let result = answer.await.unwrap_or(Err(EngineError::Closed));
+                results.push(result.map(|()| false));
+            }
+            results
         }
     }
 

@@ -9,6 +9,7 @@
 //! record  length u32 | crc32(length) u32 | payload | crc32(payload) u32           12 + n bytes
 //! synced  ffffffff   | crc32         u32 | own offset u32              | crc32 u32    16 bytes
 //! closed  fffffffe   | crc32         u32 | own offset u32 | successor u64 | crc32     24 bytes
+//! group   fffffffd   | crc32         u32 | own offset u32 | records u32   | crc32     20 bytes
 //! end     eight zero bytes
 //! ```
 
@@ -23,6 +24,8 @@ pub(crate) const RECORD_OVERHEAD: u32 = 12;
 pub(crate) const SYNCED_BYTES: u32 = 16;
 /// Bytes of the mark that ends a segment and names the next one.
 pub(crate) const CLOSED_BYTES: u32 = 24;
+/// Bytes of the mark that precedes a group: records that are replayed only together.
+pub(crate) const GROUP_BYTES: u32 = 20;
 /// Follows the last record until the next one overwrites it.
 pub(crate) const TERMINATOR: [u8; 8] = [0; 8];
 /// The smallest segment.
@@ -41,12 +44,13 @@ pub(crate) const RECORD_FILE_MAGIC: [u8; 8] = *b"QUORRECS";
 
 const SYNCED: u32 = 0xffff_ffff;
 const CLOSED: u32 = 0xffff_fffe;
+const GROUP: u32 = 0xffff_fffd;
 
 /// Space that a segment keeps free after its last record, for one mark of each kind.
 pub(crate) const RESERVE_BYTES: u32 = SYNCED_BYTES + CLOSED_BYTES;
 
 const _: () = assert!(
-    PAYLOAD_BYTES_MAX < CLOSED,
+    PAYLOAD_BYTES_MAX < GROUP,
     "a length is never taken for a mark"
 );
 const _: () = assert!(
@@ -136,6 +140,26 @@ pub(crate) fn encode_closed(salt: &Salt, offset: u32, successor: u64, out: &mut 
     encode_mark(salt, CLOSED, &body, out);
 }
 
+pub(crate) fn encode_group(salt: &Salt, offset: u32, records: u32, out: &mut Vec<u8>) {
+    let body = (u64::from(offset) << 32) | u64::from(records);
+    encode_mark(salt, GROUP, &body.to_be_bytes(), out);
+}
+
+/// Returns the size of a group with these payloads, including its mark.
+pub(crate) fn group_bytes(payloads: &[&[u8]]) -> usize {
+    let frame_bytes = |payload: &&[u8]| payload.len() + RECORD_OVERHEAD as usize;
+    GROUP_BYTES as usize + payloads.iter().map(frame_bytes).sum::<usize>()
+}
+
+/// Returns whether this many intact records follow each other from `offset` on.
+pub(crate) fn has_records(bytes: &[u8], offset: usize, records: u32, salt: &Salt) -> bool {
+    let end = (0..records).try_fold(offset, |at, _| match frame_at(bytes, at, salt) {
+        Frame::Record { next, .. } => Some(next),
+        _ => None,
+    });
+    end.is_some()
+}
+
 fn encode_mark(salt: &Salt, kind: u32, body: &[u8], out: &mut Vec<u8>) {
     let kind = kind.to_be_bytes();
     out.extend_from_slice(&kind);
@@ -153,6 +177,8 @@ pub(crate) enum Frame {
     Synced { next: usize },
     /// A closing mark: the log continues in segment `successor`.
     Closed { successor: u64 },
+    /// A group mark: this many following records count only if all of them are intact.
+    Group { records: u32, next: usize },
     /// The end of the written data.
     End,
     /// Bytes that are not a valid frame.
@@ -167,6 +193,7 @@ pub(crate) fn body_bytes(head: [u8; 8], salt: &Salt) -> Option<u32> {
     let body = match length {
         SYNCED => SYNCED_BYTES - RECORD_OVERHEAD,
         CLOSED => CLOSED_BYTES - RECORD_OVERHEAD,
+        GROUP => GROUP_BYTES - RECORD_OVERHEAD,
         1..=PAYLOAD_BYTES_MAX => length,
         _ => return None,
     };
@@ -218,7 +245,7 @@ fn whole_frame(rest: &[u8], head: [u8; 8], offset: usize, salt: &Salt) -> Option
     }
     let next = offset + 12 + length;
     let kind = u32_at(rest, 0)?;
-    if kind != SYNCED && kind != CLOSED {
+    if kind <= PAYLOAD_BYTES_MAX {
         return Some(Frame::Record {
             payload: offset + 8..offset + 8 + length,
             next,
@@ -230,6 +257,10 @@ fn whole_frame(rest: &[u8], head: [u8; 8], offset: usize, salt: &Salt) -> Option
     }
     match kind {
         SYNCED => Some(Frame::Synced { next }),
+        GROUP => Some(Frame::Group {
+            records: u32_at(body, 4)?,
+            next,
+        }),
         _ => Some(Frame::Closed {
             successor: u64_at(body, 4)?,
         }),
@@ -270,6 +301,7 @@ pub(crate) fn scan(bytes: &[u8], offset: usize, salt: &Salt) -> ScanResult {
                     found.synced = true;
                     CLOSED_BYTES as usize
                 }
+                Frame::Group { next, .. } => next - at,
                 Frame::End | Frame::Bad => 1,
             },
         };

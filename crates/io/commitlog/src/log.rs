@@ -6,6 +6,7 @@
 //! # Invariants
 //!
 //! * **L6** After a write or a sync failed nothing is written or synced again.
+//! * **L12** The records of a group are replayed all or not at all.
 
 use crate::disk::{Directory, Disk, DiskFile};
 use crate::frame::{self, HEADER_BYTES, RECORD_OVERHEAD, RESERVE_BYTES, Salt, TERMINATOR};
@@ -168,6 +169,32 @@ impl CommitLog {
                 .request(&mut self.next_id, &mut self.spares);
         }
         Ok(position)
+    }
+
+    /// Appends records of which a crash leaves all or none (**L12**). Returns the position of the first, from which
+    /// [`LogPosition::next_in_group`] gives the others. The whole group has the size limit of one record.
+    pub fn append_group(&mut self, payloads: &[&[u8]]) -> Result<LogPosition, LogError> {
+        self.check_poison()?;
+        let bytes = frame::group_bytes(payloads);
+        let bytes_max = self.config.record_bytes_max() as usize;
+        if payloads.is_empty() || payloads.iter().any(|payload| payload.is_empty()) {
+            return Err(LogError::EmptyRecord);
+        }
+        if bytes > bytes_max {
+            return Err(LogError::Oversized { bytes, bytes_max });
+        }
+        // With this space, no record of the group starts a new segment or fails without poisoning the log.
+        if self.active.end + bytes as u32 + RESERVE_BYTES > self.active.allocated {
+            self.allocate(bytes as u32 + RESERVE_BYTES)?;
+        }
+        let (offset, records) = (self.active.end, payloads.len() as u32);
+        frame::encode_group(&self.active.salt, offset, records, &mut self.buffer);
+        self.active.end += frame::GROUP_BYTES;
+        let first = self.end();
+        for payload in payloads {
+            self.append(payload)?;
+        }
+        Ok(first)
     }
 
     /// Claims disk space for `bytes` more, in the next segment if necessary. A full disk must fail the append here,

@@ -2,6 +2,7 @@
 //!
 //! Defines their order and their twelve-byte encoding.
 
+use crate::frame::RECORD_OVERHEAD;
 use std::fmt;
 
 /// A position in the log: the segment's id, then the offset of a record's start within it.
@@ -30,6 +31,15 @@ impl LogPosition {
         segment.copy_from_slice(&self.segment.to_be_bytes());
         offset.copy_from_slice(&self.offset.to_be_bytes());
         bytes
+    }
+
+    /// Returns the position of the next record of a group, given the payload of the one at this position.
+    #[must_use]
+    pub const fn next_in_group(self, payload: &[u8]) -> Self {
+        Self {
+            segment: self.segment,
+            offset: self.offset + payload.len() as u32 + RECORD_OVERHEAD,
+        }
     }
 
     /// Returns a number that sorts like the position, for the first 2^32 segments.

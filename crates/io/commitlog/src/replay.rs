@@ -137,7 +137,7 @@ impl Current {
                     let payload = self.bytes.slice(payload);
                     return Some(Ok(ReplayRecord { position, payload }));
                 }
-                Frame::Synced { next } => self.at = next,
+                Frame::Synced { next } | Frame::Group { next, .. } => self.at = next,
                 Frame::Closed { .. } | Frame::End | Frame::Bad => {
                     let kind = CorruptionKind::Record;
                     let damage = LogCorruption {

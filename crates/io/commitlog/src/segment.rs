@@ -238,7 +238,13 @@ impl Content {
                     content.payload_bytes += payload.len() as u64;
                     at = next;
                 }
-                Frame::Synced { next } => at = next,
+                // The segment ends before an incomplete group, whose mark the closing mark will overwrite (L12).
+                Frame::Group { records, next }
+                    if !frame::has_records(bytes, next, records, &salt) =>
+                {
+                    break true;
+                }
+                Frame::Synced { next } | Frame::Group { next, .. } => at = next,
                 Frame::Closed { successor } => {
                     content.end = at as u32;
                     content.ending = SegmentEnd::Closed { successor };

@@ -77,7 +77,7 @@ impl Tail {
                             ));
                             next
                         }
-                        Frame::Synced { next } => next,
+                        Frame::Synced { next } | Frame::Group { next, .. } => next,
                         _ if offset == start => return Err(io::ErrorKind::InvalidData.into()),
                         // The buffer may end within this frame.
                         _ => break,

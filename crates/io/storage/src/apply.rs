@@ -54,7 +54,24 @@ const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
 pub(crate) enum Item {
     /// Boxed, because an item is moved many times.
     Write(Box<Write>),
+    /// Writes of which a crash leaves all or none.
+    Group(Box<[Box<Write>]>),
     Control(Control),
+}
+
+impl Item {
+    /// Answers an item that is not applied.
+    pub(crate) fn refuse(self, error: EngineError) {
+        match self {
+            Self::Write(write) => write.ack.answer(Err(error)),
+            Self::Group(writes) => {
+                for write in writes {
+                    write.ack.answer(Err(error.clone()));
+                }
+            }
+            Self::Control(control) => control.refuse(error),
+        }
+    }
 }
 
 /// A mutation that was prepared on its caller's thread.
@@ -62,6 +79,18 @@ pub(crate) struct Write {
     pub(crate) table: Arc<Table>,
     pub(crate) entries: PreparedEntries,
     pub(crate) ack: Ack,
+}
+
+impl Write {
+    /// Returns the size of the mutation and its index entries.
+    fn stored_bytes(&self) -> usize {
+        self.entries.mutation.bytes().len() + self.entries.derived_bytes()
+    }
+
+    /// Returns the memory that the write counts for in the queue.
+    fn queued_bytes(&self) -> usize {
+        size_of::<Self>() + 2 * self.stored_bytes() + 64 * self.entries.mutation.entries.len()
+    }
 }
 
 /// Applies the commit log's batches to RocksDB.
@@ -138,6 +167,18 @@ impl ApplySink {
                         (Arc::clone(&write.table), write.table.handle(&state.db))
                     });
                     self.stage(write, position, family.as_ref());
+                }
+                Item::Group(writes) => {
+                    let mut next = position;
+                    for write in writes {
+                        let position = next;
+                        next = position.next_in_group(write.entries.mutation.bytes());
+                        current.take_if(|(table, _)| !Arc::ptr_eq(table, &write.table));
+                        let (_, family) = current.get_or_insert_with(|| {
+                            (Arc::clone(&write.table), write.table.handle(&state.db))
+                        });
+                        self.stage(write, position, family.as_ref());
+                    }
                 }
                 Item::Control(control) => {
                     // The operation may replace the column family.
@@ -310,26 +351,33 @@ impl Sink for ApplySink {
     fn payload(item: &Item) -> Option<&[u8]> {
         match item {
             Item::Write(write) => Some(write.entries.mutation.bytes()),
+            Item::Group(writes) => Some(writes.first()?.entries.mutation.bytes()),
             Item::Control(_) => None,
         }
     }
 
+    fn group(item: &Item) -> Option<Vec<&[u8]>> {
+        let Item::Group(writes) = item else {
+            return None;
+        };
+        let payloads = writes.iter().map(|write| &**write.entries.mutation.bytes());
+        Some(payloads.collect())
+    }
+
     fn queued_bytes(item: &Item) -> usize {
         match item {
-            Item::Write(write) => {
-                let entries = write.entries.mutation.entries.len();
-                let bytes = write.entries.mutation.bytes().len() + write.entries.derived_bytes();
-                size_of::<Write>() + 2 * bytes + 64 * entries
-            }
+            Item::Write(write) => write.queued_bytes(),
+            Item::Group(writes) => writes.iter().map(|write| write.queued_bytes()).sum(),
             Item::Control(_) => size_of::<Item>(),
         }
     }
 
     fn is_long(item: &Item) -> bool {
         match item {
-            Item::Write(write) => {
-                let entries = &write.entries;
-                entries.mutation.bytes().len() + entries.derived_bytes() > QUICK_BYTES_MAX
+            Item::Write(write) => write.stored_bytes() > QUICK_BYTES_MAX,
+            Item::Group(writes) => {
+                let sizes = writes.iter().map(|write| write.stored_bytes());
+                sizes.sum::<usize>() > QUICK_BYTES_MAX
             }
             Item::Control(_) => true,
         }
@@ -338,6 +386,7 @@ impl Sink for ApplySink {
     fn must_sync(item: &Item) -> bool {
         match item {
             Item::Write(write) => write.entries.mutation.must_sync(),
+            Item::Group(writes) => writes.iter().any(|one| one.entries.mutation.must_sync()),
             // A control operation may rely on all earlier writes being durable.
             Item::Control(_) => true,
         }
@@ -365,10 +414,7 @@ impl Sink for ApplySink {
                 self.state.health.poison(&failure);
             }
             for item in items {
-                match item {
-                    Item::Write(write) => write.ack.answer(Err(failure.clone())),
-                    Item::Control(control) => control.refuse(failure.clone()),
-                }
+                item.refuse(failure.clone());
             }
             return Applied::Now;
         }

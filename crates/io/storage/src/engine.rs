@@ -3,6 +3,7 @@
 //! This module starts and stops the engine's threads and delegates each operation: writes to `apply`, reads to `read`,
 //! tombstone GC to `sweep` and hints to `hints`. Rare, long operations each run on a thread of their own.
 
+mod group;
 mod ingestion;
 mod schema;
 
@@ -338,6 +339,14 @@ impl quorate_engine::Rows for DiskEngine {
         let (done, answer) = oneshot::channel();
         self.apply_with_callback(mutation, |result, _| drop(done.send(result)));
         answered(answer)
+    }
+
+    fn apply_group(
+        &self,
+        mutations: Vec<EncodedMutation>,
+    ) -> impl Future<Output = Vec<Result<bool, EngineError>>> + Send + 'static {
+        let answers = self.submit_group(mutations);
+        group::results(answers)
     }
 
     fn read(

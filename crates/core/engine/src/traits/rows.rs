@@ -16,6 +16,16 @@ pub trait Rows: Send + Sync + 'static {
         mutation: EncodedMutation,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static;
 
+    /// Like [`Rows::apply`] for several mutations, of which a crash or a refusal leaves all or none. Only those whose
+    /// table is dropped or truncated meanwhile can fail alone. Together they have the size limit of one mutation.
+    ///
+    /// Each successful result says whether the table may hold newer data for one of the mutation's rows. The commit
+    /// log's format for this belongs to level 6.
+    fn apply_group(
+        &self,
+        mutations: Vec<EncodedMutation>,
+    ) -> impl Future<Output = Vec<Result<bool, EngineError>>> + Send + 'static;
+
     /// Executes a read.
     fn read(
         &self,

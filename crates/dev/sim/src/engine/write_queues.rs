@@ -62,6 +62,8 @@ pub(super) enum Effect {
 pub(super) struct Job {
     pub(super) effect: Effect,
     done: oneshot::Sender<Result<(), EngineError>>,
+    /// Whether the preceding job survives a crash only together with this one.
+    pub(super) continues_group: bool,
 }
 
 #[derive(Default)]
@@ -196,22 +198,51 @@ impl SimEngine {
         effect: Effect,
     ) -> oneshot::Receiver<Result<(), EngineError>> {
         let (done, answer) = oneshot::channel();
+        let job = Job {
+            effect,
+            done,
+            continues_group: false,
+        };
+        self.enqueue_jobs(kind, vec![job]);
+        answer
+    }
+
+    /// Like [`Self::enqueue`], for changes of which a crash leaves all or none.
+    pub(super) fn enqueue_group(
+        &self,
+        effects: Vec<Effect>,
+    ) -> Vec<oneshot::Receiver<Result<(), EngineError>>> {
+        let (mut jobs, mut answers) = (Vec::new(), Vec::new());
+        for effect in effects {
+            let (done, answer) = oneshot::channel();
+            jobs.push(Job {
+                effect,
+                done,
+                continues_group: !answers.is_empty(),
+            });
+            answers.push(answer);
+        }
+        self.enqueue_jobs(QueueKind::Log, jobs);
+        answers
+    }
+
+    fn enqueue_jobs(&self, kind: QueueKind, jobs: Vec<Job>) {
+        let writes_to = |job: &Job, table: TableId| matches!(&job.effect, Effect::Write(mutation) if mutation.table == table);
         let is_idle = {
             let mut state = lock(&self.0.state);
             if let Some(delayed) = &mut state.queues.delayed
-                && matches!(&effect, Effect::Write(mutation) if mutation.table == delayed.table)
+                && jobs.iter().any(|job| writes_to(job, delayed.table))
             {
-                delayed.jobs.push(Job { effect, done });
-                return answer;
+                delayed.jobs.extend(jobs);
+                return;
             }
             let queue = state.queues.of(kind);
-            queue.waiting.push(Job { effect, done });
+            queue.waiting.extend(jobs);
             queue.syncing.is_empty()
         };
         if is_idle {
             self.start_sync(kind);
         }
-        answer
     }
 
     /// Stops further writes to a table just before the queue, as if their threads were preempted. Unlike on a stalled

@@ -213,6 +213,67 @@ fn a_log_cut_at_every_byte_of_its_last_two_records_replays_the_exact_prefix() {
     }
 }
 
+/// Appends a group with payloads of `sizes` bytes.
+fn append_group(log: &mut CommitLog, sizes: &[usize]) -> Records {
+    let payloads: Vec<Vec<u8>> = sizes.iter().map(|size| vec![0x5a; *size]).collect();
+    let slices: Vec<&[u8]> = payloads.iter().map(Vec::as_slice).collect();
+    let mut position = log.append_group(&slices).unwrap();
+    let mut records = Records::new();
+    for payload in payloads {
+        let next = position.next_in_group(&payload);
+        records.push((position, payload));
+        position = next;
+    }
+    records
+}
+
+/// **L12**.
+#[test]
+fn a_group_that_is_cut_or_has_a_hole_at_any_byte_is_not_replayed() {
+    let disk = SimulatedDisk::default();
+    let mut log = open(&disk).log;
+    let mut records = append(&mut log, 0, &[20]);
+    log.sync().unwrap();
+    let start = log.end().offset as usize;
+    records.extend(append_group(&mut log, &[5, 9, 7]));
+    log.write_buffered().unwrap();
+    let whole = disk.content(&segment_name(1));
+    let end = log.end().offset as usize;
+    for at in start..end {
+        let mut flipped = whole.clone();
+        flipped[at] ^= 1;
+        for bytes in [&whole[..at], &flipped[..]] {
+            let disk = disk.killed();
+            disk.set_content(&segment_name(1), bytes);
+            check_prefix_and_go_on(&disk, &records[..1]);
+        }
+    }
+    check_prefix_and_go_on(&disk.killed(), &records);
+
+    // Once the group is synced, a missing part of it is corruption.
+    log.sync().unwrap();
+    let (disk, mut bytes) = (disk.killed(), disk.content(&segment_name(1)));
+    bytes[end - 1] ^= 1;
+    disk.set_content(&segment_name(1), &bytes);
+    assert_eq!(refused(&disk).position.offset as usize, start);
+}
+
+#[test]
+fn a_group_stays_in_one_segment_and_has_the_limit_of_a_record() {
+    let disk = SimulatedDisk::default();
+    let mut log = open(&disk).log;
+    let mut records = append(&mut log, 0, &[150, 150]);
+    let end = log.end();
+    let large = [1_u8; 101];
+    let oversized = log.append_group(&[&large, &large]);
+    assert!(matches!(oversized, Err(LogError::Oversized { .. })));
+    assert_eq!(log.end(), end);
+    records.extend(append_group(&mut log, &[50, 100]));
+    assert_eq!((records[1].0.segment, records[2].0.segment), (1, 2));
+    log.sync().unwrap();
+    assert_eq!(open(&disk.killed()).records, records);
+}
+
 /// Checks that the log holds exactly `prefix`, and continues normally in a new segment.
 fn check_prefix_and_go_on(disk: &SimulatedDisk, prefix: &[(LogPosition, Vec<u8>)]) {
     let Opened {

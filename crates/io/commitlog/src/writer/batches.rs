@@ -8,7 +8,7 @@ use super::clock::Clock;
 use super::delay::GroupCommitDelay;
 use super::pipeline::{Logged, Pipeline};
 use super::{Applied, LogObserver, Queue, Shared, Sink};
-use crate::frame::{RECORD_OVERHEAD, SYNCED_BYTES};
+use crate::frame::{RECORD_OVERHEAD, SYNCED_BYTES, group_bytes};
 use crate::{CommitLog, LogError, LogPosition, SyncMode};
 use std::time::{Duration, Instant};
 
@@ -80,10 +80,11 @@ impl<S: Sink> Batches<S> {
         }
         let (begun, count) = (self.clock.now(), items.len());
         let left_bytes = shared.lock().bytes;
-        let payloads = items.iter().filter_map(S::payload);
-        let bytes: usize = payloads
-            .map(|payload| payload.len() + RECORD_OVERHEAD as usize)
-            .sum();
+        let frame_bytes = |item: &S::Item| match S::group(item) {
+            Some(payloads) => group_bytes(&payloads),
+            None => S::payload(item).map_or(0, |payload| payload.len() + RECORD_OVERHEAD as usize),
+        };
+        let bytes: usize = items.iter().map(frame_bytes).sum();
         if self.log.has_capacity(bytes + SYNCED_BYTES as usize) {
             self.sink_has_deferred = self.commit(items, false, shared) == Applied::Later;
         } else {
@@ -270,7 +271,10 @@ impl<S: Sink> Batches<S> {
         };
         for item in items {
             let position = match S::payload(&item) {
-                Some(payload) if appended.failure.is_none() => self.log.append(payload),
+                Some(payload) if appended.failure.is_none() => match S::group(&item) {
+                    Some(payloads) => self.log.append_group(&payloads),
+                    None => self.log.append(payload),
+                },
                 Some(_) | None => Ok(self.log.end()),
             };
             let position = match position {

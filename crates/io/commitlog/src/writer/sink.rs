@@ -14,6 +14,13 @@ pub trait Sink: Send + 'static {
     /// order matters (a control item, such as "run this closure between batches").
     fn payload(item: &Self::Item) -> Option<&[u8]>;
 
+    /// Returns the payloads of an item that is logged as a [group](CommitLog::append_group).
+    /// [`Sink::payload`] must return the first of them.
+    fn group(item: &Self::Item) -> Option<Vec<&[u8]>> {
+        let _ = item;
+        None
+    }
+
     /// Bytes this item counts for against [`WriterConfig::queue_bytes_max`]. Override it when items
     /// own memory: the default sees only the item itself.
     fn queued_bytes(item: &Self::Item) -> usize {

@@ -187,6 +187,55 @@ fn control_operations_are_synced_in_every_mode() {
 }
 
 #[test]
+fn group_is_stored_archived_and_replayed_like_separate_writes() {
+    let tables = [schema(1, 0), schema(2, 0)];
+    let writes = || {
+        vec![
+            insert(1, b"a", 1, b"new", 20),
+            insert(2, b"b", 1, b"other", 20),
+            insert(1, b"a", 1, b"old", 10),
+            insert(1, b"c", 2, b"last", 20),
+        ]
+    };
+    let outcomes = [false, true].map(|is_grouped| {
+        let dir = temp_dir();
+        let (engine, _) = open(dir.path(), &tables);
+        let from = block_on(engine.log_catalog("schema".into())).unwrap();
+        if is_grouped {
+            let results = block_on(engine.apply_group(writes()));
+            assert_eq!(results, [false, false, true, false].map(Ok));
+        } else {
+            block_on(engine.apply_many(writes())).unwrap();
+        }
+        let page = block_on(engine.read_log(from)).unwrap().unwrap();
+        let records = page.records.into_iter().map(|(record, _)| record);
+        let logged: Vec<_> = records
+            .filter(|record| matches!(record, quorate_engine::LogRecord::Mutation(_)))
+            .collect();
+        // Replay must skip only the part of the group that is in a table file.
+        block_on(engine.flush(Some(table_id(2)))).unwrap();
+        drop(engine);
+        let (engine, _) = open(dir.path(), &tables);
+        let rows = [(1, b"a", 1), (2, b"b", 1), (1, b"c", 2)];
+        let values = rows.map(|(table, key, c)| value(&engine, table, key, c).unwrap());
+        (logged, values)
+    });
+    assert_eq!(outcomes[0], outcomes[1]);
+    assert_eq!(outcomes[1].0.len(), 4);
+}
+
+#[test]
+fn group_with_a_refused_mutation_writes_nothing() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+    let writes = [1, 9, 1].map(|table| insert(table, b"k", 1, b"v", 1));
+    let results = block_on(engine.apply_group(writes.into()));
+    let refused = Err(EngineError::UnknownTable(table_id(9)));
+    assert_eq!(results, vec![refused; 3]);
+    assert_eq!(value(&engine, 1, b"k", 1), None);
+}
+
+#[test]
 fn apply_many_returns_one_result() {
     let dir = temp_dir();
     let (engine, _) = open(dir.path(), &[schema(1, 0)]);
