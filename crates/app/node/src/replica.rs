@@ -27,6 +27,7 @@ mod superseded;
 mod trailer;
 pub(crate) mod urgent_sweeps;
 pub(crate) mod watermarks;
+pub(crate) mod write_group;
 mod write_kind;
 
 use crate::World;

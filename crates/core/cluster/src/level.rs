@@ -62,6 +62,8 @@ impl Level {
     pub const DECIDED_PARTS: Self = Self(6);
     /// The first level at which every repair decides the open Paxos proposals, and its checkpoint records that.
     pub const PAXOS_REPAIR: Self = Self(6);
+    /// The first level at which the commit log has groups of records, which replace the batch log of a lone replica.
+    pub const LOG_GROUPS: Self = Self(6);
     /// The first level at which a read can ask for a part of a large row, or for the growth that a write would cause.
     pub const LARGE_ROWS: Self = Self(6);
     /// The first level at which nodes gossip the peers that they do not reach.

@@ -12,7 +12,10 @@
 //! * **BL3** A mutation is sent with the plan under which its batch was logged, so a `TRUNCATE` invalidates the logged
 //!   and the sent copy alike.
 //! * **BL4** A node logs no batch that writes to a table that it knows to be transactional.
+//! * **BL5** A batch bypasses the log only if that would be on the only replica of all its mutations. The commit log
+//!   then keeps all of them or none.
 
+mod local;
 mod rebuild;
 
 use crate::World;
@@ -26,6 +29,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use local::LocalBatch;
 use quorate_cluster::{BehindReason, Metadata, NodeState, batches_table_id};
 use quorate_coordinator::{Receipt, batch_log_replicas};
 use quorate_data::read::live_rows;
@@ -155,6 +159,11 @@ impl<W: World> Writer<W> {
         refusal: impl FnOnce() -> AttemptError + Send,
     ) -> Result<Option<Box<Receipt>>, AttemptError> {
         let replicas = self.batch_log_replicas(request, &[])?;
+        if let Some(local) = LocalBatch::of(self, request, &planned, &replicas)
+            && let Some(superseded) = local.apply(&planned).await?
+        {
+            return local.report(planned, superseded).await;
+        }
         let key = Bytes::copy_from_slice(&self.context.world.random().to_be_bytes());
         let timestamp = request.timestamp.micros();
         let encoded = planned.iter().map(|planned| &planned.hint.mutation);

@@ -37,6 +37,7 @@ use quorate_lwt::accept::{has_no_local_replica, needs_quorum_too};
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token, WriteTimestamp, WriteType,
 };
+use quorate_verify::Superseded;
 use receipt::{WriteDetails, superseded_receipt};
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,6 +98,16 @@ pub(crate) struct PlannedWrite {
     /// Whether the write awaits all live replicas. Any of them may lead the next increment, and would lose it in a
     /// shard that the others have deleted.
     deletes_counters: bool,
+}
+
+impl PlannedWrite {
+    /// Marks a write whose only replica is this node as applied, so that it is acknowledged at once.
+    pub(super) fn already_applied(self, superseded: Option<Superseded>) -> Self {
+        Self {
+            kind: WriteKind::Applied(superseded.map(Box::new)),
+            ..self
+        }
+    }
 }
 
 /// Coordinates writes, including logged batches and the view entries that a write requires.

@@ -86,6 +86,19 @@ impl<W: World> SupersededCheck<W> {
         })
     }
 
+    /// Checks an applied write, unless it is only a suspect and exceeds their rate.
+    pub(super) async fn check(
+        self: &Arc<Self>,
+        mutation: EncodedMutation,
+        is_requested: bool,
+    ) -> Option<Superseded> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        // The caller may have been dropped.
+        let on_complete = move |checked: Acknowledgement| drop(reply_tx.send(checked));
+        self.start(mutation, is_requested, Box::new(on_complete));
+        reply_rx.await.ok()?.ok()?
+    }
+
     /// Starts the check on a task of its own, because the caller may be the commit log's thread.
     #[cold]
     fn start(

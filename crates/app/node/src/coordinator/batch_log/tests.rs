@@ -576,3 +576,101 @@ fn search_waits_for_a_batch_that_was_checked_but_is_not_queued_yet() {
         assert!(!has_replayed.unwrap());
     });
 }
+
+/// **BL5**.
+#[test]
+fn only_a_lone_replica_bypasses_the_batch_log() {
+    for (nodes, replicas, is_finalized, is_logged) in [
+        (1, 1, true, false),
+        (1, 1, false, true),
+        (2, 1, true, true),
+        (2, 2, true, true),
+    ] {
+        with_nodes(nodes, async |cluster| {
+            if is_finalized {
+                cluster.finalize();
+            }
+            let table = cluster.create_table(replicas, WEEK);
+            if replicas == 2 {
+                // The coordinator uses its own log, but another replica lacks the batch.
+                cluster.set_up(2, false);
+            }
+            let batch = twenty_rows("");
+            let written = cluster.execute(1, &batch, ConsistencyLevel::One);
+            written.await.unwrap();
+            let count = |id| -> usize {
+                let nodes = cluster.nodes();
+                nodes.iter().map(|node| node.engine().count(id)).sum()
+            };
+            assert_eq!(count(table.id), 20);
+            assert_eq!(count(batches_table_id()) > 0, is_logged, "{nodes} nodes");
+        });
+    }
+}
+
+#[test]
+fn local_batch_has_the_results_of_a_logged_one() {
+    let results = [false, true].map(|is_local| {
+        with_nodes(1, async |cluster| {
+            if is_local {
+                cluster.finalize();
+            }
+            let (table, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+            let level = ConsistencyLevel::One;
+            let newer = "INSERT INTO ks.t (k, v) VALUES (0, 7) USING TIMESTAMP 20";
+            cluster.execute(1, newer, level).await.unwrap();
+            let deletions = (0..3_i32).map(|key| {
+                let key = Bytes::copy_from_slice(&key.to_be_bytes());
+                Mutation {
+                    table: table.id,
+                    ..batch_tombstone(&key, 10, 1)
+                }
+            });
+            let writer = node.writer();
+            let request = WriteRequest {
+                wants_receipt: true,
+                ..writer.internal_write_request(&node.current_metadata(), level)
+            };
+            let written = writer.write_logged(&request, deletions.collect()).await;
+            let receipt = written.unwrap().unwrap();
+            (
+                (receipt.parts, receipt.answered, receipt.block_for),
+                receipt.superseded.map(|one| (one.written, one.winner)),
+                node.engine().count(table.id),
+            )
+        })
+    });
+    assert_eq!(results[0], results[1]);
+    assert_eq!(results[1].0.0, 3);
+}
+
+#[test]
+fn local_batch_that_stalls_or_fails_leaves_no_hint_for_a_part() {
+    for is_stalled in [false, true] {
+        with_nodes(1, async |cluster| {
+            cluster.finalize();
+            let (_, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+            node.engine().set_faults(Faults {
+                writes_stall: is_stalled,
+                writes_fail: true,
+                ..Faults::default()
+            });
+            let batch = twenty_rows("");
+            let written = cluster.execute(1, &batch, ConsistencyLevel::One);
+            let error = written.await.unwrap_err();
+            assert!(
+                matches!(
+                    error,
+                    RequestError::WriteTimeout {
+                        write_type: WriteType::BatchLog,
+                        ..
+                    }
+                ),
+                "{error}"
+            );
+            assert_eq!(node.engine().hints_for(host(1)), 0);
+            // A barrier must wait for a group that may still be applied.
+            assert_eq!(wait_for_writes(node.context(), host(1)).await, !is_stalled);
+        });
+    }
+}

@@ -36,6 +36,8 @@ pub(super) enum WriteKind {
     Late,
     /// A counter update that this node has already applied.
     Counted,
+    /// A part of a batch that this node, its only replica, has already applied, and may have found to be superseded.
+    Applied(Option<Box<Superseded>>),
 }
 
 impl WriteKind {
@@ -43,7 +45,7 @@ impl WriteKind {
     fn votes_with(&self, host: HostId) -> Option<Arc<ProposalVotes>> {
         match self {
             Self::Decided(votes) => votes.upgrade().filter(|votes| votes.contains(host)),
-            Self::New | Self::Late | Self::Counted => None,
+            Self::New | Self::Late | Self::Counted | Self::Applied(_) => None,
         }
     }
 }
@@ -286,6 +288,9 @@ impl<W: World> InFlightWrite<W> {
                 let admitted = writer.replica.admit_planned(Access::Write, plan, range);
                 self.on_input(admitted.map_or(Input::Stale(host), |_| Input::Acknowledged(host)));
             }
+            (WriteKind::Applied(superseded), _) => {
+                self.on_reply(host, Ok(superseded.as_deref().copied()));
+            }
             (WriteKind::New | WriteKind::Counted, None) => self.mutate(host),
             (WriteKind::Late | WriteKind::Decided(_), _) => self.send_late(host),
         }
@@ -317,7 +322,7 @@ impl<W: World> InFlightWrite<W> {
     const fn mode(&self) -> WriteMode {
         match self.kind {
             WriteKind::New if self.is_checked => WriteMode::Checked,
-            WriteKind::New | WriteKind::Counted => WriteMode::Plain,
+            WriteKind::New | WriteKind::Counted | WriteKind::Applied(_) => WriteMode::Plain,
             WriteKind::Late | WriteKind::Decided(_) => {
                 WriteMode::Late(self.hint.created_millis, self.epoch)
             }
