@@ -24,7 +24,9 @@ use crate::context::in_progress::{AttemptError, wait_for_writes};
 use crate::context::peer_calls::{FailureKind, PeerFailure};
 use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
-use crate::replica::batch_record::{batch_record, batch_tombstone, has_write, read_batch};
+use crate::replica::batch_record::{
+    batch_record, batch_removal, batch_tombstone, has_write, read_batch,
+};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -182,7 +184,7 @@ impl<W: World> Writer<W> {
         });
         let outcomes: Vec<_> = outcomes.collect::<Result<_, _>>()?;
         let service = self.clone();
-        let tombstone = batch_tombstone(&key, timestamp, self.context.clock.now_in_seconds().0);
+        let tombstone = batch_removal(&key, timestamp, self.context.clock.now_in_seconds().0);
         self.context.world.spawn(async move {
             let settled = join_all(writes.iter().map(|write| write.settled())).await;
             if !settled.contains(&false) {

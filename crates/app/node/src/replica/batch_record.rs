@@ -37,18 +37,28 @@ pub(crate) fn record_of(key: &Bytes, row: &Row) -> Mutation {
     record
 }
 
+/// Returns the mutation that removes the result of [`batch_record`]. It has the record's storage key, so a flush
+/// merges the two and never writes the batch to a table file.
+pub(crate) fn batch_removal(key: &Bytes, timestamp: i64, now_secs: u32) -> Mutation {
+    record_of(key, &deletion(timestamp, now_secs))
+}
+
+/// Returns the mutation that deletes a whole partition of the batch log.
 pub(crate) fn batch_tombstone(key: &Bytes, timestamp: i64, now_secs: u32) -> Mutation {
+    let mut gone = Mutation::new(batches_table_id(), Epoch::NONE, key.clone());
+    gone.insert(header_suffix(), &deletion(timestamp, now_secs));
+    gone
+}
+
+fn deletion(timestamp: i64, now_secs: u32) -> Row {
     let deletion = Tombstone {
         deleted_at: timestamp,
         local_deletion_secs: now_secs,
     };
-    let row = Row {
+    Row {
         deletion: Some(deletion),
         ..Row::default()
-    };
-    let mut gone = Mutation::new(batches_table_id(), Epoch::NONE, key.clone());
-    gone.insert(header_suffix(), &row);
-    gone
+    }
 }
 
 pub(crate) fn read_batch(cell: &Cell) -> Option<(u64, Vec<Mutation>)> {

@@ -674,3 +674,24 @@ fn local_batch_that_stalls_or_fails_leaves_no_hint_for_a_part() {
         });
     }
 }
+
+#[test]
+fn removal_replaces_the_record_in_either_order() {
+    for is_removal_first in [false, true] {
+        with_nodes(1, async |cluster| {
+            let (_, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+            let record = one_row(cluster, 1);
+            let removal = EncodedMutation::from(batch_removal(&record.key, 10, 0));
+            let merged = Mutation::clone(&record).merge(Mutation::clone(&removal));
+            assert_eq!(merged.entries, removal.entries);
+            let mut writes = [record, removal];
+            if is_removal_first {
+                writes.reverse();
+            }
+            for write in writes {
+                node.replica().apply_here(write).await.unwrap();
+            }
+            assert_eq!(kept_by(&node).await, 0);
+        });
+    }
+}
