@@ -5,7 +5,6 @@
 
 use super::Request;
 use super::guardrails::Guardrails;
-use super::log_table::log_entry_bytes;
 use super::modify::WriteRunner;
 use super::row_limit::RowSizeCheck;
 use crate::World;
@@ -15,6 +14,7 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
+use quorate_feed::change_entries;
 use quorate_query::{Budget, Found, LOAD_ROWS_MAX, LoadClock, LoadPlan, LoadRow, RejectedRow};
 use quorate_request::{Load, Loaded, Reservation, Share};
 use quorate_types::{RequestError, WriteType};
@@ -241,7 +241,7 @@ impl<W: World> BulkLoader<W> {
             .plain
             .into_iter()
             .flat_map(|mutation| {
-                let reserved = log_entry_bytes(&request.metadata, &mutation);
+                let reserved = change_entries::added_bytes_max(&request.metadata, &mutation);
                 mutation.pieces(bytes_max.saturating_sub(reserved))
             })
             .collect();
