@@ -58,6 +58,8 @@ impl Level {
     pub const LWT_EXPIRY: Self = Self(6);
     /// The first level at which the reads of a Paxos round return timestamps and extracts instead of whole rows.
     pub const EXTRACTS: Self = Self(6);
+    /// The first level at which a leader sends the proposals of several Forgets in one message.
+    pub const FORGET_BATCHES: Self = Self(6);
     /// The first level at which decided Paxos state has its oldest timestamp, and a leader fetches its rows in parts.
     pub const DECIDED_PARTS: Self = Self(6);
     /// The first level at which every repair decides the open Paxos proposals, and its checkpoint records that.

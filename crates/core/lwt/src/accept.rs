@@ -248,6 +248,7 @@ pub const fn vote_in(reply: &Reply) -> Option<ProposeReply> {
         }),
         Reply::Answer(_)
         | Reply::Promise(_)
+        | Reply::Votes(_)
         | Reply::Verdict(_)
         | Reply::Newest(_)
         | Reply::Page(_)

@@ -7,9 +7,13 @@ use crate::batch::batch_len;
 use crate::steps::{ends_transactions, waits_for};
 use quorate_data::paxos_state::{LeaderRequest, Lock, Step};
 use std::collections::VecDeque;
+use std::time::Duration;
 
 /// The maximum number of requests that are queued for one partition, apart from those that end transactions.
 const QUEUED_MAX: usize = 1_024;
+
+/// The longest time for which a Forget waits for others. Replicas look for abandoned records only after a second.
+pub const FORGET_DELAY: Duration = Duration::from_millis(200);
 
 /// A partition's queue. `T` is a handle of a request.
 #[derive(Debug)]
@@ -66,6 +70,16 @@ impl<T: Queued> PartitionQueue<T> {
     pub fn retain(&mut self, mut is_open: impl FnMut(&T) -> bool) {
         self.urgent.retain(&mut is_open);
         self.ordered.retain(is_open);
+    }
+
+    /// Returns whether all requests are Forgets that have the time to wait for [`FORGET_DELAY`]. There must be one.
+    pub fn has_only_forgets(&self) -> bool {
+        let can_wait = |queued: &T| {
+            let request = queued.request();
+            matches!(request.kind.step(), Some(Step::Forget { .. }))
+                && Duration::from_micros(request.timeout_micros) >= 2 * FORGET_DELAY
+        };
+        self.ordered.is_empty() && !self.urgent.is_empty() && self.urgent.iter().all(can_wait)
     }
 
     /// Returns the lock that the queued requests wait for, if there are any.
@@ -153,7 +167,7 @@ impl<T: Queued> PartitionQueue<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{finish, lock, lock_step, serial_read, write};
+    use crate::test_support::{finish, id, lock, lock_step, serial_read, step, write};
 
     fn batch(queue: &mut PartitionQueue<LeaderRequest>) -> Vec<u64> {
         queue
@@ -200,6 +214,27 @@ mod tests {
         assert_eq!(batch(&mut queue), [3]);
         queue.probe();
         assert_eq!(batch(&mut queue), [2]);
+    }
+
+    #[test]
+    fn forget_waits_only_if_it_is_alone_and_has_time() {
+        let forget = |timeout_micros| LeaderRequest {
+            timeout_micros,
+            ..step(1, Step::Forget { attempt: id(1) })
+        };
+        for (requests, waits) in [
+            (vec![], false),
+            (vec![forget(1_000_000)], true),
+            (vec![forget(300_000)], false),
+            (vec![forget(1_000_000), serial_read(2)], false),
+            (vec![forget(1_000_000), finish(2, 1)], false),
+        ] {
+            let mut queue = PartitionQueue::default();
+            for request in requests {
+                queue.push(request);
+            }
+            assert_eq!(queue.has_only_forgets(), waits);
+        }
     }
 
     #[test]

@@ -25,6 +25,7 @@ mod attempts;
 mod confirm;
 mod datacenters;
 mod decider;
+mod forgets;
 mod forward;
 mod leader;
 mod peer_requests;
@@ -47,6 +48,7 @@ use crate::services::prepared::{CachedStatement, PreparedStatements};
 use crate::services::repair::session::RangeComparer;
 use attempts::Attempts;
 use bytes::Bytes;
+use forgets::ForgetBatches;
 use futures_util::future::BoxFuture;
 use leader::LeaderQueues;
 use quorate_cluster::{Metadata, TableSchema};
@@ -136,6 +138,7 @@ pub(crate) struct LwtService<W: World> {
     batch_replayer: Arc<BatchReplayer<W>>,
     comparer: Arc<RangeComparer<W>>,
     leader_queues: LeaderQueues,
+    forgets: Arc<ForgetBatches<W>>,
     /// The memory for the rows of the rounds that this node leads.
     row_memory: Arc<ReadMemory>,
     prepared: Arc<PreparedStatements>,
@@ -160,6 +163,7 @@ impl<W: World> LwtService<W> {
             batch_replayer: batch_replayer.clone(),
             comparer: comparer.clone(),
             leader_queues: LeaderQueues::default(),
+            forgets: ForgetBatches::new(context),
             row_memory: ReadMemory::new(context.config.leader_memory_bytes),
             prepared,
             attempts: Attempts::default(),

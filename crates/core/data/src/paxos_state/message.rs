@@ -91,6 +91,8 @@ pub enum Message {
         /// The oldest timestamp of the change.
         oldest: i64,
     },
+    /// Paxos phase 2 for several partitions, each of which is accepted or refused by itself.
+    ProposeAll(Vec<Propose>),
 }
 
 /// The reply to an LWT message.
@@ -114,6 +116,8 @@ pub enum Reply {
     Page(Bytes),
     /// The reply to [`Message::Decided`]: the entries, and the number of leading suffixes for which they are complete.
     Decided(Vec<Entry>, u32),
+    /// The reply to [`Message::ProposeAll`]: whether each proposal was accepted or refused, or `None` if it has failed.
+    Votes(Vec<Option<bool>>),
 }
 
 /// Asks a replica to reject lower ballots from now on, and to return its state.
@@ -357,6 +361,7 @@ variants! {
         9 KeptResult(instance, request),
         10 Page { instance, ballot, command },
         11 Decided { instance, epoch, suffixes, oldest },
+        12 ProposeAll(proposals),
     }
     Reply "Reply" {
         1 Answer(answer),
@@ -368,6 +373,7 @@ variants! {
         7 KeptResult(result),
         8 Page(rows),
         9 Decided(entries, count),
+        10 Votes(votes),
     }
     RequestKind "RequestKind" {
         1 Read(command),
@@ -536,6 +542,11 @@ mod tests {
                 stamping: Trailing(None),
             }))),
             Message::IsRunning(id()),
+            Message::ProposeAll(vec![Propose {
+                instance: instance(),
+                ballot: ballot(),
+                mutation: Bytes::from_static(b"mutation"),
+            }]),
             Message::Decided {
                 instance: instance(),
                 epoch: Epoch(7),
@@ -599,6 +610,7 @@ mod tests {
             Reply::Promise(promise),
             Reply::Preempted(ballot()),
             Reply::Accepted,
+            Reply::Votes(vec![Some(true), Some(false), None]),
         ] {
             assert_eq!(Reply::decode(&reply.encode()), Ok(reply));
         }

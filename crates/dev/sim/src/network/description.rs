@@ -125,6 +125,7 @@ pub(super) fn describe_lwt_request(
         Ok(Message::KeptResult(..)) => f.write_str(" kept result"),
         Ok(Message::Page { .. }) => f.write_str(" page"),
         Ok(Message::Decided { .. }) => f.write_str(" decided"),
+        Ok(Message::ProposeAll(proposals)) => write!(f, " {} proposals", proposals.len()),
         Ok(Message::Flush(_)) => f.write_str(" flush"),
         Ok(Message::HasReplayed { .. }) => f.write_str(" has replayed"),
         Err(_) => Ok(()),

@@ -8,10 +8,10 @@ use crate::World;
 use crate::replica::acceptor::{ID_AHEAD_MAX_MICROS, cluster_micros};
 use crate::services::prepared::CachedStatement;
 use futures_util::future::{Either, select};
-use quorate_cluster::Metadata;
+use quorate_cluster::{Level, Metadata};
 use quorate_data::paxos_state::{
     Answer, LeaderRequest, Lock, MarkerValue, PaxosInstance, RequestId, RequestKind, RoundReport,
-    Statement,
+    Statement, Step,
 };
 use quorate_lwt::queue::PartitionQueue;
 use quorate_lwt::{RequestState, continuation};
@@ -35,6 +35,15 @@ struct Queue {
     wake_tx: Option<oneshot::Sender<()>>,
 }
 
+impl Queue {
+    /// Returns the receiver that wakes the partition's task.
+    fn on_wake(&mut self) -> oneshot::Receiver<()> {
+        let (wake_tx, wake_rx) = oneshot::channel();
+        self.wake_tx = Some(wake_tx);
+        wake_rx
+    }
+}
+
 /// The next task of a partition's leader.
 enum Next {
     Serve(Vec<Arc<QueuedRequest>>),
@@ -42,7 +51,18 @@ enum Next {
     Wait(Box<Lock>, oneshot::Receiver<()>),
     /// There is no request, but one is expected. The receiver completes when it arrives.
     Linger(oneshot::Receiver<()>),
+    /// The only requests are Forgets, which wait for a batch. The receiver completes when another request arrives.
+    Defer(oneshot::Receiver<()>),
     End,
+}
+
+/// The waits that a partition's last round makes worthwhile.
+#[derive(Clone, Copy, Default)]
+struct Patience {
+    /// Whether an empty queue waits for the step that can continue the round.
+    lingers: bool,
+    /// Whether Forgets wait for a batch.
+    defers: bool,
 }
 
 /// The queue of each partition that has requests.
@@ -55,12 +75,12 @@ impl LeaderQueues {
     }
 
     /// Calls `update` with a partition's queue, and takes the requests for the next round. If none is left, removes
-    /// the queue unless it `lingers`.
+    /// the queue unless it lingers.
     fn next(
         &self,
         instance: &PaxosInstance,
         now: Monotonic,
-        lingers: bool,
+        patience: Patience,
         update: impl FnOnce(&mut PartitionQueue<Arc<QueuedRequest>>),
     ) -> Next {
         let mut queues = self.lock();
@@ -72,19 +92,19 @@ impl LeaderQueues {
         for waiter in queue.requests.waiters() {
             waiter.with_state(RequestState::on_waiting);
         }
+        if patience.defers && queue.requests.has_only_forgets() {
+            return Next::Defer(queue.on_wake());
+        }
         let requests = queue.requests.take_batch();
         if !requests.is_empty() {
             return Next::Serve(requests);
         }
         if let Some(held) = queue.requests.awaited_lock() {
-            let (wake_tx, wake_rx) = oneshot::channel();
-            queue.wake_tx = Some(wake_tx);
-            return Next::Wait(Box::new(held.clone()), wake_rx);
+            let held = Box::new(held.clone());
+            return Next::Wait(held, queue.on_wake());
         }
-        if lingers {
-            let (wake_tx, wake_rx) = oneshot::channel();
-            queue.wake_tx = Some(wake_tx);
-            return Next::Linger(wake_rx);
+        if patience.lingers {
+            return Next::Linger(queue.on_wake());
         }
         queues.remove(instance);
         Next::End
@@ -218,6 +238,10 @@ fn bound(values: &[MarkerValue]) -> Vec<BoundValue> {
     values.iter().map(value).collect()
 }
 
+fn is_commit(request: &LeaderRequest) -> bool {
+    matches!(request.kind.step(), Some(Step::Commit(_)))
+}
+
 async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance) {
     let mut queue = QueueGuard {
         lwt,
@@ -229,12 +253,20 @@ async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance)
     let mut rounds = Rounds::new(lwt.clone(), instance.clone());
     // The attempt whose lock the requests wait for, and the time at which it is overdue.
     let mut awaited: Option<(RequestId, Deadline)> = None;
-    let mut next = queues.next(instance, context.now(), false, |_| {});
+    let eager = Patience::default();
+    // Only the coordinator's Forget waits, which follows the Commit. A resolver needs the answer to its own.
+    let mut defers = false;
+    let mut next = queues.next(instance, context.now(), eager, |_| {});
     loop {
         next = match next {
             Next::Serve(requests) => {
+                let commits = requests.iter().any(|one| is_commit(&one.request));
                 let (blocked, held) = rounds.serve(requests).await;
-                queues.next(instance, context.now(), rounds.expects_step(), |queue| {
+                rounds.is_in_batch = false;
+                let lingers = rounds.expects_step();
+                defers = commits && lingers && context.peek().level >= Level::FORGET_BATCHES;
+                let patience = Patience { lingers, defers };
+                queues.next(instance, context.now(), patience, |queue| {
                     queue.on_served(blocked, held);
                 })
             }
@@ -254,15 +286,23 @@ async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance)
                 if due.has_passed(context.now()) {
                     awaited = None;
                     lwt.attempts.report_overdue(instance, &held);
-                    queues.next(instance, context.now(), false, PartitionQueue::probe)
+                    queues.next(instance, context.now(), eager, PartitionQueue::probe)
                 } else {
-                    queues.next(instance, context.now(), false, |_| {})
+                    queues.next(instance, context.now(), eager, |_| {})
                 }
             }
             Next::Linger(wake_rx) => {
                 select(wake_rx, pin!(context.world.sleep(continuation::LIFETIME))).await;
                 // Another leader may have released the lock meanwhile.
-                queues.next(instance, context.now(), false, PartitionQueue::probe)
+                let patience = Patience { defers, ..eager };
+                queues.next(instance, context.now(), patience, PartitionQueue::probe)
+            }
+            Next::Defer(wake_rx) => {
+                let woken = select(lwt.forgets.next_batch(), wake_rx).await;
+                rounds.is_in_batch = matches!(woken, Either::Left(_));
+                defers = !rounds.is_in_batch;
+                let patience = Patience { defers, ..eager };
+                queues.next(instance, context.now(), patience, PartitionQueue::probe)
             }
             Next::End => break,
         };

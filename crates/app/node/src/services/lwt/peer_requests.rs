@@ -7,7 +7,7 @@ use crate::membership::metadata_log::drain::{flush, is_drained};
 use crate::replica::acceptor::{Prepare, Refusal, decided_part, newest_in};
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Either, select};
+use futures_util::future::{BoxFuture, Either, join_all, select};
 use quorate_data::paxos_state::{
     self, Answer, LeaderRequest, Message, PaxosInstance, Promise, Propose, Reply,
 };
@@ -43,6 +43,7 @@ impl<W: World> LwtService<W> {
             .boxed(),
             Ok(Message::Prepare(prepare)) => promise(self, from, prepare).boxed(),
             Ok(Message::Propose(propose)) => accept(self, from, propose).boxed(),
+            Ok(Message::ProposeAll(proposals)) => accept_all(self, from, proposals).boxed(),
             Ok(Message::IsRunning(attempt)) => {
                 ready(Ok(Reply::Verdict(self.attempts.is_running(attempt)))).boxed()
             }
@@ -174,6 +175,24 @@ async fn accept<W: World>(
         .propose(&lwt.replica, message.instance, message.ballot, mutation)
         .await
         .map_or_else(reply_to, |()| Ok(Reply::Accepted))
+}
+
+/// Accepts the proposals at the same time, so that they share a sync.
+async fn accept_all<W: World>(
+    lwt: &LwtService<W>,
+    from: HostId,
+    proposals: Vec<Propose>,
+) -> Result<Reply, PeerFailure> {
+    let mut accepting = Vec::with_capacity(proposals.len());
+    for proposal in proposals {
+        accepting.push(accept(lwt, from, proposal));
+    }
+    let replies = join_all(accepting).await;
+    let votes = replies.into_iter().map(|reply| match reply {
+        Ok(reply) => Some(reply == Reply::Accepted),
+        Err(failure) => failure.is_stale.then_some(false),
+    });
+    Ok(Reply::Votes(votes.collect()))
 }
 
 fn reply_to(refusal: Refusal) -> Result<Reply, PeerFailure> {

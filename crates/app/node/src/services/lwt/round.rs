@@ -62,6 +62,8 @@ pub(super) struct Rounds<W: World> {
     last: Option<continuation::LastRound<W>>,
     /// Whether the last vote ended without a majority, although no higher ballot was promised.
     has_failed_vote: bool,
+    /// Whether the requests being served have waited for a batch of Forgets.
+    pub(super) is_in_batch: bool,
 }
 
 /// A request in a round.
@@ -102,6 +104,7 @@ impl<W: World> Rounds<W> {
             held: None,
             last: None,
             has_failed_vote: false,
+            is_in_batch: false,
         }
     }
 

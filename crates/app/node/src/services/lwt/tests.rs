@@ -6,6 +6,7 @@ mod catching_up;
 mod continuations;
 mod expiry;
 mod extracts;
+mod forgets;
 mod locks;
 mod policies;
 mod purging;

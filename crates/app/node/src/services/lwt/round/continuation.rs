@@ -4,9 +4,10 @@ use super::catch_up::encode_decided;
 use super::{BoundStatements, Item, RoundContext, Rounds};
 use crate::World;
 use crate::coordinator::write_path::{InFlightWrite, ProposalVotes};
+use crate::services::lwt::forgets::PROPOSAL_BYTES_MAX;
 use crate::services::lwt::request::QueuedRequest;
 use quorate_data::EncodedMutation;
-use quorate_data::paxos_state::{Proposal, StepResult};
+use quorate_data::paxos_state::{Proposal, Propose, StepResult};
 use quorate_lwt::RoundError;
 use quorate_lwt::continuation::OpenRound;
 use quorate_lwt::evaluate::RoundReply;
@@ -66,7 +67,17 @@ impl<W: World> Rounds<W> {
         let has_rows = !proposal.rows.entries.is_empty();
         let pending = has_rows.then(|| context.lag.pending_change(decided.table, decided.token()));
         let until = Deadline(now.after(context.live.longer_write_timeout()));
-        let votes = self.send_proposal(round_context, ballot, &decided, until);
+        let is_small = !has_rows && decided.bytes().len() <= PROPOSAL_BYTES_MAX;
+        let votes = if self.is_in_batch && is_small {
+            let propose = Propose {
+                instance: self.instance.clone(),
+                ballot,
+                mutation: decided.bytes().clone(),
+            };
+            self.lwt.forgets.propose(&round_context.others, &propose)
+        } else {
+            self.send_proposal(round_context, ballot, &decided, until)
+        };
         if let Err(error) = self
             .vote_on_continuation(round_context, ballot, &decided, &votes)
             .await
