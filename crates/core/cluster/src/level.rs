@@ -60,6 +60,8 @@ impl Level {
     pub const EXTRACTS: Self = Self(6);
     /// The first level at which a leader sends the proposals of several Forgets in one message.
     pub const FORGET_BATCHES: Self = Self(6);
+    /// The first level at which a leader notices that another has released a lock, so that a coordinator can stand in.
+    pub const STAND_INS: Self = Self(6);
     /// The first level at which decided Paxos state has its oldest timestamp, and a leader fetches its rows in parts.
     pub const DECIDED_PARTS: Self = Self(6);
     /// The first level at which every repair decides the open Paxos proposals, and its checkpoint records that.

@@ -102,6 +102,12 @@ pub struct Accepted {
 }
 
 impl Accepted {
+    /// Returns whether the proposal leaves its partition locked.
+    pub fn has_lock(&self) -> bool {
+        let state = self.transactions.as_ref();
+        state.is_some_and(|state| state.lock.is_some())
+    }
+
     /// Returns the outcome that the proposal records for a request.
     pub fn outcome_of(&self, request: RequestId) -> Option<LwtOutcome> {
         let mut outcomes = self.evaluated.iter().chain(&self.reproposed);

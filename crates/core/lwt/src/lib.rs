@@ -10,6 +10,7 @@
 //! | | The order of the requests, and which of them wait for a lock | [`queue`] |
 //! | | Which requests share a round, and what it reads | [`batch`] |
 //! | | The ballot, the order of the replicas, and the reaction to a failed round | [`leader`] |
+//! | | Which steps of transactions their coordinator leads itself | [`stand_in`] |
 //! | | Which steps of transactions skip the prepare phase | [`continuation`] |
 //! | C4 | Which replicas to ask for a promise, and when to ask more | [`prepare`] |
 //! | C4 | Whether the replicas agree on the rows that they have summarized | [`extracts`] |
@@ -34,6 +35,7 @@ mod redate;
 pub mod reproposal;
 mod request;
 mod results;
+pub mod stand_in;
 pub mod steps;
 #[cfg(test)]
 mod test_support;

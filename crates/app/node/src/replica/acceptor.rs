@@ -266,6 +266,16 @@ impl Acceptor {
         before.max(known.remembers_since()).max(moved)
     }
 
+    /// Returns the highest ballot that is promised in memory, or `None` while a message for the partition is handled.
+    pub(crate) fn promised(&self, instance: &PaxosInstance) -> Option<Ballot> {
+        let promise_table = self.lock();
+        let Some(promise) = promise_table.promises.get(instance) else {
+            return Some(last_of(promise_table.floor));
+        };
+        let partition = promise.try_lock().ok()?;
+        Some(partition.promised.0)
+    }
+
     /// Records the outcomes of requests.
     pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, outcomes: LwtOutcomes) {
         let mut known = lock(&self.outcomes);

@@ -9,6 +9,7 @@ use super::{
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
+use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use quorate_cluster::Level;
 use quorate_coordinator::Receipt;
@@ -18,6 +19,7 @@ use quorate_data::paxos_state::{
     StepResult,
 };
 use quorate_internode::{PeerReply, PeerRequest};
+use quorate_lwt::stand_in::{Usage, stands_in};
 use quorate_lwt::{STEPS_BEFORE_PROPOSAL, Voters};
 use quorate_transaction::{Failure, time_of_retry};
 use quorate_types::{
@@ -266,6 +268,8 @@ impl<'a, W: World> LwtCall<'a, W> {
                 _ => self.next_leader()?,
             };
             let Some(leader) = leader else { break };
+            let usual_leader = (redirects == 0 && self.stands_in(leader, &kind)).then_some(leader);
+            let leader = usual_leader.map_or(leader, |_| lwt.context.me());
             let timeout = request.deadline.remaining(now);
             if timeout.is_zero() {
                 break;
@@ -274,7 +278,7 @@ impl<'a, W: World> LwtCall<'a, W> {
             // C3 Forward the request to the leader, which may be this node.
             let answer = if leader == lwt.context.me() {
                 Some(
-                    lwt.submit_locally(leader_request, statements.to_vec())
+                    lwt.submit_locally(leader_request, statements.to_vec(), usual_leader)
                         .await,
                 )
             } else {
@@ -342,6 +346,38 @@ impl<'a, W: World> LwtCall<'a, W> {
             _ => Answer::NotApplied(report),
         };
         Ok((answer, lwt.context.now().since(request.started)))
+    }
+
+    /// Returns whether this node leads a request in place of the `usual` leader.
+    fn stands_in(&self, usual: HostId, kind: &RequestKind) -> bool {
+        let (context, me) = (&self.lwt.context, self.lwt.context.me());
+        usual != me
+            && self.request.metadata.level >= Level::STAND_INS
+            && kind.step().is_some_and(|step| {
+                stands_in(step, unix_micros(&context.clock), || self.own_usage(usual))
+            })
+    }
+
+    /// Returns this replica's knowledge of the partition, if it can lead it as well as the `usual` leader.
+    fn own_usage(&self, usual: HostId) -> Option<Usage> {
+        let (lwt, me) = (self.lwt, self.lwt.context.me());
+        let (metadata, instance) = (&self.request.metadata, &self.request.instance);
+        let replicas = metadata.replicas_in(instance.table, Token::of_key(&instance.key))?;
+        // The other datacenter may have a majority, which this node would need two distant round trips to reach.
+        let is_near = *metadata.nodes.get(&usual)?.datacenter == *lwt.context.identity().datacenter;
+        let can_lead = replicas.is_natural(me) && lwt.is_healthy(me, instance);
+        if !is_near || !can_lead || self.lacks_links(me) {
+            return None;
+        }
+        let promised = lwt.replica.acceptor().promised(instance)?;
+        let voters = Voters::of(metadata, instance).ok()?;
+        let mut markers = lwt.context.markers.lock();
+        let marker = markers.get_mut(instance);
+        Some(Usage {
+            promised_micros: promised.micros,
+            is_own: voters.leader_behind(promised.proposer) == me,
+            is_locked: marker.is_some_and(|marker| marker.is_open() && marker.lock.is_some()),
+        })
     }
 
     /// Returns the message for the next leader.

@@ -9,15 +9,16 @@ use crate::replica::acceptor::{ID_AHEAD_MAX_MICROS, cluster_micros};
 use crate::services::prepared::CachedStatement;
 use futures_util::future::{Either, select};
 use quorate_cluster::{Level, Metadata};
+use quorate_data::Mutation;
 use quorate_data::paxos_state::{
     Answer, LeaderRequest, Lock, MarkerValue, PaxosInstance, RequestId, RequestKind, RoundReport,
-    Statement, Step,
+    Statement, Step, proposals_in,
 };
 use quorate_lwt::queue::PartitionQueue;
 use quorate_lwt::{RequestState, continuation};
 use quorate_query::BoundValue;
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, Monotonic, RequestError};
+use quorate_types::{Deadline, HostId, Monotonic, RequestError};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -33,6 +34,8 @@ struct Queue {
     requests: PartitionQueue<Arc<QueuedRequest>>,
     /// Wakes the partition's task while it has no request that can run.
     wake_tx: Option<oneshot::Sender<()>>,
+    /// Whether another leader may have released the lock that the last round has found.
+    may_be_unlocked: bool,
 }
 
 impl Queue {
@@ -41,6 +44,13 @@ impl Queue {
         let (wake_tx, wake_rx) = oneshot::channel();
         self.wake_tx = Some(wake_tx);
         wake_rx
+    }
+
+    fn wake(&mut self) {
+        if let Some(wake_tx) = self.wake_tx.take() {
+            // The task may have been woken by its timer.
+            let _ = wake_tx.send(());
+        }
     }
 }
 
@@ -74,6 +84,20 @@ impl LeaderQueues {
         lock(&self.0)
     }
 
+    /// Lets the requests that wait for a lock run, if this replica has accepted another leader's proposal without one.
+    pub(super) fn on_accepted(&self, instance: &PaxosInstance, proposal: &Mutation) {
+        let has_queue = self.lock().contains_key(instance);
+        if !has_queue || proposals_in(proposal).any(|accepted| accepted.has_lock()) {
+            return;
+        }
+        if let Some(queue) = self.lock().get_mut(instance) {
+            queue.may_be_unlocked = true;
+            if queue.requests.awaited_lock().is_some() {
+                queue.wake();
+            }
+        }
+    }
+
     /// Calls `update` with a partition's queue, and takes the requests for the next round. If none is left, removes
     /// the queue unless it lingers.
     fn next(
@@ -88,6 +112,13 @@ impl LeaderQueues {
             return Next::End;
         };
         update(&mut queue.requests);
+        for waiter in queue.requests.waiters() {
+            // Only the usual leader serves the waiters in the order of their arrival.
+            waiter.return_to_usual_leader();
+        }
+        if std::mem::take(&mut queue.may_be_unlocked) {
+            queue.requests.probe();
+        }
         queue.requests.retain(|one| one.is_open(now));
         for waiter in queue.requests.waiters() {
             waiter.with_state(RequestState::on_waiting);
@@ -128,11 +159,12 @@ impl<W: World> Drop for QueueGuard<W> {
 }
 
 impl<W: World> LwtService<W> {
-    /// Executes a request with this node as the partition's leader.
+    /// Executes a request with this node as the partition's leader, or as a stand-in for `usual_leader`.
     pub(crate) async fn submit_locally(
         self: &Arc<Self>,
         request: LeaderRequest,
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
+        usual_leader: Option<HostId>,
     ) -> Answer {
         // The sender may not know of the dispute yet. A ballot by the wrong clock would give the partition future
         // timestamps, and keep it out of transactions until that time has come.
@@ -153,6 +185,9 @@ impl<W: World> LwtService<W> {
         let timeout = Duration::from_micros(request.timeout_micros);
         let instance = request.instance.clone();
         let (queued, mut answer_rx) = QueuedRequest::new(request, statements, self.context.now());
+        if let Some(leader) = usual_leader {
+            queued.stand_in_for(leader);
+        }
         let is_first = {
             let mut queues = self.leader_queues.lock();
             let is_first = !queues.contains_key(&instance);
@@ -160,10 +195,7 @@ impl<W: World> LwtService<W> {
             if !queue.requests.push(Arc::clone(&queued)) {
                 return Answer::Overloaded;
             }
-            if let Some(wake_tx) = queue.wake_tx.take() {
-                // The task may have been woken by its timer.
-                let _ = wake_tx.send(());
-            }
+            queue.wake();
             is_first
         };
         if is_first {
@@ -197,7 +229,7 @@ impl<W: World> LwtService<W> {
                 }
             }
         }
-        self.submit_locally(request, statements).await
+        self.submit_locally(request, statements, None).await
     }
 
     /// Returns this node's plan for a statement that another node has forwarded.

@@ -170,11 +170,15 @@ async fn accept<W: World>(
     lwt.metadata_service
         .wait_for_plan_epoch(from, mutation.epoch, None)
         .await?;
+    let (instance, proposal) = (message.instance.clone(), mutation.clone());
     lwt.replica
         .acceptor()
         .propose(&lwt.replica, message.instance, message.ballot, mutation)
         .await
-        .map_or_else(reply_to, |()| Ok(Reply::Accepted))
+        .map_or_else(reply_to, |()| {
+            lwt.leader_queues.on_accepted(&instance, &proposal);
+            Ok(Reply::Accepted)
+        })
 }
 
 /// Accepts the proposals at the same time, so that they share a sync.

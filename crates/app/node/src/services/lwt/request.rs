@@ -6,8 +6,8 @@ use quorate_data::read::Charge;
 use quorate_lwt::RequestState;
 use quorate_lwt::queue::Queued;
 use quorate_query::{Account, BoundValue};
-use quorate_types::Monotonic;
 use quorate_types::sync::lock;
+use quorate_types::{HostId, Monotonic};
 use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
@@ -26,6 +26,8 @@ struct Shared {
     held: Option<Box<dyn Account>>,
     /// The charge for the rows of the latest round.
     rows: Charge,
+    /// The partition's usual leader, if this node stands in for it.
+    usual_leader: Option<HostId>,
 }
 
 impl Queued for QueuedRequest {
@@ -47,6 +49,7 @@ impl QueuedRequest {
             answer_tx: Some(answer_tx),
             held: None,
             rows: Charge::default(),
+            usual_leader: None,
         });
         (
             Arc::new(Self {
@@ -56,6 +59,19 @@ impl QueuedRequest {
             }),
             answer_rx,
         )
+    }
+
+    /// Records that this node leads the request in place of another.
+    pub(super) fn stand_in_for(&self, usual_leader: HostId) {
+        lock(&self.shared).usual_leader = Some(usual_leader);
+    }
+
+    /// Redirects the request to the usual leader, if this node stands in for it and has not proposed the request.
+    pub(super) fn return_to_usual_leader(&self) {
+        let usual_leader = lock(&self.shared).usual_leader;
+        if let Some(leader) = usual_leader {
+            self.answer(|state| state.hand_over(leader));
+        }
     }
 
     /// Replaces the reservation for the request's values.

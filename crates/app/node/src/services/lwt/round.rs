@@ -164,6 +164,7 @@ impl<W: World> Rounds<W> {
             Reaction::Contend(competitor) => {
                 for one in requests {
                     one.with_state(RequestState::on_contention);
+                    one.return_to_usual_leader();
                 }
                 self.hand_over(requests, competitor);
             }

@@ -13,6 +13,7 @@ mod purging;
 mod refusals;
 mod restarts;
 mod snapshots;
+mod stand_ins;
 mod undecided;
 
 use crate::NodeConfig;

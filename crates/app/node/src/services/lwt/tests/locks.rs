@@ -7,7 +7,7 @@ use crate::replica::markers::MarkerStore;
 use crate::services::lwt::SerialRequest;
 use crate::services::recovery::Recovery;
 use crate::testing::{CallFault, Faults};
-use futures_util::future::select;
+use futures_util::future::{join, select};
 use quorate_cluster::markers_table_id;
 use quorate_data::Mutation;
 use quorate_data::paxos_state::{Lock, Message, Reads, Step, StepRequest, StepResult};
@@ -110,6 +110,25 @@ fn lock_on_a_minority_is_not_granted_and_a_repeated_one_is() {
         assert_eq!(open().collect::<Vec<_>>(), [1, 1, 1]);
         send(cluster, 3, key, true).await;
         credit(cluster, 1, &keys, Quorum).await;
+    });
+}
+
+#[test]
+fn waiter_runs_as_soon_as_another_leader_releases_the_lock() {
+    with_nodes(3, async |cluster| {
+        let [key, _] = open_accounts(cluster, 3, 3).await;
+        cluster.sleep(Duration::from_millis(10)).await;
+        assert!(is_locked(&send(cluster, 1, key, false).await));
+        let started = cluster.node(3).now();
+        let release = async {
+            cluster.sleep(Duration::from_millis(10)).await;
+            send(cluster, 1, key, true).await
+        };
+        let select = format!("SELECT v FROM ks.a WHERE k = {key}");
+        assert_eq!(join(result_of(cluster, 3, &select), release).await.0, "0");
+        // Otherwise the leader would look at the lock again after 100 ms.
+        let took = cluster.node(3).now().since(started).as_millis();
+        assert!((10..50).contains(&took), "{took}");
     });
 }
 
