@@ -593,7 +593,9 @@ impl quorate_engine::Journals for SimEngine {
     ) -> Result<WriteMark, EngineError> {
         // The barrier of a change feed relies on this call to wait for the admitted writes.
         let has_feed = lock(&self.0.disk).tables.keys().any(|id| id.is_feed_log());
-        if has_feed && self.batches_if_waiting().is_some() {
+        // So does a range movement, for the batches that bypass the batch log.
+        let has_group = lock(&self.0.state).queues.has_group();
+        if has_group || has_feed && self.batches_if_waiting().is_some() {
             self.submit(QueueKind::Log, Effect::Sync).await?;
         }
         let mut state = lock(&self.0.state);

@@ -14,6 +14,8 @@
 //! * **BL4** A node logs no batch that writes to a table that it knows to be transactional.
 //! * **BL5** A batch bypasses the log only if that would be on the only replica of all its mutations. The commit log
 //!   then keeps all of them or none.
+//! * **BL6** Such a batch is applied before its replica joins a repair under later metadata. No range movement can
+//!   therefore give a new replica only a part of it.
 
 mod local;
 mod rebuild;

@@ -89,6 +89,10 @@ impl<W: World> LocalReplica<W> {
                 self.watermarks.record(table, range, watermark, now);
             }
         }
+        // BL6: the mark waits only for the writes that are already queued.
+        self.open_batches
+            .wait_for_submissions(&self.context.world)
+            .await;
         let mark = self.context.engine().write_mark(table, range).await?;
         if !self.is_still_valid(admitted) {
             return Err(PeerFailure::stale());

@@ -15,6 +15,7 @@ use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TokenRange;
 use quorate_verify::Superseded;
 use std::sync::Arc;
+use std::sync::atomic::{Ordering, fence};
 
 /// The mutations of a batch, whose only replica is this node. Their writes are therefore not diverted.
 pub(crate) struct WriteGroup<W: World> {
@@ -43,9 +44,11 @@ impl<W: World> WriteGroup<W> {
     pub(crate) async fn apply(self) -> GroupOutcome {
         let replica = &self.replica;
         let (admitted, applied) = {
-            // BL4: a search of the batch log waits for this group, as it would for a record.
+            // BL4, BL6: a search of the batch log and a repair wait for this group.
             let key = self.mutations.first().map_or(&[][..], |one| &one.key[..]);
             let _submission = replica.open_batches.begin_submission(key);
+            // Either they see the submission, or the checks below see their metadata.
+            fence(Ordering::SeqCst);
             let admitted: Option<Vec<_>> =
                 self.mutations.iter().map(|one| self.admit(one)).collect();
             let Some(admitted) = admitted else {
@@ -105,7 +108,7 @@ impl<W: World> WriteGroup<W> {
         check.check(mutation.clone(), self.always_check).await
     }
 
-    /// Stores the batch in this node's batch log, because its partitions may have gained replicas.
+    /// Stores the batch in this node's batch log, because it may lack the entries for a new view or feed.
     async fn log_for_replay(&self) {
         let context = &self.replica.context;
         let key = Bytes::copy_from_slice(&context.world.random().to_be_bytes());

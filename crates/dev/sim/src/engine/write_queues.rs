@@ -96,6 +96,12 @@ impl WriteQueues {
         }
     }
 
+    /// Returns whether a group of writes waits for the commit log.
+    pub(super) fn has_group(&self) -> bool {
+        let mut jobs = self.log.waiting.iter().chain(&self.log.syncing);
+        jobs.any(|job| job.continues_group)
+    }
+
     /// Returns the number of completed syncs of the commit log, if another is under way.
     pub(super) fn log_syncs_if_busy(&self) -> Option<u64> {
         (!self.log.syncing.is_empty()).then_some(self.log.completed_syncs)

@@ -608,6 +608,33 @@ fn only_a_lone_replica_bypasses_the_batch_log() {
     }
 }
 
+/// **BL6**.
+#[test]
+fn repair_waits_for_a_local_batch_that_was_checked_but_is_not_queued_yet() {
+    with_nodes(1, async |cluster| {
+        cluster.finalize();
+        let (table, node) = (cluster.create_table(1, WEEK), cluster.node(1));
+        let planned = (table.id, node.current_metadata().epoch);
+        let command = quorate_internode::RangeCommand::GetState;
+        let submission = node.replica().open_batches.begin_submission(&[1]);
+        let descheduled = async move {
+            cluster.sleep(Duration::from_millis(10)).await;
+            let batch = twenty_rows("");
+            let written = cluster.execute(1, &batch, ConsistencyLevel::One);
+            written.await.unwrap();
+            drop(submission);
+        };
+        let repair = async {
+            let replica = node.replica();
+            let state = replica.state_of_range(planned, TokenRange::FULL, command);
+            state.await.unwrap();
+            node.engine().count(table.id)
+        };
+        let (rows, ()) = futures_util::future::join(repair, descheduled).await;
+        assert_eq!(rows, 20);
+    });
+}
+
 #[test]
 fn local_batch_has_the_results_of_a_logged_one() {
     let results = [false, true].map(|is_local| {
