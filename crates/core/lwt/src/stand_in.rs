@@ -2,9 +2,10 @@
 //!
 //! That saves two messages for each step. Safety does not depend on the leader, but competing requests need one queue.
 //! A stand-in therefore leads only partitions that no other node is using, and returns a request to the usual leader as
-//! soon as it meets a lock or another ballot.
+//! soon as it meets a lock or another ballot, or finds its own disk slow.
 
-use quorate_data::paxos_state::Step;
+use quorate_data::paxos_state::{LeaderRequest, Step};
+use std::time::Duration;
 
 /// The time after another leader's ballot for which a partition counts as being in use, in microseconds.
 pub const QUIET_MICROS: u64 = 250_000;
@@ -33,6 +34,11 @@ pub fn stands_in(step: &Step, now_micros: u64, usage: impl FnOnce() -> Option<Us
         Step::Finish { .. } | Step::Forget { .. } => usage().is_some_and(|usage| usage.is_own),
         Step::Read { .. } | Step::Resolve { .. } | Step::Inspect => false,
     }
+}
+
+/// Returns how long a stand-in waits for its own promise. The usual leader has the rest of the request's time.
+pub const fn patience(request: &LeaderRequest) -> Duration {
+    Duration::from_micros(request.timeout_micros / 8)
 }
 
 #[cfg(test)]

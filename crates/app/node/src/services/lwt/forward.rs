@@ -277,10 +277,7 @@ impl<'a, W: World> LwtCall<'a, W> {
             let leader_request = self.leader_request(&kind, redirects, timeout);
             // C3 Forward the request to the leader, which may be this node.
             let answer = if leader == lwt.context.me() {
-                Some(
-                    lwt.submit_locally(leader_request, statements.to_vec(), usual_leader)
-                        .await,
-                )
+                self.lead(leader_request, statements, usual_leader).await
             } else {
                 self.ask_peer(leader, leader_request).await
             };
@@ -462,15 +459,41 @@ impl<'a, W: World> LwtCall<'a, W> {
         true
     }
 
+    /// Returns whether the request should stop waiting for a leader, because another can do better.
+    fn can_bypass(&self, leader: HostId) -> bool {
+        let instance = &self.request.instance;
+        self.lwt.can_bypass(instance, leader, &self.tried) || self.is_stranded(leader)
+    }
+
+    /// Gives up a leader that may have the request. Returns an answer if no other leader may be asked.
+    fn on_no_answer(&mut self, leader: HostId) -> Option<Answer> {
+        self.tried.push(leader);
+        self.was_sent = true;
+        self.is_sent_once
+            .then(|| Answer::Unknown(RoundReport::default()))
+    }
+
+    /// Leads the request on this node. Like [`Self::ask_peer`], gives up once the leader is silent or cut off.
+    async fn lead(
+        &mut self,
+        leader_request: LeaderRequest,
+        statements: &Statements,
+        usual_leader: Option<HostId>,
+    ) -> Option<Answer> {
+        let (lwt, me) = (self.lwt, self.lwt.context.me());
+        let led = pin!(lwt.submit_locally(leader_request, statements.to_vec(), usual_leader));
+        let can_bypass = || self.can_bypass(me);
+        let answer = lwt.context.silence.unless_or_links(led, can_bypass).await;
+        answer.or_else(|| self.on_no_answer(me))
+    }
+
     /// Forwards the request to a remote leader. Returns `None` if it is unreachable or gives no valid answer.
     async fn ask_peer(&mut self, leader: HostId, leader_request: LeaderRequest) -> Option<Answer> {
         let lwt = self.lwt;
         let until = Deadline(self.request.deadline.0.after(REPLY_MARGIN));
         let message = PeerRequest::Lwt(Message::Request(leader_request).encode());
         let call = pin!(lwt.context.calls.ask_peer(leader, message, until));
-        let can_bypass = || {
-            lwt.can_bypass(&self.request.instance, leader, &self.tried) || self.is_stranded(leader)
-        };
+        let can_bypass = || self.can_bypass(leader);
         let reply = lwt.context.silence.unless_or_links(call, can_bypass).await;
         match reply.unwrap_or_else(|| {
             Err(PeerFailure::new(
@@ -496,10 +519,7 @@ impl<'a, W: World> LwtCall<'a, W> {
                 tracing::debug!(%leader, error = failure.message, "no reply from the LWT leader; trying another replica");
             }
         }
-        self.tried.push(leader);
-        self.was_sent = true;
-        self.is_sent_once
-            .then(|| Answer::Unknown(RoundReport::default()))
+        self.on_no_answer(leader)
     }
 
     /// Returns the first live replica that was not tried yet, preferring those whose disk and clock are healthy,

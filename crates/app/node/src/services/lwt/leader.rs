@@ -98,6 +98,16 @@ impl LeaderQueues {
         }
     }
 
+    /// Redirects the queued requests for which this node stands in.
+    pub(super) fn return_to_usual_leader(&self, instance: &PaxosInstance, now: Monotonic) {
+        if let Some(queue) = self.lock().get_mut(instance) {
+            queue.requests.retain(|one| {
+                one.return_to_usual_leader();
+                one.is_open(now)
+            });
+        }
+    }
+
     /// Calls `update` with a partition's queue, and takes the requests for the next round. If none is left, removes
     /// the queue unless it lingers.
     fn next(

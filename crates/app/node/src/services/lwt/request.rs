@@ -5,10 +5,12 @@ use quorate_data::paxos_state::{Answer, LeaderRequest};
 use quorate_data::read::Charge;
 use quorate_lwt::RequestState;
 use quorate_lwt::queue::Queued;
+use quorate_lwt::stand_in::patience;
 use quorate_query::{Account, BoundValue};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// A request on its leader, with the plans of its statements and the channel for its answer.
@@ -64,6 +66,12 @@ impl QueuedRequest {
     /// Records that this node leads the request in place of another.
     pub(super) fn stand_in_for(&self, usual_leader: HostId) {
         lock(&self.shared).usual_leader = Some(usual_leader);
+    }
+
+    /// Returns how long the request waits for this node's promise, if this node stands in for its leader.
+    pub(super) fn stand_in_patience(&self) -> Option<Duration> {
+        let usual_leader = lock(&self.shared).usual_leader;
+        usual_leader.map(|_| patience(&self.request))
     }
 
     /// Redirects the request to the usual leader, if this node stands in for it and has not proposed the request.

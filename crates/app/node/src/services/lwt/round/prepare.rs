@@ -19,7 +19,7 @@ use quorate_lwt::prepare::{PrepareEvent, PreparePhase, RECALL_TIMEOUT, speculati
 use quorate_lwt::{ReplicaPromise, RoundError};
 use quorate_types::{Ballot, Deadline, Epoch, HostId};
 use std::collections::BTreeMap;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,10 @@ impl<W: World> Rounds<W> {
         requests: &[Arc<QueuedRequest>],
     ) -> Result<Vec<ReplicaPromise>, RoundError> {
         let (lwt, epoch) = (&self.lwt, round_context.metadata.epoch);
-        let own = self.prepare_locally(epoch, ballot, ids, reads).await?;
+        let own = {
+            let promise = pin!(self.prepare_locally(epoch, ballot, ids, reads));
+            self.await_own_promise(promise, requests).await?
+        };
         let message = Message::Prepare(quorate_data::paxos_state::Prepare {
             instance: self.instance.clone(),
             epoch,
@@ -107,6 +110,38 @@ impl<W: World> Rounds<W> {
             .replica
             .watermarks
             .trim_promises(&self.instance, phase.finish()?))
+    }
+
+    /// Waits for this node's promise. If that is late, a stand-in returns its requests to the usual leader. The promise
+    /// does not use the commit log, so a disk that stalls it does not make this node silent.
+    async fn await_own_promise(
+        &self,
+        mut promise: Pin<&mut impl Future<Output = Result<ReplicaPromise, RoundError>>>,
+        requests: &[Arc<QueuedRequest>],
+    ) -> Result<ReplicaPromise, RoundError> {
+        let shortest = requests
+            .iter()
+            .filter_map(|one| one.stand_in_patience())
+            .min();
+        let Some(patience) = shortest else {
+            return promise.await;
+        };
+        let (context, queues) = (&self.lwt.context, &self.lwt.leader_queues);
+        let late = pin!(context.world.sleep(patience));
+        if let Either::Left((own, _)) = select(promise.as_mut(), late).await {
+            return own;
+        }
+        for one in requests {
+            one.return_to_usual_leader();
+        }
+        queues.return_to_usual_leader(&self.instance, context.now());
+        // Dropping the future would let a later write of the promise bound overtake this one.
+        let own = promise.await;
+        if requests.iter().all(|one| one.is_open(context.now())) {
+            own
+        } else {
+            Err(RoundError::Changed)
+        }
     }
 
     /// Gets the promise of this node's acceptor.

@@ -4,6 +4,7 @@ use super::continuations::{credit, message_in, open_accounts};
 use super::forgets::unfinished;
 use super::*;
 use crate::testing::CallFault;
+use futures_util::future::join;
 use quorate_data::paxos_state::Message;
 use quorate_lwt::queue::FORGET_DELAY;
 use quorate_lwt::stand_in::QUIET_MICROS;
@@ -107,5 +108,56 @@ fn coordinator_does_not_stand_in_while_its_disk_is_stuck() {
         });
         credit(cluster, 1, &keys, Quorum).await;
         assert!(forwarded(cluster) >= 3);
+    });
+}
+
+async fn assert_credited_once(cluster: &TestCluster, keys: [i32; 2]) {
+    for key in keys {
+        let select = format!("SELECT v FROM ks.a WHERE k = {key}");
+        assert_eq!(result_of(cluster, 2, &select).await, "1");
+    }
+}
+
+/// Node 1 stands in, and node 3 is the usual leader.
+#[test]
+fn coordinator_whose_commit_log_stalls_during_a_step_turns_to_another_leader() {
+    for (number, is_in_commit) in [(1, false), (1, true), (3, false), (3, true)] {
+        with_nodes(3, async |cluster| {
+            let keys = open_accounts(cluster, 3, 3).await;
+            cluster.sleep(QUIET).await;
+            let (node, pause) = (cluster.node(number), Duration::from_micros(100));
+            let stall = async {
+                while is_in_commit && unfinished(cluster)[1] == 0 {
+                    cluster.sleep(pause).await;
+                }
+                node.engine().set_faults(Faults {
+                    writes_stall: true,
+                    ..Faults::default()
+                });
+                while node.engine().stalled() == 0 {
+                    cluster.sleep(pause).await;
+                }
+                for other in cluster.nodes() {
+                    other.context().silence.publish(vec![host(number)]);
+                }
+            };
+            join(stall, credit(cluster, number, &keys, Quorum)).await;
+            assert_credited_once(cluster, keys).await;
+        });
+    }
+}
+
+#[test]
+fn stand_in_whose_own_promise_is_late_returns_its_steps() {
+    with_nodes(3, async |cluster| {
+        let keys = open_accounts(cluster, 3, 3).await;
+        cluster.sleep(QUIET).await;
+        cluster.node(1).engine().set_faults(Faults {
+            read_delay: Some((cluster.clone(), Duration::from_mins(1))),
+            ..Faults::default()
+        });
+        credit(cluster, 1, &keys, Quorum).await;
+        assert!(forwarded(cluster) >= 3);
+        assert_credited_once(cluster, keys).await;
     });
 }
