@@ -2,9 +2,12 @@
 
 use super::continuations::{credit, message_in, open_accounts};
 use super::*;
+use crate::membership::metadata_log::drain::is_drained;
 use crate::services::transactions::TransactionService;
 use crate::testing::CallFault;
+use quorate_cluster::DrainStep;
 use quorate_data::paxos_state::Message;
+use quorate_engine::Rows;
 use quorate_lwt::queue::FORGET_DELAY;
 
 /// Returns the number of partitions with a lock or a commit record on each node.
@@ -98,4 +101,52 @@ fn lost_forget_is_made_up_for_without_repeating_a_write() {
             assert_eq!(result_of(cluster, 2, &select).await, value);
         }
     });
+}
+
+/// A backup and a change of mode begin with a drain.
+#[test]
+fn drain_waits_for_a_lost_forget_and_the_feed_gets_no_second_change() {
+    for (option, changes) in [("", 0), ("AND cdc = true", 2)] {
+        with_nodes(3, async |cluster| {
+            cluster.finalize();
+            let keyspace = "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
+            cluster.publish(&cluster.changed(keyspace));
+            cluster.publish(&cluster.changed(&format!(
+                "CREATE TABLE ks.t (k int PRIMARY KEY, v int) WITH transactional_mode = 'full' {option}"
+            )));
+            cluster.set_latency(Duration::from_millis(1));
+            let (nodes, table) = (cluster.nodes(), cluster.table().id);
+            let drained = || -> Vec<bool> {
+                let layout = nodes[0].current_metadata().layout.changed;
+                let all = nodes.iter();
+                all.map(|node| is_drained(node.context(), &[table], layout))
+                    .collect()
+            };
+            let insert = "BEGIN TRANSACTION INSERT INTO ks.t (k, v) VALUES (1, 1); \
+                          INSERT INTO ks.t (k, v) VALUES (2, 1); COMMIT TRANSACTION";
+            ask(cluster, 3, insert, Quorum).await.unwrap();
+            cluster.set_call_faults(|_, _, _| Some(CallFault::QueueFull));
+            let timeout = nodes[0].config().write_timeout;
+            cluster.sleep(2 * timeout).await;
+
+            cluster.drain_to(DrainStep::Resolving);
+            for node in &nodes {
+                TransactionService::new(node.context(), node.writer(), node.lwt()).start_jobs();
+            }
+            cluster.sleep(FORGET_DELAY).await;
+            assert_eq!(drained(), [false; 3]);
+            cluster.set_call_faults(|_, _, _| None);
+            cluster.sleep(2 * timeout).await;
+            assert_eq!(drained(), [true; 3]);
+            for node in &nodes {
+                let outboxes = node.engine().outboxes(table);
+                let stored: u64 = outboxes.iter().map(|outbox| outbox.changes).sum();
+                assert_eq!(stored, changes);
+            }
+
+            cluster.drain_to(DrainStep::Confirmed);
+            cluster.publish(&cluster.changed("ALTER TABLE ks.t WITH transactional_mode = 'off'"));
+            assert_eq!(result_of(cluster, 2, "SELECT v FROM ks.t").await, "1 / 1");
+        });
+    }
 }
