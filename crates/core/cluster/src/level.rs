@@ -58,10 +58,16 @@ impl Level {
     pub const LWT_EXPIRY: Self = Self(6);
     /// The first level at which the reads of a Paxos round return timestamps and extracts instead of whole rows.
     pub const EXTRACTS: Self = Self(6);
+    /// The first level at which a leader sends the proposals of several Forgets in one message.
+    pub const FORGET_BATCHES: Self = Self(6);
+    /// The first level at which a leader notices that another has released a lock, so that a coordinator can stand in.
+    pub const STAND_INS: Self = Self(6);
     /// The first level at which decided Paxos state has its oldest timestamp, and a leader fetches its rows in parts.
     pub const DECIDED_PARTS: Self = Self(6);
     /// The first level at which every repair decides the open Paxos proposals, and its checkpoint records that.
     pub const PAXOS_REPAIR: Self = Self(6);
+    /// The first level at which the commit log has groups of records, which replace the batch log of a lone replica.
+    pub const LOG_GROUPS: Self = Self(6);
     /// The first level at which a read can ask for a part of a large row, or for the growth that a write would cause.
     pub const LARGE_ROWS: Self = Self(6);
     /// The first level at which a replica can leave deleted and expired rows out of its reply.

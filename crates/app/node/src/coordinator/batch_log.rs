@@ -12,7 +12,12 @@
 //! * **BL3** A mutation is sent with the plan under which its batch was logged, so a `TRUNCATE` invalidates the logged
 //!   and the sent copy alike.
 //! * **BL4** A node logs no batch that writes to a table that it knows to be transactional.
+//! * **BL5** A batch bypasses the log only if that would be on the only replica of all its mutations. The commit log
+//!   then keeps all of them or none.
+//! * **BL6** Such a batch is applied before its replica joins a repair under later metadata. No range movement can
+//!   therefore give a new replica only a part of it.
 
+mod local;
 mod rebuild;
 
 use crate::World;
@@ -21,11 +26,14 @@ use crate::context::in_progress::{AttemptError, wait_for_writes};
 use crate::context::peer_calls::{FailureKind, PeerFailure};
 use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
-use crate::replica::batch_record::{batch_record, batch_tombstone, has_write, read_batch};
+use crate::replica::batch_record::{
+    batch_record, batch_removal, batch_tombstone, has_write, read_batch,
+};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use local::LocalBatch;
 use quorate_cluster::{BehindReason, Metadata, NodeState, batches_table_id};
 use quorate_coordinator::{Receipt, batch_log_replicas};
 use quorate_data::read::live_rows;
@@ -156,6 +164,11 @@ impl<W: World> Writer<W> {
         refusal: impl FnOnce() -> AttemptError + Send,
     ) -> Result<Option<Box<Receipt>>, AttemptError> {
         let replicas = self.batch_log_replicas(request, &[])?;
+        if let Some(local) = LocalBatch::of(self, request, &planned, &replicas)
+            && let Some(superseded) = local.apply(&planned).await?
+        {
+            return local.report(planned, superseded).await;
+        }
         let key = Bytes::copy_from_slice(&self.context.world.random().to_be_bytes());
         let timestamp = request.timestamp.micros();
         let encoded = planned.iter().map(|planned| planned.hint.mutation.joined());
@@ -174,7 +187,7 @@ impl<W: World> Writer<W> {
         });
         let outcomes: Vec<_> = outcomes.collect::<Result<_, _>>()?;
         let service = self.clone();
-        let tombstone = batch_tombstone(&key, timestamp, self.context.clock.now_in_seconds().0);
+        let tombstone = batch_removal(&key, timestamp, self.context.clock.now_in_seconds().0);
         self.context.world.spawn(async move {
             let settled = join_all(writes.iter().map(|write| write.settled())).await;
             if !settled.contains(&false) {

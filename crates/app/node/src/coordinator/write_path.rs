@@ -39,6 +39,7 @@ use quorate_lwt::accept::{has_no_local_replica, needs_quorum_too};
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token, WriteTimestamp, WriteType,
 };
+use quorate_verify::Superseded;
 use receipt::{WriteDetails, superseded_receipt};
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,6 +116,16 @@ fn refuse_if_needed(plan: &WritePlan, me: HostId) -> Result<(), RequestError> {
         "The node is overloaded: its flushes or compactions are too far behind; retry later"
             .to_owned(),
     ))
+}
+
+impl PlannedWrite {
+    /// Marks a write whose only replica is this node as applied, so that it is acknowledged at once.
+    pub(super) fn already_applied(self, superseded: Option<Superseded>) -> Self {
+        Self {
+            kind: WriteKind::Applied(superseded.map(Box::new)),
+            ..self
+        }
+    }
 }
 
 /// Coordinates writes, including logged batches and the view entries that a write requires.

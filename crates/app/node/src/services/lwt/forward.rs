@@ -9,6 +9,7 @@ use super::{
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
+use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use quorate_cluster::Level;
 use quorate_coordinator::Receipt;
@@ -18,6 +19,7 @@ use quorate_data::paxos_state::{
     StepResult,
 };
 use quorate_internode::{PeerReply, PeerRequest};
+use quorate_lwt::stand_in::{Usage, stands_in};
 use quorate_lwt::{STEPS_BEFORE_PROPOSAL, Voters};
 use quorate_transaction::{Failure, time_of_retry};
 use quorate_types::{
@@ -266,6 +268,8 @@ impl<'a, W: World> LwtCall<'a, W> {
                 _ => self.next_leader()?,
             };
             let Some(leader) = leader else { break };
+            let usual_leader = (redirects == 0 && self.stands_in(leader, &kind)).then_some(leader);
+            let leader = usual_leader.map_or(leader, |_| lwt.context.me());
             let timeout = request.deadline.remaining(now);
             if timeout.is_zero() {
                 break;
@@ -273,10 +277,7 @@ impl<'a, W: World> LwtCall<'a, W> {
             let leader_request = self.leader_request(&kind, redirects, timeout);
             // C3 Forward the request to the leader, which may be this node.
             let answer = if leader == lwt.context.me() {
-                Some(
-                    lwt.submit_locally(leader_request, statements.to_vec())
-                        .await,
-                )
+                self.lead(leader_request, statements, usual_leader).await
             } else {
                 self.ask_peer(leader, leader_request).await
             };
@@ -342,6 +343,38 @@ impl<'a, W: World> LwtCall<'a, W> {
             _ => Answer::NotApplied(report),
         };
         Ok((answer, lwt.context.now().since(request.started)))
+    }
+
+    /// Returns whether this node leads a request in place of the `usual` leader.
+    fn stands_in(&self, usual: HostId, kind: &RequestKind) -> bool {
+        let (context, me) = (&self.lwt.context, self.lwt.context.me());
+        usual != me
+            && self.request.metadata.level >= Level::STAND_INS
+            && kind.step().is_some_and(|step| {
+                stands_in(step, unix_micros(&context.clock), || self.own_usage(usual))
+            })
+    }
+
+    /// Returns this replica's knowledge of the partition, if it can lead it as well as the `usual` leader.
+    fn own_usage(&self, usual: HostId) -> Option<Usage> {
+        let (lwt, me) = (self.lwt, self.lwt.context.me());
+        let (metadata, instance) = (&self.request.metadata, &self.request.instance);
+        let replicas = metadata.replicas_in(instance.table, Token::of_key(&instance.key))?;
+        // The other datacenter may have a majority, which this node would need two distant round trips to reach.
+        let is_near = *metadata.nodes.get(&usual)?.datacenter == *lwt.context.identity().datacenter;
+        let can_lead = replicas.is_natural(me) && lwt.is_healthy(me, instance);
+        if !is_near || !can_lead || self.lacks_links(me) {
+            return None;
+        }
+        let promised = lwt.replica.acceptor().promised(instance)?;
+        let voters = Voters::of(metadata, instance).ok()?;
+        let mut markers = lwt.context.markers.lock();
+        let marker = markers.get_mut(instance);
+        Some(Usage {
+            promised_micros: promised.micros,
+            is_own: voters.leader_behind(promised.proposer) == me,
+            is_locked: marker.is_some_and(|marker| marker.is_open() && marker.lock.is_some()),
+        })
     }
 
     /// Returns the message for the next leader.
@@ -426,15 +459,41 @@ impl<'a, W: World> LwtCall<'a, W> {
         true
     }
 
+    /// Returns whether the request should stop waiting for a leader, because another can do better.
+    fn can_bypass(&self, leader: HostId) -> bool {
+        let instance = &self.request.instance;
+        self.lwt.can_bypass(instance, leader, &self.tried) || self.is_stranded(leader)
+    }
+
+    /// Gives up a leader that may have the request. Returns an answer if no other leader may be asked.
+    fn on_no_answer(&mut self, leader: HostId) -> Option<Answer> {
+        self.tried.push(leader);
+        self.was_sent = true;
+        self.is_sent_once
+            .then(|| Answer::Unknown(RoundReport::default()))
+    }
+
+    /// Leads the request on this node. Like [`Self::ask_peer`], gives up once the leader is silent or cut off.
+    async fn lead(
+        &mut self,
+        leader_request: LeaderRequest,
+        statements: &Statements,
+        usual_leader: Option<HostId>,
+    ) -> Option<Answer> {
+        let (lwt, me) = (self.lwt, self.lwt.context.me());
+        let led = pin!(lwt.submit_locally(leader_request, statements.to_vec(), usual_leader));
+        let can_bypass = || self.can_bypass(me);
+        let answer = lwt.context.silence.unless_or_links(led, can_bypass).await;
+        answer.or_else(|| self.on_no_answer(me))
+    }
+
     /// Forwards the request to a remote leader. Returns `None` if it is unreachable or gives no valid answer.
     async fn ask_peer(&mut self, leader: HostId, leader_request: LeaderRequest) -> Option<Answer> {
         let lwt = self.lwt;
         let until = Deadline(self.request.deadline.0.after(REPLY_MARGIN));
         let message = PeerRequest::Lwt(Message::Request(leader_request).encode());
         let call = pin!(lwt.context.calls.ask_peer(leader, message, until));
-        let can_bypass = || {
-            lwt.can_bypass(&self.request.instance, leader, &self.tried) || self.is_stranded(leader)
-        };
+        let can_bypass = || self.can_bypass(leader);
         let reply = lwt.context.silence.unless_or_links(call, can_bypass).await;
         match reply.unwrap_or_else(|| {
             Err(PeerFailure::new(
@@ -460,10 +519,7 @@ impl<'a, W: World> LwtCall<'a, W> {
                 tracing::debug!(%leader, error = failure.message, "no reply from the LWT leader; trying another replica");
             }
         }
-        self.tried.push(leader);
-        self.was_sent = true;
-        self.is_sent_once
-            .then(|| Answer::Unknown(RoundReport::default()))
+        self.on_no_answer(leader)
     }
 
     /// Returns the first live replica that was not tried yet, preferring those whose disk and clock are healthy,

@@ -8,16 +8,17 @@ use crate::World;
 use crate::replica::acceptor::{ID_AHEAD_MAX_MICROS, cluster_micros};
 use crate::services::prepared::CachedStatement;
 use futures_util::future::{Either, select};
-use quorate_cluster::Metadata;
+use quorate_cluster::{Level, Metadata};
+use quorate_data::Mutation;
 use quorate_data::paxos_state::{
     Answer, LeaderRequest, Lock, MarkerValue, PaxosInstance, RequestId, RequestKind, RoundReport,
-    Statement,
+    Statement, Step, proposals_in,
 };
 use quorate_lwt::queue::PartitionQueue;
 use quorate_lwt::{RequestState, continuation};
 use quorate_query::BoundValue;
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, Monotonic, RequestError};
+use quorate_types::{Deadline, HostId, Monotonic, RequestError};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -33,6 +34,24 @@ struct Queue {
     requests: PartitionQueue<Arc<QueuedRequest>>,
     /// Wakes the partition's task while it has no request that can run.
     wake_tx: Option<oneshot::Sender<()>>,
+    /// Whether another leader may have released the lock that the last round has found.
+    may_be_unlocked: bool,
+}
+
+impl Queue {
+    /// Returns the receiver that wakes the partition's task.
+    fn on_wake(&mut self) -> oneshot::Receiver<()> {
+        let (wake_tx, wake_rx) = oneshot::channel();
+        self.wake_tx = Some(wake_tx);
+        wake_rx
+    }
+
+    fn wake(&mut self) {
+        if let Some(wake_tx) = self.wake_tx.take() {
+            // The task may have been woken by its timer.
+            let _ = wake_tx.send(());
+        }
+    }
 }
 
 /// The next task of a partition's leader.
@@ -42,7 +61,18 @@ enum Next {
     Wait(Box<Lock>, oneshot::Receiver<()>),
     /// There is no request, but one is expected. The receiver completes when it arrives.
     Linger(oneshot::Receiver<()>),
+    /// The only requests are Forgets, which wait for a batch. The receiver completes when another request arrives.
+    Defer(oneshot::Receiver<()>),
     End,
+}
+
+/// The waits that a partition's last round makes worthwhile.
+#[derive(Clone, Copy, Default)]
+struct Patience {
+    /// Whether an empty queue waits for the step that can continue the round.
+    lingers: bool,
+    /// Whether Forgets wait for a batch.
+    defers: bool,
 }
 
 /// The queue of each partition that has requests.
@@ -54,13 +84,37 @@ impl LeaderQueues {
         lock(&self.0)
     }
 
+    /// Lets the requests that wait for a lock run, if this replica has accepted another leader's proposal without one.
+    pub(super) fn on_accepted(&self, instance: &PaxosInstance, proposal: &Mutation) {
+        let has_queue = self.lock().contains_key(instance);
+        if !has_queue || proposals_in(proposal).any(|accepted| accepted.has_lock()) {
+            return;
+        }
+        if let Some(queue) = self.lock().get_mut(instance) {
+            queue.may_be_unlocked = true;
+            if queue.requests.awaited_lock().is_some() {
+                queue.wake();
+            }
+        }
+    }
+
+    /// Redirects the queued requests for which this node stands in.
+    pub(super) fn return_to_usual_leader(&self, instance: &PaxosInstance, now: Monotonic) {
+        if let Some(queue) = self.lock().get_mut(instance) {
+            queue.requests.retain(|one| {
+                one.return_to_usual_leader();
+                one.is_open(now)
+            });
+        }
+    }
+
     /// Calls `update` with a partition's queue, and takes the requests for the next round. If none is left, removes
-    /// the queue unless it `lingers`.
+    /// the queue unless it lingers.
     fn next(
         &self,
         instance: &PaxosInstance,
         now: Monotonic,
-        lingers: bool,
+        patience: Patience,
         update: impl FnOnce(&mut PartitionQueue<Arc<QueuedRequest>>),
     ) -> Next {
         let mut queues = self.lock();
@@ -68,23 +122,30 @@ impl LeaderQueues {
             return Next::End;
         };
         update(&mut queue.requests);
+        for waiter in queue.requests.waiters() {
+            // Only the usual leader serves the waiters in the order of their arrival.
+            waiter.return_to_usual_leader();
+        }
+        if std::mem::take(&mut queue.may_be_unlocked) {
+            queue.requests.probe();
+        }
         queue.requests.retain(|one| one.is_open(now));
         for waiter in queue.requests.waiters() {
             waiter.with_state(RequestState::on_waiting);
+        }
+        if patience.defers && queue.requests.has_only_forgets() {
+            return Next::Defer(queue.on_wake());
         }
         let requests = queue.requests.take_batch();
         if !requests.is_empty() {
             return Next::Serve(requests);
         }
         if let Some(held) = queue.requests.awaited_lock() {
-            let (wake_tx, wake_rx) = oneshot::channel();
-            queue.wake_tx = Some(wake_tx);
-            return Next::Wait(Box::new(held.clone()), wake_rx);
+            let held = Box::new(held.clone());
+            return Next::Wait(held, queue.on_wake());
         }
-        if lingers {
-            let (wake_tx, wake_rx) = oneshot::channel();
-            queue.wake_tx = Some(wake_tx);
-            return Next::Linger(wake_rx);
+        if patience.lingers {
+            return Next::Linger(queue.on_wake());
         }
         queues.remove(instance);
         Next::End
@@ -108,11 +169,12 @@ impl<W: World> Drop for QueueGuard<W> {
 }
 
 impl<W: World> LwtService<W> {
-    /// Executes a request with this node as the partition's leader.
+    /// Executes a request with this node as the partition's leader, or as a stand-in for `usual_leader`.
     pub(crate) async fn submit_locally(
         self: &Arc<Self>,
         request: LeaderRequest,
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
+        usual_leader: Option<HostId>,
     ) -> Answer {
         // The sender may not know of the dispute yet. A ballot by the wrong clock would give the partition future
         // timestamps, and keep it out of transactions until that time has come.
@@ -133,6 +195,9 @@ impl<W: World> LwtService<W> {
         let timeout = Duration::from_micros(request.timeout_micros);
         let instance = request.instance.clone();
         let (queued, mut answer_rx) = QueuedRequest::new(request, statements, self.context.now());
+        if let Some(leader) = usual_leader {
+            queued.stand_in_for(leader);
+        }
         let is_first = {
             let mut queues = self.leader_queues.lock();
             let is_first = !queues.contains_key(&instance);
@@ -140,10 +205,7 @@ impl<W: World> LwtService<W> {
             if !queue.requests.push(Arc::clone(&queued)) {
                 return Answer::Overloaded;
             }
-            if let Some(wake_tx) = queue.wake_tx.take() {
-                // The task may have been woken by its timer.
-                let _ = wake_tx.send(());
-            }
+            queue.wake();
             is_first
         };
         if is_first {
@@ -177,7 +239,7 @@ impl<W: World> LwtService<W> {
                 }
             }
         }
-        self.submit_locally(request, statements).await
+        self.submit_locally(request, statements, None).await
     }
 
     /// Returns this node's plan for a statement that another node has forwarded.
@@ -218,6 +280,10 @@ fn bound(values: &[MarkerValue]) -> Vec<BoundValue> {
     values.iter().map(value).collect()
 }
 
+fn is_commit(request: &LeaderRequest) -> bool {
+    matches!(request.kind.step(), Some(Step::Commit(_)))
+}
+
 async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance) {
     let mut queue = QueueGuard {
         lwt,
@@ -229,12 +295,20 @@ async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance)
     let mut rounds = Rounds::new(lwt.clone(), instance.clone());
     // The attempt whose lock the requests wait for, and the time at which it is overdue.
     let mut awaited: Option<(RequestId, Deadline)> = None;
-    let mut next = queues.next(instance, context.now(), false, |_| {});
+    let eager = Patience::default();
+    // Only the coordinator's Forget waits, which follows the Commit. A resolver needs the answer to its own.
+    let mut defers = false;
+    let mut next = queues.next(instance, context.now(), eager, |_| {});
     loop {
         next = match next {
             Next::Serve(requests) => {
+                let commits = requests.iter().any(|one| is_commit(&one.request));
                 let (blocked, held) = rounds.serve(requests).await;
-                queues.next(instance, context.now(), rounds.expects_step(), |queue| {
+                rounds.is_in_batch = false;
+                let lingers = rounds.expects_step();
+                defers = commits && lingers && context.peek().level >= Level::FORGET_BATCHES;
+                let patience = Patience { lingers, defers };
+                queues.next(instance, context.now(), patience, |queue| {
                     queue.on_served(blocked, held);
                 })
             }
@@ -254,15 +328,23 @@ async fn serve_queue<W: World>(lwt: Arc<LwtService<W>>, instance: PaxosInstance)
                 if due.has_passed(context.now()) {
                     awaited = None;
                     lwt.attempts.report_overdue(instance, &held);
-                    queues.next(instance, context.now(), false, PartitionQueue::probe)
+                    queues.next(instance, context.now(), eager, PartitionQueue::probe)
                 } else {
-                    queues.next(instance, context.now(), false, |_| {})
+                    queues.next(instance, context.now(), eager, |_| {})
                 }
             }
             Next::Linger(wake_rx) => {
                 select(wake_rx, pin!(context.world.sleep(continuation::LIFETIME))).await;
                 // Another leader may have released the lock meanwhile.
-                queues.next(instance, context.now(), false, PartitionQueue::probe)
+                let patience = Patience { defers, ..eager };
+                queues.next(instance, context.now(), patience, PartitionQueue::probe)
+            }
+            Next::Defer(wake_rx) => {
+                let woken = select(lwt.forgets.next_batch(), wake_rx).await;
+                rounds.is_in_batch = matches!(woken, Either::Left(_));
+                defers = !rounds.is_in_batch;
+                let patience = Patience { defers, ..eager };
+                queues.next(instance, context.now(), patience, PartitionQueue::probe)
             }
             Next::End => break,
         };

@@ -5,10 +5,12 @@ use quorate_data::paxos_state::{Answer, LeaderRequest};
 use quorate_data::read::Charge;
 use quorate_lwt::RequestState;
 use quorate_lwt::queue::Queued;
+use quorate_lwt::stand_in::patience;
 use quorate_query::{Account, BoundValue};
-use quorate_types::Monotonic;
 use quorate_types::sync::lock;
+use quorate_types::{HostId, Monotonic};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// A request on its leader, with the plans of its statements and the channel for its answer.
@@ -26,6 +28,8 @@ struct Shared {
     held: Option<Box<dyn Account>>,
     /// The charge for the rows of the latest round.
     rows: Charge,
+    /// The partition's usual leader, if this node stands in for it.
+    usual_leader: Option<HostId>,
 }
 
 impl Queued for QueuedRequest {
@@ -47,6 +51,7 @@ impl QueuedRequest {
             answer_tx: Some(answer_tx),
             held: None,
             rows: Charge::default(),
+            usual_leader: None,
         });
         (
             Arc::new(Self {
@@ -56,6 +61,25 @@ impl QueuedRequest {
             }),
             answer_rx,
         )
+    }
+
+    /// Records that this node leads the request in place of another.
+    pub(super) fn stand_in_for(&self, usual_leader: HostId) {
+        lock(&self.shared).usual_leader = Some(usual_leader);
+    }
+
+    /// Returns how long the request waits for this node's promise, if this node stands in for its leader.
+    pub(super) fn stand_in_patience(&self) -> Option<Duration> {
+        let usual_leader = lock(&self.shared).usual_leader;
+        usual_leader.map(|_| patience(&self.request))
+    }
+
+    /// Redirects the request to the usual leader, if this node stands in for it and has not proposed the request.
+    pub(super) fn return_to_usual_leader(&self) {
+        let usual_leader = lock(&self.shared).usual_leader;
+        if let Some(leader) = usual_leader {
+            self.answer(|state| state.hand_over(leader));
+        }
     }
 
     /// Replaces the reservation for the request's values.

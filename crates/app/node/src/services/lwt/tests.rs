@@ -6,12 +6,14 @@ mod catching_up;
 mod continuations;
 mod expiry;
 mod extracts;
+mod forgets;
 mod locks;
 mod policies;
 mod purging;
 mod refusals;
 mod restarts;
 mod snapshots;
+mod stand_ins;
 mod undecided;
 
 use crate::NodeConfig;
