@@ -194,7 +194,7 @@ impl Resource {
         match self {
             Self::AllKeyspaces | Self::AllRoles | Self::AllFunctions => None,
             // System keyspaces are outside ALL KEYSPACES, so that they are never granted by accident.
-            Self::Keyspace(name) if crate::is_system_keyspace(name) => None,
+            Self::Keyspace(name) if is_system_keyspace(name) => None,
             Self::Keyspace(_) => Some(Self::AllKeyspaces),
             Self::AllTables(keyspace) => Some(Self::Keyspace(keyspace.clone())),
             Self::Table { keyspace, .. } => Some(Self::AllTables(keyspace.clone())),
