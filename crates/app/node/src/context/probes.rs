@@ -101,6 +101,7 @@ impl<W: World> Prober<W> {
         let mut silent = Vec::new();
         while !self.requests.is_stopping() {
             let now = self.world.monotonic();
+            self.silence.time_round(now, self.config.probe_interval);
             let hosts: Vec<HostId> = self
                 .cluster
                 .current_metadata()

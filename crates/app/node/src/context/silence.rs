@@ -14,7 +14,7 @@ use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic};
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -38,6 +38,10 @@ pub(crate) struct Silence {
     metadata_write: Mutex<Option<Monotonic>>,
     /// The nodes that have yet to learn that they may have missed writes, each with the time of the last such write.
     uninformed: ArcSwap<BTreeMap<HostId, Monotonic>>,
+    /// The time by which the next round must begin unless this node is paused. Zero before the first round.
+    round_due: AtomicU64,
+    /// The latest such time that an earlier round has missed.
+    missed_round: AtomicU64,
 }
 
 /// Marks a write to the metadata log as in progress until it is dropped.
@@ -120,6 +124,25 @@ impl Silence {
                     .get(&host)
                     .is_none_or(|is_used| is_used.swap(false, Ordering::Relaxed))
         })
+    }
+
+    /// Notes that a round begins `now`. Peers need two intervals to find this node silent, so a shorter gap is no pause.
+    pub(super) fn time_round(&self, now: Monotonic, interval: Duration) {
+        let missed = self.last_pause(now);
+        self.missed_round.store(missed.0, Ordering::Release);
+        let due = now.after(interval.saturating_mul(2));
+        self.round_due.store(due.0, Ordering::Release);
+    }
+
+    /// Returns a time within this node's latest pause, or zero. The result does not depend on whether the prober has run
+    /// since, because the requests that have waited for the node may run first.
+    #[inline]
+    pub(crate) fn last_pause(&self, now: Monotonic) -> Monotonic {
+        let due = Monotonic(self.round_due.load(Ordering::Acquire));
+        if now > due {
+            return due;
+        }
+        Monotonic(self.missed_round.load(Ordering::Acquire))
     }
 
     /// Notes that a write may succeed without a node, which must be told so.

@@ -59,7 +59,7 @@ use quorate_types::{
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The state of this node as a counter leader.
@@ -72,6 +72,8 @@ pub(crate) struct Counters {
     lost_writes_at: AtomicI64,
     /// Shards that were last updated before this timestamp may have been deleted elsewhere (**CO4**).
     suspect_before: AtomicI64,
+    /// The latest pause of this node that `suspect_before` covers.
+    suspected_pause: AtomicU64,
     known: ShardCache,
     queues: BatchQueues,
 }
@@ -158,6 +160,7 @@ impl Counters {
             records,
             lost_writes_at: AtomicI64::new(i64::MIN),
             suspect_before: AtomicI64::new(world.unix_micros()),
+            suspected_pause: AtomicU64::new(0),
             known: ShardCache::default(),
             queues: BatchQueues::default(),
         })
@@ -222,6 +225,16 @@ impl Counters {
             self.suspect_before.store(now, Ordering::Release);
         }
         self.known.invalidate();
+    }
+
+    /// Suspects missed deletions once after each pause of this node (**CO4**). The peers' echo would come too late for the
+    /// increments that have waited for the node.
+    fn suspect_after_pause<W: World>(&self, context: &NodeContext<W>) {
+        let pause = context.silence.last_pause(context.now()).0;
+        if pause > self.suspected_pause.load(Ordering::Acquire) {
+            self.suspect_missed_deletions(context);
+            self.suspected_pause.fetch_max(pause, Ordering::AcqRel);
+        }
     }
 
     /// Sends each increment to its leader. With an idempotency key, each is applied at most once.

@@ -290,6 +290,7 @@ async fn count<W: World>(
     let schema = metadata.table_by_id(*table);
     let schema = schema.ok_or(BatchError::Failed(IncrementError::TableDropped))?;
     let counters = &service.counters;
+    counters.suspect_after_pause(context);
     let known = &counters.known;
     let current_era = || known.era(**counters.shard.load(), schema.truncated);
     let mut era = current_era();

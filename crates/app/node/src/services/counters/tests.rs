@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::{Faults, TestCluster, host, with_nodes};
+use futures_util::FutureExt;
 use quorate_cluster::Setting;
 use quorate_data::key::ONLY_ROW_SUFFIX;
 use quorate_data::{Cell, CellState, Row};
@@ -647,6 +648,33 @@ fn no_shard_is_cached_between_a_deletion_and_its_completion() {
         assert_ne!(era(), during, "KS1");
         assert_eq!(era(), era());
     });
+}
+
+#[test]
+fn leader_that_was_paused_fetches_a_deletion_before_any_peer_tells_it() {
+    for prober_runs_first in [false, true] {
+        let mut config = crate::NodeConfig::default();
+        config.hints.enabled = false;
+        crate::testing::with_config(3, 0, &config, async |cluster| {
+            create_counters(cluster);
+            let quorum = ConsistencyLevel::Quorum;
+            let prober = cluster.node(3).context().prober.clone();
+            let run_one_round = || assert!(prober.clone().run().now_or_never().is_none());
+            run_one_round();
+            cluster.execute(3, ADD, quorum).await.unwrap();
+            cluster.sleep(Duration::from_secs(1)).await;
+            cluster.set_up(3, false);
+            let delete = "DELETE FROM ks.n WHERE k = 1";
+            cluster.execute(1, delete, quorum).await.unwrap();
+            cluster.set_up(3, true);
+            cluster.sleep(Duration::from_secs(1)).await;
+            if prober_runs_first {
+                run_one_round();
+            }
+            cluster.execute(3, ADD, quorum).await.unwrap();
+            assert_eq!(value(cluster).await, Some(1), "CO4");
+        });
+    }
 }
 
 #[test]
