@@ -135,6 +135,8 @@ test("the banner follows the loss of one node, of the quorum and of the console'
   await expect(banner).toContainText("is down.");
   await expect(banner).toContainText("No more nodes can fail.");
   await expect(page.locator(".finding", { hasText: nodes[2].host }).first().locator("code")).toContainText("quorate");
+  const runbook = await page.getByRole("link", { name: "Runbook" }).first().getAttribute("href");
+  expect(await (await page.request.get(new URL(runbook, page.url()).href)).text()).toContain("Symptom");
   await visit(page, `nodes?node=${nodes[2].host}:7000`);
   await expect(page.locator(".stats")).toContainText("Down for");
   await expect(page.locator("canvas").first()).toBeVisible();

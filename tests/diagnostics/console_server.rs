@@ -115,6 +115,7 @@ fn routes_send_security_headers_and_explain_bad_requests() -> anyhow::Result<()>
         for (method, path, status, text) in [
             ("GET", "/console", 302, ""),
             ("GET", "/console/", 200, "<html"),
+            ("GET", "/console/docs/runbooks/fork.md", 200, "Symptom"),
             ("GET", "/console/../Cargo.toml", 404, "no such file"),
             ("GET", "/api/v1/session", 200, r#""authentication":false"#),
             ("GET", "/api/v1/tables?table=shop%2Eevents", 200, "events"),

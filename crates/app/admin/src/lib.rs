@@ -33,6 +33,7 @@
 //! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `tables`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second`; if there are any, `pending_modes`: `table`, `repair` (1, 2, or null after an abort) |
 //! | `listpendinghints` | `targets`: `host_id`, `address`, `up`, `files`, `hints`, `bytes`, `oldest_millis` (null without hints) |
 //! | `doctor`, `events`, `top`, `tasks`, `settings`, `log-level`, `bundle`, `info`, `tpstats`, `tablehistograms`, `toppartitions` | see `docs/operate/diagnostics.md` |
+//! | `runbook` | `name`, `text`; without a name, `runbooks`: names |
 //! | `staleness`, `whatif`, `verify` | see `docs/reference/staleness.md` |
 //! | `snapshot create` | `name`, `state` (`restorable`, `unknown` or `partial`), `cause`, `created_millis`, `expires_millis` (null without a TTL), `bytes`, `tables` |
 //! | `snapshot list` | `snapshots`: as for `snapshot create` |
@@ -65,6 +66,7 @@ mod nodetool;
 mod report;
 mod restart;
 mod rpc;
+mod runbook;
 mod staleness;
 mod text;
 mod verify;
@@ -130,7 +132,7 @@ pub enum Output {
 const GROUPS: [(&str, &str); 7] = [
     (
         "Health and activity",
-        "status doctor events top tasks bundle",
+        "status doctor runbook events top tasks bundle",
     ),
     (
         "Statistics",
@@ -160,6 +162,11 @@ pub enum Verb {
     Status {
         /// Show ownership under this keyspace's replication
         keyspace: Option<String>,
+    },
+    /// Print the steps for an alert or a finding, without connecting
+    Runbook {
+        /// Name or path of the runbook (default: list the names)
+        name: Option<String>,
     },
     /// A command for health checks, activity, tasks, settings or logs
     #[command(flatten)]
@@ -480,6 +487,10 @@ pub fn run(args: AdminArgs) -> Pin<Box<dyn Future<Output = anyhow::Result<ExitCo
 }
 
 async fn run_command(args: AdminArgs) -> anyhow::Result<ExitCode> {
+    // A runbook is needed when no node answers, so this must not even ask for a password.
+    if let Verb::Runbook { name } = &args.verb {
+        return runbook::run(name.as_deref(), args.output);
+    }
     let access = args.access.access()?;
     let (host, output) = (&args.host, args.output);
     match args.verb {

@@ -354,6 +354,7 @@ pub(crate) async fn execute(
         Verb::Drain { force } => crate::restart::drain(service, force).await?,
         Verb::Restart { .. }
         | Verb::AcceptDataLoss { .. }
+        | Verb::Runbook { .. }
         | Verb::Backup(_)
         | Verb::Diagnostics(_)
         | Verb::Staleness(_)

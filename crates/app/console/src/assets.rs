@@ -1,5 +1,7 @@
-//! The files of the web client, which are embedded in the binary. They contain no data, so they need no login.
+//! The files of the web client and the runbooks, which are embedded in the binary. They contain no data, so they need
+//! no login.
 
+use quorate_cli::runbooks;
 use quorate_http::{HttpRequest, Page, StatusCode, header};
 
 pub(crate) const PREFIX: &str = "/console/";
@@ -25,6 +27,16 @@ assets! {
     }
 }
 
+/// Returns the content type and contents of a file. A runbook has the path that findings give it.
+fn find(path: &str) -> Option<(&'static str, &'static [u8])> {
+    if let Some(file) = path.strip_prefix("docs/runbooks/") {
+        let text = runbooks::text(file.strip_suffix(".md")?)?;
+        return Some(("text/plain; charset=utf-8", text.as_bytes()));
+    }
+    let &(_, content_type, contents) = ASSETS.iter().find(|(asset, ..)| *asset == path)?;
+    Some((content_type, contents))
+}
+
 /// Answers a request for `/console` or a path below it.
 pub(crate) fn page(request: &HttpRequest) -> Page {
     if let Err(refusal) = request.require_get() {
@@ -38,7 +50,7 @@ pub(crate) fn page(request: &HttpRequest) -> Page {
         Some("") => "index.html",
         Some(name) => name,
     };
-    let Some(&(_, content_type, contents)) = ASSETS.iter().find(|(path, ..)| *path == name) else {
+    let Some((content_type, contents)) = find(name) else {
         return Page::plain(StatusCode::NOT_FOUND, "the console has no such file\n");
     };
     let tag = format!("\"{:08x}\"", crc32fast::hash(contents));
@@ -61,7 +73,7 @@ pub(crate) fn page(request: &HttpRequest) -> Page {
 
 #[cfg(test)]
 mod tests {
-    use super::ASSETS;
+    use super::{ASSETS, find};
     use ring::digest::{SHA256, digest};
     use std::fmt::Write;
     use std::path::Path;
@@ -86,6 +98,15 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn runbook_is_plain_text_at_the_path_in_its_finding() {
+        let (content_type, contents) = find("docs/runbooks/node-down.md").unwrap();
+        assert_eq!(content_type, "text/plain; charset=utf-8");
+        assert!(contents.starts_with(b"# Node down\n"));
+        assert!(find("docs/runbooks/unknown.md").is_none());
+        assert!(find("docs/runbooks/../guarantees.md").is_none());
     }
 
     #[test]

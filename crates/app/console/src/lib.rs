@@ -5,7 +5,7 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | `assets` | The embedded files of the web client |
+//! | `assets` | The embedded files of the web client, and the runbooks |
 //! | `origin` | Checks of the transport and of the `Host` and `Origin` headers |
 //! | `login`, `sessions` | Authentication by cookie or password, and the sessions in memory |
 //! | `consistency` | The routes `staleness` and `whatif` |

@@ -1,6 +1,7 @@
 //! Formats the findings of the health checks.
 
 use super::format::lines;
+use quorate_cli::{runbooks, terminal};
 use quorate_diagnostics::Report;
 
 /// Returns a paragraph for each fault. The command is on a line of its own, so that it can be copied.
@@ -14,7 +15,8 @@ pub(super) fn findings(report: &Report) -> String {
             format!("    {}", finding.command),
         ];
         if !finding.runbook.is_empty() {
-            paragraph.push(format!("  Runbook: {}", finding.runbook));
+            let name = terminal::shell_word(runbooks::name_in(&finding.runbook));
+            paragraph.push(format!("  Runbook: quorate admin runbook {name}"));
         }
         paragraph.push(String::new());
         paragraph
@@ -38,7 +40,8 @@ mod tests {
                 ..Report::default()
             })
         };
-        assert!(text("docs/runbooks/fork.md").contains("\n  Runbook: docs/runbooks/fork.md\n"));
+        let line = "\n  Runbook: quorate admin runbook fork\n";
+        assert!(text("docs/runbooks/fork.md").contains(line));
         assert!(!text("").contains("Runbook"));
     }
 }

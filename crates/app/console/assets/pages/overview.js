@@ -93,7 +93,7 @@ function Findings({ report }) {
           el("strong", subjectLink(finding.subject, report), ": "),
           finding.message,
           el("small", finding.advice),
-          el("small", `Runbook: ${finding.runbook}`),
+          finding.runbook && el("small", tag("a", { href: `./${finding.runbook}` }, "Runbook")),
         ),
         finding.command && command(finding.command),
       ),
