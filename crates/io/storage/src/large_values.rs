@@ -8,7 +8,7 @@ use crate::error;
 use crate::queue_share::level0_throttle_files;
 use crate::rocks::Flushed;
 use crate::state::State;
-use crate::stats::available_bytes;
+use crate::stats::{available_bytes, compaction_backlog};
 use crate::table::Table;
 use quorate_types::TableId;
 use quorate_types::sync::lock;
@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 const USUAL_FILES: u64 = 4;
 /// That number for a deep level 0. RocksDB stops all writes at twice as many.
 const DEEP_FILES: u64 = 18;
+/// A level 0 with fewer files is far enough from the usual limit on its writes.
+const DRAINED_FILES: u64 = level0_throttle_files(false) / 2;
 /// The smallest average size of large values.
 const VALUE_BYTES_MIN: u64 = 16 << 10;
 /// The largest average size for a deep level 0. A scan holds one value of each file in memory.
@@ -43,6 +45,15 @@ struct Deep {
     /// The table's generation when its options were set. A new column family has the usual ones.
     generation: u64,
     until: Instant,
+    depth: Depth,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Depth {
+    Deep,
+    /// Compacted as usual, but still throttled late. The files that have collected would otherwise slow all tables.
+    Draining,
+    Usual,
 }
 
 impl DeepTables {
@@ -81,8 +92,18 @@ impl DeepTables {
         self.0.retain(|id, deep| {
             state.stored_table(*id).is_some_and(|table| {
                 let stays = has_space && now < deep.until && deep.generation == table.generation();
+                let depth = if stays {
+                    Depth::Deep
+                } else if compaction_backlog(state, &table).0 >= DRAINED_FILES {
+                    Depth::Draining
+                } else {
+                    Depth::Usual
+                };
                 // A failed change is tried again.
-                !table.is_dropped() && (stays || !set_depth(state, &table, false))
+                if depth != deep.depth && set_depth(state, &table, depth) {
+                    deep.depth = depth;
+                }
+                !table.is_dropped() && deep.depth != Depth::Usual
             })
         });
     }
@@ -91,9 +112,13 @@ impl DeepTables {
         if let Some(deep) = self.0.get_mut(&id) {
             deep.until = until;
         } else if let Some(table) = state.stored_table(id) {
-            let generation = table.generation();
-            if set_depth(state, &table, true) {
-                self.0.insert(id, Deep { generation, until });
+            let deep = Deep {
+                generation: table.generation(),
+                until,
+                depth: Depth::Deep,
+            };
+            if set_depth(state, &table, deep.depth) {
+                self.0.insert(id, deep);
             }
         }
     }
@@ -105,7 +130,7 @@ fn base_level_bytes(state: &State, level0_files: u64) -> u64 {
 }
 
 /// Sets a table's compaction options, and returns whether it succeeded.
-fn set_depth(state: &State, table: &Table, is_deep: bool) -> bool {
+fn set_depth(state: &State, table: &Table, depth: Depth) -> bool {
     // An export may have lifted the limits, and this thread must not wait for it.
     let changing = table.queue_share.changing_limits.try_lock();
     if matches!(changing, Err(TryLockError::WouldBlock)) {
@@ -114,7 +139,11 @@ fn set_depth(state: &State, table: &Table, is_deep: bool) -> bool {
     let Some(family) = table.handle(&state.db) else {
         return false;
     };
-    let files = if is_deep { DEEP_FILES } else { USUAL_FILES };
+    let (files, is_deep) = match depth {
+        Depth::Deep => (DEEP_FILES, true),
+        Depth::Draining => (USUAL_FILES, true),
+        Depth::Usual => (USUAL_FILES, false),
+    };
     let [trigger, throttle, base] = [
         files,
         level0_throttle_files(is_deep),

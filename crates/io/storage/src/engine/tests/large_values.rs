@@ -88,9 +88,12 @@ fn deep_level0_keeps_the_newest_values_and_is_compacted_when_idle() {
     assert_eq!(engine.stats().level0_files_max, 17);
     assert_eq!(value(&engine, 1, b"k", 1).unwrap()[..], [17]);
     tables.apply(state, BTreeMap::new(), u64::MAX, now + IDLE_TIME);
+    assert!(is_deep(&engine), "three flushes would throttle all tables");
     until("level 0 is compacted", || {
         engine.stats().level0_files_max < 4
     });
+    tables.apply(state, BTreeMap::new(), u64::MAX, now + IDLE_TIME);
+    assert!(!is_deep(&engine));
     assert_eq!(value(&engine, 1, b"k", 1).unwrap()[..], [17]);
 }
 
