@@ -11,7 +11,8 @@
 //! ```
 //!
 //! Only successes start the watch, and one fast success ends it. A stall, a replica that does not answer and a few slow
-//! requests among fast ones therefore cause no limit.
+//! requests among fast ones therefore cause no limit. Nor does a slow or distant replica: only the time beyond that of
+//! the fastest request is a sign of a queue.
 
 use quorate_types::Monotonic;
 use std::time::Duration;
@@ -19,6 +20,8 @@ use std::time::Duration;
 /// The number of [`Bounds::wait`]s for which a limit outlasts the last sign of overload. Requests that have timed out
 /// may have left work behind.
 const HOLD_WAITS: u32 = 8;
+/// The number of [`Bounds::wait`]s after which a limit that has not made requests faster is relaxed.
+const UNMET_WAITS: u32 = 4;
 /// A shorter timeout counts as this one, so that no period is empty.
 const TIMEOUT_MILLIS_MIN: u32 = 16;
 
@@ -143,16 +146,27 @@ struct Watch {
     limits_until: Option<Monotonic>,
     last_ended: Monotonic,
     is_refusing: bool,
+    /// The time that a request takes without a queue, as far as it is known.
+    floor: Duration,
+    /// The last time at which nothing suggested that `floor` is too low.
+    floor_confirmed: Monotonic,
 }
 
 impl Watch {
+    /// Returns the time that requests take in a full queue. An aim below the floor could not be met, and would shrink
+    /// the limit with every period.
+    fn aim(&self, bounds: Bounds) -> Duration {
+        let above_floor = (self.floor / 2 * 3).min((self.floor + bounds.timeout()) / 2);
+        above_floor.max(bounds.wait())
+    }
+
     /// Returns whether a queue of this length admits no request. Once it refuses, it continues until an eighth of it is
     /// free, so that a caller can refuse a run of requests without looking at them.
     fn is_full(&self, len: usize, bounds: Bounds) -> bool {
         let Some(rate) = self.rate.filter(|_| self.limits_until.is_some()) else {
             return false;
         };
-        let len_max = (rate.served_in(bounds.wait()) as usize).max(bounds.len_min());
+        let len_max = (rate.served_in(self.aim(bounds)) as usize).max(bounds.len_min());
         let margin = if self.is_refusing { len_max / 8 } else { 0 };
         len >= len_max - margin
     }
@@ -171,13 +185,27 @@ impl Watch {
             let is_growing = self
                 .fastest_before
                 .is_some_and(|before| ended.fastest >= before + bounds.slow() / 4);
-            if is_long && (is_growing || ended.slowest >= wait / 4 * 3) {
+            let has_waited = ended.slowest >= self.floor + bounds.slow().max(self.floor / 4);
+            let mut rate = latest;
+            if is_long && has_waited && (is_growing || ended.slowest >= wait / 4 * 3) {
                 self.limit(now, bounds);
+                // A single long period may be a stall, whose rate says nothing about the capacity.
+                if let Some(before) = self.rate.filter(|_| self.fastest_before.is_none())
+                    && before.served_in(wait) > latest.served_in(wait)
+                {
+                    rate = before;
+                }
             }
-            self.rate = Some(latest);
+            self.rate = Some(rate);
+            self.floor_confirmed = now;
             self.fastest_before = is_long.then_some(ended.fastest);
             return true;
         };
+        if ended.fastest <= self.aim(bounds) {
+            self.floor_confirmed = now;
+        } else if now.since(self.floor_confirmed) >= wait.saturating_mul(UNMET_WAITS) {
+            self.floor = ended.fastest;
+        }
         let is_backed_up = ended.fastest >= bounds.slow() && ended.slowest >= wait / 2;
         if is_backed_up {
             self.limit(now, bounds);
@@ -262,6 +290,9 @@ impl WaitLimit {
         if self.len >= bounds.len_min() {
             watch.rate = Some(watch.rate.unwrap_or(watch.period.rate(now, bounds)));
             watch.limit(now, bounds);
+            // The floor may have included the wait in a queue.
+            watch.floor = watch.floor / 8 * 7;
+            watch.floor_confirmed = now;
         }
     }
 
@@ -275,10 +306,13 @@ impl WaitLimit {
                 limits_until: None,
                 last_ended: now,
                 is_refusing: false,
+                floor: took,
+                floor_confirmed: now,
             });
             return;
         };
         watch.last_ended = now;
+        watch.floor = watch.floor.min(took);
         let period = &mut watch.period;
         period.served = period.served.saturating_add(1);
         period.fastest = period.fastest.min(took);
@@ -313,12 +347,15 @@ mod tests {
         group_max: usize,
         /// The time that a reply takes to arrive.
         delay_ms: u64,
+        /// A further delay, by the time at which the reply is sent.
+        added_ms: fn(u64) -> u64,
         is_stalled: fn(u64) -> bool,
     }
 
     const PLAIN: Server = Server {
         group_max: 1,
         delay_ms: 0,
+        added_ms: |_| 0,
         is_stalled: |_| false,
     };
 
@@ -352,7 +389,7 @@ mod tests {
                 }
                 done = (done + 1) % group;
                 if done == 0 {
-                    let due = ms + server.delay_ms;
+                    let due = ms + server.delay_ms + (server.added_ms)(ms);
                     replies.extend(waiting.drain(..group).map(|request| (due, request)));
                 }
             }
@@ -400,8 +437,8 @@ mod tests {
             for group_max in [1, 100, usize::MAX] {
                 let server = Server {
                     group_max,
-                    delay_ms: 0,
                     is_stalled,
+                    ..PLAIN
                 };
                 let totals = simulate(server, |ms| u64::from(ms.is_multiple_of(2)));
                 assert_eq!(totals.refused, 0, "{group_max}");
@@ -423,6 +460,39 @@ mod tests {
             });
             assert_eq!(totals.refused, 0, "{delay_ms}");
         }
+    }
+
+    fn light_load(ms: u64) -> u64 {
+        u64::from(ms.is_multiple_of(10))
+    }
+
+    #[test]
+    fn replica_that_is_slower_than_the_aim_causes_no_refusal() {
+        for delay_ms in [800, 1_200, 1_700] {
+            let totals = simulate(Server { delay_ms, ..PLAIN }, light_load);
+            assert_eq!(totals.refused, 0, "{delay_ms}");
+        }
+    }
+
+    #[test]
+    fn stall_of_a_distant_replica_causes_no_refusal() {
+        let server = Server {
+            delay_ms: 150,
+            is_stalled: |ms| (1_000..1_800).contains(&(ms % 5_000)),
+            ..PLAIN
+        };
+        assert_eq!(simulate(server, light_load).refused, 0);
+    }
+
+    #[test]
+    fn limit_that_does_not_make_requests_faster_is_relaxed() {
+        let server = Server {
+            delay_ms: 150,
+            added_ms: |ms| if ms < 3_000 { 0 } else { 1_050 },
+            ..PLAIN
+        };
+        let totals = simulate(server, light_load);
+        assert!(totals.refused < 300, "{totals:?}");
     }
 
     #[test]
