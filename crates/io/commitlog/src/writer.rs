@@ -63,6 +63,8 @@ pub struct WriterConfig {
     pub queue_bytes_max: usize,
     /// Maximum number of items per batch.
     pub batch_items_max: usize,
+    /// The size, by [`Sink::queued_bytes`], at which a batch is closed. Its first item waits for its last.
+    pub batch_bytes_max: usize,
     /// Name of the thread.
     pub thread_name: String,
 }
@@ -73,6 +75,7 @@ impl Default for WriterConfig {
             queue_items_max: 16_384,
             queue_bytes_max: 64 << 20,
             batch_items_max: 4_096,
+            batch_bytes_max: 4 << 20,
             thread_name: "commit-log".to_owned(),
         }
     }

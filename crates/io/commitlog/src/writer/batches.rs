@@ -119,7 +119,8 @@ impl<S: Sink> Batches<S> {
                 let room = shared
                     .config
                     .queue_bytes_max
-                    .saturating_sub(self.pipeline.lent_bytes());
+                    .saturating_sub(self.pipeline.lent_bytes())
+                    .min(shared.config.batch_bytes_max);
                 items = self.next_batch(shared, room.max(1), |queue| {
                     queue.has_deferred = false;
                     true

@@ -256,6 +256,24 @@ fn group_commit_acknowledges_after_sync_and_batches_queued_items() {
 }
 
 #[test]
+fn a_backlog_is_committed_in_batches_of_limited_size() {
+    let config = WriterConfig {
+        batch_bytes_max: 20,
+        ..WriterConfig::default()
+    };
+    let rig = rig(SyncMode::Group, config);
+    rig.disk.hold_syncs(true);
+    rig.submit("first");
+    rig.disk.wait_for_held_sync();
+    for number in 10..60 {
+        rig.submit(&number.to_string());
+    }
+    rig.disk.hold_syncs(false);
+    rig.end().unwrap();
+    assert_eq!((rig.syncs(), rig.names().len()), (1 + 5, 51));
+}
+
+#[test]
 fn batch_mode_syncs_once_per_write() {
     let rig = rig(SyncMode::Batch, WriterConfig::default());
     rig.disk.hold_syncs(true);
