@@ -1,9 +1,14 @@
 //! Recognizes the errors after which a bulk client should send less.
 
-use quorate_client::{ClientError, RequestError};
+use quorate_client::{ClientError, FailureReason, RequestError};
 
 /// Returns whether a request timed out, or was rejected because of the cluster's load.
-pub const fn is_overload(error: &ClientError) -> bool {
+pub fn is_overload(error: &ClientError) -> bool {
+    if let ClientError::Request(RequestError::WriteFailure { failures, .. }) = error {
+        // The protocol has no reason code for an overloaded replica.
+        let mut reasons = failures.iter().map(|(_, reason)| *reason);
+        return reasons.any(|reason| reason == FailureReason::Unknown);
+    }
     matches!(
         error,
         ClientError::Timeout

@@ -658,7 +658,7 @@ pub(crate) struct Faults {
     pub(crate) paxos_state_fails: bool,
     /// Mutations never complete.
     pub(crate) writes_stall: bool,
-    /// The engine reports that its compactions are behind.
+    /// The engine reports that its compactions are behind, and refuses mutations.
     pub(crate) is_behind_on_writes: bool,
     /// Schema changes never complete.
     pub(crate) schema_stalls: bool,
@@ -737,6 +737,9 @@ impl Stored {
             self.faults.writes_fail || self.faults.paxos_state_fails && mutation.has_paxos_state();
         if self.is_closed || fails {
             return Err(disk_full());
+        }
+        if self.faults.is_behind_on_writes {
+            return Err(EngineError::Overloaded(quorate_engine::COMPACTIONS_BEHIND));
         }
         if self.truncated.get(&mutation.table) > Some(&mutation.epoch) {
             return Err(EngineError::Stale(mutation.table));

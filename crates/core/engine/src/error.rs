@@ -6,6 +6,15 @@ use quorate_types::{FailureReason, TableId, Token};
 /// The text of [`EngineError::LogQueueFull`], by which a coordinator recognizes it in a peer's reply.
 pub const LOG_QUEUE_FULL: &str = "too many writes are waiting for the commit log";
 
+/// A cause of [`EngineError::Overloaded`] that a coordinator recognizes in a peer's reply.
+pub const FLUSHES_BEHIND: &str = "too many memtables are waiting to be flushed";
+
+/// Like [`FLUSHES_BEHIND`], for compactions.
+pub const COMPACTIONS_BEHIND: &str = "the table's compactions are too far behind";
+
+/// Like [`FLUSHES_BEHIND`], for memory.
+pub const MEMORY_LOW: &str = "the node is low on memory";
+
 /// The text of [`EngineError::BecameTransactional`], by which a coordinator recognizes it in a peer's reply.
 pub const BECAME_TRANSACTIONAL: &str = "a table of the batch has become transactional";
 

@@ -16,7 +16,10 @@ mod snapshots;
 mod traits;
 
 pub use damage::{damaged_ranges, equal_parts, lost_ranges};
-pub use error::{BECAME_TRANSACTIONAL, EngineError, LOG_QUEUE_FULL, LogFault};
+pub use error::{
+    BECAME_TRANSACTIONAL, COMPACTIONS_BEHIND, EngineError, FLUSHES_BEHIND, LOG_QUEUE_FULL,
+    LogFault, MEMORY_LOW,
+};
 pub use garbage::{
     Deletions, FileGarbage, GarbageSummary, Samples, Shadowed, SummaryBuilder, extend_span,
 };

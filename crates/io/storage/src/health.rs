@@ -2,7 +2,7 @@
 
 use crate::error;
 use crate::ownership::has_name;
-use quorate_engine::{DiskAdmission, EngineError};
+use quorate_engine::{DiskAdmission, EngineError, FLUSHES_BEHIND, MEMORY_LOW};
 use quorate_types::TableId;
 use quorate_types::sync::lock;
 use rust_librocksdb_sys::file_keys::FileKeys;
@@ -51,9 +51,7 @@ impl Health {
             ));
         }
         if self.memtables_full.load(Relaxed) {
-            return Err(EngineError::Overloaded(
-                "too many memtables are waiting to be flushed",
-            ));
+            return Err(EngineError::Overloaded(FLUSHES_BEHIND));
         }
         self.disk_admission().check(DiskAdmission::Deletions)
     }
@@ -62,7 +60,7 @@ impl Health {
     /// admission control does not count.
     pub(crate) fn check_memory(&self, bytes: impl FnOnce() -> usize) -> Result<(), EngineError> {
         if self.memory_short.load(Relaxed) && bytes() > SMALL_BYTES_MAX {
-            return Err(EngineError::Overloaded("the node is low on memory"));
+            return Err(EngineError::Overloaded(MEMORY_LOW));
         }
         Ok(())
     }

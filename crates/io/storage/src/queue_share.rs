@@ -1,6 +1,6 @@
 //! A table's share of the commit log's queue. `write_stall` sets and charges it.
 
-use quorate_engine::EngineError;
+use quorate_engine::{COMPACTIONS_BEHIND, EngineError};
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -54,8 +54,6 @@ impl QueueShare {
                 "the table's compactions are short of space".to_owned(),
             ));
         }
-        Err(EngineError::Overloaded(
-            "the table's compactions are too far behind",
-        ))
+        Err(EngineError::Overloaded(COMPACTIONS_BEHIND))
     }
 }

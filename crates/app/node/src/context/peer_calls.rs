@@ -14,7 +14,10 @@ use bytes::Bytes;
 use quorate_cluster::{Ancestry, Metadata};
 use quorate_data::paxos_state::{Message, Reply};
 use quorate_data::{CorruptMutation, ReplyTrailer};
-use quorate_engine::{BECAME_TRANSACTIONAL, EngineError, LOG_QUEUE_FULL};
+use quorate_engine::{
+    BECAME_TRANSACTIONAL, COMPACTIONS_BEHIND, EngineError, FLUSHES_BEHIND, LOG_QUEUE_FULL,
+    MEMORY_LOW,
+};
 use quorate_internode::{
     Answered, CallError, Destination, MessageHeader, PeerReply, PeerRequest, RequestOwner,
 };
@@ -34,6 +37,8 @@ pub(crate) enum FailureKind {
     CorruptFile,
     /// The replica had no room in a queue. The write may be repeated after a pause.
     Busy,
+    /// The replica's flushes or compactions are behind, or it is low on memory.
+    Overloaded,
     /// The batch log has refused a batch, because one of its tables has become transactional.
     BecameTransactional,
     Other,
@@ -43,6 +48,7 @@ impl FailureKind {
     pub(crate) fn of_engine(error: &EngineError) -> Self {
         match error {
             EngineError::LogQueueFull => Self::Busy,
+            EngineError::Overloaded(_) => Self::Overloaded,
             EngineError::BecameTransactional => Self::BecameTransactional,
             _ if error.is_corrupt_file() => Self::CorruptFile,
             _ => Self::Other,
@@ -53,6 +59,7 @@ impl FailureKind {
     fn of_reply(message: &str) -> Self {
         match message {
             BUSY | LOG_QUEUE_FULL => Self::Busy,
+            FLUSHES_BEHIND | COMPACTIONS_BEHIND | MEMORY_LOW => Self::Overloaded,
             _ if message.contains("Corruption") => Self::CorruptFile,
             _ if message.contains(BECAME_TRANSACTIONAL) => Self::BecameTransactional,
             _ => Self::Other,
@@ -348,6 +355,11 @@ impl PeerFailure {
         }
     }
 
+    /// Returns whether the replica, or this node's queue for it, had no capacity for the request.
+    pub(crate) const fn is_overload(&self) -> bool {
+        self.is_queue_full || matches!(self.kind, FailureKind::Busy | FailureKind::Overloaded)
+    }
+
     /// Returns whether the replica failed on a corrupt file.
     pub(crate) fn is_corruption(&self) -> bool {
         self.kind == FailureKind::CorruptFile
@@ -417,10 +429,7 @@ mod tests {
             ),
             (corrupt("unknown version", false), FailureKind::Other),
             (EngineError::LogQueueFull, FailureKind::Busy),
-            (
-                EngineError::Overloaded("the node is low on memory"),
-                FailureKind::Other,
-            ),
+            (EngineError::Overloaded(MEMORY_LOW), FailureKind::Overloaded),
             (
                 EngineError::BecameTransactional,
                 FailureKind::BecameTransactional,

@@ -344,6 +344,9 @@ impl<W: World> Writer<W> {
         async move {
             let outcome = running.answered().await;
             running.record_times(request, outcome.is_ok());
+            if let Err(AttemptError::Failed(RequestError::WriteFailure { .. })) = &outcome {
+                running.explain_failure(request);
+            }
             let result = match &details {
                 Some(details) => self.report(request, &running, details, outcome),
                 None => outcome.map(|superseded| superseded_receipt(request, superseded)),

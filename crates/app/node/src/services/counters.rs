@@ -462,8 +462,10 @@ impl Counters {
             let writer = &service.writer;
             let planned = match writer.plan_write(&request, increment, context.clock.write_millis())
             {
-                // The coordinator saw enough live replicas, so another leader may see them too.
-                Err(RequestError::Unavailable { .. }) => return Ok(PeerReply::NotCounted),
+                // The coordinator could plan the write, so another leader may be able to.
+                Err(RequestError::Unavailable { .. } | RequestError::Overloaded(_)) => {
+                    return Ok(PeerReply::NotCounted);
+                }
                 planned => planned?,
             };
             let led = lead(service, &request, planned, attempt).await?;

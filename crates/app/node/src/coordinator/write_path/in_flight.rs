@@ -82,6 +82,8 @@ struct Progress {
     sample: Option<SampleTicket>,
     /// Whether a replica has rejected the plan, so that the caller sends the mutation again.
     is_planned_again: bool,
+    /// Whether a replica had no capacity for the write.
+    has_met_overload: bool,
 }
 
 impl<W: World> InFlightWrite<W> {
@@ -123,6 +125,7 @@ impl<W: World> InFlightWrite<W> {
                 superseded: None,
                 sample,
                 is_planned_again: false,
+                has_met_overload: false,
             }),
         });
         // Barriers look for pending writes in this table, so the write must be in it before it is sent.
@@ -230,6 +233,16 @@ impl<W: World> InFlightWrite<W> {
         }
     }
 
+    /// Tells the client if overload has caused a `WriteFailure`. The error cannot be `Overloaded`, because other
+    /// replicas or the hints may still apply the write.
+    #[cold]
+    pub(super) fn explain_failure(&self, request: &WriteRequest) {
+        if self.lock().has_met_overload {
+            let explanation = "The replicas are overloaded; send fewer writes.";
+            request.recorder.explain(explanation);
+        }
+    }
+
     /// Handles a replica's reply to a client's write.
     #[inline]
     fn on_reply(self: &Arc<Self>, host: HostId, reply: Result<Option<Superseded>, PeerFailure>) {
@@ -237,6 +250,8 @@ impl<W: World> InFlightWrite<W> {
             let mut progress = self.lock();
             let reports = progress.superseded.into_iter().chain([*superseded]);
             progress.superseded = reports.max_by_key(|one| one.winner);
+        } else if reply.as_ref().is_err_and(PeerFailure::is_overload) {
+            self.lock().has_met_overload = true;
         }
         self.on_input(input_for(host, reply.map(drop)));
     }

@@ -3,6 +3,7 @@
 use crate::NodeConfig;
 use crate::testing::{CallFault, Faults, TestCluster, with_config, with_nodes};
 use futures_util::future::{join, join_all};
+use quorate_coordinator::RequestOutcome;
 use quorate_request::{Execute, Frontend, Memory, Options, Share, Statement};
 use quorate_types::{ConsistencyLevel, RequestError};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -114,5 +115,29 @@ fn a_write_that_needs_a_lagging_local_replica_is_refused_before_it_is_sent() {
         assert_eq!(cluster.node(2).engine().applied(), applied_before);
         let written = cluster.execute(1, WRITE, ConsistencyLevel::Quorum).await;
         written.unwrap();
+    });
+}
+
+#[test]
+fn a_write_that_a_lagging_remote_replica_refuses_names_the_overload() {
+    with_nodes(2, async |cluster| {
+        cluster.create_table(2, 60);
+        cluster.node(2).engine().set_faults(Faults {
+            is_behind_on_writes: true,
+            ..Faults::default()
+        });
+        let request = Execute {
+            statement: Statement::Text(WRITE.to_owned()),
+            values: Vec::new(),
+            names: None,
+            options: Options {
+                consistency: Some(ConsistencyLevel::All),
+                ..Options::default()
+            },
+        };
+        let failure = cluster.node(1).execute_reported(request).await.unwrap_err();
+        assert!(matches!(failure.error, RequestError::WriteFailure { .. }));
+        assert_eq!(failure.outcome, Some(RequestOutcome::Indeterminate));
+        assert!(failure.message().contains("The replicas are overloaded"));
     });
 }
