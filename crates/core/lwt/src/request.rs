@@ -325,6 +325,14 @@ impl RequestState {
         }
     }
 
+    /// Handles a request for which the next round has no room. After three quarters of its timeout it is refused, so
+    /// that later rounds serve requests that can still finish. Waiting for a lock is no sign of overload.
+    pub fn on_left_behind(&mut self, now: Monotonic) -> Option<Answer> {
+        let is_late = now.since(self.begun) >= self.until.since(self.begun) / 4 * 3;
+        let is_untouched = self.stage == Stage::Queued && !self.has_proposal && !self.has_waited;
+        (is_late && is_untouched).then(|| self.finish(|_| Answer::Overloaded))
+    }
+
     /// Rejects the request unless it may have been accepted, in which case later rounds try to decide it.
     pub fn refuse_unless_proposed(&mut self, answer: Answer) -> Option<Answer> {
         (!self.was_proposed()).then(|| self.finish(|_| answer))
@@ -413,6 +421,19 @@ mod tests {
         let mut state = queued();
         assert!(state.propose());
         state
+    }
+
+    #[test]
+    fn only_a_late_request_that_has_done_nothing_is_refused_for_overload() {
+        let (early, late) = (Monotonic(700_000), Monotonic(800_000));
+        let mut state = queued();
+        assert_eq!(state.on_left_behind(early), None);
+        assert_eq!(state.on_left_behind(late), Some(Answer::Overloaded));
+        assert!(!state.propose(), "CD2");
+        assert_eq!(proposed().on_left_behind(late), None);
+        let mut waiter = queued();
+        waiter.on_waiting();
+        assert_eq!(waiter.on_left_behind(late), None);
     }
 
     #[test]

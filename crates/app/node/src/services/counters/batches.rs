@@ -20,6 +20,7 @@ use quorate_data::{
 };
 use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
+use quorate_request::start_within;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, Monotonic, Token};
 use std::collections::{BTreeMap, BTreeSet, btree_map};
@@ -49,6 +50,8 @@ struct Queue {
 struct QueuedRequest {
     request: IncrementRequest,
     deadline: Deadline,
+    /// The time from which the request is refused if the next batch has no room for it.
+    last_start: Monotonic,
     reply_tx: oneshot::Sender<IncrementResult>,
 }
 
@@ -103,9 +106,11 @@ impl BatchQueues {
             };
             let queue = queue.get_mut();
             if queue.waiting.len() < WAITING_MAX {
+                let now = service.context.now();
                 queue.waiting.push(QueuedRequest {
                     request,
                     deadline,
+                    last_start: now.after(start_within(deadline.remaining(now))),
                     reply_tx,
                 });
             } else {
@@ -146,6 +151,14 @@ impl BatchQueues {
         };
         let count = queue.waiting.iter().take_while(fits).count();
         let waiting: Vec<QueuedRequest> = queue.waiting.drain(..count).collect();
+        let is_hopeless = |one: &mut QueuedRequest| {
+            now >= one.last_start && matches!(one.request, IncrementRequest::Count(_, None))
+        };
+        for one in queue.waiting.extract_if(.., is_hopeless) {
+            let refused = IncrementResult::Refused(Refusal::QueueFull);
+            // The caller may have been dropped.
+            let _ = one.reply_tx.send(refused);
+        }
         if waiting.is_empty() {
             queues.remove(partition);
         }
@@ -640,6 +653,7 @@ mod tests {
             waiting.push(QueuedRequest {
                 request: IncrementRequest::Promise(Increments::sum([].iter()), attempt),
                 deadline: Deadline(Monotonic(deadline)),
+                last_start: Monotonic(0),
                 reply_tx,
             });
         }
@@ -651,5 +665,43 @@ mod tests {
         let next = || queues.next(&partition, Monotonic(10)).len();
         assert_eq!([next(), next(), next()], [1, 2, 0]);
         assert!(queues.0.lock().unwrap().is_empty());
+    }
+
+    #[test]
+    fn late_increment_is_refused_only_if_the_next_batch_is_full() {
+        let partition = (TableId(Uuid::nil()), Bytes::from_static(b"k"));
+        let (mut waiting, mut receivers) = (Vec::new(), Vec::new());
+        let mut push = |request, last_start| {
+            let (reply_tx, reply_rx) = oneshot::channel();
+            receivers.push(reply_rx);
+            waiting.push(QueuedRequest {
+                request,
+                deadline: Deadline(Monotonic(20)),
+                last_start: Monotonic(last_start),
+                reply_tx,
+            });
+        };
+        let nothing = || Increments::sum([].iter());
+        push(IncrementRequest::Count(nothing(), None), 5);
+        for name in 0..BATCH_ROWS_MAX {
+            let attempt = Attempt {
+                operation: Uuid::from_u128(name as u128),
+                ballot: None,
+            };
+            push(IncrementRequest::Promise(nothing(), attempt), 5);
+        }
+        push(IncrementRequest::Count(nothing(), None), 5);
+        push(IncrementRequest::Count(nothing(), None), 15);
+        let queue = Queue {
+            waiting,
+            first: None,
+        };
+        let queues = BatchQueues(Mutex::new(BTreeMap::from([(partition.clone(), queue)])));
+        let next = || queues.next(&partition, Monotonic(10)).len();
+        assert_eq!([next(), next(), next()], [BATCH_ROWS_MAX + 1, 1, 0]);
+        assert!(matches!(
+            receivers[BATCH_ROWS_MAX + 1].try_recv(),
+            Ok(IncrementResult::Refused(Refusal::QueueFull))
+        ));
     }
 }

@@ -74,6 +74,15 @@ impl LeaderQueues {
         }
         let requests = queue.requests.take_batch();
         if !requests.is_empty() {
+            queue.requests.retain(|one| {
+                if matches!(
+                    one.request.kind,
+                    RequestKind::Read(_) | RequestKind::Write { .. }
+                ) {
+                    one.answer(|state| state.on_left_behind(now));
+                }
+                one.is_open(now)
+            });
             return Next::Serve(requests);
         }
         if let Some(held) = queue.requests.awaited_lock() {
