@@ -161,8 +161,9 @@ impl<W: World> WriteRunner<W> {
             self.reporter
                 .sample_partitions(request, true, all.map(|one| (one.table, &one.key)));
         }
-        let _room = match self.room.needed_for(request, &mutations) {
-            Some(slots) => Some(Box::pin(self.room.take(request, &mutations, slots)).await?),
+        let parts = [mutations.as_slice()];
+        let room = match self.room.needed_for(request, &parts) {
+            Some(slots) => Some(Box::pin(self.room.take(request, &parts, slots)).await?),
             None => None,
         };
         if let Some(share) = &request.options.share {
@@ -220,6 +221,9 @@ impl<W: World> WriteRunner<W> {
         } else {
             self.writer.write(&write, mutations).await?
         };
+        if let Some(room) = room {
+            room.succeed();
+        }
         if let Some(receipt) = &mut receipt {
             warnings.extend(receipt.superseded.and_then(Superseded::warning));
             // A batch leaves the log once its parts are hinted, and a hint can expire.
