@@ -23,6 +23,8 @@ pub enum RequestKind {
     Write,
     /// A protocol-level batch.
     Batch,
+    /// A bulk load.
+    Load,
     /// An LWT or a transaction.
     Serial,
 }

@@ -439,7 +439,10 @@ impl<W: World> Executor<W> {
         let mut request = self.begin(&load.options, summary)?;
         request.wants_receipt = false;
         let table = self.authorize_load(&request, load, summary)?;
-        self.loader.load(request, table, load).await
+        let mut admitted = self.backlog.admit_load(&request)?;
+        let loaded = self.loader.load(request, table, load).await?;
+        admitted.succeed_load();
+        Ok(loaded)
     }
 
     /// Resolves the table, checks the permission and reserves the audit record.

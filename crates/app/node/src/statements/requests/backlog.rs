@@ -75,6 +75,14 @@ impl<W: World> RequestBacklog<W> {
         self.admit(request, RequestKind::Batch, None)
     }
 
+    /// Admits or refuses a bulk load.
+    pub(super) fn admit_load<'a>(
+        &'a self,
+        request: &Request<'a>,
+    ) -> Result<Admitted<'a, W>, RequestError> {
+        self.admit(request, RequestKind::Load, None)
+    }
+
     #[inline]
     fn admit<'a>(
         &'a self,
@@ -85,7 +93,9 @@ impl<W: World> RequestBacklog<W> {
         let (setting, operation) = match kind {
             RequestKind::Read => (Setting::ReadTimeout, Operation::Read),
             RequestKind::Scan => (Setting::RangeTimeout, Operation::Read),
-            RequestKind::Write | RequestKind::Batch => (Setting::WriteTimeout, Operation::Write),
+            RequestKind::Write | RequestKind::Batch | RequestKind::Load => {
+                (Setting::WriteTimeout, Operation::Write)
+            }
             RequestKind::Serial => (Setting::WriteTimeout, Operation::Conditional),
         };
         let (options, started) = (request.options, request.started);
@@ -131,6 +141,11 @@ impl<W: World> Admitted<'_, W> {
         self.has_succeeded = true;
         self.has_more_pages =
             matches!(&response.outcome, Outcome::Rows(rows) if rows.paging_state.is_some());
+    }
+
+    /// Notes that a load has succeeded.
+    pub(super) const fn succeed_load(&mut self) {
+        self.has_succeeded = true;
     }
 }
 

@@ -17,7 +17,7 @@ use quorate_data::Mutation;
 use quorate_feed::change_entries;
 use quorate_query::{Budget, Found, LOAD_ROWS_MAX, LoadClock, LoadPlan, LoadRow, RejectedRow};
 use quorate_request::{Load, Loaded, MemoryExhausted, Reservation, Share};
-use quorate_types::{RequestError, WriteType};
+use quorate_types::{ConsistencyLevel, RequestError, WriteType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -50,6 +50,27 @@ impl Accepted {
             .chain(logged)
             .map(|mutation| &mutation.key)
             .collect()
+    }
+}
+
+/// Returns the first error of the parts of a load. `Overloaded` promises that nothing was written, so it is returned only
+/// if every part was refused.
+fn combine_parts(
+    level: ConsistencyLevel,
+    outcomes: Vec<Result<(), RequestError>>,
+) -> Result<(), RequestError> {
+    let is_refusal =
+        |outcome: &Result<(), RequestError>| matches!(outcome, Err(RequestError::Overloaded(_)));
+    let is_all_refused = outcomes.iter().all(is_refusal);
+    match outcomes.into_iter().find_map(Result::err) {
+        Some(RequestError::Overloaded(_)) if !is_all_refused => Err(RequestError::WriteTimeout {
+            level,
+            received: 0,
+            block_for: 1,
+            write_type: WriteType::UnloggedBatch,
+        }),
+        Some(error) => Err(error),
+        None => Ok(()),
     }
 }
 
@@ -257,6 +278,13 @@ impl<W: World> BulkLoader<W> {
                 mutation.pieces(bytes_max.saturating_sub(reserved))
             })
             .collect();
+        let mut parts: Vec<&[Mutation]> = accepted.logged.iter().map(Vec::as_slice).collect();
+        parts.push(&plain);
+        let room = match self.writes.room.needed_for(request, &parts) {
+            Some(slots) => Some(self.writes.room.take(request, &parts, slots).await?),
+            None => None,
+        };
+        let has_plain = !plain.is_empty();
         let write = self
             .writes
             .write_request(request, WriteType::UnloggedBatch, &[]);
@@ -265,8 +293,13 @@ impl<W: World> BulkLoader<W> {
             logged.push(self.writer.write_logged(&write, batch));
         }
         let (plain, logged) = join(self.writer.write(&write, plain), join_all(logged)).await;
-        plain?;
-        logged.into_iter().try_for_each(|outcome| outcome.map(drop))
+        let plain = has_plain.then_some(plain);
+        let outcomes = plain.into_iter().chain(logged).map(|one| one.map(drop));
+        combine_parts(request.level, outcomes.collect())?;
+        if let Some(room) = room {
+            room.succeed();
+        }
+        Ok(())
     }
 
     /// Rejects the rows that would grow a stored row beyond its limit.
@@ -317,5 +350,20 @@ impl<W: World> BulkLoader<W> {
             Err(error @ RequestError::Invalid(_)) => Ok(Some(RejectedRow::invalid(index, &error))),
             checked => checked.map(|()| None),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn load_is_overloaded_only_if_no_part_was_written() {
+        let refused = || Err(RequestError::Overloaded("behind".to_owned()));
+        let combine = |outcomes| combine_parts(ConsistencyLevel::Quorum, outcomes);
+        assert_eq!(combine(vec![Ok(()), Ok(())]), Ok(()));
+        assert_eq!(combine(vec![refused(), refused()]), refused());
+        let partial = combine(vec![refused(), Ok(())]).unwrap_err();
+        assert!(partial.is_indeterminate());
     }
 }

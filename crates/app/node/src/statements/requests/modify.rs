@@ -46,7 +46,7 @@ pub(super) struct WriteRunner<W: World> {
     guardrails: Arc<Guardrails<W>>,
     row_sizes: Arc<RowSizeCheck<W>>,
     reporter: Arc<RequestReporter<W>>,
-    room: WriteRoom<W>,
+    pub(super) room: WriteRoom<W>,
 }
 
 impl<W: World> WriteRunner<W> {
