@@ -27,6 +27,8 @@ pub(crate) struct Condition {
     pub(crate) end: Hook,
     /// Whether the condition can be combined with those of other groups.
     pub(crate) is_pairable: bool,
+    /// Whether the fast tier can choose the condition. It cannot if the load would disturb other tests.
+    pub(crate) is_sampled: bool,
 }
 
 impl Condition {
@@ -38,6 +40,7 @@ impl Condition {
         after_attempts: |_| ready(()),
         end: |_| ready(()),
         is_pairable: true,
+        is_sampled: true,
     };
 }
 

@@ -83,13 +83,20 @@ pub(crate) async fn end(site: &Site) -> anyhow::Result<()> {
             written.insert(*number);
         }
     }
+    let failures = replies.iter().filter_map(|(_, failure)| failure.as_ref());
+    let unrefused = failures.filter(|failure| !failure.is_overloaded()).count();
+    let served = replies.iter().filter(|reply| reply.1.is_none()).count();
+    // Only the batches that are admitted before their cost is known may time out.
+    ensure!(
+        unrefused <= IN_FLIGHT_MAX + served / 4,
+        "{unrefused} batches failed without `Overloaded`, and {served} succeeded"
+    );
     for (number, failure) in replies {
         let is_written = written.contains(&number);
         let Some(failure) = failure else {
             ensure!(is_written, "batch {number} succeeded, but is missing");
             continue;
         };
-        // A busy machine can cause a timeout.
         ensure!(
             failure.may_be_load() && !failure.is_server_error() && !failure.is_write_failure(),
             "batch {number} failed: {failure}"

@@ -22,6 +22,9 @@ const CELLS_OF_PAIR: usize = 60;
 
 /// Runs a sample of the cells under one random condition of a group.
 pub(crate) fn run_sample(group: &[Condition]) -> anyhow::Result<()> {
+    let mut group = group.to_vec();
+    group.retain(|condition| condition.is_sampled);
+    let group = group.as_slice();
     let mut random = Random::stream(Random::seed(), &name_of(group), 0);
     let condition = *random.choice(group).context("the group is empty")?;
     run_at_most(&[condition], SAMPLED_CELLS, SAMPLED_CLUSTERS, &mut random)

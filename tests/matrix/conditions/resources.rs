@@ -52,6 +52,7 @@ pub(crate) const CONDITIONS: &[Condition] = &[
         after_attempts: |site| Box::pin(flood::end(site)),
         // The load's rows are read at `ALL`.
         is_pairable: false,
+        is_sampled: false,
         ..Condition::HEALTHY
     },
 ];
