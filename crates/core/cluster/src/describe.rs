@@ -2,8 +2,8 @@
 //! equal schema.
 
 use crate::{
-    Column, ColumnKind, DroppedColumn, IndexSchema, Keyspace, Property, TableSchema, View,
-    ViewCondition, ViewTest,
+    Column, ColumnKind, Constraint, DroppedColumn, IndexSchema, Keyspace, Mask, Property,
+    TableOptions, TableSchema, View, ViewCondition, ViewTest,
 };
 use bytes::Bytes;
 use quorate_value::text::format_literal;
@@ -92,6 +92,69 @@ pub fn create_table_cql(table: &TableSchema, with_internals: bool) -> String {
         }
     }
     text
+}
+
+impl TableSchema {
+    /// Returns a copy for reports, without the constants and free text that a user may have put into the definition.
+    /// Masks lose their arguments, and the constants of constraints become `...`. It lists what it keeps, so a new option
+    /// is omitted until it is added here.
+    #[must_use]
+    pub fn without_literals(&self) -> Self {
+        let columns = self.columns().iter().map(|column| Column {
+            id: column.id,
+            name: column.name.clone(),
+            cql_type: column.cql_type.clone(),
+            kind: column.kind,
+            mask: column.mask.as_ref().map(|mask| Mask {
+                function: mask.function.clone(),
+                arguments: Vec::new(),
+            }),
+            constraints: column.constraints.iter().map(without_bound).collect(),
+        });
+        let options = &self.options;
+        let mut head = self.head();
+        head.options = TableOptions {
+            additional_write_policy: options.additional_write_policy.clone(),
+            allow_auto_snapshot: options.allow_auto_snapshot,
+            bloom_filter_fp_chance: options.bloom_filter_fp_chance,
+            caching: options.caching.clone(),
+            cdc: options.cdc,
+            cdc_datacenter: options.cdc_datacenter.clone(),
+            compaction: options.compaction.clone(),
+            compression: options.compression.clone(),
+            consistency: options.consistency,
+            memtable: options.memtable.clone(),
+            crc_check_chance: options.crc_check_chance,
+            default_time_to_live: options.default_time_to_live,
+            gc_grace_seconds: options.gc_grace_seconds,
+            incremental_backups: options.incremental_backups,
+            max_index_interval: options.max_index_interval,
+            memtable_flush_period_in_ms: options.memtable_flush_period_in_ms,
+            min_index_interval: options.min_index_interval,
+            per_partition_rate_limit: options.per_partition_rate_limit,
+            read_repair: options.read_repair,
+            speculative_retry: options.speculative_retry.clone(),
+            transactional_mode: options.transactional_mode,
+            ..TableOptions::default()
+        };
+        Self::new(head, columns.collect())
+    }
+}
+
+fn without_bound(constraint: &Constraint) -> Constraint {
+    match constraint {
+        Constraint::NotNull | Constraint::Json => constraint.clone(),
+        Constraint::Compare {
+            subject,
+            comparison,
+            ..
+        } => Constraint::Compare {
+            subject: *subject,
+            comparison: *comparison,
+            bound: "...".to_owned(),
+            is_quoted: false,
+        },
+    }
 }
 
 /// The CREATE INDEX statement of a table's index.
