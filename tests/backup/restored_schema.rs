@@ -81,7 +81,7 @@ fn a_restore_keeps_later_revocations_and_masks() -> anyhow::Result<()> {
             }
         }
 
-        // Without the snapshot of the DROP, no grant is known to have lasted.
+        // Without the snapshot of the DROP, the metadata still has the last masks and grants.
         cql(cluster, "DROP KEYSPACE k").await?;
         while let Ok(name) = shop::admin_field(cluster, "snapshot list", "/snapshots/1/name").await
         {
@@ -90,8 +90,36 @@ fn a_restore_keeps_later_revocations_and_masks() -> anyhow::Result<()> {
         let report = admin(cluster, "restore --snapshot old k")
             .await?
             .to_string();
-        assert!(report.contains("role analyst does not regain"), "{report}");
-        expect_read(cluster, "analyst", "k.t", "no SELECT permission").await
+        assert!(
+            report.contains("role analyst does not regain UNMASK"),
+            "{report}"
+        );
+        expect_read(cluster, "former", "k.t", "no SELECT permission").await?;
+        expect_read(cluster, "analyst", "k.t", "****").await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_copy_of_an_audited_table_is_audited() -> anyhow::Result<()> {
+    let setup = shop::setup(1)
+        .set("audit_log=audit.jsonl")
+        .set("audit_tables=k.t");
+    with_cluster(setup, async |cluster| {
+        cql(cluster, KEYSPACE).await?;
+        cql(cluster, "CREATE TABLE k.t (k int PRIMARY KEY)").await?;
+        cql(cluster, "CREATE TABLE k.u (k int PRIMARY KEY)").await?;
+        admin(cluster, "snapshot create old k").await?;
+        admin(cluster, "restore --snapshot old k --as rehearsal").await?;
+        cql(cluster, "SELECT k FROM rehearsal.t").await?;
+        cql(cluster, "SELECT k FROM rehearsal.u").await?;
+        cluster.stop(1).await?;
+        let log = std::fs::read_to_string(cluster.data_directory(1)?.join("audit.jsonl"))?;
+        anyhow::ensure!(
+            log.contains("FROM rehearsal.t") && !log.contains("FROM rehearsal.u"),
+            "{log}"
+        );
+        Ok(())
     })
 }
 

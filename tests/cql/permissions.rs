@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 use quorate_client::Access;
 use quorate_tests::proto::load_cell::{Element, ExpectedCounter};
-use quorate_tests::proto::{Consistency, LoadCell, LoadRequest, LoadRow};
+use quorate_tests::proto::{self, Consistency, LoadCell, LoadRequest, LoadRow};
 use quorate_tests::{Cluster, Direct, Setup, fails_with, integer, text, with_cluster};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
@@ -242,5 +242,71 @@ fn role_reads_only_its_own_traces_unless_granted() -> anyhow::Result<()> {
         create_role(cluster, "ann").await?;
         administer(cluster, "GRANT SELECT ON ALL KEYSPACES TO ann").await?;
         expect_traces(cluster, "ann", "", 0).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn paging_state_hides_a_masked_key_and_works_on_every_node() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(2).with_roles(), async |cluster| {
+        administer(cluster, SCHEMA).await?;
+        let script =
+            "CREATE TABLE ks.cards (k int, card text MASKED WITH DEFAULT, PRIMARY KEY (k, card));
+            INSERT INTO ks.cards (k, card) VALUES (1, 'secret-1');
+            INSERT INTO ks.cards (k, card) VALUES (1, 'secret-2')";
+        administer(cluster, script).await?;
+        let mut paging_state = bytes::Bytes::new();
+        for number in [1, 2] {
+            let options = proto::Options {
+                consistency: Consistency::One.into(),
+                page_size: 1,
+                paging_state,
+                ..proto::Options::default()
+            };
+            let query = "SELECT k FROM ks.cards WHERE k = 1";
+            let node = cluster.direct(number)?;
+            let response = node.execute_with(query, Vec::new(), options).await?;
+            let Some(proto::execute_response::Result::Rows(page)) = response.result else {
+                anyhow::bail!("the result has no rows");
+            };
+            paging_state = page.paging_state;
+            ensure!(page.rows.len() == 1 && !paging_state.is_empty());
+            ensure!(paging_state.windows(6).all(|bytes| bytes != b"secret"));
+        }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn watch_ends_when_its_role_may_no_longer_log_in() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1).with_roles(), async |cluster| {
+        for (role, change) in [
+            ("dropped", "DROP ROLE dropped"),
+            ("barred", "ALTER ROLE barred WITH LOGIN = false"),
+        ] {
+            create_role(cluster, role).await?;
+            let mut service = direct_as(cluster, 1, role)?.service.clone();
+            let mut snapshots = service.watch(proto::WatchRequest {}).await?.into_inner();
+            snapshots.message().await?.context("no first snapshot")?;
+            let later = format!("later_{role}");
+            let create = SCHEMA.split(';').next().context("no keyspace")?;
+            let create = create.replace(" ks ", &format!(" {later} "));
+            administer(cluster, &format!("{change}; {create}")).await?;
+            let status = loop {
+                match snapshots.message().await {
+                    Ok(snapshot) => {
+                        let keyspaces = snapshot.context("no error")?.keyspaces;
+                        ensure!(keyspaces.iter().all(|keyspace| keyspace.name != later));
+                    }
+                    Err(status) => break status,
+                }
+            };
+            ensure!(
+                status.message().contains("may no longer log in"),
+                "{status}"
+            );
+        }
+        Ok(())
     })
 }

@@ -2,9 +2,10 @@
 
 use crate::harness::{EVE, EVES_PASSWORD, with_abuse};
 use anyhow::ensure;
+use quorate_client::Access;
 use quorate_client::proto::Consistency;
 use quorate_tests::native::{ERROR, Native, RESULT, query};
-use quorate_tests::{Cluster, Setup, fails_with, until};
+use quorate_tests::{Cluster, Direct, Setup, fails_with, until};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -21,9 +22,14 @@ fn flood_of_wrong_passwords_does_not_block_other_logins() -> anyhow::Result<()> 
     with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let node = cluster.direct(1)?;
+        // The flood delays new logins of its role from its address, but not a connection that has logged in.
+        let access = Access::default().credentials(EVE, EVES_PASSWORD)?;
+        let flooded = Direct::new(&cluster.client_address(1)?, access)?;
+        let read = || flooded.execute("SELECT key FROM system.local", Vec::new(), Consistency::One);
+        read().await?;
         let mut guesses = JoinSet::new();
         for number in 0..300 {
-            guesses.spawn(guess(host.clone(), "ada".to_owned(), number * 1_000_000));
+            guesses.spawn(guess(host.clone(), EVE.to_owned(), number * 1_000_000));
         }
         // Use new passwords, which cannot be in the node's cache.
         for number in 0..10 {
@@ -38,6 +44,7 @@ fn flood_of_wrong_passwords_does_not_block_other_logins() -> anyhow::Result<()> 
                 async || Native::log_in(&host, &name, &password).await.map(drop),
             )
             .await?;
+            read().await?;
         }
         Ok(guesses)
     })

@@ -259,7 +259,7 @@ impl<W: World> Node<W> {
         password: String,
         from: IpAddr,
     ) -> impl Future<Output = Result<Login, RequestError>> {
-        self.0.access.log_in(name, password, from)
+        self.0.access.log_in(name, password, from, false)
     }
 
     /// Estimates how many partitions of a table this node replicates.
@@ -371,7 +371,16 @@ impl<W: World> Frontend for Node<W> {
         password: String,
         from: IpAddr,
     ) -> impl Future<Output = Result<Login, RequestError>> + Send {
-        self.0.executor.authenticate(name, password, from)
+        self.0.executor.authenticate(name, password, from, false)
+    }
+
+    fn authenticate_again(
+        &self,
+        name: String,
+        password: String,
+        from: IpAddr,
+    ) -> impl Future<Output = Result<Login, RequestError>> + Send {
+        self.0.executor.authenticate(name, password, from, true)
     }
 
     fn track_connection(&self, connection: Weak<dyn Connected>) {

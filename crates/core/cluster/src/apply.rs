@@ -28,6 +28,7 @@ mod metadata_replicas;
 mod movement_queue;
 mod movements;
 mod nodes;
+mod protection;
 mod restore_majority;
 mod restore_schema;
 mod restore_steps;
@@ -43,8 +44,8 @@ mod views;
 
 use crate::metadata::topology_of;
 use crate::{
-    BackupChange, Change, Level, Metadata, NodeChange, Refused, Resource, Routine, SchemaChange,
-    TableSchema, Transformation,
+    BackupChange, Change, Level, Metadata, NodeChange, PositionKey, Refused, Resource, Routine,
+    SchemaChange, TableSchema, Transformation,
 };
 use nodes::NodeUpdate;
 use schema_rules::schema_rules_of;
@@ -89,7 +90,7 @@ impl Metadata {
         next.epoch = self.epoch.next();
         let change = next.change(transformation)?;
         next.follow_feeds(self)?;
-        if let Transformation::Dated { micros, .. } = transformation {
+        if let Transformation::Dated { micros, secret, .. } = transformation {
             next.feeds.date_feeds(
                 next.level,
                 next.epoch,
@@ -97,6 +98,19 @@ impl Metadata {
                 &self.keyspaces,
                 *micros,
             )?;
+            if let Some(secret) = secret
+                && next.protection.key.is_none()
+            {
+                next.protection.key = Some(Arc::new(PositionKey {
+                    created: next.epoch,
+                    secret: secret.clone(),
+                }));
+            }
+        }
+        if next.level >= Level::PROTECTION {
+            let schema = (&next.keyspaces, &next.routines);
+            next.protection
+                .follow_schema(next.epoch, schema, self.objects());
         }
         next.snapshot_removed_rows(self, &change);
         if next

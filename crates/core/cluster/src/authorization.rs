@@ -73,6 +73,11 @@ impl Roles {
         role.is_some_and(|role| role.created == login.created)
     }
 
+    /// Whether the role that the client logged in as is still there, and may still log in.
+    pub fn is_valid_login(&self, login: &Login) -> bool {
+        self.has_role_of(login) && self.may_log_in(&login.role)
+    }
+
     /// Whether the role exists and may log in.
     pub fn may_log_in(&self, role: &str) -> bool {
         self.get(role).is_some_and(|role| role.can_login)

@@ -4,8 +4,8 @@ mod merge;
 mod protection;
 
 use crate::{
-    BackupState, Keyspace, Keyspaces, Metadata, Refused, ReplicationStrategy, Resource, Roles,
-    Routine, Routines, SavedTable, Selection, TableSchema,
+    BackupState, Keyspace, Keyspaces, Level, Metadata, Refused, ReplicationStrategy, Resource,
+    Roles, Routine, Routines, SavedTable, Selection, TableSchema,
 };
 use quorate_types::Token;
 use quorate_value::UserType;
@@ -82,6 +82,7 @@ impl Metadata {
         let mut periods = std::mem::take(&mut catalog.transactions.periods);
         periods.retain(|id, _| catalog.table_by_id(*id).is_some());
         catalog.transactions.periods = periods;
+        catalog.protection = self.protection.for_catalog(&catalog.keyspaces);
         catalog
     }
 
@@ -138,8 +139,16 @@ impl Metadata {
         if !options.adds_roles {
             catalog.roles.keep_only_grants(&catalog.keyspaces);
         }
-        catalog.keep_protection_of(self, options.adds_roles, warnings)?;
+        catalog.keep_protection_of(self, options.adds_roles, place, warnings)?;
         if let Some(target) = &options.rename_to {
+            if self.level >= Level::PROTECTION {
+                // The catalog of an older backup could not store the origins.
+                catalog.level = catalog.level.max(Level::PROTECTION);
+                for table in catalog.keyspaces.base_tables() {
+                    let name = (table.keyspace.clone(), table.name.clone());
+                    catalog.protection.add_origins(table.id, [name]);
+                }
+            }
             catalog.keyspaces.rename(&options.selection, target)?;
             catalog
                 .routines

@@ -17,6 +17,7 @@ mod feeds;
 mod indexes;
 mod legacy;
 mod options;
+mod protection;
 mod roles;
 mod routines;
 mod schema;

@@ -71,11 +71,9 @@ pub fn describe_entry(request: Option<&Transformation>, change: &Change) -> Stri
         Some(Transformation::Drain(drain)) => drain.describe().to_owned(),
         Some(Transformation::Feed(feed)) => feed.describe(),
         Some(Transformation::View(_)) => describe_change(change, "materialized view"),
+        Some(Transformation::Dated { undated, .. }) => describe_entry(Some(&*undated.0), change),
         Some(
-            Transformation::Schema(_)
-            | Transformation::Backup(_)
-            | Transformation::Authored { .. }
-            | Transformation::Dated { .. },
+            Transformation::Schema(_) | Transformation::Backup(_) | Transformation::Authored { .. },
         )
         | None => describe_change(change, "table"),
     }

@@ -84,7 +84,7 @@ pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
 pub use level::Level;
 pub use majority_loss::MajorityLoss;
-pub use metadata::{Metadata, Placements, Topology};
+pub use metadata::{Metadata, Placements, PositionKey, Protection, Secret, Topology};
 pub use movement::{
     AbsenceWatch, Absences, Access, Assignment, LayoutChange, LayoutEpochs, LivenessView,
     MissedRanges, MissingParticipants, Movement, MovementPlan, MovementQueue, MovementStep,

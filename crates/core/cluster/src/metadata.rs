@@ -9,9 +9,11 @@
 //! * **MD3** Columns and fields use the current definitions of their keyspace's user types.
 
 mod placements;
+pub(crate) mod protection;
 mod topology;
 
 pub use placements::Placements;
+pub use protection::{PositionKey, Protection, Secret};
 pub use topology::Topology;
 pub(crate) use topology::topology_of;
 
@@ -73,6 +75,8 @@ pub struct Metadata {
     pub catch_up: crate::CatchUp,
     /// The nodes that range movements have gone on without.
     pub absences: crate::Absences,
+    /// The records that let masks, grants and auditing follow the data.
+    pub protection: Protection,
     /// The ring and its replicas, which follow from the other fields (**MD1**).
     pub placements: Arc<Placements>,
 }
@@ -102,6 +106,7 @@ impl PartialEq for Metadata {
             && self.queue == other.queue
             && self.catch_up == other.catch_up
             && self.absences == other.absences
+            && self.protection == other.protection
     }
 }
 
@@ -131,6 +136,7 @@ impl Metadata {
             queue: crate::MovementQueue::default(),
             catch_up: crate::CatchUp::default(),
             absences: crate::Absences::default(),
+            protection: Protection::default(),
             placements: Arc::default(),
         }
     }

@@ -59,10 +59,13 @@ pub enum Transformation {
         /// The requested transformation, which is never itself `Authored`.
         asked: Box<Transformation>,
     },
-    /// A transformation with the time of its proposal. The proposer adds that if [`crate::Metadata::needs_date`].
+    /// A transformation with the time of its proposal. The proposer adds that if [`crate::Metadata::needs_date`] or
+    /// [`crate::Protection::lacks_key`].
     Dated {
         /// The time, in microseconds since 1970.
         micros: u64,
+        /// The bytes of the [`PositionKey`](crate::PositionKey), which are used unless the cluster has one by then.
+        secret: Option<crate::Secret>,
         /// The transformation.
         undated: Undated,
     },

@@ -9,6 +9,7 @@ use quorate_data::field::{ByteReader, DecodeError, Field, Trailing, fields};
 use quorate_types::{Epoch, TableId, Token};
 
 const VERSION: u8 = 1;
+const VERSION_SEALED: u8 = 2;
 /// The number of rescans from which a further one covers its whole stream, so that a cursor stays short.
 const RESCANS_MAX: usize = 128;
 
@@ -74,15 +75,64 @@ fields! {
     Cursor { table, feed, epoch, truncated, streams, scan, lookup, rescans, watermark_max_secs }
     Rescan { stream, token, after }
     Resume { stream, after }
+    SealedCursor { table, sealed }
+}
+
+/// An encrypted cursor, from format level 6.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SealedCursor {
+    /// The base table.
+    pub table: TableId,
+    /// The encryption of [`Cursor::to_binary`].
+    pub sealed: Bytes,
+}
+
+impl SealedCursor {
+    /// Returns the text that clients store.
+    pub fn encode(&self) -> String {
+        let mut bytes = vec![VERSION_SEALED];
+        self.put(&mut bytes);
+        URL_SAFE_NO_PAD.encode(with_checksum(bytes))
+    }
+
+    /// Reads [`Self::encode`]. Returns `None` for any other text.
+    pub fn decode(text: &str) -> Option<Self> {
+        let bytes = Bytes::from(URL_SAFE_NO_PAD.decode(text).ok()?);
+        Self::parse(&checked_fields(&bytes, VERSION_SEALED)?)
+    }
+}
+
+fn with_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
+    bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
+    bytes
+}
+
+/// Returns the bytes between the version and the checksum, if both are right.
+fn checked_fields(bytes: &Bytes, version: u8) -> Option<Bytes> {
+    let (checked, crc) = bytes.split_last_chunk::<4>()?;
+    let fields = checked.strip_prefix(&[version])?;
+    (crc32fast::hash(checked).to_be_bytes() == *crc).then(|| bytes.slice_ref(fields))
 }
 
 impl Cursor {
-    /// Returns the text that clients store.
+    /// Returns the text that clients store, unless it must be [encrypted](SealedCursor).
     pub fn encode(&self) -> String {
+        URL_SAFE_NO_PAD.encode(self.to_binary())
+    }
+
+    /// Returns the binary form of [`Self::encode`].
+    pub fn to_binary(&self) -> Vec<u8> {
         let mut bytes = vec![VERSION];
         self.put(&mut bytes);
-        bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
-        URL_SAFE_NO_PAD.encode(bytes)
+        with_checksum(bytes)
+    }
+
+    /// Returns whether it contains a key or a token of the table.
+    pub fn has_keys(&self) -> bool {
+        let mut resumes = self.scan.iter().chain(&self.lookup);
+        let mut rescans = self.rescans.0.iter();
+        resumes.any(|resume| resume.after.is_some())
+            || rescans.any(|rescan| rescan.token.is_some() || rescan.after.is_some())
     }
 
     /// Returns its approximate memory.
@@ -99,20 +149,16 @@ impl Cursor {
 
     /// Reads [`Self::encode`].
     pub fn decode(text: &str) -> Result<Self, FeedError> {
-        let bytes = Bytes::from(
-            URL_SAFE_NO_PAD
-                .decode(text)
-                .or(Err(FeedError::MalformedCursor))?,
-        );
-        let cursor = match bytes.split_last_chunk() {
-            Some((checked @ [VERSION, fields @ ..], crc))
-                if crc32fast::hash(checked).to_be_bytes() == *crc =>
-            {
-                Self::parse(&bytes.slice_ref(fields))
-            }
-            _ => None,
-        };
-        cursor
+        let bytes = URL_SAFE_NO_PAD
+            .decode(text)
+            .or(Err(FeedError::MalformedCursor))?;
+        Self::from_binary(&Bytes::from(bytes))
+    }
+
+    /// Reads [`Self::to_binary`].
+    pub fn from_binary(bytes: &Bytes) -> Result<Self, FeedError> {
+        checked_fields(bytes, VERSION)
+            .and_then(|fields| Self::parse(&fields))
             .filter(Self::is_consistent)
             .ok_or(FeedError::MalformedCursor)
     }

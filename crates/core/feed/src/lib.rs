@@ -33,7 +33,7 @@ mod wakeups;
 
 pub use appender::{Append, AppendContext, Appender};
 pub use collector::{Batch, Collector};
-pub use cursor::{Cursor, Rescan, Resume, Start};
+pub use cursor::{Cursor, Rescan, Resume, SealedCursor, Start};
 pub use drain::Drain;
 pub use error::FeedError;
 pub use follower::{Follower, Next};

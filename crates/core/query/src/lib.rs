@@ -31,8 +31,8 @@
 //! | `write` | INSERT, UPDATE, DELETE, BATCH, transactions and bulk loads; IF is evaluated on rows as SELECT returns them |
 //! | `schema` | statements that change or describe the schema and roles |
 //!
-//! In addition, [`view`] maps base table rows to their entries in materialized views, and [`changes`] decodes the
-//! writes in a change feed.
+//! In addition, [`view`] maps base table rows to their entries in materialized views, [`changes`] decodes the
+//! writes in a change feed, and [`seal`] encrypts the positions that contain masked keys.
 //!
 //! # Invariants
 //!
@@ -59,6 +59,7 @@ mod read;
 mod restrict;
 mod result;
 mod schema;
+pub mod seal;
 mod sizes;
 mod spec;
 mod steps;

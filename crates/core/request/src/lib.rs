@@ -6,6 +6,7 @@
 //! (`Memory`) and limits the requests in flight on a connection (`ResponseThrottle`). Start with [`Frontend`].
 
 mod changes;
+mod cursor_text;
 mod failure;
 mod markers;
 mod memory;
@@ -14,6 +15,7 @@ mod shedding;
 mod throttle;
 
 pub use changes::{ChangeEvent, ChangePage, LoggedChange, RowLookups, Subscription};
+pub use cursor_text::{decode_cursor, encode_cursor};
 pub use failure::Failure;
 pub use markers::{check_marker_digest, marker_digest};
 pub use memory::{
@@ -389,6 +391,17 @@ pub trait Frontend: Clone + Send + Sync + 'static {
         password: String,
         from: IpAddr,
     ) -> impl Future<Output = Result<Login, RequestError>> + Send;
+
+    /// Like [`Self::authenticate`], for a connection whose previous login succeeded with the same name and password.
+    /// That is no guess, so wrong passwords from the same address do not delay it.
+    fn authenticate_again(
+        &self,
+        name: String,
+        password: String,
+        from: IpAddr,
+    ) -> impl Future<Output = Result<Login, RequestError>> + Send {
+        self.authenticate(name, password, from)
+    }
 
     /// Adds a connection to the client list that operators see, until the connection is dropped.
     fn track_connection(&self, connection: Weak<dyn Connected>);

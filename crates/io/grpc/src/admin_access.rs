@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status};
 
 /// Longer arguments are truncated in the audit log.
 const ARGUMENT_BYTES_MAX: usize = 1 << 10;
+const ONLY_SUPERUSERS: &str = "Only superusers are allowed to administer nodes";
 
 /// Controls access to the admin services.
 pub struct AdminGuard<F> {
@@ -65,6 +66,25 @@ impl<F: Frontend> AdminGuard<F> {
         answer.map(Response::new)
     }
 
+    /// Returns a check for each message of a stream. It fails once the caller is no longer a superuser who may log in.
+    pub fn stream_check<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<impl Fn() -> Result<(), Status> + Send + use<F, T>, Status> {
+        let (frontend, login) = (self.frontend.clone(), Caller::of(request)?.login);
+        Ok(move || {
+            let metadata = frontend.metadata();
+            if login.as_ref().is_none_or(|login| {
+                metadata.roles.is_valid_login(login) && metadata.roles.is_superuser(&login.role)
+            }) {
+                return Ok(());
+            }
+            Err(errors::status(&RequestError::Unauthorized(
+                ONLY_SUPERUSERS.to_owned(),
+            )))
+        })
+    }
+
     /// Admits superusers and the members of `other_role`, or all callers if authentication is disabled.
     fn authorize(
         &self,
@@ -85,7 +105,7 @@ impl<F: Frontend> AdminGuard<F> {
             Some(role) => format!(
                 "Only superusers and members of the role {role} are allowed to monitor nodes"
             ),
-            None => "Only superusers are allowed to administer nodes".to_owned(),
+            None => ONLY_SUPERUSERS.to_owned(),
         });
         if let Some(log) = &self.audit_log {
             log.note(record_of(method, caller), Some(&error));

@@ -90,6 +90,7 @@ pub(crate) struct ConnectionState {
     has_compressed: Arc<AtomicBool>,
     /// The entry in `system_views.clients`.
     client: Arc<OnceLock<Arc<ClientConnection>>>,
+    last_login: Arc<login::LastLogin>,
 }
 
 impl ConnectionState {
@@ -101,6 +102,7 @@ impl ConnectionState {
             waits: Arc::new(Semaphore::new(1)),
             has_compressed: Arc::default(),
             client: Arc::default(),
+            last_login: Arc::default(),
         }
     }
 }
@@ -373,6 +375,7 @@ async fn admit<F: Frontend>(
         health_calls,
         waits,
         client,
+        last_login,
         ..
     } = peer.kept;
     let mut health_call = None;
@@ -396,7 +399,7 @@ async fn admit<F: Frontend>(
         identity::check(frontend, call.headers())
             .inspect_err(|_| peer.traffic.set_limit_notice(UNAUTHENTICATED_GOAWAY))?;
         let password_check = peer.permit.begin_password_check();
-        let login = login::login_of(frontend, call.headers(), peer.address).await;
+        let login = login::login_of(frontend, call.headers(), peer.address, &last_login).await;
         drop(password_check);
         let login = login.map_err(|error| {
             // A large body can use up the connection's allowance. The client's next call would then never be read.

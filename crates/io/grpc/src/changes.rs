@@ -9,10 +9,10 @@ use crate::proto::changes_request::Start as ProtoStart;
 use crate::values::ValueFormat;
 use crate::{convert, errors, proto};
 use encoder::PageEncoder;
-use quorate_cluster::{Column, TableSchema};
-use quorate_feed::{Cursor, FeedError, Start};
+use quorate_cluster::{Column, Metadata, TableSchema};
+use quorate_feed::{FeedError, Start};
 use quorate_query::ColumnSpec;
-use quorate_request::{ChangePage, Frontend, Subscription};
+use quorate_request::{ChangePage, Frontend, Subscription, decode_cursor, encode_cursor};
 use quorate_types::RequestError;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
@@ -52,7 +52,7 @@ async fn send_pages<F: Frontend>(
         (false, true) => ValueFormat::Typed,
         (false, false) => ValueFormat::Wire,
     };
-    let mut subscription = subscription_of(request)?;
+    let mut subscription = subscription_of(&frontend.metadata(), request)?;
     caller.complete(&mut subscription.options, &subscription.held);
     let mut sent_schema: Option<Arc<TableSchema>> = None;
     // Only one page is read ahead, so a slow consumer costs bounded memory.
@@ -64,7 +64,7 @@ async fn send_pages<F: Frontend>(
         let without_events = proto::ChangesResponse {
             schema: (!is_schema_known).then(|| schema_of(&page.table)),
             events: Vec::new(),
-            cursor: page.cursor.encode(),
+            cursor: encode_cursor(&frontend.metadata(), &page.table, &page.cursor),
             caught_up: page.is_caught_up,
             last: page.is_last,
         };
@@ -107,10 +107,13 @@ async fn send_page(
     Ok(())
 }
 
-fn subscription_of(request: proto::ChangesRequest) -> Result<Subscription, FeedError> {
+fn subscription_of(
+    metadata: &Metadata,
+    request: proto::ChangesRequest,
+) -> Result<Subscription, FeedError> {
     let start = match request.start {
         None => Start::Now,
-        Some(ProtoStart::Cursor(text)) => Start::Cursor(Cursor::decode(&text)?.into()),
+        Some(ProtoStart::Cursor(text)) => Start::Cursor(decode_cursor(metadata, &text)?.into()),
         Some(ProtoStart::Oldest(_)) => Start::Oldest,
         Some(ProtoStart::Time(micros)) => Start::Time(micros),
         Some(ProtoStart::InitialScan(_)) => Start::InitialScan,

@@ -5,13 +5,57 @@ use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 use quorate_request::{Frontend, Login};
 use quorate_types::RequestError;
+use quorate_types::sync::lock;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Mutex;
+
+/// The `authorization` header of a connection's last successful login, until a call has another one. A proxy can put
+/// several clients on one connection, so one guess ends the trust in it.
+#[derive(Default)]
+pub(crate) struct LastLogin(Mutex<Option<Vec<u8>>>);
+
+impl std::fmt::Debug for LastLogin {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LastLogin").finish_non_exhaustive()
+    }
+}
+
+impl LastLogin {
+    fn is_repeated_by(&self, header: &[u8]) -> bool {
+        let mut last = lock(&self.0);
+        if last.as_deref() != Some(header) {
+            *last = None;
+        }
+        last.is_some()
+    }
+
+    fn set(&self, header: &[u8]) {
+        *lock(&self.0) = Some(header.to_vec());
+    }
+}
+
+/// Checks that the role of an open stream has not been dropped, and may still log in.
+pub(crate) fn check_login(
+    frontend: &impl Frontend,
+    login: Option<&Login>,
+) -> Result<(), RequestError> {
+    match login {
+        Some(login) if !frontend.metadata().roles.is_valid_login(login) => {
+            Err(RequestError::Unauthorized(format!(
+                "The role {} that you logged in as has been dropped, or may no longer log in",
+                login.role
+            )))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// Authenticates a call. Returns `None` if authentication is disabled.
 pub(crate) async fn login_of(
     frontend: &impl Frontend,
     headers: &HeaderMap,
     from: Option<SocketAddr>,
+    last: &LastLogin,
 ) -> Result<Option<Login>, RequestError> {
     if !frontend.requires_authentication() {
         return Ok(None);
@@ -26,7 +70,13 @@ pub(crate) async fn login_of(
         refused("The authorization header must contain valid 'Basic' credentials")
     })?;
     let from = from.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |from| from.ip());
-    frontend.authenticate(name, password, from).await.map(Some)
+    if last.is_repeated_by(value.as_bytes()) {
+        let login = frontend.authenticate_again(name, password, from).await?;
+        return Ok(Some(login));
+    }
+    let login = frontend.authenticate(name, password, from).await?;
+    last.set(value.as_bytes());
+    Ok(Some(login))
 }
 
 /// Parses `Basic base64(name:password)` into the name and the password.
@@ -42,7 +92,17 @@ pub fn credentials(value: &str) -> Option<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    use super::credentials;
+    use super::{LastLogin, credentials};
+
+    #[test]
+    fn other_credentials_end_the_trust_in_a_connection() {
+        let last = LastLogin::default();
+        assert!(!last.is_repeated_by(b"right"));
+        last.set(b"right");
+        assert!(last.is_repeated_by(b"right") && last.is_repeated_by(b"right"));
+        assert!(!last.is_repeated_by(b"guess"));
+        assert!(!last.is_repeated_by(b"right"));
+    }
 
     #[test]
     fn basic_credentials_parse_to_name_and_password() {

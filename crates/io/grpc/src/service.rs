@@ -4,7 +4,7 @@ use crate::admission::{Caller, Outgoing, Unsent, UnsentResponses};
 use crate::framing::{MessageBody, MessageReader, Outbound, RawBody};
 use crate::proto::quorate_server::Quorate;
 use crate::values::{ValueFormat, decoded_bytes, parts_bytes};
-use crate::{changes, convert, errors, load, proto, snapshot};
+use crate::{changes, convert, errors, load, login, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
@@ -218,6 +218,11 @@ impl<F: Frontend> Quorate for Service<F> {
                     () = snapshots.closed() => return,
                 };
                 let snapshot = snapshot::of(&frontend, &build);
+                // This sees metadata that is at least as new as the snapshot.
+                if let Err(error) = login::check_login(&frontend, caller.login.as_ref()) {
+                    permit.send((Err(errors::status(&error)), Unsent::default()));
+                    return;
+                }
                 let mut held = caller.share.nothing();
                 held.count(snapshot.encoded_len());
                 permit.send((Ok(snapshot), caller.unsent(held)));

@@ -696,6 +696,13 @@ impl<F: Frontend> Connection<F> {
             // Close the connection instead of buffering events without limit for a client that does
             // not read.
             Ok(event) if self.registered.contains(&event.kind()) => {
+                // A role that was dropped or may no longer log in gets no further events.
+                if let Some(login) = self.session.login()
+                    && !self.shared.frontend.metadata().roles.is_valid_login(&login)
+                {
+                    self.phase = Phase::Closing;
+                    return;
+                }
                 if self.outgoing.waiting() > self.pace.share().bytes_max() {
                     self.phase = Phase::Closing;
                 }

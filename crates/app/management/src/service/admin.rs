@@ -126,6 +126,7 @@ impl<W: World> Admin for AdminService<W> {
     type RepairStream = BoxStream<'static, Result<proto::RepairResponse, Status>>;
 
     async fn repair(&self, request: Request<proto::RepairRequest>) -> Reply<Self::RepairStream> {
+        let check = self.guard.stream_check(&request)?;
         self.audited("Repair", request, |request| async move {
             let tables = self.api.tables(&request.keyspace, &request.table)?;
             let count = tables.len() as u32;
@@ -138,7 +139,7 @@ impl<W: World> Admin for AdminService<W> {
                 partitions: repaired.partitions,
                 ranges_total,
             });
-            Ok(progress.map(Ok).boxed())
+            Ok(progress.map(move |next| check().map(|()| next)).boxed())
         })
         .await
     }

@@ -283,7 +283,8 @@ impl Session {
                 .iter()
                 .filter_map(|host| requirement.status(*host).run);
             let entry = Entry {
-                partition: partition.map(Prefix::of),
+                partition: partition
+                    .and_then(|token| visible_prefix(metadata, read.command().table, token)),
                 epoch: read.command().epoch,
                 quorum: state.quorum(
                     metadata,
@@ -356,8 +357,9 @@ impl Session {
                 Scope::Datacenter(name) => Quorum::Datacenter(Tag::of_name(name)),
             })
         };
+        let prefix = visible_prefix(&context.peek(), table, partition);
         let entry = |quorum, hosts: &[HostId]| Entry {
-            partition: Some(Prefix::of(partition)),
+            partition: prefix,
             epoch: receipt.epoch,
             quorum,
             holders: state.runs_of(context, hosts),
@@ -478,4 +480,16 @@ impl State {
         }
         token.add(entry);
     }
+}
+
+/// Returns the prefix for the entry of a read, or `None` if the entry must cover the whole table. A prefix is a hash of
+/// the partition key, and a view reads base partitions whose masked keys the client does not know.
+fn visible_prefix(metadata: &Metadata, table: TableId, partition: Token) -> Option<Prefix> {
+    let is_hidden = metadata.protection.key.is_some()
+        && !metadata.keyspaces.directory().views_of(table).is_empty()
+        && metadata.table_by_id(table).is_some_and(|table| {
+            let mut key = table.partition_key().iter();
+            key.any(|column| column.mask.is_some())
+        });
+    (!is_hidden).then(|| Prefix::of(partition))
 }

@@ -86,7 +86,7 @@ impl<W: World> AccessControl<W> {
             keyspace: cached.keyspace.as_deref(),
         };
         self.authorize_audited(metadata, log, statement)?;
-        audit.begin(log, statement)
+        audit.begin(metadata, log, statement)
     }
 
     /// Checks that the request has a valid login. Permissions are checked at each execution, because applications
@@ -99,8 +99,7 @@ impl<W: World> AccessControl<W> {
         prepared: &Prepared,
     ) -> Result<(), RequestError> {
         if let Some(login) = &options.login
-            && metadata.roles.has_role_of(login)
-            && metadata.roles.may_log_in(&login.role)
+            && metadata.roles.is_valid_login(login)
         {
             return Ok(());
         }
@@ -166,11 +165,16 @@ impl<W: World> AccessControl<W> {
         name: String,
         password: String,
         from: IpAddr,
+        is_repeated: bool,
     ) -> Result<Login, RequestError> {
         let metadata = self.context.current_metadata();
         let role = metadata.roles.get(&name);
         let hash = role.and_then(|role| role.salted_hash.as_ref());
-        let attempt = Attempt { name: &name, from };
+        let attempt = Attempt {
+            name: &name,
+            from,
+            is_repeated,
+        };
         // An unknown name is not recorded, because it may be a password that was typed into the wrong field.
         let audited_name = role.map(|role| role.name.as_str());
         let log = self.context.world.audit_log();
@@ -234,6 +238,7 @@ impl<W: World> AccessControl<W> {
         let attempt = Attempt {
             name: options.login.as_ref().map_or("", |login| &login.role),
             from: options.client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+            is_repeated: false,
         };
         self.passwords.hash(attempt, password, salt).await
     }

@@ -1,6 +1,6 @@
 //! Decides which statements the audit log records, and builds their records.
 
-use quorate_cluster::Resource;
+use quorate_cluster::{Metadata, Resource};
 use quorate_diagnostics::audit::{AuditLog, AuditPolicy, AuditRecord, Category, PendingRecord};
 use quorate_diagnostics::logs::abbreviate;
 use quorate_query::{Plan, Prepared};
@@ -40,13 +40,16 @@ impl RequestAudit {
     /// If the audit log is full, and the statement must not run.
     pub(super) fn begin(
         &mut self,
+        metadata: &Metadata,
         log: &AuditLog,
         statement: AuditedStatement<'_>,
     ) -> Result<(), RequestError> {
         let plan = &statement.prepared.plan;
         if matches!(plan, Plan::MetadataQuery(_)) {
             self.0.get_or_insert_default().if_denied = Some((log.clone(), statement.record()));
-        } else if category_of(plan) != Category::Data || uses_audited_table(plan, log.policy()) {
+        } else if category_of(plan) != Category::Data
+            || uses_audited_table(metadata, plan, log.policy())
+        {
             let record = statement.record();
             let key = (record.text.clone(), record.resources.clone());
             if let Entry::Vacant(entry) = self.0.get_or_insert_default().pending.entry(key) {
@@ -115,9 +118,20 @@ const fn category_of(plan: &Plan) -> Category {
 }
 
 /// Uses the plan's permissions, so that reading a materialized view counts as reading its base table.
-fn uses_audited_table(plan: &Plan, policy: &AuditPolicy) -> bool {
+fn uses_audited_table(metadata: &Metadata, plan: &Plan, policy: &AuditPolicy) -> bool {
     !policy.tables.is_empty()
         && plan.required_permissions().iter().any(|(_, resource)| {
-            matches!(resource, Resource::Table { keyspace, name } if policy.covers(keyspace, name))
+            matches!(resource, Resource::Table { keyspace, name } if is_audited(metadata, policy, keyspace, name))
         })
+}
+
+/// A restored copy is audited if any of its originals would be.
+fn is_audited(metadata: &Metadata, policy: &AuditPolicy, keyspace: &str, name: &str) -> bool {
+    policy.covers(keyspace, name)
+        || metadata
+            .protection
+            .origins_of(&metadata.keyspaces, keyspace, name)
+            .into_iter()
+            .flatten()
+            .any(|(keyspace, name)| policy.covers(keyspace, name))
 }

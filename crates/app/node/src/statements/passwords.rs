@@ -2,20 +2,23 @@
 //! concurrency and a fair queue.
 //!
 //! ```text
+//!   too many guesses ──────▶ needs a permit, whether it is right or wrong
 //!   verified recently ─────▶ accepted at once
 //!   being verified now ────▶ waits for the same result, if it is from the same address
 //!   otherwise: a permit ───▶ verified on a thread
 //! ```
 //!
 //! Permits rotate among client addresses, and among the names tried from one address. A flood of wrong passwords
-//! therefore cannot lock a role out, and mainly delays logins with the same name and address.
+//! therefore delays or refuses mainly the new logins with the same name and address.
 
+mod guesses;
 pub(crate) mod permits;
 mod sha_crypt;
 mod verified;
 
 pub(crate) use permits::at_once_max;
 
+use guesses::Guesses;
 use permits::Permits;
 use quorate_cluster::SaltedHash;
 use quorate_types::RequestError;
@@ -47,6 +50,7 @@ pub(crate) struct Passwords {
 #[derive(Default)]
 struct LoginCache {
     verified: VerifiedPasswords,
+    guesses: Guesses,
     /// The attempts being verified, with the other logins that wait for each result. Addresses share no entry, because
     /// finding one would confirm a guess without a verification.
     compared: HashMap<(Digest, IpAddr), Vec<oneshot::Sender<bool>>>,
@@ -66,6 +70,8 @@ type Digest = [u8; 32];
 pub(crate) struct Attempt<'a> {
     pub(crate) name: &'a str,
     pub(crate) from: IpAddr,
+    /// Whether the previous login on the same connection succeeded with this name and password.
+    pub(crate) is_repeated: bool,
 }
 
 impl Passwords {
@@ -122,37 +128,45 @@ impl Passwords {
         // Include the name, so that unknown names are verified separately, as existing ones are.
         let digest = self.digest([attempt.name, compared, password]);
         let credential = || self.digest([attempt.name, compared]);
-        loop {
+        let key = (digest, attempt.from);
+        // It shares this attempt's result with other logins. If it is dropped early, they verify for themselves.
+        let mut guard = loop {
             let answer = {
                 let mut known = self.known();
+                if !attempt.is_repeated && known.guesses.is_exhausted(credential, attempt.from) {
+                    break None;
+                }
                 if known.verified.accepts(credential, digest, attempt.from) {
                     return Ok(hash.is_some());
                 }
-                match known.compared.get_mut(&(digest, attempt.from)) {
-                    None => {
-                        known.compared.insert((digest, attempt.from), Vec::new());
-                        None
-                    }
-                    Some(others) => {
-                        let (reply_tx, answer) = oneshot::channel();
-                        if others.len() == others.capacity() {
-                            others.retain(|other| !other.is_closed());
-                        }
-                        others.push(reply_tx);
-                        Some(answer)
-                    }
+                let Some(others) = known.compared.get_mut(&key) else {
+                    known.compared.insert(key, Vec::new());
+                    known.guesses.add(credential(), attempt.from);
+                    break Some(VerificationGuard {
+                        passwords: self,
+                        key,
+                        result: None,
+                    });
+                };
+                let (reply_tx, answer) = oneshot::channel();
+                if others.len() == others.capacity() {
+                    others.retain(|other| !other.is_closed());
                 }
-            };
-            let Some(answer) = answer else {
-                return self
-                    .compare(attempt, (credential(), digest), password, hash)
-                    .await;
+                others.push(reply_tx);
+                answer
             };
             // An error means that the verifying login was cancelled, so this one takes over.
             if let Ok(is_right) = answer.await {
                 return Ok(is_right);
             }
+        };
+        let is_right = self
+            .compare(attempt, (credential(), digest), password, hash)
+            .await?;
+        if let Some(guard) = &mut guard {
+            guard.result = Some(is_right);
         }
+        Ok(is_right)
     }
 
     async fn compare(
@@ -162,32 +176,24 @@ impl Passwords {
         password: &str,
         hash: Option<&SaltedHash>,
     ) -> Result<bool, RequestError> {
-        // If this is dropped or fails, the guard releases the waiters, which then verify for themselves.
-        let mut verification = VerificationGuard {
-            passwords: self,
-            key: (digest, attempt.from),
-            result: None,
-        };
         let (password, hash, known) = (password.to_owned(), hash.cloned(), Arc::clone(&self.known));
         let from = attempt.from;
         // The thread fills the cache, so that a client whose timeout is shorter than a verification succeeds when it retries.
         let work = move || {
             // Another login may have verified the password while this one was queued.
-            if hash.is_some()
+            let is_cached = hash.is_some()
                 && lock(&known)
                     .verified
-                    .accepts_with_permit(credential, digest, from)
-            {
-                return true;
+                    .accepts_with_permit(credential, digest, from);
+            let is_right = is_cached || verify(&password, hash.as_ref());
+            let mut known = lock(&known);
+            if is_right && !is_cached {
+                known.verified.insert(credential, digest, from);
             }
-            let is_right = verify(&password, hash.as_ref());
-            if is_right {
-                lock(&known).verified.insert(credential, digest, from);
-            }
+            known.guesses.note_verified(credential, from);
             is_right
         };
-        let is_right = self.with_permit(attempt, false, work).await?;
-        Ok(*verification.result.insert(is_right))
+        self.with_permit(attempt, false, work).await
     }
 
     async fn with_permit<T: Send + 'static>(
@@ -261,6 +267,7 @@ mod tests {
     const ANN: Attempt<'_> = Attempt {
         name: "ann",
         from: IpAddr::V4(Ipv4Addr::LOCALHOST),
+        is_repeated: false,
     };
 
     async fn hash(passwords: &Passwords, password: &str, salt: u8) -> SaltedHash {
@@ -308,7 +315,7 @@ mod tests {
             for name in ["reader", "writer"] {
                 assert_eq!(
                     passwords
-                        .is_of(Attempt { name, from }, "secret", Some(&hash))
+                        .is_of(Attempt { name, from, ..ANN }, "secret", Some(&hash))
                         .await,
                     Ok(true)
                 );
@@ -364,6 +371,42 @@ mod tests {
         for last in 1..=5 {
             assert_eq!(is_cached(last, "secret").await, [1, 2, 4].contains(&last));
         }
+    }
+
+    #[tokio::test]
+    async fn after_many_unverified_guesses_right_and_wrong_passwords_are_refused_alike() {
+        let passwords = Passwords::new(b"key");
+        let hash = hash(&passwords, "secret", 7).await;
+        let log_in = async |attempt, password: &str| {
+            passwords.is_of(attempt, password, Some(&hash)).await.ok()
+        };
+        let elsewhere = Attempt {
+            from: IpAddr::from([127, 0, 0, 2]),
+            ..ANN
+        };
+        assert_eq!(log_in(ANN, "secret").await, Some(true));
+        assert_eq!(log_in(elsewhere, "secret").await, Some(true));
+        let busy = passwords.permits.fill(ANN.from);
+        for guess in 0..guesses::UNVERIFIED_MAX {
+            assert_eq!(log_in(ANN, "secret").await, Some(true));
+            assert_eq!(log_in(ANN, &format!("guess {guess}")).await, None);
+        }
+        assert_eq!(log_in(ANN, "wrong").await, None);
+        assert_eq!(log_in(ANN, "secret").await, None);
+        // Other addresses, and connections that have logged in, are not affected.
+        let repeated = Attempt {
+            is_repeated: true,
+            ..ANN
+        };
+        assert_eq!(log_in(repeated, "secret").await, Some(true));
+        assert_eq!(log_in(elsewhere, "secret").await, Some(true));
+        // Each check with a permit allows one more guess.
+        drop(busy);
+        assert_eq!(log_in(ANN, "secret").await, Some(true));
+        let _busy = passwords.permits.fill(ANN.from);
+        assert_eq!(log_in(ANN, "secret").await, Some(true));
+        assert_eq!(log_in(ANN, "wrong").await, None);
+        assert_eq!(log_in(ANN, "secret").await, None);
     }
 
     #[tokio::test]

@@ -516,13 +516,14 @@ impl<W: World> Executor<W> {
         name: String,
         password: String,
         from: IpAddr,
+        is_repeated: bool,
     ) -> Result<Login, RequestError> {
         // Logins have their own limits and do not count as requests. A node that was drained or has left
         // still answers its operator.
         if !self.answers_operators() {
             self.admission.check_serving()?;
         }
-        self.access.log_in(name, password, from).await
+        self.access.log_in(name, password, from, is_repeated).await
     }
 
     pub(crate) fn track_connection(&self, connection: Weak<dyn Connected>) {

@@ -32,6 +32,10 @@ impl Metadata {
         for role in catalog.roles.values() {
             self.level.check_hash(role.salted_hash.as_ref())?;
         }
+        for (id, names) in &*catalog.protection.origins {
+            self.protection
+                .add_origins(plan.new_id(*id), names.iter().cloned());
+        }
         let rules = schema_rules_of!(self);
         for saved in catalog.keyspaces.values() {
             let mut keyspace = self

@@ -115,6 +115,9 @@ impl Metadata {
                 Arc::make_mut(keyspace).replication = table.replication.clone();
             }
         }
+        // The original may have been masked and then dropped while the rows were loaded.
+        self.protection
+            .follow_removals(&mut catalog, job, &self.roles, &mut Vec::new());
         let mut published = self.clone();
         let mut notes = vec![format!(
             "restored {}",

@@ -48,6 +48,9 @@ impl Metadata {
             .map_err(conflict)?;
         self.epoch = self.epoch.min(older.epoch);
         self.level = self.level.max(older.level);
+        for (id, names) in &*older.protection.origins {
+            self.protection.add_origins(*id, names.iter().cloned());
+        }
 
         let mut roles = std::mem::take(&mut self.roles);
         for (name, saved) in &older.roles {

@@ -1,24 +1,27 @@
 //! Keeps a restore from undoing a REVOKE or removing a mask.
 //!
-//! The catalog to restore is compared with later states: the live metadata, the snapshots that DROP took, and the newer
-//! catalogs in the repository. It loses each grant that a later state lacks, and gains each mask that a later state
-//! has.
+//! The catalog to restore is compared with later states: the live metadata, its records of removed objects, the
+//! snapshots that DROP took, and the newer catalogs in the repository. It loses each grant that a later state lacks, and
+//! gains each mask that a later state has.
 
 use super::renamed_resource;
+use crate::metadata::protection::{Grants, Removal, RemovedTable};
 use crate::{
-    Column, Keyspaces, Mask, Metadata, Objects, Refused, Resource, Roles, Selection, SnapshotCause,
-    TableSchema,
+    Column, Keyspaces, Mask, Metadata, Objects, Protection, Refused, Resource, Roles, Selection,
+    SnapshotCause, TableSchema,
 };
-use quorate_types::{Epoch, Permission};
+use quorate_types::{Epoch, Permission, TableId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Metadata {
     /// Applies the revocations and masks of `live` to this catalog, whose objects still have their original names.
+    /// `place` names its source in warnings.
     pub(super) fn keep_protection_of(
         &mut self,
         live: &Self,
         adds_roles: bool,
+        place: &str,
         warnings: &mut Vec<String>,
     ) -> Result<(), Refused> {
         let is_own = self.cluster_id == live.cluster_id;
@@ -44,24 +47,62 @@ impl Metadata {
             .filter(|resource| !live.objects().exists(resource))
             .cloned()
             .collect();
+        // The epochs of two clusters cannot be compared.
+        let since = if is_own { self.epoch } else { Epoch::NONE };
+        let removals = live.protection.removals_after(since);
+        // The tables that have ended without a record.
+        let mut untraced: BTreeSet<TableId> = self
+            .keyspaces
+            .base_tables()
+            .map(|table| table.id)
+            .filter(|id| live.table_by_id(*id).is_none())
+            .collect();
+        for table in removals.iter().flat_map(|removal| &removal.tables) {
+            untraced.remove(&table.id);
+        }
+        if untraced.is_empty() {
+            // Otherwise, the records may concern only later objects with the same names.
+            for resource in removals.iter().flat_map(|removal| removal.objects.keys()) {
+                unknown.remove(resource);
+            }
+        }
         for (&epoch, snapshot) in live.backups.snapshots.iter() {
             let drops_keyspace = snapshot.cause == SnapshotCause::DropKeyspace;
             if (drops_keyspace || snapshot.cause == SnapshotCause::DropTable)
-                && (epoch > self.epoch || !is_own)
+                && epoch > since
                 && snapshot
                     .tables
                     .iter()
                     .any(|table| self.keyspaces.contains_key(&table.keyspace))
             {
                 let later = live.backups.snapshot_catalog(epoch)?;
-                self.follow_protection(&later, live, warnings);
+                if removals.iter().all(|removal| removal.epoch != epoch) {
+                    self.follow_protection(&later, live, warnings);
+                }
+                untraced.retain(|id| later.table_by_id(*id).is_none());
                 unknown.retain(|resource| {
                     !(later.objects().exists(resource)
                         && (drops_keyspace || matches!(resource, Resource::Table { .. })))
                 });
             }
         }
+        live.protection
+            .follow_removals(self, since, &live.roles, warnings);
         self.follow_protection(live, live, warnings);
+        if is_own
+            && let Some(table) = untraced
+                .first()
+                .and_then(|id| self.keyspaces.table_by_id(*id))
+        {
+            let others = match untraced.len() {
+                1 => String::new(),
+                count => format!(" and {} more", count - 1),
+            };
+            warnings.push(format!(
+                "the cluster no longer has the last masks and grants of {}{others}; repeat any REVOKE or mask that is newer than {place}",
+                table.full_name()
+            ));
+        }
         if !adds_roles {
             for role in self.roles.values_mut().map(Arc::make_mut) {
                 for (resource, permissions) in role
@@ -91,6 +132,14 @@ impl Metadata {
         for later in &catalogs {
             self.follow_protection(later, later, warnings);
         }
+        // The catalogs of the archive have no removals.
+        let has_removals = |later: &&Self| !later.protection.removals.is_empty();
+        if let Some(later) = catalogs.iter().copied().rfind(has_removals) {
+            let since = self.epoch;
+            later
+                .protection
+                .follow_removals(self, since, &later.roles, warnings);
+        }
         if limits_roles && let Some(newest) = catalogs.last() {
             self.roles.limit_to(newest.objects(), true, warnings);
         }
@@ -104,9 +153,13 @@ impl Metadata {
         limits_roles: bool,
         warnings: &mut Vec<String>,
     ) {
+        let is_own = successor.cluster_id == self.cluster_id;
+        let since = if is_own { self.epoch } else { Epoch::NONE };
+        successor
+            .protection
+            .follow_removals(self, since, &successor.roles, warnings);
         self.follow_protection(successor, successor, warnings);
         if limits_roles {
-            let is_own = successor.cluster_id == self.cluster_id;
             self.roles.limit_to(successor.objects(), is_own, warnings);
         }
     }
@@ -118,13 +171,119 @@ impl Metadata {
         live: &Self,
         warnings: &mut Vec<String>,
     ) {
-        self.roles.follow_revocations(
-            &self.keyspaces,
-            (later.objects(), later.epoch),
-            &live.roles,
-            warnings,
-        );
-        self.keyspaces.follow_masks(&later.keyspaces, warnings);
+        self.roles
+            .follow_revocations(later.epoch, &live.roles, warnings, |role, resource| {
+                let successor = resource.successor(&self.keyspaces, later.objects())?;
+                let role = later.roles.get(role);
+                let held = role.and_then(|role| role.permissions.get(&successor));
+                Some(held.cloned().unwrap_or_default())
+            });
+        self.keyspaces.follow_masks(warnings, |saved, column| {
+            let mut successors = later.keyspaces.successors(saved);
+            successors.find_map(|table| mask_in(table, column))
+        });
+    }
+}
+
+impl Protection {
+    fn removals_after(&self, since: Epoch) -> &[Arc<Removal>] {
+        let first = self
+            .removals
+            .partition_point(|removal| removal.epoch <= since);
+        self.removals.get(first..).unwrap_or_default()
+    }
+
+    /// Applies the last masks and grants of the objects that were removed after `since` to a catalog. `live` has the
+    /// roles of this cluster.
+    pub(crate) fn follow_removals(
+        &self,
+        catalog: &mut Metadata,
+        since: Epoch,
+        live: &Roles,
+        warnings: &mut Vec<String>,
+    ) {
+        let (keyspaces, roles) = (&mut catalog.keyspaces, &mut catalog.roles);
+        for removal in self.removals_after(since) {
+            let tables: Vec<&RemovedTable> = removal
+                .tables
+                .iter()
+                .filter(|table| {
+                    keyspaces.table_by_id(table.id).is_some()
+                        || keyspaces.table(&table.keyspace, &table.name).is_ok()
+                })
+                .collect();
+            let is_granted = |resource: &Resource| {
+                let mut roles = roles.values();
+                roles.any(|role| role.permissions.contains_key(resource))
+            };
+            if tables.is_empty() && !removal.objects.keys().any(is_granted) {
+                continue;
+            }
+            roles.follow_revocations(removal.epoch, live, warnings, |role, resource| {
+                let grants = removal.grants_on(resource, keyspaces, &tables)?;
+                Some(grants.get(role).cloned().unwrap_or_default())
+            });
+            keyspaces.follow_masks(warnings, |saved, column| {
+                tables
+                    .iter()
+                    .find_map(|table| table.mask_for(saved, column))
+            });
+        }
+    }
+}
+
+impl Removal {
+    /// Returns the last grants on an object of `keyspaces`, if it was dropped. The restore may have renamed the object,
+    /// which is then found through the IDs of the removed `tables`.
+    fn grants_on(
+        &self,
+        resource: &Resource,
+        keyspaces: &Keyspaces,
+        tables: &[&RemovedTable],
+    ) -> Option<&Grants> {
+        let keyspace = keyspaces.get(resource.keyspace()?)?;
+        if let Some(grants) = self.objects.get(resource) {
+            return Some(grants);
+        }
+        let original_of = |table: &Arc<TableSchema>| {
+            let mut originals = tables.iter().copied();
+            originals.find(|original| original.id == table.id)
+        };
+        let original = if let Resource::Table { name, .. } = resource {
+            let table = original_of(keyspace.tables.get(name)?)?;
+            Resource::table(&table.keyspace, &table.name)
+        } else {
+            let table = keyspace.tables.values().find_map(original_of)?;
+            renamed_resource(
+                resource.clone(),
+                &Selection::of_text(&keyspace.name),
+                &Selection::of_text(&table.keyspace),
+            )
+        };
+        self.objects.get(&original)
+    }
+}
+
+impl RemovedTable {
+    /// Returns the mask that this table had for a column of a saved one, if it continues that table.
+    fn mask_for(&self, table: &TableSchema, saved: &Column) -> Option<Mask> {
+        if self.id != table.id && (self.keyspace != table.keyspace || self.name != table.name) {
+            return None;
+        }
+        // A key column may have been renamed, even to the former name of another.
+        let column = self
+            .columns
+            .iter()
+            .find(|column| {
+                saved.is_primary_key() && column.id == saved.id && column.kind == saved.kind
+            })
+            .or_else(|| self.columns.iter().find(|column| column.name == saved.name))?;
+        // A user type may have gained fields under the same name.
+        let mut user_types = Vec::new();
+        saved.cql_type.collect_user_types(&mut user_types);
+        let is_same_type = column.cql_type == saved.cql_type.to_string()
+            && (user_types.is_empty() || column.mask.arguments.is_empty());
+        Some(fitted(&column.mask, is_same_type, saved))
     }
 }
 
@@ -153,8 +312,12 @@ impl Resource {
 }
 
 impl Keyspaces {
-    /// Applies the masks of a later state.
-    fn follow_masks(&mut self, later: &Self, warnings: &mut Vec<String>) {
+    /// Applies the masks of a later state. `later` returns its mask for a column of a base table.
+    fn follow_masks(
+        &mut self,
+        warnings: &mut Vec<String>,
+        later: impl Fn(&TableSchema, &Column) -> Option<Mask>,
+    ) {
         for keyspace in self.values_mut().map(Arc::make_mut) {
             let bases: Vec<_> = keyspace
                 .tables
@@ -164,10 +327,7 @@ impl Keyspaces {
                 .collect();
             for base in bases {
                 for column in base.columns() {
-                    let Some(mask) = later
-                        .successors(&base)
-                        .find_map(|table| mask_in(table, column))
-                    else {
+                    let Some(mask) = later(&base, column) else {
                         continue;
                     };
                     if column.mask.as_ref() == Some(&mask) {
@@ -254,12 +414,14 @@ impl Roles {
         }
     }
 
+    /// Applies the revocations of a later state. `held` returns the permissions that a role has there on an object, or
+    /// `None` if the state says nothing about the object.
     fn follow_revocations(
         &mut self,
-        keyspaces: &Keyspaces,
-        (later, later_epoch): (Objects<'_>, Epoch),
+        later_epoch: Epoch,
         live: &Self,
         warnings: &mut Vec<String>,
+        held: impl Fn(&str, &Resource) -> Option<BTreeSet<Permission>>,
     ) {
         for (name, role) in self {
             // A state says nothing about a role that did not exist in it.
@@ -267,11 +429,10 @@ impl Roles {
                 continue;
             }
             Arc::make_mut(role).permissions.retain(|resource, permissions| {
-                let Some(successor) = resource.successor(keyspaces, later) else {
+                let Some(held) = held(name, resource) else {
                     return true;
                 };
-                let held = later.roles.get(name).and_then(|role| role.permissions.get(&successor));
-                let revoked = names(permissions.extract_if(.., |permission| held.is_none_or(|held| !held.contains(permission))));
+                let revoked = names(permissions.extract_if(.., |permission| !held.contains(permission)));
                 if !revoked.is_empty() {
                     warnings.push(format!("role {name} does not regain {revoked} on {resource}, which it has lost since"));
                 }
@@ -303,14 +464,19 @@ fn mask_in(later: &TableSchema, saved: &Column) -> Option<Mask> {
         .into_iter()
         .chain(later.column(&saved.name))
         .find(|column| column.mask.is_some())?;
-    if column.cql_type == saved.cql_type || column.mask == saved.mask {
-        return column.mask.clone();
+    let mask = column.mask.as_ref()?;
+    Some(fitted(mask, column.cql_type == saved.cql_type, saved))
+}
+
+/// Returns a later mask for a saved column, or the default one if the function or its arguments may not fit its type.
+fn fitted(mask: &Mask, is_same_type: bool, saved: &Column) -> Mask {
+    if is_same_type || saved.mask.as_ref() == Some(mask) {
+        return mask.clone();
     }
-    // The function or its arguments may not fit the saved type.
-    Some(Mask {
+    Mask {
         function: "mask_default".to_owned(),
         arguments: Vec::new(),
-    })
+    }
 }
 
 fn with_mask(table: &TableSchema, name: &str, mask: &Mask) -> TableSchema {

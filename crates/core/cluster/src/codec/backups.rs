@@ -1,6 +1,6 @@
 //! The encoding of snapshots, jobs and schedules.
 
-use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct};
+use super::wire::{Coded, Reader, Writer, coded_enum, coded_shared, coded_struct};
 use super::{CorruptMetadata, corrupt};
 use crate::{
     Archive, BackupChange, BackupSource, BackupState, FinishedJob, Job, JobOutcome, LogReplay,
@@ -10,21 +10,6 @@ use crate::{
 use quorate_types::Epoch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// Encodes a shared value as the value itself.
-macro_rules! coded_shared {
-    ($($name:ident),*) => {$(
-        impl Coded for Arc<$name> {
-            fn write(&self, out: &mut Writer) {
-                $name::write(self, out);
-            }
-
-            fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
-                $name::read(reader).map(Self::new)
-            }
-        }
-    )*};
-}
 
 type Snapshots = BTreeMap<Epoch, Arc<Snapshot>>;
 

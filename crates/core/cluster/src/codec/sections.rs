@@ -23,6 +23,7 @@ tagged_fields!(Metadata, "section" {
     7 => queue,
     8 => catch_up,
     9 => absences,
+    10 => protection,
 });
 
 /// Writes the optional sections.

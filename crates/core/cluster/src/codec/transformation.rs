@@ -16,7 +16,7 @@ coded_enum!(Transformation, "transformation" {
     10 => CreateFirstSuperuser { name, salted_hash },
     18 => Authored { author, asked },
     61 => ChangeSetting { name, value },
-    85 => Dated { micros, undated },
+    85 => Dated { micros, secret, undated },
     87 => CaughtUp { host, tables },
 } 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 | 76..=78 | 91..=92 => Movement, 45..=48 | 95 => View, 51..=60 | 62..=64 | 88 => Backup, 70..=72 => Drain, 73..=75 | 86 => Feed);
 

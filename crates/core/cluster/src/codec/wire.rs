@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
         self.rest.first().copied()
     }
 
-    fn take_array<const N: usize>(&mut self) -> Result<[u8; N], CorruptMetadata> {
+    pub(super) fn take_array<const N: usize>(&mut self) -> Result<[u8; N], CorruptMetadata> {
         let taken = self.take(N)?;
         taken
             .try_into()
@@ -180,7 +180,23 @@ macro_rules! coded_enum {
     };
 }
 
+/// Encodes a shared value as the value itself.
+macro_rules! coded_shared {
+    ($($name:ident),*) => {$(
+        impl Coded for Arc<$name> {
+            fn write(&self, out: &mut Writer) {
+                $name::write(self, out);
+            }
+
+            fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+                $name::read(reader).map(Self::new)
+            }
+        }
+    )*};
+}
+
 pub(super) use coded_enum;
+pub(super) use coded_shared;
 pub(super) use coded_struct;
 
 /// Encodes a newtype as the value that it wraps.

@@ -28,6 +28,7 @@ use super::{Grouping, PartitionRead, RowLimits, Shape, pushdown};
 use crate::ResultSet;
 use crate::expr::{RowValues, Scope};
 use crate::function::{Runner, Sandbox};
+use crate::seal::Sealer;
 use crate::term::{Bound, Context};
 use bytes::Bytes;
 use quorate_cluster::{Level, Metadata};
@@ -77,6 +78,8 @@ pub struct SelectExecution {
     has_all_rows: bool,
     /// Whether the next row may be added in encoded form.
     encodes_rows: bool,
+    /// Encrypts the paging state, if a key column is masked.
+    sealer: Option<Sealer>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -227,7 +230,7 @@ impl SelectExecution {
         } = match paging_state.filter(|state| !state.is_empty()) {
             Some(state) => {
                 let fingerprint = setup::fingerprint(&shape, &markers);
-                let state = resumption::decode(&shape, state, fingerprint)?;
+                let state = resumption::decode(metadata, &shape, state, fingerprint)?;
                 limits.total = state.rows_left;
                 resumption::restore(&shape, &mut reader, state)?
             }
@@ -260,6 +263,7 @@ impl SelectExecution {
             is_paged: page_rows.is_some(),
             has_all_rows: false,
             encodes_rows: false,
+            sealer: Sealer::of(metadata, &shape.table),
             collector,
             warnings: setup::warnings(&shape),
             state: State::Reading,
@@ -552,7 +556,7 @@ impl SelectExecution {
                 position: resume.position,
                 carried,
             };
-            state.encode()
+            state.encode(self.sealer.as_ref())
         });
         Ok(ResultSet {
             columns: Arc::clone(&self.shape.columns),

@@ -6,18 +6,22 @@
 //! ```
 //!
 //! Numbers are big endian. Version 2 has carried values and version 1 does not. They are the partial
-//! results of aggregates, or the sort key of the last row of a sorted result.
+//! results of aggregates, or the sort key of the last row of a sorted result. Version 3 is followed by a whole state of
+//! either version, [encrypted](crate::seal).
 //!
 //! The fingerprint covers the table, the statement and its values. Partial aggregates are valid only
 //! for the same fingerprint; a position is valid for any query of the table. Release 0.3.0 refuses
 //! every state with another fingerprint, so the way it is computed must not change.
 
+use crate::seal::{Purpose, Sealer, UnsealError, unseal};
 use bytes::Bytes;
+use quorate_cluster::Metadata;
 use quorate_data::Position;
-use quorate_types::RequestError;
+use quorate_types::{RequestError, TableId};
 
 const VERSION: u8 = 1;
 const VERSION_WITH_VALUES: u8 = 2;
+const VERSION_SEALED: u8 = 3;
 /// The size of the fixed fields at the start.
 const HEAD_BYTES: usize = 1 + 8 + 4 + 8 + 8;
 const CRC_BYTES: usize = 4;
@@ -74,7 +78,39 @@ pub(super) fn refused() -> RequestError {
 }
 
 impl PagingState {
-    pub(super) fn encode(&self) -> Bytes {
+    /// Returns the bytes that a client gets.
+    pub(super) fn encode(&self, sealer: Option<&Sealer>) -> Bytes {
+        let mut out = self.encode_plain();
+        if let Some(sealer) = sealer {
+            out = sealer.seal(Purpose::PagingState, &out);
+            out.insert(0, VERSION_SEALED);
+        }
+        Bytes::from(out)
+    }
+
+    /// Decodes the result of [`Self::encode`] for a query of `table`.
+    pub(super) fn decode(
+        metadata: &Metadata,
+        table: TableId,
+        bytes: &[u8],
+    ) -> Result<Self, RequestError> {
+        match bytes {
+            [VERSION_SEALED, sealed @ ..] => {
+                match unseal(metadata, table, Purpose::PagingState, sealed) {
+                    Ok(plain) => Self::decode_plain(&plain),
+                    Err(UnsealError::Foreign) => Err(refused()),
+                    Err(UnsealError::Behind(epoch)) => Err(RequestError::Overloaded(format!(
+                        "this node does not have metadata epoch {epoch} yet, which the paging state needs; retry, or use another node"
+                    ))),
+                }
+            }
+            // A forged position would be a condition on the masked column.
+            _ if metadata.protection.is_always_sealed(table) => Err(refused()),
+            _ => Self::decode_plain(bytes),
+        }
+    }
+
+    fn encode_plain(&self) -> Vec<u8> {
         let mut out = vec![if self.carried.is_some() {
             VERSION_WITH_VALUES
         } else {
@@ -92,11 +128,10 @@ impl PagingState {
         out.extend_from_slice(&self.position.encode());
         let crc = crc32fast::hash(&out);
         out.extend_from_slice(&crc.to_be_bytes());
-        Bytes::from(out)
+        out
     }
 
-    /// Decodes the result of [`Self::encode`].
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RequestError> {
+    fn decode_plain(bytes: &[u8]) -> Result<Self, RequestError> {
         let end = bytes.len().checked_sub(CRC_BYTES).ok_or_else(refused)?;
         let (content, crc) = bytes.split_at(end);
         if crc32fast::hash(content).to_be_bytes() != crc {

@@ -2,12 +2,14 @@
 
 use crate::support::{TestDb, shown};
 use bytes::Bytes;
+use quorate_cluster::{PositionKey, Secret};
 use quorate_data::Position;
 use quorate_data::key::row_suffix;
 use quorate_query::{Plan, ResultSet, RowPlan};
 use quorate_types::{RequestError, Token};
 use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
+use std::sync::Arc;
 
 /// `feed` has the rows 0 to 3 in the partitions 1 to 3, and `item` has the keys 1 to 3. The token
 /// order of these keys is 1, 2, 3. Pages have two rows.
@@ -204,4 +206,88 @@ fn another_query_continues_from_the_bound_of_a_range_deletion() {
     let state = first.paging_state.unwrap();
     let second = page(&db, "SELECT c FROM t WHERE k = 1 AND c < 9", Some(&state));
     assert_eq!(shown(&second.unwrap()), "5");
+}
+
+const CARDS: &str = "SELECT v FROM cards WHERE k = 1";
+
+/// Adds tables with the rows 0 to 4, of which `cards` and `twin` have a masked key from the start. The cluster has no
+/// key yet, so states are not encrypted, as in release 0.5.0.
+fn db_with_cards() -> TestDb {
+    let mut db = db();
+    for (table, mask) in [
+        ("cards", "MASKED WITH DEFAULT"),
+        ("twin", "MASKED WITH DEFAULT"),
+        ("bare", ""),
+    ] {
+        db.ok(&format!(
+            "CREATE TABLE {table} (k int, card text {mask}, v int, PRIMARY KEY (k, card))"
+        ));
+        for v in 0..5 {
+            db.ok(&format!(
+                "INSERT INTO {table} (k, card, v) VALUES (1, 'secret-{v}', {v})"
+            ));
+        }
+    }
+    db
+}
+
+fn add_key(db: &mut TestDb) {
+    db.metadata.epoch = db.metadata.epoch.next();
+    db.metadata.protection.key = Some(Arc::new(PositionKey {
+        created: db.metadata.epoch,
+        secret: Secret([7; 32]),
+    }));
+}
+
+fn first_state(db: &TestDb, query: &str) -> Bytes {
+    page(db, query, None).unwrap().paging_state.unwrap()
+}
+
+fn shows_secret(state: &[u8]) -> bool {
+    state.windows(6).any(|bytes| bytes == b"secret")
+}
+
+#[test]
+fn state_with_a_masked_key_is_encrypted_for_its_table() {
+    let mut db = db_with_cards();
+    let behind = db.metadata.clone();
+    add_key(&mut db);
+    let sorted = "SELECT v FROM cards WHERE k IN (1, 2) ORDER BY card DESC";
+    for query in [CARDS, sorted, "SELECT v FROM cards"] {
+        assert!(!shows_secret(&first_state(&db, query)), "{query}");
+        assert_eq!(page_lengths(&db, query), [2, 2, 1], "{query}");
+    }
+    let state = first_state(&db, CARDS);
+    let error =
+        |db: &TestDb, query: &str, state: &[u8]| page(db, query, Some(state)).unwrap_err().name();
+    let refusal = RequestError::Protocol(String::new()).name();
+    for table in ["twin", "bare"] {
+        assert_eq!(error(&db, &CARDS.replace("cards", table), &state), refusal);
+    }
+    for length in 1..state.len() {
+        assert_eq!(error(&db, CARDS, &state[..length]), refusal);
+    }
+    // A state of another table would act as a condition on the masked column.
+    let forged = first_state(&db, "SELECT v FROM bare WHERE k = 1");
+    assert_eq!(error(&db, CARDS, &forged), refusal);
+
+    db.ok("ALTER TABLE cards ALTER card DROP MASKED");
+    assert_eq!(page(&db, CARDS, Some(&state)).unwrap().rows.len(), 2);
+    assert_eq!(page_lengths(&db, CARDS), [2, 2, 1]);
+    db.metadata = behind;
+    let overloaded = RequestError::Overloaded(String::new()).name();
+    assert_eq!(error(&db, CARDS, &state), overloaded);
+}
+
+#[test]
+fn state_from_before_the_encryption_stays_valid() {
+    let mut db = db_with_cards();
+    let query = "SELECT v FROM bare WHERE k = 1";
+    let state = first_state(&db, query);
+    assert!(shows_secret(&state));
+    db.ok("ALTER TABLE bare ALTER card MASKED WITH DEFAULT");
+    add_key(&mut db);
+    let next = page(&db, query, Some(&state)).unwrap();
+    assert_eq!(shown(&next), "2 / 3");
+    assert!(!shows_secret(&next.paging_state.unwrap()));
 }

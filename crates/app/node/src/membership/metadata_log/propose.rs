@@ -16,7 +16,7 @@ use crate::context::peer_calls::PeerCalls;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
 use futures_util::future::{Either, join_all, select};
-use quorate_cluster::{Change, Metadata, NodeChange, Refused, Transformation, Undated};
+use quorate_cluster::{Change, Metadata, NodeChange, Refused, Secret, Transformation, Undated};
 use quorate_internode::{PeerReply, PeerRequest};
 use quorate_paxos::{Action, Proposer, Reply, Request};
 use quorate_types::{Ballot, Deadline, Epoch, HostId};
@@ -190,11 +190,13 @@ impl<W: World> MetadataService<W> {
             if change == Change::None {
                 return Ok((change, metadata));
             }
-            if !matches!(proposal.transformation, Transformation::Dated { .. })
-                && next.needs_date(&metadata)
-            {
+            let lacks_key = next.protection.lacks_key(next.level, &next.keyspaces);
+            let is_dated = matches!(proposal.transformation, Transformation::Dated { .. });
+            if lacks_key || (!is_dated && next.needs_date(&metadata)) {
+                let random_byte = |_| self.context.world.random() as u8;
                 proposal.transformation = Transformation::Dated {
                     micros: self.context.clock.unix_micros().unsigned_abs(),
+                    secret: lacks_key.then(|| Secret(std::array::from_fn(random_byte))),
                     undated: Undated(Box::new(transformation.clone())),
                 };
                 continue;

@@ -348,6 +348,22 @@ impl<W: World> BackupService<W> {
                 .warnings
                 .extend(unreplaced_warning(&metadata, &tables));
         }
+        if metadata.level < Level::PROTECTION
+            && let Some(log) = self.context.world.audit_log()
+        {
+            let policy = log.policy();
+            for copy in &tables {
+                if let Some(original) = found.catalog.table_by_id(copy.source)
+                    && policy.covers(&original.keyspace, &original.name)
+                    && !policy.covers(&copy.keyspace, &copy.name)
+                {
+                    found.warnings.push(format!(
+                        "{} is audited, but its copy {}.{} will not be; add the copy to audit_tables, or run `quorate admin finalize` first",
+                        original.full_name(), copy.keyspace, copy.name
+                    ));
+                }
+            }
+        }
         let size = |table: &StagingTable| found.bytes.get(&table.source).copied().unwrap_or(0);
         let tables: Vec<_> = tables
             .iter()

@@ -418,10 +418,13 @@ impl<W: World> Worker<W> {
             });
         }
         let ids: BTreeSet<TableId> = tables.iter().map(|saved| saved.version.id).collect();
-        let catalog = metadata.catalog(task.selection, |table| ids.contains(&table.id));
+        let mut catalog = metadata.catalog(task.selection, |table| ids.contains(&table.id));
         let everything = Selection::default();
-        let cluster_catalog = (*task.selection != everything)
-            .then(|| metadata.catalog(&everything, |_| true).encode());
+        let mut cluster_catalog =
+            (*task.selection != everything).then(|| metadata.catalog(&everything, |_| true));
+        let widest = cluster_catalog.as_mut().unwrap_or(&mut catalog);
+        widest.protection.keep_removals_of(&metadata.protection);
+        let cluster_catalog = cluster_catalog.as_ref().map(Metadata::encode);
         let header = Header {
             cluster_name: metadata.cluster_name.clone(),
             scope: task.selection.to_string(),

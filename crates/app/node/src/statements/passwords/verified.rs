@@ -1,7 +1,8 @@
 //! The cache of verified passwords.
 //!
 //! A lookup is much faster than bcrypt, so it must not serve to test guesses. After one wrong password for a
-//! cached role, a client therefore needs a permit, unless that role has logged in from its address.
+//! cached role, a client therefore needs a permit, unless that role has logged in from its address. Guesses from such an
+//! address are limited by [`super::guesses`].
 
 use super::Digest;
 use std::collections::{HashMap, HashSet};

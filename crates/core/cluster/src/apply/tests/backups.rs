@@ -246,6 +246,160 @@ fn a_revocation_and_a_mask_during_a_restore_apply_to_its_copy() {
     );
 }
 
+/// Masks `k.t.b`, and revokes the reader's grant. Returns the mask.
+fn protect(cluster: &mut Cluster) -> Mask {
+    cluster.apply(&Transformation::Role(RoleChange::RevokePermissions {
+        role: "reader".to_owned(),
+        resource: Resource::table("k", "t"),
+        permissions: [Permission::Select].into(),
+    }));
+    mask_column(cluster, "b")
+}
+
+fn mask_column(cluster: &mut Cluster, name: &str) -> Mask {
+    let mask = Mask {
+        function: "mask_null".to_owned(),
+        arguments: Vec::new(),
+    };
+    let change = TableChange::MaskColumn {
+        name: name.to_owned(),
+        mask: Some(mask.clone()),
+        if_exists: false,
+    };
+    cluster.apply(&testing::alter_table("t", change));
+    mask
+}
+
+fn drop_without_snapshot(cluster: &mut Cluster) {
+    let option = testing::properties(&[("allow_auto_snapshot", "false")]);
+    cluster.apply(&testing::alter_table("t", TableChange::SetOptions(option)));
+    cluster.drop_table("t");
+}
+
+/// Returns the catalog and the warnings for a restore of `k.t` from a backup.
+fn restored(live: &Metadata, backup: &Metadata, adds_roles: bool) -> (Cluster, String) {
+    let options = RestoreOptions {
+        adds_roles,
+        ..options("k.t", None)
+    };
+    let mut warnings = Vec::new();
+    let catalog = live.restore_catalog(backup, "the backup", &options, &mut warnings);
+    (Cluster(catalog.unwrap()), warnings.join("\n"))
+}
+
+fn mask_of(metadata: &Metadata, keyspace: &str, table: &str) -> Option<Mask> {
+    metadata.table(keyspace, table).unwrap().regulars()[0]
+        .mask
+        .clone()
+}
+
+#[test]
+fn dropped_table_is_restored_with_its_last_masks_and_grants() {
+    let mut cluster = Cluster::new();
+    cluster.apply(&create_role("kept", false));
+    let resource = Resource::table("k", "t");
+    cluster.apply(&grant("kept", resource.clone(), &[Permission::Select]));
+    let backup = cluster.0.catalog(&Selection::default(), |_| true);
+    let mask = protect(&mut cluster);
+    drop_without_snapshot(&mut cluster);
+    for adds_roles in [false, true] {
+        let (catalog, warnings) = restored(&cluster.0, &backup, adds_roles);
+        assert_eq!(mask_of(&catalog.0, "k", "t").as_ref(), Some(&mask));
+        let roles = &catalog.0.roles;
+        assert!(!roles.is_granted("reader", Permission::Select, &resource));
+        assert!(roles.is_granted("kept", Permission::Select, &resource));
+        assert_eq!(warnings.lines().count(), 2, "{warnings}");
+    }
+
+    // Another cluster finds the record in a later backup.
+    let mut later = cluster.0.catalog(&Selection::default(), |_| true);
+    later.protection.keep_removals_of(&cluster.0.protection);
+    let mut elsewhere = backup;
+    elsewhere.follow_later_catalogs(vec![&later], true, &mut Vec::new());
+    assert_eq!(mask_of(&elsewhere, "k", "t"), Some(mask));
+    assert!(!Cluster(elsewhere).may_read("k", "t"));
+}
+
+#[test]
+fn dropped_column_is_restored_with_its_last_mask() {
+    let mut cluster = Cluster::new();
+    let backup = cluster.0.catalog(&Selection::default(), |_| true);
+    let mask = mask_column(&mut cluster, "b");
+    cluster.apply(&testing::alter_table("t", testing::drop_columns(&["b"])));
+    let (catalog, _) = restored(&cluster.0, &backup, false);
+    assert_eq!(mask_of(&catalog.0, "k", "t"), Some(mask));
+}
+
+#[test]
+fn restore_warns_if_the_last_masks_and_grants_are_unknown() {
+    let mut cluster = Cluster::new();
+    cluster.0.level = Level(5);
+    let backup = cluster.0.catalog(&Selection::default(), |_| true);
+    drop_without_snapshot(&mut cluster);
+    assert_eq!(cluster.0.protection, Protection::default(), "LV1");
+    let (catalog, warnings) = restored(&cluster.0, &backup, false);
+    assert!(warnings.contains("newer than the backup"), "{warnings}");
+    assert!(!catalog.may_read("k", "t"));
+}
+
+#[test]
+fn copy_keeps_the_protection_of_an_original_that_is_dropped_during_the_restore() {
+    let mut cluster = Cluster::new();
+    cluster.apply(&cluster.truncation());
+    cluster.undrop(&options("k.t", Some("other.u"))).unwrap();
+    let mask = protect(&mut cluster);
+    drop_without_snapshot(&mut cluster);
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    assert!(!cluster.may_read("other", "u"));
+    assert_eq!(mask_of(&cluster.0, "other", "u"), Some(mask));
+}
+
+#[test]
+fn copy_records_its_origins_through_further_copies() {
+    let mut cluster = Cluster::new();
+    // The snapshot has the format of release 0.5.0.
+    cluster.0.level = Level(5);
+    cluster.drop_table("t");
+    let level = Level(6);
+    cluster.apply(&Transformation::Nodes(NodeChange::Finalize { level }));
+    cluster.undrop(&options("k.t", Some("k.u"))).unwrap();
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    cluster.drop_table("u");
+    assert!(cluster.0.protection.origins.is_empty());
+    cluster.undrop(&options("k.u", Some("other.v"))).unwrap();
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    let metadata = &cluster.0;
+    let origins = metadata
+        .protection
+        .origins_of(&metadata.keyspaces, "other", "v");
+    let expected = ["t", "u"].map(|name| ("k".to_owned(), name.to_owned()));
+    assert_eq!(origins, Some(&BTreeSet::from(expected)));
+}
+
+#[test]
+fn position_key_is_created_once_and_stays_out_of_catalogs() {
+    let mut cluster = Cluster::new();
+    let lacks_key = |metadata: &Metadata| {
+        let protection = &metadata.protection;
+        protection.lacks_key(metadata.level, &metadata.keyspaces)
+    };
+    mask_column(&mut cluster, "b");
+    assert!(!lacks_key(&cluster.0));
+    mask_column(&mut cluster, "a");
+    assert!(lacks_key(&cluster.0));
+    for (byte, role) in [(1, "first"), (2, "second")] {
+        cluster.apply(&Transformation::Dated {
+            micros: 0,
+            secret: Some(Secret([byte; 32])),
+            undated: Undated(Box::new(create_role(role, false))),
+        });
+        let key = cluster.0.protection.key.as_ref().unwrap();
+        assert_eq!(key.secret, Secret([1; 32]));
+    }
+    assert!(!lacks_key(&cluster.0));
+    assert_eq!(cluster.0.archive_catalog().protection.key, None);
+}
+
 #[test]
 fn a_recreated_role_gets_no_old_grants() {
     let mut cluster = Cluster::new();

@@ -375,6 +375,7 @@ fn pass_follows_the_quorum_policy_of_the_table() {
 fn dated(micros: u64, transformation: Transformation) -> Transformation {
     Transformation::Dated {
         micros,
+        secret: None,
         undated: Undated(Box::new(transformation)),
     }
 }

@@ -12,6 +12,7 @@ use super::CurrentPartition;
 use super::reader::Reader;
 use crate::expr::RowValues;
 use bytes::Bytes;
+use quorate_cluster::Metadata;
 use quorate_data::key::as_clustering;
 use quorate_data::{EntryKind, Position};
 use quorate_types::RequestError;
@@ -19,11 +20,12 @@ use quorate_value::partition_key_components;
 
 /// Decodes a client's paging state for the query with this shape and fingerprint.
 pub(super) fn decode(
+    metadata: &Metadata,
     shape: &Shape,
     bytes: &[u8],
     fingerprint: u64,
 ) -> Result<PagingState, RequestError> {
-    let state = PagingState::decode(bytes)?;
+    let state = PagingState::decode(metadata, shape.table.id, bytes)?;
     if state.fingerprint == fingerprint || is_transferable(shape, &state) {
         Ok(state)
     } else {

@@ -3,15 +3,20 @@
 use crate::World;
 use crate::services::feed::sequencer::Sequencer;
 use crate::testing::{TestCluster, with_nodes};
-use quorate_feed::Start;
+use quorate_cluster::{Metadata, PositionKey, Secret};
+use quorate_data::Position;
+use quorate_data::field::Trailing;
+use quorate_feed::{Cursor, FeedError, Place, Resume, SealedCursor, Start};
 use quorate_query::BoundValue;
 use quorate_query::changes::{RowChange, Values};
 use quorate_request::{
     ChangeEvent, Execute, Frontend, Memory, Options, Outcome, Statement, Subscription,
+    decode_cursor, encode_cursor,
 };
-use quorate_types::ConsistencyLevel;
 use quorate_types::sync::lock;
+use quorate_types::{ConsistencyLevel, Token};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The clients' memory. A page of a feed can reserve a quarter of it.
@@ -251,5 +256,57 @@ fn log_table_warns_of_expiry_although_another_query_has_passed_the_gap() {
         cluster.sleep(Duration::from_secs(1)).await;
         assert!(read(None).await.1);
         assert!(read(slow_query).await.1);
+    });
+}
+
+#[test]
+fn cursor_with_a_masked_key_is_encrypted() {
+    with_nodes(1, async |cluster| {
+        create(cluster, "k text MASKED WITH DEFAULT PRIMARY KEY, v int");
+        let mut metadata = Metadata::clone(&cluster.node(1).current_metadata());
+        let table = cluster.table();
+        let key = bytes::Bytes::from_static(b"secret");
+        let after = Position {
+            token: Token::of_key(&key),
+            key,
+            suffix: bytes::Bytes::new(),
+            rows_seen: 0,
+        };
+        let cursor = Cursor {
+            table: table.id,
+            feed: metadata.epoch,
+            epoch: metadata.epoch,
+            truncated: metadata.epoch,
+            streams: vec![(0, Place { offset: 1, time: 1 })],
+            scan: Some(Resume {
+                stream: 0,
+                after: Some(after),
+            }),
+            lookup: None,
+            rescans: Trailing::default(),
+            watermark_max_secs: Trailing::default(),
+        };
+        // Without the key, as below format level 6, the text is that of release 0.5.0.
+        let plain = encode_cursor(&metadata, &table, &cursor);
+        assert_eq!(plain, cursor.encode());
+        assert_eq!(decode_cursor(&metadata, &plain).as_ref(), Ok(&cursor));
+
+        metadata.protection.key = Some(Arc::new(PositionKey {
+            created: metadata.epoch,
+            secret: Secret([7; 32]),
+        }));
+        let text = encode_cursor(&metadata, &table, &cursor);
+        let mut sealed = SealedCursor::decode(&text).unwrap();
+        assert!(sealed.sealed.windows(6).all(|bytes| bytes != b"secret"));
+        assert_eq!(decode_cursor(&metadata, &text), Ok(cursor));
+        assert_eq!(
+            decode_cursor(&metadata, &plain),
+            Err(FeedError::MalformedCursor)
+        );
+        sealed.table.0 = uuid::Uuid::max();
+        assert_eq!(
+            decode_cursor(&metadata, &sealed.encode()),
+            Err(FeedError::ForeignCursor)
+        );
     });
 }
