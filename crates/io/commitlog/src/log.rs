@@ -199,7 +199,10 @@ impl CommitLog {
             }
             self.active.end = self.active.written + self.buffer.len() as u32;
             self.write_buffered()?;
-            let written = self.active.file.write_at(part, u64::from(self.active.written));
+            let written = self
+                .active
+                .file
+                .write_at(part, u64::from(self.active.written));
             self.poison_on(written, "write", self.active.id)?;
             self.active.written += part.len() as u32;
         }

@@ -601,7 +601,7 @@ fn session_response(
     caller: &Caller,
     id: u64,
     outcome: Outcome<proto::session_response::Response>,
-) -> (proto::SessionResponse, Reservation) {
+) -> SessionAnswer {
     use proto::session_response::Response as Answer;
     let (response, held) = outcome.unwrap_or_else(|failure| {
         let error = Answer::Error(errors::detail_with_receipt(&failure));

@@ -17,7 +17,6 @@
 //!   output, the socket is not read and buffered requests wait.
 //! * **NC4** Until a client is ready, its time and bytes are limited.
 
-use crate::convert;
 use crate::decompression::{Decompressor, PlainFrame};
 use crate::executor::Executor;
 use crate::incoming::{Incoming, Received};
@@ -27,7 +26,7 @@ use crate::outgoing::Outgoing;
 use crate::requests::{Answer, Arrival, Caller, Completed};
 use crate::session::Session;
 use crate::shared::Shared;
-use crate::early_refusal;
+use crate::{convert, early_refusal};
 use bytes::Bytes;
 use futures_util::stream::unfold;
 use futures_util::{FutureExt, StreamExt};

@@ -182,7 +182,7 @@ async fn refuse_plaintext(socket: TcpStream) {
     let mut outgoing = Outgoing::new(Reservation::default());
     outgoing.set_version(version);
     let refusal = ResponseFrame::new(0, convert::error(&error));
-    outgoing.push(&Answer::Frame(refusal), Reservation::default());
+    outgoing.push(&Answer::Frame(Box::new(refusal)), Reservation::default());
     outgoing.seal();
     part(socket, outgoing.ready.front()).await;
 }

@@ -282,7 +282,8 @@ fn collecting_options() -> Options {
 fn live_options() -> Options {
     static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
         token_memtable::register(c"TokenMemtable");
-        let options = collecting_options().get_options_from_string("memtable_factory=TokenMemtable");
+        let options =
+            collecting_options().get_options_from_string("memtable_factory=TokenMemtable");
         let mut options = options.unwrap_or_else(|error| {
             tracing::error!(%error, "failed to enable the token memtable; writes will be slower");
             collecting_options()

@@ -108,7 +108,10 @@ fn refuse_if_needed(plan: &WritePlan, me: HostId) -> Result<(), RequestError> {
     let contacts = plan.contacts.iter();
     let others = contacts.filter(|replica| replica.host_id != me);
     if plan.block_for.level() == ConsistencyLevel::Any
-        || plan.block_for.check_available(others.map(AsRef::as_ref)).is_ok()
+        || plan
+            .block_for
+            .check_available(others.map(AsRef::as_ref))
+            .is_ok()
     {
         return Ok(());
     }

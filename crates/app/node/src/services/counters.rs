@@ -292,7 +292,10 @@ impl Counters {
     ) -> Result<Option<Box<Receipt>>, RequestError> {
         let mut request = request.clone();
         loop {
-            let (increment, made) = (planned.hint.mutation.joined().clone(), planned.hint.created_millis);
+            let (increment, made) = (
+                planned.hint.mutation.joined().clone(),
+                planned.hint.created_millis,
+            );
             let counted = self.increment_as_planned(service, &request, planned, operation);
             let (host, timeout_error) = match counted.await {
                 Ok(receipt) => return Ok(receipt),

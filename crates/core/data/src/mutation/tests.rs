@@ -44,7 +44,11 @@ fn encoding_in_parts_equals_the_plain_one_and_shares_large_fragments() {
     for large_rows in 0..8_u8 {
         let mut mutation = empty();
         for row in 0..3 {
-            let bytes = if large_rows & (1 << row) == 0 { 10 } else { value.len() };
+            let bytes = if large_rows & (1 << row) == 0 {
+                10
+            } else {
+                value.len()
+            };
             let suffix = row_suffix(&[0x40, row, 0x38]);
             mutation.insert(suffix, &insert(1, [live(1, 1, &value[..bytes])]));
         }
@@ -54,7 +58,9 @@ fn encoding_in_parts_equals_the_plain_one_and_shares_large_fragments() {
         assert_eq!(parts.concat(), plain);
         assert_eq!(encoded.encoded_len(), plain.len());
         let shared = encoded.entries.iter().filter(|entry| {
-            parts.iter().any(|part| part.as_ptr() == entry.fragment.as_ptr())
+            parts
+                .iter()
+                .any(|part| part.as_ptr() == entry.fragment.as_ptr())
         });
         assert_eq!(shared.count(), large_rows.count_ones() as usize);
         // Clones share one joined copy.

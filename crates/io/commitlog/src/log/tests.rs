@@ -200,7 +200,10 @@ fn large_parts_bypass_the_buffer_and_are_stored_like_small_ones() {
             positions.push(log.append_parts(&parts.collect::<Vec<_>>()).unwrap());
         }
         log.sync().unwrap();
-        assert_eq!(log.buffer.capacity() < large.len(), part_bytes == usize::MAX);
+        assert_eq!(
+            log.buffer.capacity() < large.len(),
+            part_bytes == usize::MAX
+        );
         (positions, log.end(), disk.content(&segment_name(1)))
     });
     assert_eq!((whole.0, whole.1), (divided.0, divided.1));

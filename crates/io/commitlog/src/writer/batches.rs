@@ -82,7 +82,9 @@ impl<S: Sink> Batches<S> {
         let left_bytes = shared.lock().bytes;
         let frame_bytes = |item: &S::Item| match S::group(item) {
             Some(payloads) => group_bytes(&payloads),
-            None => S::payload(item).map_or(0, |payload| payload_bytes(payload) + RECORD_OVERHEAD as usize),
+            None => S::payload(item).map_or(0, |payload| {
+                payload_bytes(payload) + RECORD_OVERHEAD as usize
+            }),
         };
         let bytes: usize = items.iter().map(frame_bytes).sum();
         if self.log.has_capacity(bytes + SYNCED_BYTES as usize) {

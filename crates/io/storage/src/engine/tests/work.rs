@@ -187,7 +187,7 @@ fn changes_within_skipped_dead_rows_are_seen() {
     };
     ingest_pages(&engine, (table_id(1), Epoch(1)), [vec![page]]).unwrap();
     check(3, 3_100);
-    let policy = PurgePolicy::after_gc_grace(quorate_types::NowInSeconds(5_000));
+    let policy = PurgePolicy::after_gc_grace(NowInSeconds(5_000));
     block_on(engine.sweep(table_id(1), TokenRange::FULL, policy)).unwrap();
     assert_eq!(check(3, 20), 0);
 }
@@ -409,7 +409,7 @@ fn only_writes_at_the_token_of_a_deletion_or_an_element_are_merged() {
     let row = || row_suffix(&clustering(0));
     apply(&engine, delete(b"deleted", row(), 1));
     // The value is large, because RocksDB can store such values in another way.
-    let (mut write, mut element) = (mutation(1, b"element"), live_row(&[7; 100 << 10], 1));
+    let (mut write, mut element) = (mutation(1, b"element"), live_row(&vec![7; 100 << 10], 1));
     element.cells[0].column = quorate_data::ColumnId(9);
     element.cells[0].path = Some(Bytes::from_static(b"path"));
     write.insert(row(), &element);

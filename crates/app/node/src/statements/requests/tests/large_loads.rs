@@ -90,7 +90,8 @@ fn loads_beyond_the_capacity_are_refused_without_effect() {
             load(cluster, memory, &[1]).await
         };
         let results = join_all((0..500).map(send)).await;
-        let is_refusal = |result: &&Result<_, _>| matches!(result, Err(RequestError::Overloaded(_)));
+        let is_refusal =
+            |result: &&Result<_, _>| matches!(result, Err(RequestError::Overloaded(_)));
         let served = results.iter().flatten().count();
         assert!((300..450).contains(&served), "{served}");
         assert_eq!(results.iter().filter(is_refusal).count(), 500 - served);
