@@ -10,6 +10,8 @@ use std::mem::take;
 const CHUNK_BYTES: usize = 256 << 10;
 /// Maximum buffer size that an idle connection retains.
 pub(crate) const IDLE_BYTES_MAX: usize = 16 << 10;
+/// The most that is allocated in advance: a chunk, and the response that fills it.
+const EXPECTED_BYTES_MAX: usize = CHUNK_BYTES + 2 * IDLE_BYTES_MAX;
 
 /// A queue of bytes. A client that keeps up uses only the first chunk.
 #[derive(Debug, Default)]
@@ -21,6 +23,21 @@ pub(crate) struct SendQueue {
     full: VecDeque<Box<[u8]>>,
     full_bytes: usize,
     last: BytesMut,
+    /// The greatest length of the queue since it last freed all its buffers.
+    burst_bytes: usize,
+    /// The previous value of `burst_bytes`. A client that pipelines its requests tends to repeat it.
+    expected_bytes: usize,
+}
+
+/// Grows a nearly full buffer to its expected size in one step, because each doubling copies it. A buffer that an idle
+/// connection would retain is left alone.
+#[inline]
+fn with_room(buffer: &mut BytesMut, expected_bytes: usize) -> &mut BytesMut {
+    let len = buffer.len();
+    if len > IDLE_BYTES_MAX && buffer.capacity() - len < IDLE_BYTES_MAX {
+        buffer.reserve(expected_bytes.min(EXPECTED_BYTES_MAX).saturating_sub(len));
+    }
+    buffer
 }
 
 impl SendQueue {
@@ -40,14 +57,15 @@ impl SendQueue {
     #[inline]
     pub(crate) fn back(&mut self) -> &mut BytesMut {
         if self.first.len().max(self.peak_bytes) < CHUNK_BYTES && self.len() == self.first.len() {
-            return &mut self.first;
+            return with_room(&mut self.first, self.expected_bytes);
         }
         if self.last.len() >= CHUNK_BYTES {
             self.full_bytes += self.last.len();
             self.full
                 .push_back(Vec::from(take(&mut self.last)).into_boxed_slice());
         }
-        &mut self.last
+        let before = self.first.len() + self.full_bytes;
+        with_room(&mut self.last, self.expected_bytes.saturating_sub(before))
     }
 
     /// Returns the buffer to send from. It is empty only if the queue is.
@@ -62,7 +80,11 @@ impl SendQueue {
                 None => take(&mut self.last),
             };
             self.peak_bytes = 0;
+            if self.first.is_empty() {
+                self.expected_bytes = take(&mut self.burst_bytes);
+            }
         }
+        self.burst_bytes = self.burst_bytes.max(self.len());
         self.peak_bytes = self.peak_bytes.max(self.first.len());
         &mut self.first
     }
@@ -80,6 +102,27 @@ mod tests {
         let count = front.len().min(bytes_max);
         sent.extend_from_slice(&front[..count]);
         front.advance(count);
+    }
+
+    #[test]
+    fn repeated_burst_is_allocated_at_once_and_freed() {
+        let (mut queue, response) = (SendQueue::default(), vec![7_u8; 10_000]);
+        let mut early_capacities = Vec::new();
+        for count in [20, 20, 4, 4] {
+            for _ in 0..4 {
+                queue.back().extend_from_slice(&response);
+            }
+            early_capacities.push(queue.front().capacity());
+            for _ in 4..count {
+                queue.back().extend_from_slice(&response);
+            }
+            let mut sent = Vec::new();
+            send(&mut queue, usize::MAX, &mut sent);
+            assert_eq!(sent, response.repeat(count));
+            assert_eq!(queue.front().capacity(), 0);
+        }
+        let is_large: Vec<bool> = early_capacities.iter().map(|it| *it >= 200_000).collect();
+        assert_eq!(is_large, [false, true, true, false]);
     }
 
     #[test]
