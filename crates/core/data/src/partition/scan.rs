@@ -35,6 +35,11 @@ use std::ops::Range;
 /// where those of format level 5 do, and have the same digests.
 const FREE_KEY_BYTES: usize = 128;
 
+/// The number of rows from which the size of a short slice is estimated.
+const SAMPLE_ROWS: u32 = 8;
+/// The largest size for which room is made in advance. The slice may end before its limit.
+const ESTIMATED_BYTES_MAX: usize = 16 << 10;
+
 /// The byte ranges of an entry in [`Scan::buffer`].
 #[derive(Debug, Clone)]
 struct Span {
@@ -736,6 +741,21 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         })
     }
 
+    /// Makes room for the rest of a slice with a small limit, which would otherwise be copied at each doubling.
+    #[cold]
+    fn reserve_rows(&mut self, scan: &mut Scan<'_>) {
+        let limits = &scan.command.limits;
+        let rows = limits.rows.min(limits.rows_per_partition) as usize;
+        let row_bytes = scan.buffer.len().div_ceil(SAMPLE_ROWS as usize);
+        let bytes = rows.saturating_mul(row_bytes);
+        if self.live_rows == SAMPLE_ROWS && bytes <= ESTIMATED_BYTES_MAX {
+            let rows_left = rows.saturating_sub(SAMPLE_ROWS as usize);
+            // Later rows may be a little longer.
+            scan.buffer.reserve(rows_left * row_bytes / 8 * 9);
+            self.spans.reserve(rows_left);
+        }
+    }
+
     /// Completes [`Self::take_row`] for an unfiltered read. Returns whether a limit is reached.
     #[inline]
     fn count_row<E>(
@@ -755,6 +775,9 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             self.is_at_partition_limit = rows >= scan.command.limits.rows_per_partition.max(1);
             if self.is_at_partition_limit || scan.has_enough_rows() {
                 return Ok(true);
+            }
+            if scan.live_rows == SAMPLE_ROWS {
+                self.reserve_rows(scan);
             }
         }
         Ok(!verdict.empty && scan.has_enough_bytes())
