@@ -44,21 +44,26 @@ pub fn murmur3_h1(key: &[u8]) -> i64 {
     h1.wrapping_add(h2).cast_signed()
 }
 
+/// Reads at most eight bytes.
+#[inline]
 fn little_endian(bytes: &[u8]) -> u64 {
+    if let Some(word) = bytes.first_chunk() {
+        return u64::from_le_bytes(*word);
+    }
     bytes
         .iter()
         .rev()
         .fold(0, |word, &byte| (word << 8) | u64::from(byte))
 }
 
-/// Cassandra's quirk: each byte is widened with its sign before it is shifted into place.
+/// Cassandra's quirk: each byte is widened with its sign before it is shifted into place and combined by XOR. So a
+/// byte of the word is inverted if an odd number of the bytes below it are negative.
+#[inline]
 fn sign_extended(bytes: &[u8]) -> u64 {
-    bytes
-        .iter()
-        .zip((0..64).step_by(8))
-        .fold(0, |word, (&byte, shift)| {
-            word ^ (i64::from(byte.cast_signed()).cast_unsigned() << shift)
-        })
+    const LOW_BITS: u64 = 0x0101_0101_0101_0101;
+    let word = little_endian(bytes);
+    let negatives_below = ((word >> 7) & LOW_BITS).wrapping_mul(LOW_BITS << 8);
+    word ^ ((negatives_below & LOW_BITS) * 0xFF)
 }
 
 fn mix_k1(k1: u64) -> u64 {
@@ -75,4 +80,23 @@ fn finalize(mut hash: u64) -> u64 {
     hash ^= hash >> 33;
     hash = hash.wrapping_mul(0xc4ce_b9fe_1a85_ec53);
     hash ^ (hash >> 33)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sign_extension_of_a_word_equals_that_of_its_bytes() {
+        for signs in 0..=u8::MAX {
+            let bytes: Vec<u8> = (0..8_u8)
+                .map(|at| ((signs >> at) << 7) | (at * 17))
+                .collect();
+            let mut expected = 0_u64;
+            for (at, byte) in bytes.iter().enumerate() {
+                expected ^= i64::from(byte.cast_signed()).cast_unsigned() << (8 * at);
+                assert_eq!(sign_extended(bytes.split_at(at + 1).0), expected);
+            }
+        }
+    }
 }
