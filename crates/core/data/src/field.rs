@@ -168,7 +168,12 @@ impl<T: Field> Field for Vec<T> {
 
     fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
         let count = input.count("a count")?;
-        (0..count).map(|_| T::take(input, whole)).collect()
+        // The count is not trusted with more than a small allocation.
+        let mut all = Self::with_capacity(count.min(4));
+        for _ in 0..count {
+            all.push(T::take(input, whole)?);
+        }
+        Ok(all)
     }
 }
 

@@ -45,6 +45,11 @@ impl OutcomeCache {
 
     /// Returns the outcome of a request, if it is still cached.
     pub fn of(&self, request: RequestId) -> Option<LwtOutcome> {
+        // Most requests are new, and a search for the greatest key is the slowest.
+        let (newest, _) = self.outcomes.last_key_value()?;
+        if request > *newest {
+            return None;
+        }
         self.outcomes.get(&request).copied()
     }
 

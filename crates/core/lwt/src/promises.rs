@@ -112,10 +112,8 @@ impl<'p> Promises<'p> {
                 change: accepted,
             })
         };
-        let entries: Vec<_> = self.accepted().map(entry).collect();
-        let entries: Vec<_> = entries.iter().map(Option::as_ref).collect();
-        let UnfinishedChanges { undecided, lacking } = UnfinishedChanges::of(&entries);
-        (undecided.copied(), lacking.copied())
+        let changes = UnfinishedChanges::among(|| self.accepted().map(entry));
+        (changes.undecided, changes.lacking)
     }
 
     /// Returns the current transaction state: that of the undecided change, or else of the last decided one.

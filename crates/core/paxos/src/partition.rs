@@ -89,23 +89,36 @@ pub struct UnfinishedChanges<'e, C> {
 impl<'e, C> UnfinishedChanges<'e, C> {
     /// Examines the entries returned with the promises; `None` stands for a replica without an entry.
     pub fn of(entries: &[Option<&'e Entry<C>>]) -> Self {
-        let known = || entries.iter().copied().flatten();
+        Self::among(|| {
+            entries.iter().copied().map(|entry| {
+                entry.map(|entry| Entry {
+                    ballot: entry.ballot,
+                    is_decided: entry.is_decided,
+                    change: &entry.change,
+                })
+            })
+        })
+    }
+
+    /// Like [`Self::of`], for entries that are not in a slice. `entries` must return the same ones each time.
+    pub fn among<I: Iterator<Item = Option<Entry<&'e C>>>>(entries: impl Fn() -> I) -> Self {
+        let known = || entries().flatten();
         let newest = |is_decided: bool| {
             let of_kind = known().filter(move |entry| entry.is_decided == is_decided);
             of_kind.max_by_key(|entry| entry.ballot)
         };
         let decided = newest(true);
         let last = decided.map_or(Ballot::NONE, |entry| entry.ballot);
-        let has_last = |entry: Option<&Entry<C>>| {
+        let has_last = |entry: Option<Entry<&'e C>>| {
             entry.is_some_and(|entry| entry.is_decided && entry.ballot == last)
         };
         Self {
             undecided: newest(false)
                 .filter(|entry| entry.ballot > last)
-                .map(|entry| &entry.change),
+                .map(|entry| entry.change),
             lacking: decided
-                .filter(|_| !entries.iter().copied().all(has_last))
-                .map(|entry| &entry.change),
+                .filter(|_| !entries().all(has_last))
+                .map(|entry| entry.change),
         }
     }
 }

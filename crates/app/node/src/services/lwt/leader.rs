@@ -219,9 +219,9 @@ impl<W: World> LwtService<W> {
         };
         if is_first {
             // The future is large, and spawning would copy it several times.
-            self.context
-                .world
-                .spawn(Box::pin(serve_queue(self.clone(), instance)));
+            let (lwt, space) = (self.clone(), Box::new_uninit());
+            let task = Box::write(space, serve_queue(lwt, instance));
+            self.context.world.spawn(Box::into_pin(task));
         }
         let late = pin!(self.context.world.sleep(timeout));
         if let Either::Left((Ok(answer), _)) = select(&mut answer_rx, late).await {

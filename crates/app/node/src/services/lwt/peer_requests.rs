@@ -32,17 +32,16 @@ impl<W: World> LwtService<W> {
     ) -> BoxFuture<'s, Result<Reply, PeerFailure>> {
         let metadata_service = &self.metadata_service;
         match Message::decode(message) {
-            Ok(Message::Request(request)) => async move {
+            Ok(Message::Request(request)) => in_box(move || async move {
                 if request.epoch > self.context.epoch()
                     && let Some(refusal) = Box::pin(catch_up(self, from, &request)).await
                 {
                     return Ok(Reply::Answer(refusal));
                 }
                 Ok(Reply::Answer(self.serve_as_leader(request).await))
-            }
-            .boxed(),
-            Ok(Message::Prepare(prepare)) => promise(self, from, prepare).boxed(),
-            Ok(Message::Propose(propose)) => accept(self, from, propose).boxed(),
+            }),
+            Ok(Message::Prepare(prepare)) => in_box(|| promise(self, from, prepare)),
+            Ok(Message::Propose(propose)) => in_box(|| accept(self, from, propose)),
             Ok(Message::ProposeAll(proposals)) => accept_all(self, from, proposals).boxed(),
             Ok(Message::IsRunning(attempt)) => {
                 ready(Ok(Reply::Verdict(self.attempts.is_running(attempt)))).boxed()
@@ -119,6 +118,14 @@ impl<W: World> LwtService<W> {
             Err(corruption) => ready(Err(PeerFailure::corrupt(corruption))).boxed(),
         }
     }
+}
+
+/// Builds a large future on the heap. `boxed` would build it on the stack and copy it.
+#[inline]
+fn in_box<'s, F: Future + Send + 's>(build: impl FnOnce() -> F) -> BoxFuture<'s, F::Output> {
+    let space = Box::<F>::new_uninit();
+    let future: Box<F> = Box::write(space, build());
+    Box::<F>::into_pin(future)
 }
 
 async fn promise<W: World>(
