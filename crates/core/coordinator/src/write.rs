@@ -200,6 +200,8 @@ pub struct Write {
     block_for: BlockFor,
     write_type: WriteType,
     contacts: SmallVec<[Contact; 3]>,
+    /// An empty list, in which the answer is returned.
+    spare_effects: Vec<Effect>,
     tally: Tally,
     answered: bool,
 }
@@ -223,6 +225,7 @@ impl Write {
             block_for: plan.block_for,
             write_type,
             contacts: pending.chain(down).collect(),
+            spare_effects: Vec::new(),
             tally,
             answered: false,
         };
@@ -275,6 +278,12 @@ impl Write {
             Input::DeadlinePassed => self.deadline_passed(&mut effects),
         }
         effects
+    }
+
+    /// Takes back the list that [`Self::new`] returned, so that the answer needs no allocation.
+    pub fn reuse(&mut self, mut effects: Vec<Effect>) {
+        effects.clear();
+        self.spare_effects = effects;
     }
 
     /// Keeps the trailer of a reply for the receipt. Call it before the reply is passed to [`Self::on`].
@@ -419,6 +428,9 @@ impl Write {
         self.answered = true;
         if outcome.is_ok() && self.block_for.level() != ConsistencyLevel::Any {
             assert!(self.tally.is_satisfied(), "CW2");
+        }
+        if effects.is_empty() {
+            *effects = std::mem::take(&mut self.spare_effects);
         }
         effects.push(Effect::Answer(outcome));
     }

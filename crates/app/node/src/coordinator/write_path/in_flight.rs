@@ -136,7 +136,8 @@ impl<W: World> InFlightWrite<W> {
         if let Some(routes) = routes {
             forwarded::send(&running, routes, &mut effects);
         }
-        running.execute_effects(running.lock(), effects, Some(planned.mutation));
+        running.execute_effects(running.lock(), &mut effects, Some(planned.mutation));
+        running.lock().machine.reuse(effects);
         running
     }
 
@@ -154,15 +155,15 @@ impl<W: World> InFlightWrite<W> {
         }
         let elapsed = now.since(self.started);
         let mut progress = self.lock();
-        let effects = progress.machine.on(elapsed, input);
-        self.execute_effects(progress, effects, None);
+        let mut effects = progress.machine.on(elapsed, input);
+        self.execute_effects(progress, &mut effects, None);
     }
 
     /// Executes the effects of the state machine. `own` is the mutation for the local replica.
     fn execute_effects(
         self: &Arc<Self>,
         mut progress: MutexGuard<'_, Progress>,
-        mut effects: Vec<Effect>,
+        effects: &mut Vec<Effect>,
         mut own: Option<EncodedMutation>,
     ) {
         let context = &self.writer.context;
@@ -199,8 +200,8 @@ impl<W: World> InFlightWrite<W> {
         if let Some(waker) = waker {
             waker.wake();
         }
-        for effect in effects {
-            match effect {
+        for effect in &*effects {
+            match *effect {
                 Effect::Send(host) => self.send(host, own.take_if(|_| host == context.me())),
                 Effect::Hint(host) => self.write_hint(host),
                 Effect::Answer(_) | Effect::PlanAgain(_) => {}
