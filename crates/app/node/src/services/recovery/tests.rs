@@ -495,3 +495,27 @@ fn future_write_in_a_restored_directory_does_not_override_a_transaction() {
         });
     }
 }
+
+/// **RC6**.
+#[test]
+fn unseen_write_is_kept_until_a_source_has_space_for_it() {
+    with_nodes(3, async |cluster| {
+        create_table_with_ceiling(cluster, 3);
+        store_future_write(cluster, 1).await;
+        fence(cluster, &[1]);
+        let table = cluster.table().id;
+        let holders = || [1, 2, 3].map(|number| cluster.node(number).engine().count(table) > 0);
+        let row = TokenRange::only(Token::of_key(&1_i32.to_be_bytes()));
+        let recovery = recovery_of(cluster, 1);
+        let epoch = cluster.node(1).context().epoch();
+        let mut session = recovery.session(table, epoch, vec![host(2), host(3)]);
+        session.read_only = vec![host(2), host(3)];
+        let lowered = Box::pin(lower_unseen_writes(&session, row)).await;
+        let reason = lowered.unwrap_err().reason;
+        assert_eq!(reason, quorate_types::FailureReason::DiskFull);
+        assert_eq!(holders(), [true, false, false]);
+        session.read_only = vec![host(2)];
+        Box::pin(lower_unseen_writes(&session, row)).await.unwrap();
+        assert_eq!(holders(), [true, false, true]);
+    });
+}

@@ -237,6 +237,14 @@ impl<W: World> Search<'_, W> {
         {
             return Ok(false);
         }
+        // Repair sends nothing to a full replica, so the caller would delete the only copy.
+        let is_full = |host: &HostId| self.session.read_only.contains(host);
+        if self.others.iter().all(is_full) {
+            return Err(PeerFailure::new(
+                FailureReason::DiskFull,
+                "this node has rows that the other replicas lack, and their disks are full",
+            ));
+        }
         for (key, mut entries) in unseen {
             lower_to_ceiling(&mut entries, self.ceiling).map_err(PeerFailure::corrupt)?;
             let sent = self.others.iter().map(|host| {
