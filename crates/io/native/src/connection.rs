@@ -148,7 +148,10 @@ pub(crate) async fn run<F: Frontend>(
                     }
                 }
                 plain = connection.decompressor.done(), if is_decompressing => {
-                    connection.due = Some(plain?);
+                    connection.due = Some(Deferred {
+                        plain: plain?,
+                        keyspace: connection.session.keyspace(),
+                    });
                 }
                 received = reader.read_buf(connection.incoming.buffer()),
                     if may_begin && !was_throttled =>
@@ -196,6 +199,12 @@ fn is_statement(header: &Header) -> bool {
     })
 }
 
+/// A frame that starts later, and keeps its keyspace if a `USE` overtakes it.
+struct Deferred {
+    plain: PlainFrame,
+    keyspace: Option<Arc<str>>,
+}
+
 struct Connection<F> {
     shared: Arc<Shared<F>>,
     session: Arc<Session>,
@@ -206,11 +215,11 @@ struct Connection<F> {
     pace: ResponseThrottle,
     /// Reads whose responses did not fit in the memory share. They are run again when memory is
     /// available.
-    postponed: VecDeque<PlainFrame>,
+    postponed: VecDeque<Deferred>,
     decompressor: Decompressor,
     /// The next request to start regardless of memory, because waiting would free none. It was
     /// either decompressed on another thread or postponed.
-    due: Option<PlainFrame>,
+    due: Option<Deferred>,
     /// Bytes received before the connection was ready.
     handshake_bytes: usize,
     /// Deadline for the partially received frame.
@@ -369,7 +378,11 @@ impl<F: Frontend> Connection<F> {
     /// Queues a response, or postpones the read if its result does not fit. One response always
     /// fits.
     fn finish(&mut self, done: Completed, deadline: &mut std::pin::Pin<&mut tokio::time::Sleep>) {
-        let Completed { mut answer, frame } = done;
+        let Completed {
+            mut answer,
+            frame,
+            keyspace,
+        } = done;
         let held = answer.take_held();
         self.pace.note(held.bytes());
         let share = self.pace.share();
@@ -380,7 +393,8 @@ impl<F: Frontend> Connection<F> {
             // The body is already allocated, as a slice of the receive buffer.
             let mut held = share.nothing();
             held.count(body.len());
-            self.postponed.push_back((header, Ok(body), held));
+            let plain = (header, Ok(body), held);
+            self.postponed.push_back(Deferred { plain, keyspace });
         } else {
             self.outgoing.push(&answer, held);
         }
@@ -422,12 +436,12 @@ impl<F: Frontend> Connection<F> {
     /// Takes the next completely received request, or returns `None`. `in_flight` is the number of
     /// requests in progress.
     fn take_next(&mut self, in_flight: usize) -> Option<Arrival<F>> {
-        if let Some(plain) = self.due.take() {
-            return self.take(plain);
+        if let Some(deferred) = self.due.take() {
+            return self.take_deferred(deferred);
         }
         while self.may_begin(0) {
-            if let Some(plain) = self.postponed.pop_front() {
-                return self.take(plain);
+            if let Some(deferred) = self.postponed.pop_front() {
+                return self.take_deferred(deferred);
             }
             let next = self.incoming.next();
             self.has_taken |= matches!(next, Ok(Some(_)));
@@ -464,6 +478,12 @@ impl<F: Frontend> Connection<F> {
             }
         }
         None
+    }
+
+    fn take_deferred(&mut self, deferred: Deferred) -> Option<Arrival<F>> {
+        let mut arrival = self.take(deferred.plain)?;
+        arrival.keyspace = deferred.keyspace;
+        Some(arrival)
     }
 
     /// Handles one frame. Responds to a control message at once, or returns a request to start.
@@ -569,11 +589,11 @@ impl<F: Frontend> Connection<F> {
             self.refuse_for_memory(version, frame);
             return None;
         }
-        self.session.count_request();
         Some(Arrival {
             caller: Arc::clone(&self.caller),
             version,
             keyspace: self.session.keyspace(),
+            number: self.session.count_request(),
             frame,
             held,
         })

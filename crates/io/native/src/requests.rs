@@ -84,7 +84,9 @@ pub(crate) struct Arrival<F> {
     pub(crate) caller: Arc<Caller<F>>,
     pub(crate) version: Version,
     /// The session's keyspace when the request arrived. A later `USE` may run before the request does.
-    pub(crate) keyspace: Option<String>,
+    pub(crate) keyspace: Option<Arc<str>>,
+    /// The request's position among those of its connection.
+    pub(crate) number: u64,
     /// The decompressed frame.
     pub(crate) frame: (Header, Bytes),
     /// The reservation for the frame.
@@ -96,6 +98,8 @@ pub(crate) struct Completed {
     pub(crate) answer: Answer,
     /// The decompressed request frame, kept for retrying a postponed read.
     pub(crate) frame: (Header, Bytes),
+    /// The keyspace in which that read must run again.
+    pub(crate) keyspace: Option<Arc<str>>,
 }
 
 impl<F: Frontend> IntoFuture for Arrival<F> {
@@ -122,7 +126,8 @@ impl<F: Frontend> Arrival<F> {
                     caller: self.caller,
                     message_bytes: self.held.bytes(),
                     version: self.version,
-                    keyspace: self.keyspace,
+                    keyspace: self.keyspace.as_deref(),
+                    number: self.number,
                     tracing: frame.tracing,
                     wants_receipt: false,
                     operation: None,
@@ -139,18 +144,20 @@ impl<F: Frontend> Arrival<F> {
         Completed {
             answer,
             frame: (header, body),
+            keyspace: self.keyspace,
         }
     }
 }
 
 /// The context in which one request is executed.
-struct RequestContext<F> {
+struct RequestContext<'a, F> {
     caller: Arc<Caller<F>>,
     /// The memory that is reserved for the request's frame.
     message_bytes: usize,
     version: Version,
-    /// The session's keyspace, until the request's options take it.
-    keyspace: Option<String>,
+    /// The session's keyspace when the request arrived.
+    keyspace: Option<&'a str>,
+    number: u64,
     /// Whether the client wants the request traced.
     tracing: bool,
     /// Whether the client asked for a receipt.
@@ -160,7 +167,7 @@ struct RequestContext<F> {
     payload: Option<Box<PayloadOptions>>,
 }
 
-impl<F: Frontend> RequestContext<F> {
+impl<F: Frontend> RequestContext<'_, F> {
     /// Executes a request, and takes the parts of `frame` that it needs.
     async fn answer(&mut self, stream: i16, frame: &mut RequestFrame) -> Answer {
         let form = ErrorForm::of(frame);
@@ -205,11 +212,11 @@ impl<F: Frontend> RequestContext<F> {
     }
 
     /// Executes the less frequent requests: PREPARE, BATCH and AUTH_RESPONSE.
-    async fn execute_other(&mut self, stream: i16, request: Request) -> Result<Answer, Failure> {
+    async fn execute_other(&self, stream: i16, request: Request) -> Result<Answer, Failure> {
         match request {
             Request::Prepare { text, keyspace } => {
                 let options = Options {
-                    keyspace: keyspace.or(self.keyspace.take()),
+                    keyspace: keyspace.or_else(|| self.keyspace_at_start()),
                     login: self.caller.session.login(),
                     share: Some(self.caller.share.for_request(self.message_bytes)),
                     trace: self.tracing,
@@ -241,8 +248,14 @@ impl<F: Frontend> RequestContext<F> {
         }
     }
 
+    /// Returns the keyspace of a PREPARE or BATCH. Unlike other requests, they see a preceding `USE` of their own burst.
+    fn keyspace_at_start(&self) -> Option<String> {
+        let newer = self.caller.session.keyspace_set_before(self.number);
+        newer.as_deref().or(self.keyspace).map(str::to_owned)
+    }
+
     fn execute_of(
-        &mut self,
+        &self,
         statement: Result<Statement, RequestError>,
         parameters: &mut QueryParameters,
     ) -> Result<Execute, RequestError> {
@@ -276,7 +289,7 @@ impl<F: Frontend> RequestContext<F> {
         })
     }
 
-    fn batch(&mut self, batch: Batch) -> Result<quorate_request::Batch, RequestError> {
+    fn batch(&self, batch: Batch) -> Result<quorate_request::Batch, RequestError> {
         let kind = match batch.kind {
             BatchKind::Logged => quorate_query::BatchKind::Logged,
             BatchKind::Unlogged => quorate_query::BatchKind::Unlogged,
@@ -296,7 +309,7 @@ impl<F: Frontend> RequestContext<F> {
             options: self.options(
                 batch.consistency,
                 batch.serial_consistency,
-                batch.keyspace,
+                batch.keyspace.or_else(|| self.keyspace_at_start()),
                 batch.timestamp,
                 batch.now_in_seconds,
             )?,
@@ -304,7 +317,7 @@ impl<F: Frontend> RequestContext<F> {
     }
 
     fn options(
-        &mut self,
+        &self,
         consistency: quorate_types::ConsistencyLevel,
         serial_consistency: Option<quorate_types::ConsistencyLevel>,
         keyspace: Option<String>,
@@ -321,7 +334,7 @@ impl<F: Frontend> RequestContext<F> {
         Ok(Options {
             consistency: Some(consistency),
             serial_consistency,
-            keyspace: keyspace.or(self.keyspace.take()),
+            keyspace: keyspace.or_else(|| self.keyspace.map(str::to_owned)),
             timestamp: timestamp.map_err(|error| RequestError::Invalid(error.to_string()))?,
             now: now.transpose()?,
             caches_result_metadata: true,
@@ -390,7 +403,7 @@ impl<F: Frontend> RequestContext<F> {
             }
             Outcome::Void => Response::Void,
             Outcome::SetKeyspace(keyspace) => {
-                self.caller.session.use_keyspace(&keyspace);
+                self.caller.session.use_keyspace(&keyspace, self.number);
                 Response::SetKeyspace(keyspace)
             }
             Outcome::SchemaChange(change) => Response::SchemaChange(schema_change(&change)),

@@ -6,7 +6,7 @@ use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// Limits on the number and length of the STARTUP options that are kept for operators to inspect.
 const OPTIONS_MAX: usize = 32;
@@ -24,10 +24,18 @@ pub(crate) struct Session {
     /// The protocol version and options of STARTUP.
     startup: OnceLock<(Version, BTreeMap<String, String>)>,
     /// The keyspace for unqualified names, set by USE.
-    keyspace: OnceLock<Mutex<String>>,
+    keyspace: OnceLock<Mutex<UsedKeyspace>>,
     /// The authenticated role.
     login: OnceLock<Login>,
     requests: AtomicU64,
+}
+
+/// The effect of a USE.
+#[derive(Debug, Default)]
+struct UsedKeyspace {
+    name: Option<Arc<str>>,
+    /// The number of its request.
+    request: u64,
 }
 
 impl Session {
@@ -57,13 +65,25 @@ impl Session {
         self.startup.get_or_init(|| (version, kept.collect()));
     }
 
-    pub(crate) fn keyspace(&self) -> Option<String> {
-        Some(lock(self.keyspace.get()?).clone())
+    pub(crate) fn keyspace(&self) -> Option<Arc<str>> {
+        lock(self.keyspace.get()?).name.clone()
     }
 
-    pub(crate) fn use_keyspace(&self, name: &str) {
-        let keyspace = self.keyspace.get_or_init(|| Mutex::new(name.to_owned()));
-        name.clone_into(&mut lock(keyspace));
+    /// Returns the keyspace, unless a request that arrived after this one has set it.
+    pub(crate) fn keyspace_set_before(&self, request: u64) -> Option<Arc<str>> {
+        let used = lock(self.keyspace.get()?);
+        if used.request < request {
+            used.name.clone()
+        } else {
+            None
+        }
+    }
+
+    pub(crate) fn use_keyspace(&self, name: &str, request: u64) {
+        *lock(self.keyspace.get_or_init(Mutex::default)) = UsedKeyspace {
+            name: Some(name.into()),
+            request,
+        };
     }
 
     pub(crate) fn login(&self) -> Option<Login> {
@@ -75,10 +95,12 @@ impl Session {
         self.login.get_or_init(|| login);
     }
 
-    pub(crate) fn count_request(&self) {
+    /// Counts a request, and returns its number.
+    pub(crate) fn count_request(&self) -> u64 {
         // Only the connection's task writes this.
-        self.requests
-            .store(self.requests.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+        let number = self.requests.load(Ordering::Relaxed) + 1;
+        self.requests.store(number, Ordering::Relaxed);
+        number
     }
 }
 
@@ -99,7 +121,7 @@ impl Connected for Session {
             driver_name: options.get("DRIVER_NAME").cloned(),
             driver_version: options.get("DRIVER_VERSION").cloned(),
             options,
-            keyspace: self.keyspace(),
+            keyspace: self.keyspace().as_deref().map(str::to_owned),
             protocol_version: startup.map_or(Version::HIGHEST, |(version, _)| *version) as u8,
             request_count: self.requests.load(Ordering::Relaxed),
             ssl: self.ssl.clone(),
@@ -126,8 +148,7 @@ mod tests {
             role: "ann".into(),
             created: Epoch(3),
         });
-        session.use_keyspace("shop");
-        session.count_request();
+        session.use_keyspace("shop", session.count_request());
         let view = session.view();
         assert_eq!((view.stage, view.protocol_version), ("READY", 4));
         assert_eq!(view.driver_name.as_deref(), Some("a driver"));
@@ -135,5 +156,13 @@ mod tests {
         assert_eq!(view.username.as_deref(), Some("ann"));
         assert_eq!(view.keyspace.as_deref(), Some("shop"));
         assert_eq!((view.request_count, view.address), (1, address));
+    }
+
+    #[test]
+    fn use_that_overtakes_a_request_does_not_apply_to_it() {
+        let session = Session::new(SocketAddr::from(([127, 0, 0, 9], 4_711)), None, false);
+        session.use_keyspace("shop", 2);
+        assert_eq!(session.keyspace_set_before(1), None);
+        assert_eq!(session.keyspace_set_before(3).as_deref(), Some("shop"));
     }
 }

@@ -5,9 +5,10 @@ use crate::NativeConfig;
 use quorate_cluster::Metadata;
 use quorate_feed::FeedError;
 use quorate_net::{ConnectionLimiter, Cores};
+use quorate_query::{EncodedRows, ResultSet};
 use quorate_request::{
-    Batch, ChangePage, Connected, Execute, Failure, Load, Loaded, Login, Memory, Options,
-    PreparedStatement, Subscription,
+    Batch, ChangePage, Connected, Execute, Failure, Load, Loaded, Login, Memory, Options, Outcome,
+    PreparedStatement, Statement, Subscription,
 };
 use quorate_types::HostId;
 use std::net::IpAddr;
@@ -26,7 +27,7 @@ const ERROR: u8 = 0;
 const READY: u8 = 2;
 const SUPPORTED: u8 = 6;
 
-/// A node without authentication whose queries never complete.
+/// A node without authentication whose queries never complete, except `USE` and `SELECT`.
 #[derive(Clone)]
 struct FakeNode;
 
@@ -34,17 +35,51 @@ fn unsupported<T: Send>() -> impl Future<Output = Result<T, RequestError>> + Sen
     std::future::ready(Err(RequestError::Server("not supported".to_owned())))
 }
 
+fn error_with_keyspace<T: Send>(options: Options) -> std::future::Ready<Result<T, RequestError>> {
+    let message = format!("no table in {}", options.keyspace.unwrap_or_default());
+    std::future::ready(Err(RequestError::Invalid(message)))
+}
+
+/// Returns a result that exceeds the connection's share, with the keyspace as a warning.
+fn large_result(options: Options) -> quorate_request::Response {
+    let share = options.share.unwrap();
+    let rows = ResultSet {
+        columns: Vec::new().into(),
+        encoded_rows: EncodedRows::default(),
+        rows: Vec::new(),
+        paging_state: None,
+        warnings: Vec::new(),
+    };
+    let mut response = quorate_request::Response::from(Outcome::Rows(rows));
+    response.held = share.hold(share.bytes_max() + 1).unwrap();
+    response.warnings = vec![format!("read in {}", options.keyspace.unwrap())];
+    response
+}
+
 impl Frontend for FakeNode {
-    async fn execute_reported(&self, _: Execute) -> Result<quorate_request::Response, Failure> {
+    async fn execute_reported(&self, query: Execute) -> Result<quorate_request::Response, Failure> {
+        if let Statement::Text(text) = query.statement {
+            if let Some(keyspace) = text.strip_prefix("USE ") {
+                return Ok(Outcome::SetKeyspace(keyspace.to_owned()).into());
+            }
+            if text == "SELECT" {
+                return Ok(large_result(query.options));
+            }
+        }
         std::future::pending().await
     }
 
-    async fn prepare(&self, _: String, _: Options) -> Result<PreparedStatement, RequestError> {
-        unsupported().await
+    async fn prepare(
+        &self,
+        _: String,
+        options: Options,
+    ) -> Result<PreparedStatement, RequestError> {
+        error_with_keyspace(options).await
     }
 
-    async fn batch_reported(&self, _: Batch) -> Result<quorate_request::Response, Failure> {
-        unsupported().await.map_err(Failure::from)
+    async fn batch_reported(&self, batch: Batch) -> Result<quorate_request::Response, Failure> {
+        let result = error_with_keyspace(batch.options).await;
+        result.map_err(Failure::from)
     }
 
     async fn load_rows(&self, _: Load) -> Result<Loaded, RequestError> {
@@ -146,12 +181,16 @@ async fn request(client: &mut DuplexStream, frame: &[u8]) -> u8 {
 
 /// Reads a frame and returns its opcode.
 async fn response(client: &mut DuplexStream) -> u8 {
+    opcode_and_body(client).await.0
+}
+
+async fn opcode_and_body(client: &mut DuplexStream) -> (u8, Vec<u8>) {
     let mut header = [0_u8; 9];
     client.read_exact(&mut header).await.unwrap();
     let [_, _, _, _, opcode, length @ ..] = header;
     let mut body = vec![0_u8; u32::from_be_bytes(length) as usize];
     client.read_exact(&mut body).await.unwrap();
-    opcode
+    (opcode, body)
 }
 
 /// Sends nothing for `duration` of virtual time. Returns whether the server closed the connection.
@@ -278,4 +317,42 @@ async fn response_overtakes_an_earlier_request_and_has_its_own_stream_id() {
     let mut header = [0_u8; 5];
     client.read_exact(&mut header).await.unwrap();
     assert_eq!(header, [0x84, 0, 1, 2, SUPPORTED], "NC2");
+}
+
+const USE_B: &[u8] = b"\x04\0\0\x01\x07\0\0\0\x0c\0\0\0\x05USE b\0\x01\0";
+
+/// Sends frames at once in the keyspace `a`, and returns the bodies of their responses.
+async fn responses_to_burst(frames: &[&[u8]]) -> String {
+    const USE_A: &[u8] = b"\x04\0\0\x01\x07\0\0\0\x0c\0\0\0\x05USE a\0\x01\0";
+    let server = Server::new(None);
+    let mut client = server.connect().await;
+    assert_eq!(request(&mut client, STARTUP).await, READY);
+    assert_ne!(request(&mut client, USE_A).await, ERROR);
+    client.write_all(&frames.concat()).await.unwrap();
+    let mut bodies = Vec::new();
+    for _ in frames {
+        bodies.extend(opcode_and_body(&mut client).await.1);
+    }
+    String::from_utf8_lossy(&bodies).into_owned()
+}
+
+#[tokio::test]
+async fn postponed_read_keeps_its_keyspace() {
+    const SELECT: &[u8] = b"\x04\0\0\x02\x07\0\0\0\x0d\0\0\0\x06SELECT\0\x01\0";
+    // The result does not fit beside the unsent response to OPTIONS.
+    let bodies = responses_to_burst(&[OPTIONS, SELECT, USE_B]).await;
+    assert!(bodies.ends_with('\0'), "the read is last: {bodies:?}");
+    assert!(bodies.contains("read in a"), "{bodies:?}");
+}
+
+#[tokio::test]
+async fn prepare_and_batch_see_a_preceding_use_of_their_burst() {
+    const PREPARE: &[u8] = b"\x04\0\0\x02\x09\0\0\0\x05\0\0\0\x01x";
+    const BATCH: &[u8] = b"\x04\0\0\x02\x0d\0\0\0\x06\0\0\0\0\x01\0";
+    for frame in [PREPARE, BATCH] {
+        let bodies = responses_to_burst(&[USE_B, frame]).await;
+        assert!(bodies.contains("no table in b"), "{bodies:?}");
+        let bodies = responses_to_burst(&[frame, USE_B]).await;
+        assert!(bodies.contains("no table in a"), "{bodies:?}");
+    }
 }
