@@ -37,7 +37,7 @@ const SPACE_FACTOR: u64 = 8;
 /// The time without a flush of large values after which a table is compacted as usual.
 pub(crate) const IDLE_TIME: Duration = Duration::from_hours(1);
 
-/// The tables that have a deep level 0. After a restart, none has.
+/// The tables that have a deep level 0.
 #[derive(Default)]
 pub(crate) struct DeepTables(BTreeMap<TableId, Deep>);
 
@@ -57,6 +57,22 @@ enum Depth {
 }
 
 impl DeepTables {
+    /// Lets the tables drain whose level 0 was deep before a restart. RocksDB has opened them with the usual options.
+    pub(crate) fn at_start(state: &State) -> Self {
+        let now = Instant::now();
+        let mut tables = Self::default();
+        for table in state.all_tables() {
+            let expired = Deep {
+                generation: table.generation(),
+                until: now,
+                depth: Depth::Usual,
+            };
+            tables.0.insert(table.id, expired);
+        }
+        tables.apply(state, BTreeMap::new(), 0, now);
+        tables
+    }
+
     /// Follows the recent flushes and the free space.
     pub(crate) fn update(&mut self, state: &State) {
         let flushes = mem::take(&mut *lock(&state.shared.flushes));

@@ -46,11 +46,11 @@ pub(crate) fn spawn_watcher(
 ) -> io::Result<JoinHandle<()>> {
     let mut has_reserve = false;
     check_space(&state, &mut has_reserve);
+    let mut deep_tables = DeepTables::at_start(&state);
     thread::Builder::new()
         .name("space".to_owned())
         .spawn(move || {
             let mut has_limited_tables = false;
-            let mut deep_tables = DeepTables::default();
             while stop.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let is_starved = check_space(&state, &mut has_reserve);
                 deep_tables.update(&state);

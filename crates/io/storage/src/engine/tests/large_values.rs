@@ -112,3 +112,30 @@ fn flush_of_large_values_deepens_level0() {
         is_deep(&engine) || available_bytes(state) < 10 << 30
     });
 }
+
+#[test]
+fn level0_that_is_deep_at_the_start_keeps_the_higher_limit_until_it_is_compacted() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+    assert!(!is_deep(&engine));
+    let state = &engine.inner.state;
+    let family = state.table(table_id(1)).unwrap().handle(&state.db).unwrap();
+    // After a real restart, the compaction would race with the test.
+    let pause = |is_paused: &str| {
+        let options = [("disable_auto_compactions", is_paused)];
+        state.db.set_options_cf(&family, &options).unwrap();
+    };
+    pause("true");
+    for version in 1..=10_u8 {
+        apply(&engine, insert(1, b"k", 1, &[version], version.into()));
+        block_on(engine.flush(None)).unwrap();
+    }
+    let mut tables = DeepTables::at_start(state);
+    assert!(is_deep(&engine));
+    pause("false");
+    until("level 0 is compacted", || {
+        engine.stats().level0_files_max < 4
+    });
+    tables.apply(state, BTreeMap::new(), u64::MAX, Instant::now());
+    assert!(!is_deep(&engine));
+}
