@@ -314,6 +314,8 @@ impl<'a, W: World> LwtCall<'a, W> {
                 {
                     return Ok((Answer::Unknown(RoundReport::default()), sent_after));
                 }
+                // The stand-in has proposed nothing, and the usual leader may have the memory that it lacks.
+                Answer::Overloaded if usual_leader.is_some() => redirect = usual_leader,
                 // The leader has given up early. Another can decide the request, as after a lost reply.
                 Answer::Unknown(_)
                     if redirects < HANDOVERS_MAX

@@ -161,3 +161,28 @@ fn stand_in_whose_own_promise_is_late_returns_its_steps() {
         assert_credited_once(cluster, keys).await;
     });
 }
+
+#[test]
+fn stand_in_without_memory_turns_to_the_usual_leader() {
+    with_nodes(3, async |cluster| {
+        let keys = open_accounts(cluster, 3, 3).await;
+        cluster.publish(&cluster.changed("ALTER TABLE ks.a ADD b blob"));
+        cluster.sleep(QUIET).await;
+        let node = cluster.node(1);
+        let context = node.context();
+        let deadline = quorate_types::Deadline(context.now());
+        let error = RequestError::Overloaded(String::new());
+        let mut others = context.accounts.leader_account(0, deadline, error);
+        others.reserve(context.config.leader_memory_bytes).unwrap();
+        cluster.take_calls();
+        let [first, last] = keys;
+        let text = "x".repeat(256 << 10);
+        let transaction = format!(
+            "BEGIN TRANSACTION UPDATE ks.a SET v += 1 WHERE k = {first}; \
+             UPDATE ks.a SET v += 1, b = text_as_blob('{text}') WHERE k = {last}; COMMIT TRANSACTION"
+        );
+        ask(cluster, 1, &transaction, Quorum).await.unwrap();
+        assert!(forwarded(cluster) > 0);
+        assert_credited_once(cluster, keys).await;
+    });
+}
