@@ -18,7 +18,8 @@
 //! * **CO3** A node that may have lost a shard that it once sent starts shards with a new id, because a shard with an
 //!   old sum and a new clock would win. Only a clean shutdown preserves the id and the records of operations.
 //! * **CO4** A leader that may have missed a deletion continues a shard only after it has fetched the tombstones of a
-//!   majority. A shard keeps its first timestamp, so a missed tombstone would hide all later increments.
+//!   majority. A shard keeps its first timestamp, so a missed tombstone would hide all later increments. While
+//!   it is cut from a running node, it also tries to fetch them before each batch.
 
 mod attempts;
 mod batches;

@@ -316,7 +316,8 @@ async fn count<W: World>(
         &sum
     };
     let has_idempotency_keys = requests.iter().any(|request| request.attempt().is_some());
-    let known_shards = if has_idempotency_keys {
+    let is_cut = catch_up::is_cut_from_running_node(service);
+    let known_shards = if has_idempotency_keys || is_cut {
         None
     } else {
         known.of(era, partition, increments)
@@ -326,12 +327,14 @@ async fn count<W: World>(
     } else {
         let command = || read_command(service, schema, key, increments, requests);
         let mut rows = read(service, command()).await.map_err(BatchError::Read)?;
-        if may_be_deleted(service, &rows, increments, era) {
+        let oldest = oldest_update(&rows, increments, era);
+        let suspect_before = counters.suspect_before.load(Ordering::Acquire);
+        let is_suspect = oldest.is_some_and(|updated_at| updated_at < suspect_before);
+        if is_suspect || (is_cut && oldest.is_some()) {
             let counters_only = read_command(service, schema, key, increments, &[]);
-            if Box::pin(catch_up::from_majority(service, counters_only))
-                .await
-                .is_err()
-            {
+            let fetched = Box::pin(catch_up::from_majority(service, counters_only)).await;
+            // A cut can last. A new id for each of its increments would add a cell each time.
+            if fetched.is_err() && is_suspect {
                 // A new shard is newer than any tombstone.
                 counters.retire_shard_id(&era.leader(), &context.world);
             }
@@ -507,19 +510,14 @@ impl<W: World> Batch<'_, W> {
     }
 }
 
-/// Returns whether one of this node's shards was last updated before the node may have missed a deletion.
-fn may_be_deleted<W: World>(
-    service: &CounterService<W>,
-    rows: &BTreeMap<Bytes, Row>,
-    increments: &Increments,
-    era: Era,
-) -> bool {
-    let suspect_before = service.counters.suspect_before.load(Ordering::Acquire);
+/// Returns the earliest time at which one of this node's shards was last updated, or `None` if all are new.
+fn oldest_update(rows: &BTreeMap<Bytes, Row>, increments: &Increments, era: Era) -> Option<i64> {
     let leader = era.leader();
-    let mut shards = increments
+    increments
         .iter()
-        .filter_map(|(suffix, column, _)| Shard::of_leader(rows.get(suffix)?, column, &leader));
-    shards.any(|shard| shard.updated_at() < suspect_before)
+        .filter_map(|(suffix, column, _)| Shard::of_leader(rows.get(suffix)?, column, &leader))
+        .map(Shard::updated_at)
+        .min()
 }
 
 /// Returns the command that reads some counters and the records of operations.

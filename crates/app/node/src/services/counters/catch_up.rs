@@ -8,7 +8,31 @@ use futures_util::stream::FuturesUnordered;
 use quorate_data::read::merge_replies;
 use quorate_data::{Mutation, ReadCommand};
 use quorate_engine::ReadOrigin;
-use quorate_types::{Deadline, FailureReason};
+use quorate_types::{Deadline, FailureReason, HostId};
+
+/// Returns whether some running node may be deleting counters without this one. It could not tell this node of each
+/// deletion. A node that no one reaches does not count, so that an ordinary outage costs no reads.
+pub(super) fn is_cut_from_running_node<W: World>(service: &CounterService<W>) -> bool {
+    let context = &service.context;
+    let (links, silence) = (&context.links, &context.silence);
+    if silence.is_empty() && !links.has_faults() {
+        return false;
+    }
+    let me = context.me();
+    let metadata = context.current_metadata();
+    let hosts = metadata.present_nodes().map(|node| node.host_id);
+    let peers: Vec<HostId> = hosts.filter(|host| *host != me).collect();
+    // A peer that is up reaches itself.
+    let is_running = |host: HostId| {
+        peers
+            .iter()
+            .any(|peer| context.is_peer_up(*peer) && links.reaches(*peer, host))
+    };
+    // Silence is usually mutual, and is known before gossip brings the peer's list.
+    peers
+        .iter()
+        .any(|host| (silence.contains(*host) || !links.reaches(*host, me)) && is_running(*host))
+}
 
 /// Reads a majority of the replicas, or the table's read quorum if that is larger, both overall and in this
 /// datacenter. Applies what this node lacks.

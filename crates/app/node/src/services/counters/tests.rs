@@ -713,3 +713,57 @@ fn deletion_succeeds_beside_a_silent_replica_which_then_learns_that_it_missed_it
         assert_eq!(value(cluster).await, Some(1), "CO4");
     });
 }
+
+#[test]
+fn leader_that_is_cut_from_the_deleting_node_fetches_each_deletion() {
+    for is_gossiped in [false, true] {
+        let mut config = crate::NodeConfig::default();
+        config.hints.enabled = false;
+        crate::testing::with_config(3, 0, &config, async |cluster| {
+            create_counters(cluster);
+            let quorum = ConsistencyLevel::Quorum;
+            cluster.execute(3, ADD, quorum).await.unwrap();
+            let node = cluster.node(3);
+            if is_gossiped {
+                let unreached = [host(3)].into();
+                node.context().peers.set_unreached(host(1), unreached);
+            } else {
+                node.context().silence.publish(vec![host(1)]);
+            }
+            for _ in 0..2 {
+                cluster.sleep(Duration::from_secs(1)).await;
+                cluster.set_up(3, false);
+                let delete = "DELETE FROM ks.n WHERE k = 1";
+                cluster.execute(1, delete, quorum).await.unwrap();
+                cluster.set_up(3, true);
+                cluster.sleep(Duration::from_secs(1)).await;
+                cluster.execute(3, ADD, quorum).await.unwrap();
+                assert_eq!(value(cluster).await, Some(1), "CO4");
+            }
+            // Without a majority, the leader neither fails nor starts a shard for each increment.
+            let shard_id = || node.counter_service().counters().shard.load_full();
+            let before = shard_id();
+            cluster.set_up(2, false);
+            let one = ConsistencyLevel::One;
+            cluster.execute(3, ADD, one).await.unwrap();
+            cluster.set_up(2, true);
+            assert_eq!(shard_id(), before);
+            assert_eq!(value(cluster).await, Some(2));
+        });
+    }
+}
+
+#[test]
+fn node_that_no_one_reaches_is_no_reason_to_fetch_deletions() {
+    with_nodes(3, async |cluster| {
+        let node = cluster.node(3);
+        let peers = &node.context().peers;
+        let is_cut = || catch_up::is_cut_from_running_node(node.counter_service());
+        assert!(!is_cut());
+        cluster.set_up(1, false);
+        peers.set_unreached(host(1), [host(3)].into());
+        assert!(is_cut(), "node 2 reaches node 1");
+        peers.set_unreached(host(2), [host(1)].into());
+        assert!(!is_cut());
+    });
+}
