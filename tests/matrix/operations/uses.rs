@@ -4,6 +4,7 @@
 //! They take the place of the procedures, whose rows are small. A shape cannot affect their other options.
 
 use super::admin::REPOSITORY;
+use super::feeds::wait_for_changes;
 use super::procedure::{Move, perform, profile, run_program};
 use super::tables::{Table, TableKind, has_key};
 use crate::cell::Cell;
@@ -17,6 +18,7 @@ use crate::shape::{self, SHARED, Shape};
 use crate::site::{KEYSPACE, STATE_TIMEOUT, Site};
 use crate::watch::NODES_MAX;
 use anyhow::{Context, bail, ensure};
+use base64::Engine;
 use bytes::Bytes;
 use quorate_cluster::TransactionalMode;
 use quorate_tests::proto::Consistency;
@@ -66,6 +68,13 @@ const USES: &[Use] = &[
         ..USE
     },
     Use {
+        name: "call_user_function",
+        body: |stage| Box::pin(call_user_function(stage)),
+        // The other shapes have no large value that can be an argument.
+        runs_with: |shape| matches!(shape, Shape::Value | Shape::Collection | Shape::Key),
+        ..USE
+    },
+    Use {
         name: "exceed_limit",
         body: |stage| Box::pin(exceed_limit(stage)),
         // The other shapes are not near a limit.
@@ -81,6 +90,11 @@ const USES: &[Use] = &[
     Use {
         name: "publish",
         body: |stage| Box::pin(publish(stage)),
+        ..USE
+    },
+    Use {
+        name: "read_log_table",
+        body: |stage| Box::pin(read_log_table(stage)),
         ..USE
     },
     Use {
@@ -432,11 +446,7 @@ async fn call_functions(stage: Stage<'_>) -> anyhow::Result<()> {
     for selection in small.iter().chain(large) {
         let select = format!("SELECT {selection} FROM {row}");
         let result = stage.ask(Route::QUORUM, &select).await;
-        let failure = result.as_ref().err().and_then(failure_of);
-        let names_limit = failure.is_some_and(|failure| {
-            failure.is_refusal() && failure.message.contains("bytes of memory")
-        });
-        if names_limit && large.contains(selection) {
+        if is_over_memory_limit(&result) && large.contains(selection) {
             continue;
         }
         if let Some(rows) = stage.unless_over_limit(result)? {
@@ -447,6 +457,55 @@ async fn call_functions(stage: Stage<'_>) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Passes the large value of the stored row to a user-defined function, which returns the size of its input.
+async fn call_user_function(stage: Stage<'_>) -> anyhow::Result<()> {
+    let table = Table::new(PLAIN, "");
+    let cells = stage.shape.live_cells();
+    let cell_bytes = cells.first().map_or(0, |(_, value)| value.len());
+    let (column, cql_type, value_bytes) = match stage.shape {
+        Shape::Value => ("b", "text", cell_bytes),
+        Shape::Collection => ("s", "set<int>", cell_bytes),
+        _ => ("k", "text", stage.key(&table).len()),
+    };
+    // The result takes the first 8 bytes of the memory, and the argument follows with its length.
+    let input_bytes = 4 + value_bytes;
+    let pages = (8 + input_bytes).div_ceil(64 << 10);
+    let name = stage.cell.object();
+    let module = wat::parse_str(format!(
+        r#"(module (memory (export "memory") {pages})
+            (func (export "alloc") (param i32) (result i32) i32.const 8)
+            (func (export "{name}") (param i32 i32) (result i64)
+                (i32.store8 (i32.const 3) (i32.const 4))
+                (i32.store (i32.const 4) (local.get 1))
+                (i64.const 8)))"#
+    ))?;
+    let body = base64::engine::general_purpose::STANDARD.encode(module);
+    let create = format!(
+        "CREATE OR REPLACE FUNCTION {KEYSPACE}.{name} (a {cql_type}) RETURNS NULL ON NULL INPUT \
+         RETURNS blob LANGUAGE wasm AS '{body}'"
+    );
+    execute(stage.site, &create).await?;
+    stage.site.wait_for_live_nodes().await?;
+    let select = format!("SELECT {name}({column}) FROM {}", stage.shared_row(&table));
+    let result = stage.ask(Route::QUORUM, &select).await;
+    if stage.shape == Shape::Value && is_over_memory_limit(&result) {
+        return Ok(());
+    }
+    let size = Bytes::copy_from_slice(&u32::try_from(input_bytes)?.to_le_bytes());
+    ensure!(
+        result? == vec![vec![Some(size)]],
+        "the function has not received the whole value"
+    );
+    Ok(())
+}
+
+/// Returns whether a request was refused with the limit on its memory.
+fn is_over_memory_limit<T>(result: &anyhow::Result<T>) -> bool {
+    let failure = result.as_ref().err().and_then(failure_of);
+    failure
+        .is_some_and(|failure| failure.is_refusal() && failure.message.contains("bytes of memory"))
 }
 
 /// Writes slightly more than the limit of the shape.
@@ -502,6 +561,35 @@ async fn publish(stage: Stage<'_>) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Reads the changes of a row from the log table. The feed of the shared table has those of many other cells.
+async fn read_log_table(stage: Stage<'_>) -> anyhow::Result<()> {
+    let Stage { site, shape, .. } = stage;
+    let table = Table {
+        kind: TableKind::WithFeed,
+        ..stage.own_table()
+    };
+    let key = stage.key(&table);
+    Box::pin(table.create_enabled(site)).await?;
+    Box::pin(table.store(site, &key)).await?;
+    Box::pin(wait_for_changes(site, &table, &key, "barrier")).await?;
+    let columns: Vec<String> = match shape {
+        Shape::Tombstones => vec!["\"cdc$deleted_elements_s\"".to_owned()],
+        Shape::Expired => vec!["s".to_owned()],
+        _ => shape.live_cells().into_iter().map(|cell| cell.0).collect(),
+    };
+    let log = format!("{}_scylla_cdc_log", table.name);
+    let select = format!("SELECT k, {} FROM {log}", columns.join(", "));
+    let client = site.client(1, None)?;
+    let rows = client.read_all_pages(&select, Consistency::Quorum, 100);
+    let rows = rows.await.with_context(|| log.clone())?;
+    ensure!(
+        rows.iter()
+            .any(|row| has_key(row, &key) && row.iter().all(|value| value.kind.is_some())),
+        "{log} omits the change, or a part of it"
+    );
+    execute(site, &format!("DROP TABLE {}", table.name)).await
 }
 
 async fn copy(stage: Stage<'_>) -> anyhow::Result<()> {
