@@ -574,19 +574,22 @@ async fn read_log_table(stage: Stage<'_>) -> anyhow::Result<()> {
     Box::pin(table.create_enabled(site)).await?;
     Box::pin(table.store(site, &key)).await?;
     Box::pin(wait_for_changes(site, &table, &key, "barrier")).await?;
-    let columns: Vec<String> = match shape {
-        Shape::Tombstones => vec!["\"cdc$deleted_elements_s\"".to_owned()],
-        Shape::Expired => vec!["s".to_owned()],
-        _ => shape.live_cells().into_iter().map(|cell| cell.0).collect(),
-    };
+    let mut columns: Vec<String> = shape.live_cells().into_iter().map(|cell| cell.0).collect();
+    let values_min = 1 + columns.len();
+    if shape.has_dead_cells() {
+        // The elements are in one of these.
+        columns = vec!["s".to_owned(), "\"cdc$deleted_elements_s\"".to_owned()];
+    }
     let log = format!("{}_scylla_cdc_log", table.name);
     let select = format!("SELECT k, {} FROM {log}", columns.join(", "));
     let client = site.client(1, None)?;
     let rows = client.read_all_pages(&select, Consistency::Quorum, 100);
     let rows = rows.await.with_context(|| log.clone())?;
     ensure!(
-        rows.iter()
-            .any(|row| has_key(row, &key) && row.iter().all(|value| value.kind.is_some())),
+        rows.iter().any(|row| {
+            let values = row.iter().filter(|value| value.kind.is_some());
+            has_key(row, &key) && values.count() >= values_min
+        }),
         "{log} omits the change, or a part of it"
     );
     execute(site, &format!("DROP TABLE {}", table.name)).await
