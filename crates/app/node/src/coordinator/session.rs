@@ -283,8 +283,7 @@ impl Session {
                 .iter()
                 .filter_map(|host| requirement.status(*host).run);
             let entry = Entry {
-                partition: partition
-                    .and_then(|token| visible_prefix(metadata, read.command().table, token)),
+                partition: partition.map(Prefix::of),
                 epoch: read.command().epoch,
                 quorum: state.quorum(
                     metadata,
@@ -337,12 +336,13 @@ impl Session {
         }
     }
 
-    /// Records an answered LWT or serial read.
+    /// Records an answered LWT or serial read. The entry of a hidden partition covers the whole table.
     pub(crate) fn decided<W: World>(
         &self,
         context: &NodeContext<W>,
         table: TableId,
         partition: Token,
+        is_hidden: bool,
         receipt: &Receipt,
     ) {
         let Some(state) = &self.0 else {
@@ -357,7 +357,7 @@ impl Session {
                 Scope::Datacenter(name) => Quorum::Datacenter(Tag::of_name(name)),
             })
         };
-        let prefix = visible_prefix(&context.peek(), table, partition);
+        let prefix = (!is_hidden).then(|| Prefix::of(partition));
         let entry = |quorum, hosts: &[HostId]| Entry {
             partition: prefix,
             epoch: receipt.epoch,
@@ -480,16 +480,4 @@ impl State {
         }
         token.add(entry);
     }
-}
-
-/// Returns the prefix for the entry of a read, or `None` if the entry must cover the whole table. A prefix is a hash of
-/// the partition key, and a view reads base partitions whose masked keys the client does not know.
-fn visible_prefix(metadata: &Metadata, table: TableId, partition: Token) -> Option<Prefix> {
-    let is_hidden = metadata.protection.key.is_some()
-        && !metadata.keyspaces.directory().views_of(table).is_empty()
-        && metadata.table_by_id(table).is_some_and(|table| {
-            let mut key = table.partition_key().iter();
-            key.any(|column| column.mask.is_some())
-        });
-    (!is_hidden).then(|| Prefix::of(partition))
 }

@@ -26,6 +26,8 @@ struct Page {
     bound: Option<Duration>,
     objective: Option<Objective>,
     session: Session,
+    /// Whether the statement selects from a view.
+    is_of_view: bool,
     result: Mutex<PageResult>,
 }
 
@@ -103,13 +105,23 @@ impl Freshness {
 impl ReadRequest {
     /// Returns the level with which to plan a bounded or session read.
     pub(super) fn level_in_session(&self, command: &ReadCommand) -> ConsistencyLevel {
-        let is_range = !matches!(command.target, ReadTarget::Partition(_));
+        let is_range =
+            !matches!(command.target, ReadTarget::Partition(_)) || self.hides_partition();
         self.freshness.page().session.read_level(
             self.level,
             &self.metadata,
             command.table,
             is_range,
         )
+    }
+
+    /// Returns whether a view looks up a base partition whose key is masked. The session token would show a hash of
+    /// that key, so the read is planned and recorded like that of a range.
+    fn hides_partition(&self) -> bool {
+        let mut key = self.table.partition_key().iter();
+        self.freshness.page().is_of_view
+            && self.table.view.is_none()
+            && key.any(|column| column.mask.is_some())
     }
 }
 
@@ -121,6 +133,7 @@ impl Page {
     ) -> Result<Self, RequestError> {
         let mut page = Self {
             session: session.clone(),
+            is_of_view: request.table.view.is_some(),
             ..Self::default()
         };
         let (level, options) = (request.level, &request.table.options.consistency);
@@ -219,6 +232,7 @@ impl<W: World> Reader<W> {
             &self.context,
             table,
             partition,
+            request.hides_partition(),
             receipt.as_deref().unwrap_or(&empty),
         );
         Ok((reply, receipt.filter(|_| request.wants_receipt)))
@@ -229,8 +243,8 @@ impl<W: World> Reader<W> {
         let page = request.freshness.page();
         if page.session.is_active() {
             let target = &read.first_command().target;
-            let partition =
-                matches!(target, ReadTarget::Partition(_)).then(|| target.tokens().end());
+            let is_named = matches!(target, ReadTarget::Partition(_)) && !request.hides_partition();
+            let partition = is_named.then(|| target.tokens().end());
             page.session
                 .read(&self.context, &request.metadata, partition, read);
         }

@@ -225,6 +225,7 @@ impl<W: World> ConditionalRunner<W> {
             &self.context,
             instance.table,
             Token::of_key(&instance.key),
+            false,
             &receipt,
         );
         request.wants_receipt.then_some(receipt)

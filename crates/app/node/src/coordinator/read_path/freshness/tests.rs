@@ -346,6 +346,47 @@ fn session_reads_a_majority_of_a_view_after_a_transaction() {
 }
 
 #[test]
+fn token_hides_the_masked_keys_that_a_view_has_read_and_needs_only_a_quorum() {
+    let table = "CREATE TABLE ks.m (k int MASKED WITH DEFAULT PRIMARY KEY, v int)";
+    let view = "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.m WHERE k IS NOT NULL AND v IS NOT NULL PRIMARY KEY (v, k)";
+    with_nodes(3, async |cluster| {
+        prepare(cluster, &[table, view]).await;
+        let metadata = cluster.node(1).current_metadata();
+        let (view, of) = metadata.keyspaces.directory().views().next().unwrap();
+        let built = Transformation::View(ViewChange::Built {
+            view: view.id,
+            created: of.created,
+            through: Token::MAX,
+        });
+        cluster.publish(&metadata.apply(&built).unwrap().0);
+        let insert = "INSERT INTO ks.m (k, v) VALUES (1, 7)";
+        cluster
+            .execute(1, insert, ConsistencyLevel::All)
+            .await
+            .unwrap();
+        cluster.set_up(3, false);
+        for (text, is_named) in [
+            ("SELECT v FROM ks.by_v WHERE v = 7", false),
+            ("SELECT v FROM ks.m WHERE k = 1", true),
+        ] {
+            let mut client = Client::in_session(cluster, Bytes::new());
+            for node in [1, 2] {
+                assert_eq!(client.read(node, text).await.0, 1, "{text}");
+            }
+            let token = client.options.session_token.as_ref().unwrap();
+            let token = SessionToken::decode(token).unwrap();
+            let base = Tag::of_id(of.base.0);
+            let mut entries = token.entries.iter();
+            assert_eq!(
+                entries.any(|entry| entry.table == base && entry.partition.is_some()),
+                is_named,
+                "{text}"
+            );
+        }
+    });
+}
+
+#[test]
 fn session_survives_the_loss_of_any_replica_after_a_failed_condition() {
     for lost in 1..=3 {
         with_nodes(3, async |cluster| {
