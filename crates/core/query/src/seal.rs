@@ -44,11 +44,13 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// Returns `None` if no key column is masked, and below format level 6, where other nodes could not decrypt.
+    /// Returns `None` unless a key column is masked, or was when the table was created. Also returns `None` below format
+    /// level 6, where other nodes could not decrypt.
     #[inline]
     pub fn of(metadata: &Metadata, table: &TableSchema) -> Option<Self> {
         let key = metadata.protection.key.as_ref()?;
-        table.has_masked_key().then(|| Self {
+        let is_sealed = table.has_masked_key() || metadata.protection.is_always_sealed(table.id);
+        is_sealed.then(|| Self {
             key: Arc::clone(key),
             table: table.id,
         })

@@ -81,7 +81,7 @@ impl Protection {
         new: Option<&TableSchema>,
         removal: &mut Removal,
     ) {
-        if self.always_sealed.contains(&old.id) && !new.is_some_and(TableSchema::has_masked_key) {
+        if new.is_none() && self.always_sealed.contains(&old.id) {
             Arc::make_mut(&mut self.always_sealed).remove(&old.id);
         }
         if new.is_none() && self.origins.contains_key(&old.id) {

@@ -13,7 +13,8 @@ use std::sync::Arc;
 pub struct Protection {
     /// The key that encrypts positions. The first table with a masked key column creates it, and it never changes.
     pub key: Option<Arc<PositionKey>>,
-    /// The tables that have had a masked key column since their creation.
+    /// The tables that were created with a masked key column. They stay here if the mask is dropped, because a node that
+    /// is behind would refuse an unencrypted position.
     pub(crate) always_sealed: Arc<BTreeSet<TableId>>,
     /// The other names under which restored tables have had their rows.
     pub(crate) origins: Arc<Origins>,

@@ -271,9 +271,14 @@ fn state_with_a_masked_key_is_encrypted_for_its_table() {
     let forged = first_state(&db, "SELECT v FROM bare WHERE k = 1");
     assert_eq!(error(&db, CARDS, &forged), refusal);
 
+    let masked = db.metadata.clone();
     db.ok("ALTER TABLE cards ALTER card DROP MASKED");
     assert_eq!(page(&db, CARDS, Some(&state)).unwrap().rows.len(), 2);
     assert_eq!(page_lengths(&db, CARDS), [2, 2, 1]);
+    // The next page may go to a node that still has the mask.
+    let later = first_state(&db, CARDS);
+    db.metadata = masked;
+    assert_eq!(page(&db, CARDS, Some(&later)).unwrap().rows.len(), 2);
     db.metadata = behind;
     let overloaded = RequestError::Overloaded(String::new()).name();
     assert_eq!(error(&db, CARDS, &state), overloaded);
