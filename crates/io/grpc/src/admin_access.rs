@@ -2,6 +2,7 @@
 
 use crate::admission::Caller;
 use crate::errors;
+use quorate_cluster::Roles;
 use quorate_diagnostics::audit::{AuditLog, AuditRecord, Category, Outcome};
 use quorate_diagnostics::logs::abbreviate;
 use quorate_request::{Frontend, Login, TraceParent};
@@ -72,17 +73,7 @@ impl<F: Frontend> AdminGuard<F> {
         request: &Request<T>,
     ) -> Result<impl Fn() -> Result<(), Status> + Send + use<F, T>, Status> {
         let (frontend, login) = (self.frontend.clone(), Caller::of(request)?.login);
-        Ok(move || {
-            let metadata = frontend.metadata();
-            if login.as_ref().is_none_or(|login| {
-                metadata.roles.is_valid_login(login) && metadata.roles.is_superuser(&login.role)
-            }) {
-                return Ok(());
-            }
-            Err(errors::status(&RequestError::Unauthorized(
-                ONLY_SUPERUSERS.to_owned(),
-            )))
-        })
+        Ok(move || check_superuser(&frontend.metadata().roles, login.as_ref()))
     }
 
     /// Admits superusers and the members of `other_role`, or all callers if authentication is disabled.
@@ -119,6 +110,15 @@ pub fn caller_login<T>(request: &Request<T>) -> Result<Option<Login>, Status> {
     Ok(Caller::of(request)?.login)
 }
 
+fn check_superuser(roles: &Roles, login: Option<&Login>) -> Result<(), Status> {
+    if login.is_none_or(|login| roles.is_valid_login(login) && roles.is_superuser(&login.role)) {
+        return Ok(());
+    }
+    Err(errors::status(&RequestError::Unauthorized(
+        ONLY_SUPERUSERS.to_owned(),
+    )))
+}
+
 fn record_of(method: &'static str, caller: &Caller) -> AuditRecord {
     AuditRecord {
         category: Category::Admin,
@@ -127,5 +127,40 @@ fn record_of(method: &'static str, caller: &Caller) -> AuditRecord {
         client: Some(caller.connection.address.ip()),
         trace_id: caller.traceparent.as_deref().map(TraceParent::trace_id),
         ..AuditRecord::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_cluster::Role;
+    use quorate_types::Epoch;
+    use std::sync::Arc;
+
+    #[test]
+    fn stream_ends_unless_its_caller_is_still_a_superuser_who_may_log_in() {
+        let login = Login {
+            role: "root".into(),
+            created: Epoch(1),
+        };
+        let mut roles = Roles::default();
+        assert!(check_superuser(&roles, None).is_ok());
+        assert!(check_superuser(&roles, Some(&login)).is_err());
+        for (created, can_login, is_superuser, goes_on) in [
+            (1, true, true, true),
+            (2, true, true, false),
+            (1, false, true, false),
+            (1, true, false, false),
+        ] {
+            let role = Role {
+                name: "root".to_owned(),
+                created: Epoch(created),
+                can_login,
+                is_superuser,
+                ..Role::default()
+            };
+            roles.insert(role.name.clone(), Arc::new(role));
+            assert_eq!(check_superuser(&roles, Some(&login)).is_ok(), goes_on);
+        }
     }
 }

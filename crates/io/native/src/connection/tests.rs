@@ -4,12 +4,13 @@ use super::*;
 use crate::NativeConfig;
 use quorate_cluster::Metadata;
 use quorate_feed::FeedError;
+use quorate_frame::StatusChange;
 use quorate_net::{ConnectionLimiter, Cores};
 use quorate_request::{
     Batch, ChangePage, Connected, Execute, Failure, Load, Loaded, Login, Memory, Options,
     PreparedStatement, Subscription,
 };
-use quorate_types::HostId;
+use quorate_types::{Epoch, HostId};
 use std::net::IpAddr;
 use tokio::io::DuplexStream;
 use tokio::net::{TcpListener, TcpStream};
@@ -25,6 +26,7 @@ const OPTIONS: &[u8] = &[4, 0, 0, 0, 5, 0, 0, 0, 0];
 const ERROR: u8 = 0;
 const READY: u8 = 2;
 const SUPPORTED: u8 = 6;
+const EVENT: u8 = 12;
 
 /// A node without authentication whose queries never complete.
 #[derive(Clone)]
@@ -127,7 +129,14 @@ impl Server {
     }
 
     async fn connect(&self) -> DuplexStream {
+        self.connect_as(None).await
+    }
+
+    async fn connect_as(&self, login: Option<Login>) -> DuplexStream {
         let (session, permit) = self.accept().await;
+        if let Some(login) = login {
+            session.log_in(login);
+        }
         let (client, server) = tokio::io::duplex(4_096);
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
@@ -188,6 +197,31 @@ async fn connection_without_startup_is_closed_at_the_handshake_deadline() {
     let mut client = server.connect().await;
     assert_eq!(request(&mut client, OPTIONS).await, SUPPORTED);
     assert!(is_closed_within(&mut client, LOGIN_TIMEOUT + GRACE).await);
+}
+
+#[tokio::test]
+async fn event_closes_the_connection_of_a_dropped_role() {
+    const REGISTER: &[u8] = b"\x04\x00\x00\x00\x0b\x00\x00\x00\x11\x00\x01\x00\x0dSTATUS_CHANGE";
+    let dropped = Login {
+        role: "dropped".into(),
+        created: Epoch(1),
+    };
+    for (login, expected) in [(None, Some(EVENT)), (Some(dropped), None)] {
+        let server = Server::new(None);
+        let mut client = server.connect_as(login).await;
+        assert_eq!(request(&mut client, STARTUP).await, READY);
+        assert_eq!(request(&mut client, REGISTER).await, READY);
+        let event = Event::Status {
+            change: StatusChange::Up,
+            address: ([127, 0, 0, 1], 9042).into(),
+        };
+        server.shared.events.send(event).unwrap();
+        tokio::time::pause();
+        let mut header = [0_u8; 5];
+        let read = client.read_exact(&mut header).await;
+        tokio::time::resume();
+        assert_eq!(read.ok().map(|_| header[4]), expected);
+    }
 }
 
 #[tokio::test]
