@@ -393,18 +393,12 @@ impl<W: World> Run<'_, W> {
             self.identity.id = commit_id.unwrap_or(self.identity.id);
             if let (Ok(reply), Some(receipt)) = (&step.reply, &step.receipt) {
                 let token = Token::of_key(&partition.key);
-                let record = if names_holders(&reply.result) {
-                    Session::decided
+                let (session, context) = (self.session, &self.service.context);
+                if names_holders(&reply.result) {
+                    session.decided(context, partition.table, token, false, receipt);
                 } else {
-                    Session::on_majority
-                };
-                record(
-                    self.session,
-                    &self.service.context,
-                    partition.table,
-                    token,
-                    receipt,
-                );
+                    session.on_majority(context, partition.table, token, receipt);
+                }
             }
             if step.receipt.is_some()
                 && (step.reply.is_err() || is_evaluation && partition == self.serial.instance)
