@@ -25,9 +25,10 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 pub use crate::fragment::codec::QUARANTINED;
-pub use merge_tokens::MergeTokens;
 pub use normalize::{RowVerdict, SweepVerdict, normalize, sweep};
-pub use overwrite::{NotedWrite, Version, Versions, newest_timestamp, oldest_timestamp};
+pub use overwrite::{
+    NotedWrite, StoredRows, Version, Versions, newest_timestamp, oldest_timestamp,
+};
 pub use quarantine::{Quarantined, merge_or_quarantine};
 pub use since::written_since;
 

@@ -1,8 +1,9 @@
-//! Stores in each SST file the tokens at which its rows have something that an overwrite would not replace. A start
-//! rebuilds each table's set from them (`docs/decisions/0019-overwrites-without-merge.md`).
+//! Stores in each SST file the tokens at which its rows have something that an overwrite would not replace, and the
+//! columns of the other rows. A start rebuilds each table's set from them
+//! (`docs/decisions/0019-overwrites-without-merge.md`).
 
 use quorate_data::key::{EntryKind, KeySplitter};
-use quorate_data::reconcile::{MergeTokens, Version};
+use quorate_data::reconcile::StoredRows;
 use rust_librocksdb_sys::sst::Collector;
 use std::ffi::CStr;
 
@@ -11,27 +12,24 @@ use std::ffi::CStr;
 #[derive(Default)]
 pub(crate) struct MergeTokenCollector {
     splitter: KeySplitter,
-    tokens: MergeTokens,
+    rows: StoredRows,
 }
 
 impl Collector for MergeTokenCollector {
-    const NAME: &'static CStr = c"quorate.merge_tokens.1";
+    const NAME: &'static CStr = c"quorate.merge_tokens.2";
 
     fn add(&mut self, key: &[u8], value: Option<&[u8]>) {
-        // The keys of index entries and of the log position do not decode.
-        if let Some(fragment) = value
-            && !self.tokens.may_contain(key)
-            && Version::of(fragment)
-                .ok()
-                .is_none_or(Version::outlasts_overwrites)
-            && let Ok((_, suffix)) = self.splitter.decode(key)
-            && EntryKind::of_suffix(suffix) == Some(EntryKind::Row)
-        {
-            self.tokens.insert(key);
+        if let Some(fragment) = value {
+            // The keys of index entries and of the log position do not decode.
+            self.rows.add(key, fragment, || {
+                self.splitter
+                    .decode(key)
+                    .is_ok_and(|(_, suffix)| EntryKind::of_suffix(suffix) == Some(EntryKind::Row))
+            });
         }
     }
 
     fn finish(&self) -> Vec<u8> {
-        self.tokens.encode()
+        self.rows.encode()
     }
 }

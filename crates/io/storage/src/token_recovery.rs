@@ -5,7 +5,7 @@ use crate::non_row_tokens::{NonRowTokens, PartCollector};
 use crate::state::State;
 use crate::sweep::files;
 use crate::table::Table;
-use quorate_data::reconcile::MergeTokens;
+use quorate_data::reconcile::StoredRows;
 use rust_librocksdb_sys::sst;
 use rust_librocksdb_sys::sst::Collector;
 use std::collections::BTreeSet;
@@ -28,12 +28,12 @@ pub(crate) fn load_all(state: &State) {
         }
     }
     for table in state.all_tables() {
-        let mut listed = MergeTokens::default();
+        let mut listed = StoredRows::default();
         let include = |property: &[u8]| listed.include_encoded(property);
         let has_tokens = table.versions().rows.has_merge_tokens();
         let name = MergeTokenCollector::NAME;
         if has_tokens && load(state, &table, name, &mut files_left, include).is_some() {
-            table.versions().rows.set_merge_tokens(listed);
+            table.versions().rows.narrow_to(listed);
         }
     }
 }

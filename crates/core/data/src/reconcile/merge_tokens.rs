@@ -9,7 +9,7 @@ const VERSION: u8 = 1;
 
 /// A set of tokens with false positives. It takes 8 KiB unless it is empty or full.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct MergeTokens {
+pub(super) struct MergeTokens {
     is_everything: bool,
     bitmap: Vec<u8>,
 }
@@ -30,7 +30,7 @@ impl MergeTokens {
     }
 
     /// Returns whether the set may contain the token with which `key` starts. An empty key stands for any token.
-    pub fn may_contain(&self, key: &[u8]) -> bool {
+    pub(super) fn may_contain(&self, key: &[u8]) -> bool {
         self.is_everything
             || bit_of(key).map_or(!self.bitmap.is_empty(), |(index, mask)| {
                 self.bitmap.get(index).is_some_and(|byte| byte & mask != 0)
@@ -38,7 +38,7 @@ impl MergeTokens {
     }
 
     /// Adds the token with which `key` starts. An empty key stands for all tokens.
-    pub fn insert(&mut self, key: &[u8]) {
+    pub(super) fn insert(&mut self, key: &[u8]) {
         match bit_of(key) {
             Some((index, mask)) => self.set_bits(index, &[mask]),
             None => *self = Self::new(true),
@@ -54,7 +54,7 @@ impl MergeTokens {
     }
 
     /// Returns the encoding (`docs/formats/storage-key.md`). It is empty for the set of all tokens.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         if self.is_everything {
             return Vec::new();
         }
@@ -69,7 +69,7 @@ impl MergeTokens {
 
     /// Adds the tokens of an encoded set. Returns `false` if the format is unknown.
     #[must_use]
-    pub fn include_encoded(&mut self, bytes: &[u8]) -> bool {
+    pub(super) fn include_encoded(&mut self, bytes: &[u8]) -> bool {
         let [VERSION, high, low, ref bits @ ..] = *bytes else {
             return false;
         };

@@ -3,7 +3,7 @@
 //! If a version is newer than all earlier versions and writes every column that any of them wrote, merging it with them
 //! yields the same version, byte for byte. `Versions` tracks the written columns and the newest timestamps of a whole
 //! table in a few kilobytes. Rows that hash to the same slot are treated as one row. Row deletions and
-//! whatever else an overwrite would not replace are tracked by token, in [`MergeTokens`].
+//! whatever else an overwrite would not replace are tracked by token, in `MergeTokens`.
 //!
 //! A column is assumed to be either simple or a collection in all versions of a row. Column IDs are never reused.
 
@@ -39,7 +39,7 @@ fn tie_break_of(fragment: &[u8]) -> Option<TieBreak> {
 }
 
 /// A bit set of the parts of a row that were written: the liveness, and each of the first 62 columns as a whole.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct ColumnSet(u64);
 
 impl ColumnSet {
@@ -124,7 +124,7 @@ impl Version {
     }
 
     /// Returns whether a part of the version may remain after a newer one has written all columns.
-    pub const fn outlasts_overwrites(self) -> bool {
+    const fn outlasts_overwrites(self) -> bool {
         self.columns.include(ColumnSet::OTHERS)
     }
 
@@ -168,6 +168,52 @@ impl NotedWrite {
         oldest: i64::MIN,
         previous: i64::MAX,
     };
+}
+
+/// The summary of the rows in some files, from which a start [narrows](Versions::narrow_to) a table's summary.
+#[derive(Debug, Clone, Default)]
+pub struct StoredRows {
+    /// The columns of the rows at all other tokens.
+    columns: ColumnSet,
+    /// The tokens of the rows that outlast overwrites.
+    merge_tokens: MergeTokens,
+}
+
+impl StoredRows {
+    /// Adds a stored entry if it is a row. `is_row` is called only if the summary would change.
+    pub fn add(&mut self, key: &[u8], fragment: &[u8], is_row: impl FnOnce() -> bool) {
+        if self.merge_tokens.may_contain(key) {
+            return;
+        }
+        let columns = Version::of(fragment).map_or(ColumnSet::OTHERS, |version| version.columns);
+        // `self.columns` never has `OTHERS`.
+        if self.columns.include(columns) || !is_row() {
+            return;
+        }
+        if columns.include(ColumnSet::OTHERS) {
+            self.merge_tokens.insert(key);
+        } else {
+            self.columns = self.columns | columns;
+        }
+    }
+
+    /// Returns the encoding (`docs/formats/storage-key.md`).
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = self.columns.0.to_be_bytes().to_vec();
+        out.extend_from_slice(&self.merge_tokens.encode());
+        out
+    }
+
+    /// Adds the rows of an encoded summary. Returns `false` if the format is unknown.
+    #[must_use]
+    pub fn include_encoded(&mut self, bytes: &[u8]) -> bool {
+        let Some((columns, tokens)) = bytes.split_first_chunk::<8>() else {
+            return false;
+        };
+        let columns = ColumnSet(u64::from_be_bytes(*columns)).without(ColumnSet::OTHERS);
+        self.columns = self.columns | columns;
+        self.merge_tokens.include_encoded(tokens)
+    }
 }
 
 /// A conservative summary of all writes to a table, for deciding whether the next write overwrites its row.
@@ -302,10 +348,12 @@ impl Versions {
         self.merge_tokens.may_contain(&[])
     }
 
-    /// Replaces the tokens at which writes must be merged. They must include that of every stored version that
-    /// [outlasts overwrites](Version::outlasts_overwrites).
-    pub fn set_merge_tokens(&mut self, tokens: MergeTokens) {
-        self.merge_tokens = tokens;
+    /// Replaces the tokens at which writes must be merged. `stored` must cover every stored version of the table.
+    pub fn narrow_to(&mut self, stored: StoredRows) {
+        // Releases up to 0.3.0 recorded an assigned collection as `OTHERS`, and not as its column. A write without
+        // that column would otherwise discard the collection.
+        self.columns = self.columns | stored.columns;
+        self.merge_tokens = stored.merge_tokens;
     }
 
     /// Encodes the summary, to be stored with the rows so that it survives a restart.
@@ -397,13 +445,11 @@ mod tests {
             if number == stops_at {
                 versions = Versions::from_bytes(versions.to_bytes());
                 // The files have only the merged rows.
-                let mut listed = MergeTokens::default();
+                let mut listed = StoredRows::default();
                 for (row, stored) in &store {
-                    if Version::of(stored).unwrap().outlasts_overwrites() {
-                        listed.insert(&row.to_le_bytes());
-                    }
+                    listed.add(&row.to_le_bytes(), stored, || true);
                 }
-                versions.set_merge_tokens(listed);
+                versions.narrow_to(listed);
             }
             let fragment = version.encode();
             let before = store.get(row).map(Vec::as_slice);

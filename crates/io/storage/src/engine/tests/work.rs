@@ -443,6 +443,36 @@ fn only_writes_at_the_token_of_a_deletion_or_an_element_are_merged() {
 }
 
 #[test]
+fn an_overwrite_keeps_a_collection_that_release_0_3_assigned() {
+    let (engine, dir) = start();
+    let (mut write, mut assigned) = (mutation(1, KEY), live_row(b"element", 2));
+    let column = quorate_data::ColumnId(9);
+    let deletion = Tombstone {
+        deleted_at: 1,
+        local_deletion_secs: u32::MAX - 1,
+    };
+    assigned.column_deletions.push((column, deletion));
+    assigned.cells[0].column = column;
+    assigned.cells[0].path = Some(Bytes::from_static(b"path"));
+    write.insert(row_suffix(&clustering(0)), &assigned);
+    apply(&engine, write.into());
+    // That release set the highest bit instead of the column's. The next write stores the summary.
+    let summary = ((1_u128 << 127) | 2).to_be_bytes();
+    let table = engine.inner.state.table(table_id(1)).unwrap();
+    table.versions().rows = quorate_data::reconcile::Versions::from_bytes(summary);
+    drop(table);
+    apply(&engine, insert(1, b"other", 0, b"v", 3));
+    block_on(engine.flush(None)).unwrap();
+    drop(engine);
+
+    let engine = open(dir.path(), &[schema(1, 100)]).0;
+    apply(&engine, insert(1, KEY, 0, b"v", 4));
+    let reply = block_on(engine.read(point(1, KEY, 0))).unwrap();
+    let stored = Row::decode(&reply.partitions[0].entries[0].fragment).unwrap();
+    assert_eq!(stored.cells.len(), 2);
+}
+
+#[test]
 fn a_few_large_operands_are_collapsed() {
     let (engine, _dir) = start();
     apply_all(&engine, (0..6).map(|at| set_elements(0..10_000, at)));
