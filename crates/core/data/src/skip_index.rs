@@ -101,12 +101,33 @@ pub struct SkipIndex {
     emptied: BTreeMap<u8, (Vec<u8>, u64)>,
     dead_ascending: DeadSpans,
     dead_descending: DeadSpans,
+    /// The size at the last call of [`Self::take_growth`].
+    reported_bytes: usize,
 }
 
 impl SkipIndex {
     /// Returns the version of the last change, which may not be visible yet.
     pub const fn version(&self) -> u64 {
         self.version
+    }
+
+    /// Returns the memory that the spans use.
+    pub const fn size(&self) -> usize {
+        self.bytes + self.dead_ascending.bytes + self.dead_descending.bytes
+    }
+
+    /// Returns how much the size has grown since the previous call.
+    pub const fn take_growth(&mut self) -> usize {
+        let size = self.size();
+        size.saturating_sub(std::mem::replace(&mut self.reported_bytes, size))
+    }
+
+    /// Forgets all spans, to free their memory.
+    pub fn clear(&mut self) {
+        *self = Self {
+            version: self.version,
+            ..Self::default()
+        };
     }
 
     /// Records a write, before it becomes visible.
@@ -160,10 +181,8 @@ impl SkipIndex {
 
     /// Records that any key may be about to change.
     pub fn reset(&mut self) {
-        *self = Self {
-            version: self.version + 1,
-            ..Self::default()
-        };
+        self.clear();
+        self.version += 1;
     }
 
     /// Returns the key to which a read at `key` can seek. `seen` is the read's version.
@@ -369,7 +388,7 @@ impl SkipIndex {
     }
 
     fn limit_size(&mut self) {
-        if self.bytes + self.dead_ascending.bytes + self.dead_descending.bytes > BYTES_MAX {
+        if self.size() > BYTES_MAX {
             self.dead_ascending = DeadSpans::default();
             self.dead_descending = DeadSpans::default();
         }

@@ -73,6 +73,7 @@ mod rocks;
 mod rocks_log;
 mod signal;
 mod sizing;
+mod skip_memory;
 mod snapshot;
 mod snapshot_catalog;
 mod space;

@@ -43,8 +43,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::Path;
-use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, AtomicUsize};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
@@ -258,6 +258,7 @@ fn open_rocksdb(
         indexer: Signal::default(),
         stepwise: Stepwise::default(),
         backlog: Backlog::default(),
+        skip_growth: AtomicUsize::new(0),
         expiry_limit_secs: AtomicU32::new(u32::MAX),
         incarnation: RandomState::new().build_hasher().finish(),
     };

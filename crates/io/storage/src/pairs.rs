@@ -3,12 +3,12 @@
 //! Cursors have bounds, and use prefix filters when they stay within one token. A read stops with
 //! [`ReadStop::WouldBlock`] if it takes too many steps, or needs the disk with [`Tier::Cache`].
 
-use crate::error;
 use crate::health::corrupt_file_name;
 use crate::keys::{ENTRIES_START, PREFIX_BYTES};
+use crate::state::State;
 use crate::table::Table;
 use crate::work_budget::WorkBudget;
-use crate::work_queue::Backlog;
+use crate::{error, skip_memory};
 use bytes::Bytes;
 use quorate_data::outbox::OutboxId;
 use quorate_data::partition::{PairCursor, Pairs};
@@ -62,16 +62,16 @@ pub(crate) enum ReadStop {
 #[derive(Clone, Copy)]
 pub(crate) struct Skipping<'a> {
     table: &'a Table,
-    backlog: &'a Backlog,
+    state: &'a State,
     seen: u64,
 }
 
 impl<'a> Skipping<'a> {
     /// Must be called before the read gets its column family and snapshot.
-    pub(crate) fn begin(table: &'a Table, backlog: &'a Backlog) -> Self {
+    pub(crate) fn begin(table: &'a Table, state: &'a State) -> Self {
         Self {
             table,
-            backlog,
+            state,
             seen: table.visible_version(),
         }
     }
@@ -326,20 +326,16 @@ impl PairCursor for StoredCursor<'_> {
     }
 
     fn skip_target(&self, key: &[u8], skip: Skip<'_>) -> Option<Bytes> {
-        let Skipping { table, seen, .. } = self.skipping?;
-        table.skip_index().skip(key, skip, seen)
+        let Skipping { table, state, seen } = self.skipping?;
+        skip_memory::change(state, table, |index| index.skip(key, skip, seen))
     }
 
     fn report_span(&self, span: &SkippableSpan) {
-        if let Some(Skipping {
-            table,
-            backlog,
-            seen,
-        }) = self.skipping
-            && table.skip_index().record(span, seen)
+        if let Some(Skipping { table, state, seen }) = self.skipping
+            && skip_memory::change(state, table, |index| index.record(span, seen))
             && let Some(token) = span.start.first_chunk()
         {
-            backlog.sweep(table.id, *token);
+            state.backlog.sweep(table.id, *token);
         }
     }
 
@@ -353,8 +349,8 @@ impl PairCursor for StoredCursor<'_> {
     }
 
     fn report_dead_span(&self, span: &DeadSpan<'_>) {
-        if let Some(Skipping { table, seen, .. }) = self.skipping {
-            table.skip_index().record_dead_span(span, seen);
+        if let Some(Skipping { table, state, seen }) = self.skipping {
+            skip_memory::change(state, table, |index| index.record_dead_span(span, seen));
         }
     }
 

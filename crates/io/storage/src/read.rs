@@ -80,7 +80,7 @@ fn read_table(
     }
     let mut tombstones = 0;
     let mut read = |isolation: Isolation| {
-        let skipping = Skipping::begin(table, &state.backlog);
+        let skipping = Skipping::begin(table, state);
         let family = table
             .handle(&state.db)
             .ok_or(ReadError::Store(ReadStop::Failed(
@@ -143,7 +143,7 @@ fn execute_indexed(
         return Err(ReadStop::WouldBlock);
     }
     let read = |has_only_rows: bool| loop {
-        let skipping = Skipping::begin(table, &state.backlog);
+        let skipping = Skipping::begin(table, state);
         let Some(indexes) = table.indexes() else {
             return Ok(None);
         };

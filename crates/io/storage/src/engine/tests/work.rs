@@ -156,6 +156,37 @@ fn reading_a_queue_does_not_revisit_deleted_or_expired_rows() {
 }
 
 #[test]
+fn skip_indexes_of_all_tables_share_one_limit() {
+    let dir = temp_dir();
+    let mut config = config(dir.path());
+    config.memory.write_buffer_bytes = 3 << 20;
+    let schemas: Vec<_> = (1..=8).map(|number| schema(number, 100)).collect();
+    let engine = DiskEngine::open(config, &schemas).unwrap().0;
+    let state = &engine.inner.state;
+    let (limit, mut largest) = (crate::skip_memory::limit(state), 0);
+    for number in 1..=8 {
+        let mut deletion = mutation(number, KEY);
+        let header = Row {
+            deletion: Some(tombstone(1)),
+            ..Row::default()
+        };
+        deletion.insert(header_suffix(), &header);
+        apply(&engine, deletion.into());
+        let mut read = partition(false);
+        read.table = table_id(number);
+        expect_rows(&engine, &read, 0, 10);
+        // Each row splits the span of the deleted partition.
+        apply_all(&engine, (0..2_000).map(|c| insert(number, KEY, c, b"v", 2)));
+        let tables = state.all_tables();
+        let total: usize = tables.iter().map(|table| table.skip_index().size()).sum();
+        assert!(total <= limit + limit / 16, "{total} with {number} tables");
+        largest = largest.max(total);
+        assert_eq!(measure(&engine, &read).0, 2_000);
+    }
+    assert!(largest > limit / 2, "{largest}");
+}
+
+#[test]
 fn changes_within_skipped_dead_rows_are_seen() {
     let (engine, _dir) = start();
     let row = |c| row_suffix(&clustering(c));
