@@ -217,12 +217,13 @@ fn token_memtable_is_counted_and_small_in_small_tables() {
     // Thousands of such tables must each fit into one block of the arena.
     pair.write((0..200).map(token), &mut random);
     assert!(pair.memory()[1] < 17 << 10, "{:?}", pair.memory());
-    // Index entries share a prefix, so they get no larger directory. Only their backward links take more memory.
+    // Index entries share a prefix, so they get no larger directory. Only their backward links take more memory,
+    // and the arena's alignment to 16 bytes leaves room for four in five of those.
     let entries = (0..10_000).map(|number| [vec![0; 8], token(number)].concat());
     pair.write(entries, &mut random);
     let [skip_list, tokens] = pair.memory();
     let overhead = tokens - skip_list;
-    assert!((50_000..110_000).contains(&overhead), "{overhead}");
+    assert!((25_000..60_000).contains(&overhead), "{overhead}");
     // The token that completes the count adds the last directory, of 512 KiB.
     pair.write((200..32_767).map(token), &mut random);
     let before = pair.memory()[1];
