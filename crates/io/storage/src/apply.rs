@@ -32,7 +32,7 @@ use crate::state::{RESUME_PERIOD, State, resume_after_full_disk};
 use crate::sweep_watch::SweepWatch;
 use crate::table::Table;
 use crate::work_queue::BUSY_WRITES;
-use crate::{error, operands, skip_memory};
+use crate::{error, operands};
 use ack::Unanswered;
 use bytes::Bytes;
 use observer::Observer;
@@ -268,7 +268,10 @@ impl ApplySink {
                 note_dirty(&mut self.dirty, &touched.table, touched.first, end);
                 touched.table.publish_changes();
                 // A write into a span has split it.
-                skip_memory::change(&self.state, &touched.table, |_| ());
+                let all_tables = || self.state.all_tables();
+                self.state
+                    .skip_memory
+                    .change(&touched.table, all_tables, |_| ());
                 touched.table.outboxes.publish();
                 let counters = &touched.table.counters;
                 let earlier = counters.writes.fetch_add(touched.writes, Relaxed);

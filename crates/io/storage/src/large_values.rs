@@ -4,12 +4,12 @@
 //! reads consult more files, which matters little beside a large value, and that overwritten values stay longer. A table
 //! therefore has a *deep* level 0 only while it is flushing large values and the disk has ample space.
 
-use crate::error;
 use crate::queue_share::level0_throttle_files;
 use crate::rocks::Flushed;
 use crate::state::State;
 use crate::stats::{available_bytes, compaction_backlog};
 use crate::table::Table;
+use crate::{EngineConfig, error};
 use quorate_types::TableId;
 use quorate_types::sync::lock;
 use std::collections::BTreeMap;
@@ -88,7 +88,7 @@ impl DeepTables {
         free_bytes: u64,
         now: Instant,
     ) {
-        let has_space = free_bytes / SPACE_FACTOR >= base_level_bytes(state, DEEP_FILES);
+        let has_space = free_bytes / SPACE_FACTOR >= base_level_bytes(&state.config, DEEP_FILES);
         let value_bytes_max =
             VALUE_BYTES_MAX.min(state.config.memory.write_buffer_bytes as u64 / BUDGET_PER_VALUE);
         for (id, flushed) in flushes {
@@ -116,7 +116,7 @@ impl DeepTables {
                     Depth::Usual
                 };
                 // A failed change is tried again.
-                if depth != deep.depth && set_depth(state, &table, depth) {
+                if depth != deep.depth && depth.set(state, &table) {
                     deep.depth = depth;
                 }
                 !table.is_dropped() && deep.depth != Depth::Usual
@@ -133,7 +133,7 @@ impl DeepTables {
                 until,
                 depth: Depth::Deep,
             };
-            if set_depth(state, &table, deep.depth) {
+            if deep.depth.set(state, &table) {
                 self.0.insert(id, deep);
             }
         }
@@ -141,41 +141,43 @@ impl DeepTables {
 }
 
 /// Returns the size of the level that level 0 is merged into. RocksDB also compacts a level 0 that exceeds it.
-fn base_level_bytes(state: &State, level0_files: u64) -> u64 {
-    state.config.base_level_bytes() / USUAL_FILES * level0_files
+fn base_level_bytes(config: &EngineConfig, level0_files: u64) -> u64 {
+    config.base_level_bytes() / USUAL_FILES * level0_files
 }
 
-/// Sets a table's compaction options, and returns whether it succeeded.
-fn set_depth(state: &State, table: &Table, depth: Depth) -> bool {
-    // An export may have lifted the limits, and this thread must not wait for it.
-    let changing = table.queue_share.changing_limits.try_lock();
-    if matches!(changing, Err(TryLockError::WouldBlock)) {
-        return false;
+impl Depth {
+    /// Sets a table's compaction options, and returns whether it succeeded.
+    fn set(self, state: &State, table: &Table) -> bool {
+        // An export may have lifted the limits, and this thread must not wait for it.
+        let changing = table.queue_share.changing_limits.try_lock();
+        if matches!(changing, Err(TryLockError::WouldBlock)) {
+            return false;
+        }
+        let Some(family) = table.handle(&state.db) else {
+            return false;
+        };
+        let (files, is_deep) = match self {
+            Self::Deep => (DEEP_FILES, true),
+            Self::Draining => (USUAL_FILES, true),
+            Self::Usual => (USUAL_FILES, false),
+        };
+        let [trigger, throttle, base] = [
+            files,
+            level0_throttle_files(is_deep),
+            base_level_bytes(&state.config, files),
+        ]
+        .map(|number| number.to_string());
+        let options = [
+            ("level0_file_num_compaction_trigger", trigger.as_str()),
+            ("level0_slowdown_writes_trigger", throttle.as_str()),
+            ("max_bytes_for_level_base", base.as_str()),
+        ];
+        if let Err(error) = state.db.set_options_cf(&family, &options) {
+            let error = error::rocksdb("set the compaction options", &error);
+            tracing::debug!(table = %table.id, %error, "failed to change the depth of level 0; will retry");
+            return false;
+        }
+        table.queue_share.has_deep_level0.store(is_deep, Relaxed);
+        true
     }
-    let Some(family) = table.handle(&state.db) else {
-        return false;
-    };
-    let (files, is_deep) = match depth {
-        Depth::Deep => (DEEP_FILES, true),
-        Depth::Draining => (USUAL_FILES, true),
-        Depth::Usual => (USUAL_FILES, false),
-    };
-    let [trigger, throttle, base] = [
-        files,
-        level0_throttle_files(is_deep),
-        base_level_bytes(state, files),
-    ]
-    .map(|number| number.to_string());
-    let options = [
-        ("level0_file_num_compaction_trigger", trigger.as_str()),
-        ("level0_slowdown_writes_trigger", throttle.as_str()),
-        ("max_bytes_for_level_base", base.as_str()),
-    ];
-    if let Err(error) = state.db.set_options_cf(&family, &options) {
-        let error = error::rocksdb("set the compaction options", &error);
-        tracing::debug!(table = %table.id, %error, "failed to change the depth of level 0; will retry");
-        return false;
-    }
-    table.queue_share.has_deep_level0.store(is_deep, Relaxed);
-    true
 }

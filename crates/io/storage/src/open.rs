@@ -20,6 +20,7 @@ use crate::rocks::{
     BackgroundListener, FlushListener, Shared, load_contents_summary, position_value, write_options,
 };
 use crate::signal::Signal;
+use crate::skip_memory::SkipMemory;
 use crate::snapshot_catalog::Catalog;
 use crate::space::free_space_for_start;
 use crate::state::{LogState, State, Stepwise};
@@ -43,8 +44,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::Path;
+use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicUsize};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
@@ -238,6 +239,7 @@ fn open_rocksdb(
     let db = open_database(options, &path, &families, &health)
         .map_err(|error| error::rocksdb("open RocksDB", &error))?;
     let state = State {
+        skip_memory: SkipMemory::new(&config.memory),
         replay_floors: ReplayFloors::load(config.replay_floors_file()),
         journals: Journals::new(config.journal_directory(), &health),
         log_hold: LogHold::new(config.log.is_held.then_some(0)),
@@ -258,7 +260,6 @@ fn open_rocksdb(
         indexer: Signal::default(),
         stepwise: Stepwise::default(),
         backlog: Backlog::default(),
-        skip_growth: AtomicUsize::new(0),
         expiry_limit_secs: AtomicU32::new(u32::MAX),
         incarnation: RandomState::new().build_hasher().finish(),
     };

@@ -3,16 +3,16 @@
 //! Cursors have bounds, and use prefix filters when they stay within one token. A read stops with
 //! [`ReadStop::WouldBlock`] if it takes too many steps, or needs the disk with [`Tier::Cache`].
 
+use crate::error;
 use crate::health::corrupt_file_name;
 use crate::keys::{ENTRIES_START, PREFIX_BYTES};
 use crate::state::State;
 use crate::table::Table;
 use crate::work_budget::WorkBudget;
-use crate::{error, skip_memory};
 use bytes::Bytes;
 use quorate_data::outbox::OutboxId;
 use quorate_data::partition::{PairCursor, Pairs};
-use quorate_data::skip_index::{DeadSkip, DeadSpan, Skip, SkippableSpan, TakeSpan};
+use quorate_data::skip_index::{DeadSkip, DeadSpan, Skip, SkipIndex, SkippableSpan, TakeSpan};
 use quorate_engine::EngineError;
 use quorate_types::TableId;
 use rocksdb::{
@@ -74,6 +74,13 @@ impl<'a> Skipping<'a> {
             state,
             seen: table.visible_version(),
         }
+    }
+
+    /// Runs a change of the skip index, which gets the read's version.
+    fn change<R>(self, change: impl FnOnce(&mut SkipIndex, u64) -> R) -> R {
+        let all_tables = || self.state.all_tables();
+        let memory = &self.state.skip_memory;
+        memory.change(self.table, all_tables, |index| change(index, self.seen))
     }
 }
 
@@ -326,16 +333,16 @@ impl PairCursor for StoredCursor<'_> {
     }
 
     fn skip_target(&self, key: &[u8], skip: Skip<'_>) -> Option<Bytes> {
-        let Skipping { table, state, seen } = self.skipping?;
-        skip_memory::change(state, table, |index| index.skip(key, skip, seen))
+        self.skipping?
+            .change(|index, seen| index.skip(key, skip, seen))
     }
 
     fn report_span(&self, span: &SkippableSpan) {
-        if let Some(Skipping { table, state, seen }) = self.skipping
-            && skip_memory::change(state, table, |index| index.record(span, seen))
+        if let Some(skipping) = self.skipping
+            && skipping.change(|index, seen| index.record(span, seen))
             && let Some(token) = span.start.first_chunk()
         {
-            state.backlog.sweep(table.id, *token);
+            skipping.state.backlog.sweep(skipping.table.id, *token);
         }
     }
 
@@ -349,8 +356,8 @@ impl PairCursor for StoredCursor<'_> {
     }
 
     fn report_dead_span(&self, span: &DeadSpan<'_>) {
-        if let Some(Skipping { table, state, seen }) = self.skipping {
-            skip_memory::change(state, table, |index| index.record_dead_span(span, seen));
+        if let Some(skipping) = self.skipping {
+            skipping.change(|index, seen| index.record_dead_span(span, seen));
         }
     }
 

@@ -1,8 +1,10 @@
 //! Limits the memory of the skip indexes of all tables together.
 
-use crate::state::State;
+use crate::config::MemorySettings;
 use crate::table::Table;
 use quorate_data::skip_index::SkipIndex;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The ratio of the memtables' memory to the limit.
@@ -10,38 +12,49 @@ const WRITE_BUFFER_RATIO: usize = 3;
 /// The number of times that the sizes are added up while the indexes grow by the limit.
 const SURVEYS: usize = 16;
 
-pub(crate) const fn limit(state: &State) -> usize {
-    state.config.memory.write_buffer_bytes / WRITE_BUFFER_RATIO
+/// The memory of one engine's skip indexes.
+pub(crate) struct SkipMemory {
+    limit: usize,
+    /// The growth since the sizes were last added up.
+    growth: AtomicUsize,
 }
 
-/// Changes the skip index of a table, and accounts for its growth since the previous call.
-pub(crate) fn change<R>(
-    state: &State,
-    table: &Table,
-    change: impl FnOnce(&mut SkipIndex) -> R,
-) -> R {
-    let mut index = table.skip_index();
-    let result = change(&mut index);
-    let growth = index.take_growth();
-    drop(index);
-    if growth > 0 && state.skip_growth.fetch_add(growth, Relaxed) + growth > limit(state) / SURVEYS
-    {
-        state.skip_growth.store(0, Relaxed);
-        clear_largest(state);
+impl SkipMemory {
+    pub(crate) const fn new(memory: &MemorySettings) -> Self {
+        Self {
+            limit: memory.write_buffer_bytes / WRITE_BUFFER_RATIO,
+            growth: AtomicUsize::new(0),
+        }
     }
-    result
-}
 
-/// Clears the largest indexes until the others fit the limit.
-fn clear_largest(state: &State) {
-    let mut tables = state.all_tables();
-    tables.sort_by_cached_key(|table| table.skip_index().size());
-    let mut total = 0;
-    for table in tables {
+    /// Changes the skip index of a table, and accounts for its growth since the previous call.
+    pub(crate) fn change<R>(
+        &self,
+        table: &Table,
+        all_tables: impl FnOnce() -> Vec<Arc<Table>>,
+        change: impl FnOnce(&mut SkipIndex) -> R,
+    ) -> R {
         let mut index = table.skip_index();
-        total += index.size();
-        if total > limit(state) {
-            index.clear();
+        let result = change(&mut index);
+        let growth = index.take_growth();
+        drop(index);
+        if growth > 0 && self.growth.fetch_add(growth, Relaxed) + growth > self.limit / SURVEYS {
+            self.growth.store(0, Relaxed);
+            self.clear_largest(all_tables());
+        }
+        result
+    }
+
+    /// Clears the largest indexes until the others fit the limit.
+    fn clear_largest(&self, mut tables: Vec<Arc<Table>>) {
+        tables.sort_by_cached_key(|table| table.skip_index().size());
+        let mut total = 0;
+        for table in tables {
+            let mut index = table.skip_index();
+            total += index.size();
+            if total > self.limit {
+                index.clear();
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::outbox_state::Allowance;
 use crate::replay_floor_file::ReplayFloors;
 use crate::rocks::Shared;
 use crate::signal::Signal;
+use crate::skip_memory::SkipMemory;
 use crate::snapshot_catalog::Catalog;
 use crate::table::Table;
 use crate::truncation_file::Truncations;
@@ -22,7 +23,7 @@ use rocksdb::{DB, FlushOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::{Duration, Instant};
 
@@ -49,8 +50,7 @@ pub(crate) struct State {
     pub(crate) indexer: Signal,
     pub(crate) stepwise: Stepwise,
     pub(crate) backlog: Backlog,
-    /// The growth of the skip indexes since `skip_memory` last added up their sizes.
-    pub(crate) skip_growth: AtomicUsize,
+    pub(crate) skip_memory: SkipMemory,
     /// The engine's incarnation, a random number: see [`quorate_engine::WriteMark`].
     pub(crate) incarnation: u64,
     /// See [`quorate_engine::Maintenance::limit_expiry`].

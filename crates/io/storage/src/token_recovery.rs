@@ -16,13 +16,14 @@ const LOADED_FILES_MAX: usize = 1_024;
 
 /// Narrows the sets of all tables to what their files list. Must run while the memtables are empty.
 pub(crate) fn load_all(state: &State) {
-    let mut files_left = LOADED_FILES_MAX;
+    let mut loader = Loader {
+        state,
+        files_left: LOADED_FILES_MAX,
+    };
     for table in state.all_tables() {
         let listed = NonRowTokens::default();
         let include = |property: &[u8]| listed.include_property(property);
-        if !table.holds_only_rows()
-            && load(state, &table, PartCollector::NAME, &mut files_left, include).is_some()
-        {
+        if !table.holds_only_rows() && loader.load(&table, PartCollector::NAME, include).is_some() {
             table.non_row_tokens.clear();
             table.non_row_tokens.include(&listed);
         }
@@ -32,38 +33,45 @@ pub(crate) fn load_all(state: &State) {
         let include = |property: &[u8]| listed.include_encoded(property);
         let has_tokens = table.versions().rows.has_merge_tokens();
         let name = MergeTokenCollector::NAME;
-        if has_tokens && load(state, &table, name, &mut files_left, include).is_some() {
+        if has_tokens && loader.load(&table, name, include).is_some() {
             table.versions().rows.narrow_to(listed);
         }
     }
 }
 
-/// Passes a property of each of the table's files to `include`. Returns `None` unless it has accepted all of them.
-fn load(
-    state: &State,
-    table: &Table,
-    name: &CStr,
-    files_left: &mut usize,
-    mut include: impl FnMut(&[u8]) -> bool,
-) -> Option<()> {
-    let mut seen = BTreeSet::new();
-    'listing: loop {
-        let mut unseen = files::list(state, table).ok()?;
-        unseen.retain(|file| !seen.contains(&file.number));
-        if unseen.len() > *files_left {
-            return None;
-        }
-        for file in unseen {
-            *files_left -= 1;
-            let path = file.path(state);
-            match sst::read_property(&path, name) {
-                Ok(property) => include(&property).then_some(())?,
-                // A compaction has replaced the file.
-                Err(_) if !path.exists() => continue 'listing,
-                Err(_) => return None,
+/// Reads the properties of a limited number of files.
+struct Loader<'a> {
+    state: &'a State,
+    files_left: usize,
+}
+
+impl Loader<'_> {
+    /// Passes a property of each of the table's files to `include`. Returns `None` unless it has accepted all of them.
+    fn load(
+        &mut self,
+        table: &Table,
+        name: &CStr,
+        mut include: impl FnMut(&[u8]) -> bool,
+    ) -> Option<()> {
+        let mut seen = BTreeSet::new();
+        'listing: loop {
+            let mut unseen = files::list(self.state, table).ok()?;
+            unseen.retain(|file| !seen.contains(&file.number));
+            if unseen.len() > self.files_left {
+                return None;
             }
-            seen.insert(file.number);
+            for file in unseen {
+                self.files_left -= 1;
+                let path = file.path(self.state);
+                match sst::read_property(&path, name) {
+                    Ok(property) => include(&property).then_some(())?,
+                    // A compaction has replaced the file.
+                    Err(_) if !path.exists() => continue 'listing,
+                    Err(_) => return None,
+                }
+                seen.insert(file.number);
+            }
+            return Some(());
         }
-        return Some(());
     }
 }

@@ -163,7 +163,7 @@ fn skip_indexes_of_all_tables_share_one_limit() {
     let schemas: Vec<_> = (1..=8).map(|number| schema(number, 100)).collect();
     let engine = DiskEngine::open(config, &schemas).unwrap().0;
     let state = &engine.inner.state;
-    let (limit, mut largest) = (crate::skip_memory::limit(state), 0);
+    let (limit, mut largest) = (1 << 20, 0);
     for number in 1..=8 {
         let mut deletion = mutation(number, KEY);
         let header = Row {
