@@ -37,26 +37,30 @@ enum Isolation {
     Snapshot,
 }
 
-/// Executes a read on this thread.
+/// Executes a read without a budget.
 pub(crate) fn execute(
     state: &State,
     table: &Table,
     command: &ReadCommand,
     tier: Tier,
 ) -> Result<DataReply, ReadStop> {
-    execute_within(state, table, command, tier, None)
+    let mut reply = DataReply::default();
+    execute_within(state, table, command, tier, None, &mut reply)?;
+    Ok(reply)
 }
 
-/// Like [`execute`], but stops with [`ReadStop::WouldBlock`] when the budget is spent.
+/// Executes a read on this thread, and stops with [`ReadStop::WouldBlock`] when the budget is spent. The reply is stored
+/// in place, because each level that returned it would copy it. After an error, it is meaningless.
 fn execute_within(
     state: &State,
     table: &Table,
     command: &ReadCommand,
     tier: Tier,
     budget: Option<&WorkBudget>,
-) -> Result<DataReply, ReadStop> {
+    reply: &mut DataReply,
+) -> Result<(), ReadStop> {
     operands::watching(state, table.id, || {
-        read_table(state, table, command, tier, budget)
+        read_table(state, table, command, tier, budget, reply)
     })
 }
 
@@ -66,20 +70,25 @@ fn read_table(
     command: &ReadCommand,
     tier: Tier,
     budget: Option<&WorkBudget>,
-) -> Result<DataReply, ReadStop> {
+    reply: &mut DataReply,
+) -> Result<(), ReadStop> {
     // Repair would otherwise scan every table twice.
     if matches!(command.target, ReadTarget::PaxosStates(_))
         && table.versions().paxos_states.to_bytes() == Versions::NONE.to_bytes()
     {
-        return Ok(DataReply::default());
+        *reply = DataReply::default();
+        return Ok(());
     }
     if wants_indexes(command)
-        && let Some(reply) = execute_indexed(state, table, command, tier, budget)?
+        && let Some(found) = execute_indexed(state, table, command, tier, budget)?
     {
-        return Ok(reply);
+        *reply = found;
+        return Ok(());
     }
     let mut tombstones = 0;
-    let mut read = |isolation: Isolation| {
+    let mut read = |isolation: Isolation| -> Result<(), ReadError<ReadStop>> {
+        // Frees the rows of a previous attempt.
+        reply.partitions.clear();
         let skipping = Skipping::begin(table, state);
         let family = table
             .handle(&state.db)
@@ -97,7 +106,8 @@ fn read_table(
                 pairs.with_non_rows(table.may_hold_static_rows())
             }
         };
-        partition::read_counting(&pairs, command, &mut tombstones)
+        *reply = partition::read_counting(&pairs, command, &mut tombstones)?;
+        Ok(())
     };
     let optimistic = match &command.target {
         ReadTarget::Entries(_, suffixes) if suffixes.len() == 1 => Some(read(Isolation::OnlyRows)),
@@ -108,27 +118,27 @@ fn read_table(
                 None if budget.is_some() => {
                     table.read_with_stable_non_rows(|| read(Isolation::StableNonRows))
                 }
-                reply => reply,
+                outcome => outcome,
             }
         }
         // The lookup of an absent header would read a filter block at every level.
         ReadTarget::Points(..) => table.read_only_rows(|| read(Isolation::SnapshotOfRows)),
         _ => None,
     };
-    let reply = optimistic.unwrap_or_else(|| read(Isolation::Snapshot));
-    if tombstones > 0 && !is_bulk(command) && !matches!(reply, Err(ReadError::Store(_))) {
+    let outcome = optimistic.unwrap_or_else(|| read(Isolation::Snapshot));
+    if tombstones > 0 && !is_bulk(command) && !matches!(outcome, Err(ReadError::Store(_))) {
         table
             .counters
             .tombstones_read
             .fetch_add(u64::from(tombstones), Relaxed);
     }
-    if let (ReadTarget::Growth(key, _), Ok(reply)) = (&command.target, &reply)
+    if let (ReadTarget::Growth(key, _), Ok(())) = (&command.target, &outcome)
         && RowGrowth::all_in(reply).any(|growth| growth.shadowed >= SHADOWED_BYTES_MAX)
     {
         let token = Token::of_key(key).to_sorted_bytes();
         state.backlog.sweep(table.id, token);
     }
-    reply.map_err(|error| refused(table.id, error))
+    outcome.map_err(|error| refused(table.id, error))
 }
 
 /// Executes a read through the table's indexes. Returns `None` if a scan is needed.

@@ -399,7 +399,9 @@ impl<W: World> Reader<W> {
 /// Moves a command out of its place. Its slices, of which there can be thousands, are not copied.
 pub(crate) fn take_command(command: &mut ReadCommand) -> ReadCommand {
     let slices = std::mem::take(&mut command.slices);
+    let target = std::mem::replace(&mut command.target, ReadTarget::Range(TokenRange::FULL));
     ReadCommand {
+        target,
         slices,
         ..command.clone()
     }

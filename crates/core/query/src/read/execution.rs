@@ -439,13 +439,13 @@ impl SelectExecution {
     pub fn feed(&mut self, replies: Vec<quorate_data::DataReply>) -> Result<(), RequestError> {
         self.reader.accept(replies)?;
         while self.state == State::Reading {
-            let Some((index, reply)) = self.reader.take_reply() else {
+            let Some((index, reply)) = &mut self.reader.take_reply() else {
                 break;
             };
             if self.nearest_rows.is_some() {
-                self.consume_nearest(&reply)?;
+                self.consume_nearest(reply)?;
             } else {
-                self.consume(index, reply)?;
+                self.consume(*index, reply)?;
             }
         }
         self.collector.hand_over();
@@ -579,8 +579,14 @@ impl SelectExecution {
 
     /// Returns whether `resume` is in the last partition that the query names, and no row can follow.
     fn ends_last_partition(&self, resume: &Resume) -> bool {
-        self.reader.is_last_partition(resume.index)
-            && (resume.position.suffix == Position::END || self.shape.table.clustering().is_empty())
+        self.has_last_row(resume.index)
+            || self.reader.is_last_partition(resume.index)
+                && resume.position.suffix == Position::END
+    }
+
+    /// Returns whether the target with this index is the last partition that the query names, and has only one row.
+    fn has_last_row(&self, index: u32) -> bool {
+        self.shape.table.clustering().is_empty() && self.reader.is_last_partition(index)
     }
 
     fn rows_wanted(&self) -> u64 {
@@ -614,9 +620,13 @@ impl SelectExecution {
 
     /// Turns a reply into rows, then advances the reader. Any row may end the page or the query; the next page
     /// then reads the rest of the reply again.
-    fn consume(&mut self, index: u32, reply: quorate_data::DataReply) -> Result<(), RequestError> {
+    fn consume(
+        &mut self,
+        index: u32,
+        reply: &mut quorate_data::DataReply,
+    ) -> Result<(), RequestError> {
         self.collector.begin_reply(reply.bytes());
-        let stopped_at = reply.stopped_at;
+        let stopped_at = reply.stopped_at.take();
         if let Some(current) = self.current.as_mut().filter(|_| reply.chosen.is_some()) {
             // An unfiltered reply may have begun this partition. The replica has now decided on its static-only row.
             current.has_static = false;

@@ -13,9 +13,9 @@
 //!
 //! Every reply is charged to a pool of memory by the thread that has read it, because its caller may be slow to take it.
 
+use super::execute_within;
 use super::pool::Pool;
 use super::route::{Flow, Route, is_bulk};
-use super::{execute, execute_within};
 use crate::EngineConfig;
 use crate::counts::SAMPLE_PERIOD;
 use crate::pairs::{ReadStop, Tier};
@@ -151,8 +151,16 @@ pub(crate) async fn read(
         } else {
             SLICE_STEPS
         });
-        match execute_within(state, &table, &command, Tier::Cache, Some(&budget)) {
-            Ok(reply) => {
+        let mut reply = DataReply::default();
+        match execute_within(
+            state,
+            &table,
+            &command,
+            Tier::Cache,
+            Some(&budget),
+            &mut reply,
+        ) {
+            Ok(()) => {
                 if let Some(begun) = sampled {
                     counts.reads.record(begun.elapsed());
                     counts.cache_hits.fetch_add(SAMPLE_PERIOD, Relaxed);
@@ -160,7 +168,8 @@ pub(crate) async fn read(
                 if route == Route::Slice {
                     state.health.check_memory(|| reply.bytes())?;
                 }
-                return charge(readers.memory_for(&command), reply);
+                charge(readers.memory_for(&command), &mut reply)?;
+                return Ok(reply);
             }
             Err(ReadStop::Failed(error)) => return Err(error),
             Err(ReadStop::WouldBlock) => is_cache_miss = !budget.is_spent(),
@@ -190,10 +199,10 @@ pub(crate) async fn read(
 
 /// Charges a reply to a pool, or drops it if the pool is exhausted.
 #[inline]
-fn charge(memory: &Arc<ReadMemory>, mut reply: DataReply) -> Result<DataReply, EngineError> {
+fn charge(memory: &Arc<ReadMemory>, reply: &mut DataReply) -> Result<(), EngineError> {
     let exhausted = EngineError::Overloaded("too many large replies are in memory");
     reply.charge = memory.charge(reply.memory_bytes()).ok_or(exhausted)?;
-    Ok(reply)
+    Ok(())
 }
 
 /// A read that needs a read thread.
@@ -268,14 +277,13 @@ impl Job {
             ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Points(..)
         ) || !is_bulk(command) && state.shared.cache_has_room();
         let tier = Tier::Disk { fill_cache };
-        let reply = match steps_max.map(WorkBudget::new) {
-            Some(budget) => execute_within(state, table, command, tier, Some(&budget))?,
-            None => execute(state, table, command, tier)?,
-        };
+        let (budget, mut reply) = (steps_max.map(WorkBudget::new), DataReply::default());
+        execute_within(state, table, command, tier, budget.as_ref(), &mut reply)?;
         state
             .health
             .check_memory(|| reply.bytes())
             .map_err(ReadStop::Failed)?;
-        charge(&self.memory, reply).map_err(ReadStop::Failed)
+        charge(&self.memory, &mut reply).map_err(ReadStop::Failed)?;
+        Ok(reply)
     }
 }

@@ -110,11 +110,15 @@ impl SelectExecution {
             }
         }
         if let (Some(last), Some(current)) = (last, &self.current) {
-            self.resume = Some(current.resume_after(if current.is_done {
-                Position::END
-            } else {
-                last.suffix.clone()
-            }));
+            let suffix = || {
+                if current.is_done {
+                    Position::END
+                } else {
+                    last.suffix.clone()
+                }
+            };
+            self.resume =
+                (!self.has_last_row(current.index)).then(|| current.resume_after(suffix()));
         }
         Ok(left)
     }

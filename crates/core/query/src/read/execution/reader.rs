@@ -283,7 +283,7 @@ impl Reader {
     }
 
     /// Buffers the replies to the last reads.
-    pub(super) fn accept(&mut self, replies: Vec<DataReply>) -> Result<(), RequestError> {
+    pub(super) fn accept(&mut self, mut replies: Vec<DataReply>) -> Result<(), RequestError> {
         if replies.len() != self.awaited_replies {
             return Err(RequestError::Server(format!(
                 "internal error: received {} replies for {} reads",
@@ -293,7 +293,7 @@ impl Reader {
         }
         self.awaited_replies = 0;
         let waiting = self.pending.iter_mut().filter(|p| p.reply.is_none());
-        for (pending, reply) in waiting.zip(replies) {
+        for (pending, reply) in waiting.zip(&mut replies) {
             if let Some(choice) = self.choice.as_mut().filter(|it| it.lead().is_none()) {
                 // Without a leading index, a scan is wasted when replicas disagree, so scan fewer rows per
                 // reply then.
@@ -305,7 +305,7 @@ impl Reader {
                 };
             }
             self.reply_bytes += reply.memory_bytes();
-            pending.reply = Some(reply);
+            pending.reply = Some(std::mem::take(reply));
         }
         Ok(())
     }
