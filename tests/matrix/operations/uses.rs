@@ -3,6 +3,8 @@
 //!
 //! They take the place of the procedures, whose rows are small. A shape cannot affect their other options.
 
+mod replay;
+
 use super::admin::REPOSITORY;
 use super::feeds::wait_for_changes;
 use super::procedure::{Move, perform, profile, run_program};
@@ -133,6 +135,12 @@ const USES: &[Use] = &[
         ..USE
     },
     Use {
+        name: "restore_point_in_time",
+        body: |stage| Box::pin(replay::restore_point_in_time(stage)),
+        has_repository: true,
+        ..USE
+    },
+    Use {
         name: "repair",
         body: |stage| Box::pin(repair(stage)),
         ..USE
@@ -140,6 +148,12 @@ const USES: &[Use] = &[
     Use {
         name: "move",
         body: |stage| Box::pin(join(stage)),
+        ..LAST
+    },
+    // It needs a fourth node, which `move` has left.
+    Use {
+        name: "deliver_hints",
+        body: |stage| Box::pin(replay::deliver_hints(stage)),
         ..LAST
     },
     Use {
