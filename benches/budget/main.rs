@@ -39,21 +39,21 @@ const KINDS: usize = 3;
 const BUDGETS: [Budget; KINDS] = [
     Budget {
         request: "write",
-        instructions: 63_000.0,
+        instructions: 55_500.0,
         allocations: 32.0,
         atomics: 150.0,
         switches: 5.5,
     },
     Budget {
         request: "read",
-        instructions: 63_000.0,
-        allocations: 55.0,
+        instructions: 58_000.0,
+        allocations: 52.0,
         atomics: 150.0,
         switches: 4.5,
     },
     Budget {
         request: "conditional write",
-        instructions: 320_000.0,
+        instructions: 305_000.0,
         allocations: 400.0,
         atomics: 560.0,
         switches: 7.0,

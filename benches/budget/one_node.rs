@@ -14,14 +14,14 @@ const ROWS: u64 = 10_000;
 /// Each request's name, kind, number in a round, and allowed instructions without and with PGO. Reads come first, so that
 /// they find all rows in one SST file.
 const BUDGETS: [(&str, Kind, usize, [f64; 2]); 4] = [
-    ("point read", Kind::Read, COUNTED, [45_500.0, 39_000.0]),
-    ("slice", Kind::Slice, COUNTED / 10, [345_000.0, 284_000.0]),
-    ("insert", Kind::Insert, COUNTED, [32_000.0, 26_000.0]),
+    ("point read", Kind::Read, COUNTED, [40_000.0, 39_000.0]),
+    ("slice", Kind::Slice, COUNTED / 10, [340_000.0, 284_000.0]),
+    ("insert", Kind::Insert, COUNTED, [29_000.0, 26_000.0]),
     ("batch", Kind::Batch, COUNTED / 20, [645_000.0, 560_000.0]),
 ];
 
 /// The bytes that a request may store through `memcpy`. The others make copies that are too long to be counted.
-const COPY_BUDGETS: [(&str, f64); 2] = [("point read", 20_000.0), ("insert", 16_000.0)];
+const COPY_BUDGETS: [(&str, f64); 2] = [("point read", 12_000.0), ("insert", 9_000.0)];
 
 pub(crate) fn measure(
     runtime: &tokio::runtime::Runtime,
