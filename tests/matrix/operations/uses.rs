@@ -842,9 +842,11 @@ async fn retire(stage: Stage<'_>, node: u8, moves: &[Move]) -> anyhow::Result<()
 
 /// Checks that the first three nodes are the replicas of all shared rows again, and reads those of one.
 async fn expect_three_replicas(stage: Stage<'_>) -> anyhow::Result<()> {
-    for table in shared_tables() {
+    // In this mode, every read asks a majority.
+    let full = TableKind::Mode(TransactionalMode::Full);
+    for table in shared_tables().iter().filter(|table| table.kind != full) {
         for node in 1..=NODES {
-            let is_stored = is_stored_on(stage, node, &table).await?;
+            let is_stored = is_stored_on(stage, node, table).await?;
             ensure!(is_stored, "node {node} asks another for {}", table.name);
         }
     }

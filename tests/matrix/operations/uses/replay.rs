@@ -103,8 +103,13 @@ async fn write_through_hints(
 
     // A read at a higher level would repair the target.
     let route = Route::only(TARGET);
-    let is_stored = is_stored_on(stage, TARGET, table).await?;
-    ensure!(is_stored, "node {TARGET} asks another");
+    // The target prefers other replicas until gossip tells it that no hints wait for it.
+    until("the target reads its own rows", STATE_TIMEOUT, async || {
+        let is_stored = is_stored_on(stage, TARGET, table).await?;
+        ensure!(is_stored, "node {TARGET} asks another");
+        Ok(())
+    })
+    .await?;
     stage.expect_row(route, &stage.shared_row(table)).await?;
     for (name, key) in &further_rows {
         let select = format!("SELECT k FROM {name} WHERE k = {key}");
