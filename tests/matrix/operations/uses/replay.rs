@@ -105,6 +105,7 @@ async fn write_through_hints(
     let route = Route::only(TARGET);
     // The target prefers other replicas until gossip tells it that no hints wait for it.
     until("the target reads its own rows", STATE_TIMEOUT, async || {
+        site.memo.forget_reads();
         let is_stored = is_stored_on(stage, TARGET, table).await?;
         ensure!(is_stored, "node {TARGET} asks another");
         Ok(())
