@@ -83,6 +83,7 @@ pub const MODULE_LAYERS: &[(&str, &[&[&str]])] = &[
             &["journal_state", "merge_watch", "pacer", "space"],
             // The state of a table, RocksDB, and the state of the engine.
             &["sizing", "table"],
+            &["skip_memory"],
             &["dirty", "pairs", "rocks", "sweep_watch"],
             &["export", "state"],
             // The write and read paths.

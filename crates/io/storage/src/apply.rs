@@ -268,10 +268,9 @@ impl ApplySink {
                 note_dirty(&mut self.dirty, &touched.table, touched.first, end);
                 touched.table.publish_changes();
                 // A write into a span has split it.
-                let all_tables = || self.state.all_tables();
                 self.state
                     .skip_memory
-                    .change(&touched.table, all_tables, |_| ());
+                    .change(&touched.table, &self.state.tables, |_| ());
                 touched.table.outboxes.publish();
                 let counters = &touched.table.counters;
                 let earlier = counters.writes.fetch_add(touched.writes, Relaxed);

@@ -6,9 +6,10 @@
 use crate::error;
 use crate::health::corrupt_file_name;
 use crate::keys::{ENTRIES_START, PREFIX_BYTES};
-use crate::state::State;
+use crate::skip_memory::{AllTables, SkipMemory};
 use crate::table::Table;
 use crate::work_budget::WorkBudget;
+use crate::work_queue::Backlog;
 use bytes::Bytes;
 use quorate_data::outbox::OutboxId;
 use quorate_data::partition::{PairCursor, Pairs};
@@ -62,25 +63,34 @@ pub(crate) enum ReadStop {
 #[derive(Clone, Copy)]
 pub(crate) struct Skipping<'a> {
     table: &'a Table,
-    state: &'a State,
+    all_tables: &'a AllTables,
+    memory: &'a SkipMemory,
+    backlog: &'a Backlog,
     seen: u64,
 }
 
 impl<'a> Skipping<'a> {
     /// Must be called before the read gets its column family and snapshot.
-    pub(crate) fn begin(table: &'a Table, state: &'a State) -> Self {
+    pub(crate) fn begin(
+        table: &'a Table,
+        all_tables: &'a AllTables,
+        memory: &'a SkipMemory,
+        backlog: &'a Backlog,
+    ) -> Self {
         Self {
             table,
-            state,
+            all_tables,
+            memory,
+            backlog,
             seen: table.visible_version(),
         }
     }
 
     /// Runs a change of the skip index, which gets the read's version.
     fn change<R>(self, change: impl FnOnce(&mut SkipIndex, u64) -> R) -> R {
-        let all_tables = || self.state.all_tables();
-        let memory = &self.state.skip_memory;
-        memory.change(self.table, all_tables, |index| change(index, self.seen))
+        self.memory.change(self.table, self.all_tables, |index| {
+            change(index, self.seen)
+        })
     }
 }
 
@@ -342,7 +352,7 @@ impl PairCursor for StoredCursor<'_> {
             && skipping.change(|index, seen| index.record(span, seen))
             && let Some(token) = span.start.first_chunk()
         {
-            skipping.state.backlog.sweep(skipping.table.id, *token);
+            skipping.backlog.sweep(skipping.table.id, *token);
         }
     }
 

@@ -89,7 +89,7 @@ fn read_table(
     let mut read = |isolation: Isolation| -> Result<(), ReadError<ReadStop>> {
         // Frees the rows of a previous attempt.
         reply.partitions.clear();
-        let skipping = Skipping::begin(table, state);
+        let skipping = Skipping::begin(table, &state.tables, &state.skip_memory, &state.backlog);
         let family = table
             .handle(&state.db)
             .ok_or(ReadError::Store(ReadStop::Failed(
@@ -153,7 +153,7 @@ fn execute_indexed(
         return Err(ReadStop::WouldBlock);
     }
     let read = |has_only_rows: bool| loop {
-        let skipping = Skipping::begin(table, state);
+        let skipping = Skipping::begin(table, &state.tables, &state.skip_memory, &state.backlog);
         let Some(indexes) = table.indexes() else {
             return Ok(None);
         };

@@ -3,14 +3,20 @@
 use crate::config::MemorySettings;
 use crate::table::Table;
 use quorate_data::skip_index::SkipIndex;
-use std::sync::Arc;
+use quorate_types::TableId;
+use quorate_types::sync::IgnorePoison;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, RwLock};
 
 /// The ratio of the memtables' memory to the limit.
 const WRITE_BUFFER_RATIO: usize = 3;
 /// The number of times that the sizes are added up while the indexes grow by the limit.
 const SURVEYS: usize = 16;
+
+/// The tables of an engine.
+pub(crate) type AllTables = RwLock<BTreeMap<TableId, Arc<Table>>>;
 
 /// The memory of one engine's skip indexes.
 pub(crate) struct SkipMemory {
@@ -31,7 +37,7 @@ impl SkipMemory {
     pub(crate) fn change<R>(
         &self,
         table: &Table,
-        all_tables: impl FnOnce() -> Vec<Arc<Table>>,
+        all_tables: &AllTables,
         change: impl FnOnce(&mut SkipIndex) -> R,
     ) -> R {
         let mut index = table.skip_index();
@@ -40,7 +46,13 @@ impl SkipMemory {
         drop(index);
         if growth > 0 && self.growth.fetch_add(growth, Relaxed) + growth > self.limit / SURVEYS {
             self.growth.store(0, Relaxed);
-            self.clear_largest(all_tables());
+            let tables = all_tables
+                .read()
+                .ignore_poison()
+                .values()
+                .cloned()
+                .collect();
+            self.clear_largest(tables);
         }
         result
     }

@@ -165,6 +165,8 @@ fn skip_indexes_of_all_tables_share_one_limit() {
     let state = &engine.inner.state;
     let (limit, mut largest) = (1 << 20, 0);
     for number in 1..=8 {
+        let shadowed = (-100..0).chain(2_000..2_100);
+        apply_all(&engine, shadowed.map(|c| insert(number, KEY, c, b"v", 0)));
         let mut deletion = mutation(number, KEY);
         let header = Row {
             deletion: Some(tombstone(1)),
@@ -174,7 +176,7 @@ fn skip_indexes_of_all_tables_share_one_limit() {
         apply(&engine, deletion.into());
         let mut read = partition(false);
         read.table = table_id(number);
-        expect_rows(&engine, &read, 0, 10);
+        assert_eq!(measure(&engine, &read).0, 0);
         // Each row splits the span of the deleted partition.
         apply_all(&engine, (0..2_000).map(|c| insert(number, KEY, c, b"v", 2)));
         let tables = state.all_tables();
