@@ -135,7 +135,11 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     // io: each crate owns one external resource
-    ("quorate-commitlog", &["quorate-types", "quorate-random"]),
+    ("quorate-encryption", &[]),
+    (
+        "quorate-commitlog",
+        &["quorate-types", "quorate-encryption", "quorate-random"],
+    ),
     (
         "quorate-storage",
         &[
@@ -144,6 +148,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-data",
             "quorate-cluster",
             "quorate-engine",
+            "quorate-encryption",
             "quorate-commitlog",
             "quorate-random",
             // Its tests count the work of the real schedule of tombstone GC.
