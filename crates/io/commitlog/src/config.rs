@@ -1,6 +1,7 @@
 //! Commit log configuration: sync mode, corruption policy and segment sizes.
 
 use crate::{LogError, frame};
+use quorate_encryption::NodeKey;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -48,6 +49,8 @@ pub struct LogConfig {
     pub corruption_policy: CorruptionPolicy,
     /// Maximum number of discarded segments kept for reuse. Further ones are deleted.
     pub spare_segments_max: usize,
+    /// The key that encrypts the payloads. It must be the same whenever the directory is opened.
+    pub key: Option<NodeKey>,
 }
 
 impl LogConfig {
@@ -61,6 +64,7 @@ impl LogConfig {
             sync_mode: SyncMode::Group,
             corruption_policy: CorruptionPolicy::Refuse,
             spare_segments_max: 4,
+            key: None,
         }
     }
 

@@ -60,6 +60,15 @@ pub enum LogError {
         /// The supported version.
         expected: u32,
     },
+    /// A segment is intact, but is not encrypted as [`LogConfig::key`](crate::LogConfig::key) requires. Nothing was
+    /// changed.
+    #[error(
+        "{path} belongs to another data directory, because its encryption does not match this node's"
+    )]
+    OtherKey {
+        /// The file.
+        path: PathBuf,
+    },
     /// Another process (or another log in this one) has the directory open. Nothing was changed.
     #[error("{path} is in use by another process")]
     InUse {

@@ -10,10 +10,12 @@
 //! synced  ffffffff   | crc32         u32 | own offset u32              | crc32 u32    16 bytes
 //! closed  fffffffe   | crc32         u32 | own offset u32 | successor u64 | crc32     24 bytes
 //! group   fffffffd   | crc32         u32 | own offset u32 | records u32   | crc32     20 bytes
+//! key     fffffffc   | crc32         u32 | own offset u32 | stream header | crc32     48 bytes
 //! end     eight zero bytes
 //! ```
 
 use crc32fast::Hasher;
+use quorate_encryption::{STREAM_HEADER_BYTES, StreamHeader};
 use std::ops::Range;
 
 /// Bytes of a file's header.
@@ -26,6 +28,8 @@ pub(crate) const SYNCED_BYTES: u32 = 16;
 pub(crate) const CLOSED_BYTES: u32 = 24;
 /// Bytes of the mark that precedes a group: records that are replayed only together.
 pub(crate) const GROUP_BYTES: u32 = 20;
+/// Bytes of the mark that is the first frame of an encrypted file.
+pub(crate) const KEY_BYTES: u32 = RECORD_OVERHEAD + 4 + STREAM_HEADER_BYTES as u32;
 /// Follows the last record until the next one overwrites it.
 pub(crate) const TERMINATOR: [u8; 8] = [0; 8];
 /// The smallest segment.
@@ -45,16 +49,17 @@ pub(crate) const RECORD_FILE_MAGIC: [u8; 8] = *b"QUORRECS";
 const SYNCED: u32 = 0xffff_ffff;
 const CLOSED: u32 = 0xffff_fffe;
 const GROUP: u32 = 0xffff_fffd;
+const KEY: u32 = 0xffff_fffc;
 
 /// Space that a segment keeps free after its last record, for one mark of each kind.
 pub(crate) const RESERVE_BYTES: u32 = SYNCED_BYTES + CLOSED_BYTES;
 
 const _: () = assert!(
-    PAYLOAD_BYTES_MAX < GROUP,
+    PAYLOAD_BYTES_MAX < KEY,
     "a length is never taken for a mark"
 );
 const _: () = assert!(
-    HEADER_BYTES + RESERVE_BYTES <= SEGMENT_BYTES_MIN / 2,
+    HEADER_BYTES + KEY_BYTES + RESERVE_BYTES <= SEGMENT_BYTES_MIN / 2,
     "half always fits"
 );
 const _: () = assert!(
@@ -161,6 +166,12 @@ pub(crate) fn encode_group(salt: &Salt, offset: u32, records: u32, out: &mut Vec
     encode_mark(salt, GROUP, &body.to_be_bytes(), out);
 }
 
+pub(crate) fn encode_key(salt: &Salt, header: &StreamHeader, out: &mut Vec<u8>) {
+    let mut body = HEADER_BYTES.to_be_bytes().to_vec();
+    body.extend_from_slice(header);
+    encode_mark(salt, KEY, &body, out);
+}
+
 /// Returns the size of a group with these payloads, including its mark.
 pub(crate) fn group_bytes(payloads: &[&[u8]]) -> usize {
     let frame_bytes = |payload: &&[u8]| payload.len() + RECORD_OVERHEAD as usize;
@@ -195,6 +206,8 @@ pub(crate) enum Frame {
     Closed { successor: u64 },
     /// A group mark: this many following records count only if all of them are intact.
     Group { records: u32, next: usize },
+    /// A key mark: the payloads of the file are encrypted with the key stream of this header.
+    Key { header: StreamHeader, next: usize },
     /// The end of the written data.
     End,
     /// Bytes that are not a valid frame.
@@ -210,6 +223,7 @@ pub(crate) fn body_bytes(head: [u8; 8], salt: &Salt) -> Option<u32> {
         SYNCED => SYNCED_BYTES - RECORD_OVERHEAD,
         CLOSED => CLOSED_BYTES - RECORD_OVERHEAD,
         GROUP => GROUP_BYTES - RECORD_OVERHEAD,
+        KEY => KEY_BYTES - RECORD_OVERHEAD,
         1..=PAYLOAD_BYTES_MAX => length,
         _ => return None,
     };
@@ -277,6 +291,10 @@ fn whole_frame(rest: &[u8], head: [u8; 8], offset: usize, salt: &Salt) -> Option
             records: u32_at(body, 4)?,
             next,
         }),
+        KEY => Some(Frame::Key {
+            header: *body.last_chunk()?,
+            next,
+        }),
         _ => Some(Frame::Closed {
             successor: u64_at(body, 4)?,
         }),
@@ -317,7 +335,7 @@ pub(crate) fn scan(bytes: &[u8], offset: usize, salt: &Salt) -> ScanResult {
                     found.synced = true;
                     CLOSED_BYTES as usize
                 }
-                Frame::Group { next, .. } => next - at,
+                Frame::Group { next, .. } | Frame::Key { next, .. } => next - at,
                 Frame::End | Frame::Bad => 1,
             },
         };

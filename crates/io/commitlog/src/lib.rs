@@ -10,6 +10,7 @@
 
 mod config;
 mod disk;
+mod encryption;
 mod error;
 #[cfg(test)]
 mod format_tests;

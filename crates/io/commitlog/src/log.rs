@@ -9,11 +9,14 @@
 //! * **L12** The records of a group are replayed all or not at all.
 
 use crate::disk::{Directory, Disk, DiskFile};
-use crate::frame::{self, HEADER_BYTES, RECORD_OVERHEAD, RESERVE_BYTES, Salt, TERMINATOR};
+use crate::frame::{
+    self, HEADER_BYTES, KEY_BYTES, RECORD_OVERHEAD, RESERVE_BYTES, Salt, TERMINATOR,
+};
 use crate::preallocator::{Preallocator, RETRY_DELAY};
 use crate::recovery::{ClosedSegment, Recovered, prepare_failed, recover};
 use crate::segment::{FileName, PreparedSegment, is_transient, zero};
-use crate::{LogConfig, LogError, LogPosition, Replay};
+use crate::{LogConfig, LogError, LogPosition, Replay, encryption};
+use quorate_encryption::KeyStream;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -47,6 +50,8 @@ pub struct CommitLog {
 struct ActiveSegment {
     id: u64,
     salt: Salt,
+    /// In an encrypted log, the key stream once the segment has its key mark.
+    stream: Option<KeyStream>,
     file: Box<dyn DiskFile>,
     /// Bytes handed to the operating system.
     written: u32,
@@ -64,6 +69,7 @@ impl ActiveSegment {
         Self {
             id,
             salt: Salt::new(id),
+            stream: None,
             file,
             written: start,
             end: start,
@@ -168,8 +174,13 @@ impl CommitLog {
         if self.active.end + frame_bytes + RESERVE_BYTES > self.active.allocated {
             self.allocate(frame_bytes + RESERVE_BYTES)?;
         }
+        if self.needs_key_mark() {
+            self.append_key_mark(frame_bytes)?;
+        }
         let position = self.end();
-        if bytes < UNBUFFERED_BYTES_MIN {
+        if self.active.stream.is_some() {
+            self.append_encrypted(parts, bytes)?;
+        } else if bytes < UNBUFFERED_BYTES_MIN {
             frame::encode_record(&self.active.salt, parts, &mut self.buffer);
             self.active.end += frame_bytes;
         } else {
@@ -211,6 +222,61 @@ impl CommitLog {
         Ok(())
     }
 
+    fn needs_key_mark(&self) -> bool {
+        self.config.key.is_some() && self.active.stream.is_none()
+    }
+
+    /// Begins an empty segment with its key mark, and claims the space for `frame_bytes` after it.
+    ///
+    /// The salt is drawn here and not when the segment is prepared. A prepared segment outlives a crash and is part of
+    /// every copy of the disk, so several runs may write their first records into it (**EN1**).
+    #[cold]
+    fn append_key_mark(&mut self, frame_bytes: u32) -> Result<(), LogError> {
+        // The frames take at most half of the segment, so this does not roll.
+        self.allocate(KEY_BYTES + frame_bytes + RESERVE_BYTES)?;
+        assert_eq!(
+            self.active.end, HEADER_BYTES,
+            "EN1: a key mark is the first frame"
+        );
+        if let Some(key) = &self.config.key {
+            self.active.stream = Some(encryption::begin(key, &self.active.salt, &mut self.buffer));
+            self.active.end += KEY_BYTES;
+        }
+        Ok(())
+    }
+
+    /// Appends a record whose payload is encrypted in the buffer. A large one passes through it in pieces.
+    #[inline(never)]
+    fn append_encrypted(
+        &mut self,
+        parts: &[impl AsRef<[u8]>],
+        bytes: usize,
+    ) -> Result<(), LogError> {
+        let mut hasher = frame::begin_record(&self.active.salt, bytes, &mut self.buffer);
+        for piece in parts
+            .iter()
+            .flat_map(|part| part.as_ref().chunks(BUFFER_BYTES_MAX))
+        {
+            if self.buffer.len() >= BUFFER_BYTES_MAX {
+                self.active.end = self.active.written + self.buffer.len() as u32;
+                self.write_buffered()?;
+            }
+            let start = self.buffer.len();
+            self.buffer.extend_from_slice(piece);
+            let (_, added) = self.buffer.split_at_mut(start);
+            let stream = self
+                .active
+                .stream
+                .as_ref()
+                .expect("the caller has checked it");
+            stream.apply(u64::from(self.active.written) + start as u64, added);
+            hasher.update(added);
+        }
+        frame::end_record(hasher, &mut self.buffer);
+        self.active.end = self.active.written + self.buffer.len() as u32;
+        Ok(())
+    }
+
     /// Appends records of which a crash leaves all or none (**L12**). Returns the position of the first, from which
     /// [`LogPosition::next_in_group`] gives the others. The whole group has the size limit of one record.
     pub fn append_group(&mut self, payloads: &[&[u8]]) -> Result<LogPosition, LogError> {
@@ -226,6 +292,9 @@ impl CommitLog {
         // With this space, no record of the group starts a new segment or fails without poisoning the log.
         if self.active.end + bytes as u32 + RESERVE_BYTES > self.active.allocated {
             self.allocate(bytes as u32 + RESERVE_BYTES)?;
+        }
+        if self.needs_key_mark() {
+            self.append_key_mark(bytes as u32)?;
         }
         let (offset, records) = (self.active.end, payloads.len() as u32);
         frame::encode_group(&self.active.salt, offset, records, &mut self.buffer);
@@ -320,7 +389,8 @@ impl CommitLog {
 
     /// Returns whether `bytes` of frames fit in the active segment.
     pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
-        let end = self.active.end as usize + bytes + RESERVE_BYTES as usize;
+        let key_bytes = if self.needs_key_mark() { KEY_BYTES } else { 0 };
+        let end = (self.active.end + key_bytes + RESERVE_BYTES) as usize + bytes;
         end <= self.config.segment_bytes as usize
     }
 

@@ -1,6 +1,7 @@
 //! Record files outside the commit log, used for hints.
 //!
-//! A record file is append-only and uses the log's framing ([`crate::frame`]) without marks.
+//! A record file is append-only and uses the log's framing ([`crate::frame`]) without marks,
+//! except for the key mark of an encrypted file.
 //! Sending a hint twice is harmless and repair covers a lost one, so the reader tolerates a torn
 //! tail, and reports and skips corrupt records.
 //!
@@ -8,10 +9,12 @@
 //!
 //! * **L10** Only checksummed bytes are returned, and every unreadable range is reported once.
 
+use crate::encryption::{self, KEY_MARK_END, decrypt};
 use crate::frame::{
     self, HEADER_BYTES, HeaderFault, PAYLOAD_BYTES_MAX, RECORD_FILE_MAGIC, RECORD_OVERHEAD, Salt,
 };
 use bytes::Bytes;
+use quorate_encryption::{KeyStream, NodeKey};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -78,6 +81,7 @@ pub struct RecordFileWriter {
     path: PathBuf,
     file: File,
     salt: Salt,
+    stream: Option<KeyStream>,
     /// Appended bytes after `written`.
     buffer: Vec<u8>,
     written: u64,
@@ -89,6 +93,15 @@ impl RecordFileWriter {
     /// Creates a file; fails when it exists. `id` salts its checksums. The file and its name are
     /// durable.
     pub fn create(path: impl AsRef<Path>, id: u64) -> Result<Self, RecordFileError> {
+        Self::create_with_key(path, id, None)
+    }
+
+    /// Like [`Self::create`], but encrypts the payloads if there is a key.
+    pub fn create_with_key(
+        path: impl AsRef<Path>,
+        id: u64,
+        key: Option<&NodeKey>,
+    ) -> Result<Self, RecordFileError> {
         let path = path.as_ref().to_path_buf();
         let failed = |action| {
             let path = path.clone();
@@ -100,7 +113,9 @@ impl RecordFileWriter {
         };
         let options = OpenOptions::new().write(true).create_new(true).clone();
         let file = options.open(&path).map_err(failed("create"))?;
-        let header = frame::encode_header(RECORD_FILE_MAGIC, id);
+        let salt = Salt::new(id);
+        let mut header = frame::encode_header(RECORD_FILE_MAGIC, id);
+        let stream = key.map(|key| encryption::begin(key, &salt, &mut header));
         file.write_all_at(&header, 0).map_err(failed("write"))?;
         file.sync_all().map_err(failed("sync"))?;
         let parent = match path.parent() {
@@ -109,13 +124,13 @@ impl RecordFileWriter {
         };
         let named = File::open(parent).and_then(|parent| parent.sync_all());
         named.map_err(failed("sync directory of"))?;
-        let start = u64::from(HEADER_BYTES);
-        let salt = Salt::new(id);
+        let start = header.len() as u64;
         let (written, synced) = (start, start);
         Ok(Self {
             path,
             file,
             salt,
+            stream,
             buffer: Vec::new(),
             written,
             synced,
@@ -133,7 +148,17 @@ impl RecordFileWriter {
                 bytes_max,
             });
         }
-        frame::encode_record(&self.salt, &[payload], &mut self.buffer);
+        if let Some(stream) = &self.stream {
+            let mut hasher = frame::begin_record(&self.salt, payload.len(), &mut self.buffer);
+            let start = self.buffer.len();
+            self.buffer.extend_from_slice(payload);
+            let (_, added) = self.buffer.split_at_mut(start);
+            stream.apply(self.written + start as u64, added);
+            hasher.update(added);
+            frame::end_record(hasher, &mut self.buffer);
+        } else {
+            frame::encode_record(&self.salt, &[payload], &mut self.buffer);
+        }
         let end = self.bytes();
         if self.buffer.len() >= BUFFER_BYTES_MAX {
             self.write_buffered()?;
@@ -211,6 +236,7 @@ pub struct RecordFileReader {
     file: File,
     id: u64,
     salt: Salt,
+    stream: Option<KeyStream>,
     at: u64,
     torn_tail: Option<u64>,
     failed: bool,
@@ -221,6 +247,14 @@ pub struct RecordFileReader {
 impl RecordFileReader {
     /// Opens a file, positioned before its first record.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, RecordFileError> {
+        Self::open_with_key(path, None)
+    }
+
+    /// Like [`Self::open`], for a file that was created with `key`.
+    pub fn open_with_key(
+        path: impl AsRef<Path>,
+        key: Option<&NodeKey>,
+    ) -> Result<Self, RecordFileError> {
         let path = path.as_ref().to_path_buf();
         let failed = |action| {
             let path = path.clone();
@@ -231,7 +265,7 @@ impl RecordFileReader {
             }
         };
         let file = File::open(&path).map_err(failed("open"))?;
-        let mut header = [0; HEADER_BYTES as usize];
+        let mut header = [0; KEY_MARK_END as usize];
         let read = read_around_bad_sectors(&file, &path, &mut header, 0).map_err(failed("read"))?;
         let header = header.get(..read).unwrap_or_default();
         let id = frame::decode_header(RECORD_FILE_MAGIC, header).map_err(|fault| {
@@ -246,12 +280,18 @@ impl RecordFileReader {
                 reason,
             }
         })?;
+        let salt = Salt::new(id);
+        let stream = encryption::open(key, &salt, header).map_err(|_| RecordFileError::Header {
+            path: path.clone(),
+            reason: "its key mark is unreadable, or does not match this node's key".to_owned(),
+        })?;
         Ok(Self {
             path,
             file,
             id,
-            salt: Salt::new(id),
-            at: u64::from(HEADER_BYTES),
+            salt,
+            at: first_record(stream.as_ref()),
+            stream,
             torn_tail: None,
             failed: false,
             window: Vec::new(),
@@ -262,7 +302,7 @@ impl RecordFileReader {
     /// Seeks to an offset that any reader of this file returned earlier. Any other offset is
     /// reported as corruption up to the next record.
     pub fn seek(&mut self, offset: u64) {
-        self.at = offset.max(u64::from(HEADER_BYTES));
+        self.at = offset.max(first_record(self.stream.as_ref()));
         self.torn_tail = None;
     }
 
@@ -284,6 +324,7 @@ impl RecordFileReader {
     fn read_next(&mut self) -> io::Result<Option<Result<(u64, Bytes), RecordFileError>>> {
         self.torn_tail = None;
         if let Some((next, payload)) = self.record_at(self.at)? {
+            let payload = decrypt(self.stream.as_ref(), self.at + 8, payload);
             self.at = next;
             return Ok(Some(Ok((next, payload))));
         }
@@ -365,6 +406,11 @@ impl Iterator for RecordFileReader {
             }))
         })
     }
+}
+
+/// Returns the offset of a file's first record.
+fn first_record(stream: Option<&KeyStream>) -> u64 {
+    u64::from(stream.map_or(HEADER_BYTES, |_| KEY_MARK_END))
 }
 
 /// Like [`read_up_to`], but returns zeros for unreadable sectors, so that only their records count as corrupt.

@@ -15,7 +15,10 @@ use crate::disk::{Disk, DiskFile};
 use crate::frame::{self, HEADER_BYTES, HeaderFault, Salt};
 use crate::replay::{ReplaySegment, ReplaySummary, TornTail};
 use crate::segment::{Content, FileName, PrepareError, PreparedSegment, SegmentEnd, prepare};
-use crate::{CorruptionKind, CorruptionPolicy, LogConfig, LogCorruption, LogError, LogPosition};
+use crate::{
+    CorruptionKind, CorruptionPolicy, LogConfig, LogCorruption, LogError, LogPosition, encryption,
+};
+use quorate_encryption::KeyStream;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
@@ -50,6 +53,8 @@ struct ScannedSegment {
     file: Box<dyn DiskFile>,
     bytes_on_disk: u64,
     content: Content,
+    /// The key stream of its records, if they are encrypted.
+    stream: Option<KeyStream>,
 }
 
 /// The directory's files, classified before anything is changed.
@@ -165,12 +170,17 @@ fn assemble(
         .filter(|found| found.content.records > 0)
         .map(
             |ScannedSegment {
-                 id, file, content, ..
+                 id,
+                 file,
+                 content,
+                 stream,
+                 ..
              }| ReplaySegment {
                 id,
                 path: config.directory.join(FileName::Segment(id).text()),
                 file,
                 end: content.end,
+                stream,
             },
         )
         .collect();
@@ -255,6 +265,13 @@ fn take_inventory(disk: &dyn Disk, config: &LogConfig) -> Result<Inventory, LogE
                 expected: frame::FORMAT_VERSION,
             });
         }
+        // Records that decrypt to garbage would count as corrupt, and the node would discard them.
+        let stream = if content.records > 0 {
+            encryption::open(config.key.as_ref(), &Salt::new(id), &bytes)
+                .map_err(|_| LogError::OtherKey { path })?
+        } else {
+            None
+        };
         if let SegmentEnd::Closed { successor } = content.ending {
             last_id = last_id.max(successor);
         }
@@ -263,6 +280,7 @@ fn take_inventory(disk: &dyn Disk, config: &LogConfig) -> Result<Inventory, LogE
             file,
             bytes_on_disk,
             content,
+            stream,
         });
     }
     let (written, pristine, blank) = split_off_empty(written, config);

@@ -5,9 +5,11 @@
 //! payload.
 
 use crate::disk::DiskFile;
+use crate::encryption::decrypt;
 use crate::frame::{self, Frame, HEADER_BYTES, Salt};
 use crate::{CorruptionKind, LogCorruption, LogError, LogPosition};
 use bytes::Bytes;
+use quorate_encryption::KeyStream;
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
@@ -27,7 +29,8 @@ pub struct Replay {
 pub struct ReplayRecord {
     /// The position of the record's start.
     pub position: LogPosition,
-    /// The payload. It is a slice of the segment's bytes, and keeps the whole segment in memory.
+    /// The payload. Unless the log is encrypted, it is a slice of the segment's bytes, and keeps the whole segment in
+    /// memory.
     pub payload: Bytes,
 }
 
@@ -65,12 +68,14 @@ pub(crate) struct ReplaySegment {
     pub(crate) path: PathBuf,
     pub(crate) file: Box<dyn DiskFile>,
     pub(crate) end: u32,
+    pub(crate) stream: Option<KeyStream>,
 }
 
 #[derive(Debug)]
 struct Current {
     id: u64,
     salt: Salt,
+    stream: Option<KeyStream>,
     bytes: Bytes,
     at: usize,
 }
@@ -95,6 +100,7 @@ impl Replay {
             path,
             file,
             end,
+            stream,
         } = self.segments.pop_front()?;
         Some(match file.read() {
             Ok(mut bytes) => {
@@ -102,6 +108,7 @@ impl Replay {
                 self.current = Some(Current {
                     id,
                     salt: Salt::new(id),
+                    stream,
                     bytes: Bytes::from(bytes),
                     at: HEADER_BYTES as usize,
                 });
@@ -134,10 +141,13 @@ impl Current {
             match frame::frame_at(&self.bytes, self.at, &self.salt) {
                 Frame::Record { payload, next } => {
                     self.at = next;
-                    let payload = self.bytes.slice(payload);
+                    let offset = payload.start as u64;
+                    let payload = decrypt(self.stream.as_ref(), offset, self.bytes.slice(payload));
                     return Some(Ok(ReplayRecord { position, payload }));
                 }
-                Frame::Synced { next } | Frame::Group { next, .. } => self.at = next,
+                Frame::Synced { next } | Frame::Group { next, .. } | Frame::Key { next, .. } => {
+                    self.at = next
+                }
                 Frame::Closed { .. } | Frame::End | Frame::Bad => {
                     let kind = CorruptionKind::Record;
                     let damage = LogCorruption {

@@ -244,7 +244,9 @@ impl Content {
                 {
                     break true;
                 }
-                Frame::Synced { next } | Frame::Group { next, .. } => at = next,
+                Frame::Synced { next } | Frame::Group { next, .. } | Frame::Key { next, .. } => {
+                    at = next
+                }
                 Frame::Closed { successor } => {
                     content.end = at as u32;
                     content.ending = SegmentEnd::Closed { successor };

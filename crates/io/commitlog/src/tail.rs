@@ -1,9 +1,11 @@
 //! Reads the records of a log that is still being written.
 
+use crate::encryption::{self, KEY_MARK_END, decrypt};
 use crate::frame::{self, Frame, HEADER_BYTES, RECORD_OVERHEAD, Salt};
 use crate::segment::FileName;
 use crate::{CommitLog, LogError, LogPosition, SegmentInfo};
 use bytes::Bytes;
+use quorate_encryption::{KeyStream, NodeKey};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -14,12 +16,13 @@ use std::path::PathBuf;
 pub struct Tail {
     directory: PathBuf,
     segments: Vec<SegmentInfo>,
+    key: Option<NodeKey>,
 }
 
 /// Consecutive records of a [`Tail`].
 #[derive(Debug, Default)]
 pub struct TailPage {
-    /// The payloads, each with the position after its record.
+    /// The decrypted payloads, each with the position after its record.
     pub records: Vec<(Bytes, LogPosition)>,
     /// Whether the page reaches the end of the tail.
     pub is_last: bool,
@@ -32,6 +35,7 @@ impl CommitLog {
         Ok(Tail {
             directory: self.config().directory.clone(),
             segments: self.segments(),
+            key: self.config().key.clone(),
         })
     }
 }
@@ -54,6 +58,11 @@ impl Tail {
         {
             let file = File::open(self.directory.join(FileName::Segment(segment.id).text()))?;
             let (salt, end) = (Salt::new(segment.id), segment.bytes_used as usize);
+            let stream = match &self.key {
+                // A segment without frames has no key mark either.
+                Some(key) if offset < end => read_key_stream(&file, &salt, key)?,
+                _ => None,
+            };
             while offset < end {
                 if left == 0 && !page.records.is_empty() {
                     return Ok(page);
@@ -71,13 +80,14 @@ impl Tail {
                                 segment: segment.id,
                                 offset: next as u32,
                             };
-                            page.records.push((
-                                bytes.slice(payload.start - start..payload.end - start),
-                                after,
-                            ));
+                            let stored = bytes.slice(payload.start - start..payload.end - start);
+                            let plain = decrypt(stream.as_ref(), payload.start as u64, stored);
+                            page.records.push((plain, after));
                             next
                         }
-                        Frame::Synced { next } | Frame::Group { next, .. } => next,
+                        Frame::Synced { next }
+                        | Frame::Group { next, .. }
+                        | Frame::Key { next, .. } => next,
                         _ if offset == start => return Err(io::ErrorKind::InvalidData.into()),
                         // The buffer may end within this frame.
                         _ => break,
@@ -89,6 +99,12 @@ impl Tail {
         page.is_last = true;
         Ok(page)
     }
+}
+
+fn read_key_stream(file: &File, salt: &Salt, key: &NodeKey) -> io::Result<Option<KeyStream>> {
+    let mut start = [0; KEY_MARK_END as usize];
+    file.read_exact_at(&mut start, 0)?;
+    encryption::open(Some(key), salt, &start).map_err(|_| io::ErrorKind::InvalidData.into())
 }
 
 /// Reads `wanted` bytes or the whole frame at `offset`, whichever is more, but nothing beyond `end`.
@@ -114,9 +130,19 @@ mod tests {
 
     #[test]
     fn pages_of_any_size_return_each_record_once_until_it_is_discarded() {
+        check_pages(None);
+    }
+
+    #[test]
+    fn pages_of_an_encrypted_log_have_the_plain_payloads() {
+        check_pages(Some(NodeKey::generate()));
+    }
+
+    fn check_pages(key: Option<NodeKey>) {
         let directory = tempfile::tempdir().unwrap();
         let mut config = LogConfig::new(directory.path());
         config.segment_bytes = 512;
+        config.key = key;
         let (mut log, _) = CommitLog::open(config.clone()).unwrap();
         let start = log.end();
         let written: Vec<Vec<u8>> = (1..60)

@@ -5,8 +5,11 @@ use super::*;
 use crate::disk::simulated::SimulatedDisk;
 use crate::{CorruptionKind, CorruptionPolicy, LogCorruption, ReplaySummary, TornTail};
 use proptest::prelude::*;
+use quorate_encryption::NodeKey;
 use quorate_random::Random;
 use std::ops::Range;
+
+mod encryption;
 
 fn config(segment_bytes: u32, corruption_policy: CorruptionPolicy) -> LogConfig {
     LogConfig {
@@ -966,7 +969,20 @@ fn script(seed: u64) -> Vec<Step> {
 /// **L1**, **L2**, **L4**.
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_that_was_synced() {
-    for case in 0..6_000u64 {
+    cut_power_at_random(0..6_000, None);
+}
+
+#[test]
+fn a_power_cut_loses_nothing_that_an_encrypted_log_has_synced() {
+    cut_power_at_random(3_000..5_000, Some(&NodeKey::generate()));
+}
+
+fn cut_power_at_random(cases: Range<u64>, key: Option<&NodeKey>) {
+    let settings = |segment_bytes| LogConfig {
+        key: key.cloned(),
+        ..config(segment_bytes, CorruptionPolicy::Refuse)
+    };
+    for case in cases {
         let mut rng = Random::new(case);
         let mut disk = SimulatedDisk::default();
         let mut run = Run::new();
@@ -977,7 +993,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_synced() {
             let config = LogConfig {
                 // The last cases mix growing segments with preallocated ones.
                 preallocates: case < 4_000 || rng.below(4) == 0,
-                ..config(segment_bytes, CorruptionPolicy::Refuse)
+                ..settings(segment_bytes)
             };
             if let Ok(opened) = open_with(&disk, config) {
                 run.check(&opened, case);
@@ -992,7 +1008,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_synced() {
                 disk.power_cut(&mut rng, kept_in_4)
             };
         }
-        run.check(&open(&disk), case);
+        run.check(&open_with(&disk, settings(512)).unwrap(), case);
     }
 }
 

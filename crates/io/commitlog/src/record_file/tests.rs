@@ -170,6 +170,40 @@ fn a_record_larger_than_the_window_is_read() {
 }
 
 #[test]
+fn encrypted_file_hides_its_records_and_is_read_from_any_of_them() {
+    let scratch = Scratch::new();
+    let key = NodeKey::generate();
+    let payloads = [
+        vec![0x5a; 20],
+        vec![0x5a; 2 * BUFFER_BYTES_MAX],
+        vec![0x5a; 30],
+    ];
+    let mut writer = RecordFileWriter::create_with_key(scratch.path(), 1, Some(&key)).unwrap();
+    let ends = payloads
+        .each_ref()
+        .map(|payload| writer.append(payload).unwrap());
+    writer.sync().unwrap();
+    let stored = fs::read(scratch.path()).unwrap();
+    assert!(!stored.windows(8).any(|run| run == [0x5a; 8]));
+
+    for (skipped, offset) in [0, ends[0], ends[1]].into_iter().enumerate() {
+        let mut reader = RecordFileReader::open_with_key(scratch.path(), Some(&key)).unwrap();
+        reader.seek(offset);
+        let read: Vec<Vec<u8>> = reader.map(|record| record.unwrap().1.to_vec()).collect();
+        assert!(read == payloads[skipped..]);
+    }
+    for other in [None, Some(NodeKey::generate())] {
+        let opened = RecordFileReader::open_with_key(scratch.path(), other.as_ref());
+        assert!(matches!(opened, Err(RecordFileError::Header { .. })));
+    }
+    for cut in 0..KEY_MARK_END as usize {
+        fs::write(scratch.path(), &stored[..cut]).unwrap();
+        let opened = RecordFileReader::open_with_key(scratch.path(), Some(&key));
+        assert!(matches!(opened, Err(RecordFileError::Header { .. })));
+    }
+}
+
+#[test]
 fn a_segment_of_the_log_is_no_record_file() {
     let scratch = Scratch::new();
     fs::write(
