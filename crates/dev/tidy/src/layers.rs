@@ -44,7 +44,7 @@ pub const MODULE_LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "crates/io/storage",
         &[
-            &["error"],
+            &["encrypted_env", "error"],
             // Small files, settings and the parts of a table that need nothing else.
             &[
                 "blob",
@@ -67,6 +67,7 @@ pub const MODULE_LAYERS: &[(&str, &[&[&str]])] = &[
             ],
             &[
                 "file_removal",
+                "node_key",
                 "outbox_state",
                 "ownership",
                 "partition_sampler",

@@ -45,6 +45,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     cxx.define("RUST_ROCKSDB_SYSTEM_BACKEND", None)
         .define("WRITE_OPTIONS_FILE", &*format!("\"{WRITE_OPTIONS_FILE}\""))
         .flags(["-include", "cstdint", "-w"])
+        .file("encryption.cc")
         .file("file_keys.cc")
         .file(extensions.join("c_api_extensions.cc"))
         .file("no_options_file.cc")

@@ -1,5 +1,6 @@
 // Lists the keys of one SST file, including those of deletions. RocksDB's C interface cannot read a single file.
 
+#include <rocksdb/env.h>
 #include <rocksdb/iterator.h>
 #include <rocksdb/sst_file_reader.h>
 #include <rocksdb/table.h>
@@ -19,10 +20,11 @@ struct FileKeys {
 
 extern "C" {
 
-FileKeys* quorate_file_keys_open(const char* path, size_t length) {
+FileKeys* quorate_file_keys_open(const char* path, size_t length, Env* environment) {
     BlockBasedTableOptions blocks;
     blocks.no_block_cache = true;
     Options options;
+    options.env = environment ? environment : Env::Default();
     options.table_factory.reset(NewBlockBasedTableFactory(blocks));
     auto file = std::make_unique<FileKeys>(options);
     const bool is_open = file->reader.Open(std::string(path, length)).ok() && file->reader.GetTableProperties();

@@ -1,5 +1,6 @@
 //! The safe interface of `file_keys.cc`.
 
+use crate::encryption::Environment;
 use std::ffi::c_void;
 use std::path::Path;
 use std::ptr::NonNull;
@@ -8,7 +9,11 @@ use std::slice;
 type Handle = NonNull<c_void>;
 
 unsafe extern "C" {
-    fn quorate_file_keys_open(path: *const u8, length: usize) -> Option<Handle>;
+    fn quorate_file_keys_open(
+        path: *const u8,
+        length: usize,
+        environment: Option<Environment>,
+    ) -> Option<Handle>;
     fn quorate_file_keys_close(file: Handle);
     fn quorate_file_keys_has_range_deletions(file: Handle) -> bool;
     fn quorate_file_keys_failed(file: Handle) -> bool;
@@ -20,11 +25,11 @@ unsafe extern "C" {
 pub struct FileKeys(Handle);
 
 impl FileKeys {
-    /// Returns `None` if the file's footer, properties or index cannot be read.
-    pub fn open(path: &Path) -> Option<Self> {
+    /// Returns `None` if the file's footer, properties or index cannot be read. An encrypted file needs its environment.
+    pub fn open(path: &Path, environment: Option<Environment>) -> Option<Self> {
         let path = path.as_os_str().as_encoded_bytes();
         // SAFETY: the function copies the path.
-        unsafe { quorate_file_keys_open(path.as_ptr(), path.len()) }.map(Self)
+        unsafe { quorate_file_keys_open(path.as_ptr(), path.len(), environment) }.map(Self)
     }
 
     /// Returns whether the file has range deletions, which the cursor does not list.

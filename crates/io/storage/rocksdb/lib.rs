@@ -2,6 +2,7 @@
 
 #![allow(clippy::all, nonstandard_style, reason = "generated code")]
 
+pub mod encryption;
 pub mod file_keys;
 pub mod quota;
 pub mod sst;

@@ -111,9 +111,14 @@ public:
 
 } // namespace
 
+// encryption.cc builds on this file system.
+std::shared_ptr<FileSystem> quorate_quota_file_system() {
+    return std::make_shared<QuotaFileSystem>();
+}
+
 extern "C" void quorate_register_quota_environment(const char* name) noexcept {
     // Never destroyed, because background threads may use it until the process ends.
-    static Env* const environment = NewCompositeEnv(std::make_shared<QuotaFileSystem>()).release();
+    static Env* const environment = NewCompositeEnv(quorate_quota_file_system()).release();
     ObjectLibrary::Default()->AddFactory<Env>(
         name, [](const std::string&, std::unique_ptr<Env>*, std::string*) { return environment; });
 }

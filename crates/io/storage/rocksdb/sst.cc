@@ -1,6 +1,7 @@
 // The operations on SST files that RocksDB's C interface lacks. sst.rs wraps them.
 
 #include <rocksdb/cache.h>
+#include <rocksdb/env.h>
 #include <rocksdb/filter_policy.h>
 #include <rocksdb/sst_file_reader.h>
 #include <rocksdb/table.h>
@@ -62,13 +63,14 @@ private:
 };
 
 // A reader has a cache of its own, so a cached block cannot hide a corrupt one.
-Options reader_options(bool reads_filter) {
+Options reader_options(Env* environment, bool reads_filter) {
     BlockBasedTableOptions table;
     table.block_cache = NewLRUCache(1 << 20, 0);
     if (reads_filter) {
         table.filter_policy.reset(NewBloomFilterPolicy(10));
     }
     Options options;
+    options.env = environment ? environment : Env::Default();
     options.table_factory.reset(NewBlockBasedTableFactory(table));
     return options;
 }
@@ -92,8 +94,9 @@ extern "C" void quorate_register_collector(CollectorCallbacks callbacks) noexcep
         });
 }
 
-extern "C" bool quorate_read_property(const char* path, const char* name, Output output, void* buffer) noexcept {
-    SstFileReader reader(reader_options(false));
+extern "C" bool quorate_read_property(const char* path, Env* environment, const char* name, Output output,
+                                      void* buffer) noexcept {
+    SstFileReader reader(reader_options(environment, false));
     const Status status = reader.Open(path);
     if (status.ok()) {
         const auto properties = reader.GetTableProperties();
@@ -105,9 +108,9 @@ extern "C" bool quorate_read_property(const char* path, const char* name, Output
     return report(status, output, buffer);
 }
 
-extern "C" bool quorate_verify_file(const char* path, Output output, void* buffer) noexcept {
+extern "C" bool quorate_verify_file(const char* path, Env* environment, Output output, void* buffer) noexcept {
     // VerifyChecksum skips the partitions of the filter, but opening reads them.
-    SstFileReader reader(reader_options(true));
+    SstFileReader reader(reader_options(environment, true));
     const Status status = reader.Open(path);
     return report(status.ok() ? reader.VerifyChecksum() : status, output, buffer);
 }

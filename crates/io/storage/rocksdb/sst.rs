@@ -1,5 +1,6 @@
 //! Safe wrappers for `sst.cc`: custom properties of SST files, and the verification of one file.
 
+use crate::encryption::Environment;
 use std::ffi::{CStr, CString, c_char, c_void};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -31,11 +32,17 @@ unsafe extern "C" {
     fn quorate_register_collector(callbacks: CollectorCallbacks);
     fn quorate_read_property(
         path: *const c_char,
+        environment: Option<Environment>,
         name: *const c_char,
         output: Output,
         buffer: *mut c_void,
     ) -> bool;
-    fn quorate_verify_file(path: *const c_char, output: Output, buffer: *mut c_void) -> bool;
+    fn quorate_verify_file(
+        path: *const c_char,
+        environment: Option<Environment>,
+        output: Output,
+        buffer: *mut c_void,
+    ) -> bool;
 }
 
 /// Makes a collector available under its name in the option `table_properties_collectors`.
@@ -51,19 +58,24 @@ pub fn register<C: Collector>() {
     unsafe { quorate_register_collector(callbacks) }
 }
 
-/// Returns a property of a file, which is empty if the file lacks it, or RocksDB's error message.
-pub fn read_property(path: &Path, name: &CStr) -> Result<Vec<u8>, String> {
+/// Returns a property of a file, which is empty if the file lacks it, or RocksDB's error message. An encrypted
+/// file needs its environment.
+pub fn read_property(
+    path: &Path,
+    environment: Option<Environment>,
+    name: &CStr,
+) -> Result<Vec<u8>, String> {
     // SAFETY: the strings outlive the call, and the buffer is the vector that `append` expects.
     call(path, |path, buffer| unsafe {
-        quorate_read_property(path, name.as_ptr(), append, buffer)
+        quorate_read_property(path, environment, name.as_ptr(), append, buffer)
     })
 }
 
 /// Checks the checksums of all blocks of a file. Fails with RocksDB's error message.
-pub fn verify(path: &Path) -> Result<(), String> {
+pub fn verify(path: &Path, environment: Option<Environment>) -> Result<(), String> {
     // SAFETY: as in `read_property`.
     call(path, |path, buffer| unsafe {
-        quorate_verify_file(path, append, buffer)
+        quorate_verify_file(path, environment, append, buffer)
     })
     .map(drop)
 }

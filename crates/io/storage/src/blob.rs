@@ -6,8 +6,13 @@
 //! ```text
 //! file = bytes · crc32(bytes) (4, big endian)
 //! ```
+//!
+//! With a node key, the bytes are sealed. The checksum covers the ciphertext, so it still tells corruption from a file of
+//! another node.
 
 use crate::error::ChecksumMismatch;
+use quorate_encryption::NodeKey;
+use std::borrow::Cow;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -19,12 +24,15 @@ use tokio::sync::oneshot;
 #[derive(Debug, Clone)]
 pub struct BlobStore {
     directory: PathBuf,
+    key: Option<NodeKey>,
     writes: mpsc::Sender<BlobWrite>,
 }
 
 #[derive(Debug)]
 struct BlobWrite {
     path: PathBuf,
+    name: String,
+    key: Option<NodeKey>,
     bytes: Vec<u8>,
     done: oneshot::Sender<io::Result<()>>,
 }
@@ -41,20 +49,31 @@ impl BlobStore {
             .name("blobs".to_owned())
             .spawn(move || {
                 for write in queue {
-                    let written = write_checked(&write.path, &write.bytes);
+                    let stored = seal(write.key.as_ref(), &write.name, &write.bytes);
+                    let written = write_checked(&write.path, &stored);
                     // Sending fails only if the caller has stopped waiting.
                     let _ = write.done.send(written);
                 }
             })?;
-        Ok(Self { directory, writes })
+        Ok(Self {
+            directory,
+            key: None,
+            writes,
+        })
+    }
+
+    /// Returns a handle whose blobs are sealed with `key`, or are plain without one.
+    #[must_use]
+    pub fn with_key(self, key: Option<NodeKey>) -> Self {
+        Self { key, ..self }
     }
 
     /// Reads a blob; `None` when it was never written.
     ///
     /// # Errors
-    /// Returns `InvalidData` if the checksum does not match, or the I/O error.
+    /// Returns `InvalidData` if the checksum or the key does not match, or the I/O error.
     pub fn load(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        read_checked(&self.path(name)?)
+        read_sealed(&self.path(name)?, self.key.as_ref(), name)
     }
 
     /// Replaces a blob, atomically and durably. Writes are done in the order of the calls.
@@ -65,7 +84,13 @@ impl BlobStore {
     ) -> impl Future<Output = io::Result<()>> + Send + use<> {
         let (done, answer) = oneshot::channel();
         let queued = self.path(name).and_then(|path| {
-            let write = BlobWrite { path, bytes, done };
+            let write = BlobWrite {
+                path,
+                name: name.to_owned(),
+                key: self.key.clone(),
+                bytes,
+                done,
+            };
             self.writes
                 .send(write)
                 .map_err(|_| io::Error::other("the thread that writes state files has stopped"))
@@ -124,6 +149,28 @@ pub(crate) fn read_checked(path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
+/// Returns the bytes to store for `value`, which are sealed under `name` if there is a key.
+pub(crate) fn seal<'a>(key: Option<&NodeKey>, name: &str, value: &'a [u8]) -> Cow<'a, [u8]> {
+    key.map_or(Cow::Borrowed(value), |key| {
+        Cow::Owned(key.seal(name, value))
+    })
+}
+
+/// Like [`read_checked`], for a file that holds the result of [`seal`].
+pub(crate) fn read_sealed(
+    path: &Path,
+    key: Option<&NodeKey>,
+    name: &str,
+) -> io::Result<Option<Vec<u8>>> {
+    match (read_checked(path)?, key) {
+        (Some(sealed), Some(key)) => key.open(name, &sealed).map(Some).ok_or_else(|| {
+            let message = format!("{} was not encrypted with this node's key", path.display());
+            io::Error::new(io::ErrorKind::InvalidData, message)
+        }),
+        (stored, _) => Ok(stored),
+    }
+}
+
 /// Makes a directory's entries durable.
 pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
@@ -162,6 +209,28 @@ mod tests {
         let error = store.load("log").unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         assert!(crate::error::is_disk_fault(&error));
+    }
+
+    #[test]
+    fn sealed_blob_opens_only_with_its_key_and_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let plain = BlobStore::open(directory.path()).unwrap();
+        let store = plain.clone().with_key(Some(NodeKey::generate()));
+        block_on(store.persist("log", vec![7; 100])).unwrap();
+        assert_eq!(store.load("log").unwrap(), Some(vec![7; 100]));
+        assert_eq!(store.load("absent").unwrap(), None);
+        let stored = plain.load("log").unwrap().unwrap();
+        assert!(!stored.windows(8).any(|run| run == [7; 8]));
+
+        block_on(plain.persist("copy", stored)).unwrap();
+        let other = plain.with_key(Some(NodeKey::generate()));
+        for error in [
+            store.load("copy").unwrap_err(),
+            other.load("log").unwrap_err(),
+        ] {
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+            assert!(!crate::error::is_disk_fault(&error));
+        }
     }
 
     #[test]

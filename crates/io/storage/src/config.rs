@@ -1,6 +1,7 @@
 //! The storage engine's settings, and the layout of its directory.
 
 use quorate_commitlog::LogConfig;
+use quorate_encryption::NodeKey;
 use quorate_types::ProtocolBug;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,6 +14,8 @@ pub use quorate_commitlog::{CorruptionPolicy, SyncMode};
 pub struct EngineConfig {
     /// The engine's own directory; created when absent.
     pub directory: PathBuf,
+    /// The key that encrypts the files. It must be the same whenever the directory is opened.
+    pub key: Option<NodeKey>,
     /// The commit log.
     pub log: LogSettings,
     /// Memory of RocksDB.
@@ -89,6 +92,7 @@ impl EngineConfig {
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self {
             directory: directory.into(),
+            key: None,
             log: LogSettings {
                 sync_mode: SyncMode::Group,
                 segment_bytes: 32 << 20,
@@ -137,6 +141,7 @@ impl EngineConfig {
         let mut config = LogConfig::new(self.directory.join("commitlog"));
         config.segment_bytes = self.log.segment_bytes;
         config.preallocates = self.preallocates;
+        config.key.clone_from(&self.key);
         config.sync_mode = self.log.sync_mode;
         if self.is_injected(ProtocolBug::AckBeforeSync) {
             config.sync_mode = SyncMode::Periodic {

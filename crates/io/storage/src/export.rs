@@ -9,6 +9,7 @@ use crate::error;
 use crate::index_set::Family;
 use crate::rocks::export_options;
 use crate::snapshot_catalog::{Scratch, delete, file_names};
+use quorate_encryption::NodeKey;
 use quorate_engine::EngineError;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
@@ -47,12 +48,13 @@ pub(crate) fn write(
     family: &Family<'_>,
     scratch: &Scratch,
     directory: &Path,
+    key: Option<&NodeKey>,
 ) -> Result<u64, EngineError> {
     let failed = |error| error::rocksdb("export", &error);
     let files = link_files(db, family, scratch).map_err(failed)?;
     let bytes = files.get_files().iter().map(|file| file.size as u64).sum();
     if bytes > 0 {
-        let mut options = export_options();
+        let mut options = export_options(key);
         options.create_if_missing(true);
         let export = DB::open(&options, directory).map_err(failed)?;
         adopt_files(&export, FAMILY, &options, &files).map_err(failed)?;
@@ -70,6 +72,7 @@ pub(crate) fn open_copy(
     bytes: u64,
     scratch: &Scratch,
     reads_all: bool,
+    key: Option<&NodeKey>,
 ) -> Result<DB, EngineError> {
     let copy = scratch.join("copy");
     fs::create_dir(&copy).map_err(|error| error::io("create", &copy, &error))?;
@@ -90,8 +93,8 @@ pub(crate) fn open_copy(
         unreadable(&error.as_ref().replace(&*copy.to_string_lossy(), &original))
     };
     let families =
-        ["default", FAMILY].map(|name| ColumnFamilyDescriptor::new(name, export_options()));
-    let db = DB::open_cf_descriptors(&export_options(), &copy, families).map_err(failed)?;
+        ["default", FAMILY].map(|name| ColumnFamilyDescriptor::new(name, export_options(key)));
+    let db = DB::open_cf_descriptors(&export_options(key), &copy, families).map_err(failed)?;
     // RocksDB treats a truncated MANIFEST as an interrupted write, and opens an earlier state.
     let files = db.live_files().map_err(failed)?;
     if files.iter().map(|file| file.size as u64).sum::<u64>() != bytes {

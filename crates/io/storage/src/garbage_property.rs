@@ -1,7 +1,8 @@
 //! Stores garbage statistics in each SST file that a flush, a compaction or an ingestion writes.
 
+use crate::encrypted_env;
+use quorate_encryption::NodeKey;
 use quorate_engine::{GarbageSummary, Samples, SummaryBuilder};
-
 use rust_librocksdb_sys::sst::{self, Collector};
 use std::ffi::CStr;
 use std::path::Path;
@@ -23,6 +24,10 @@ impl Collector for SummaryCollector {
 }
 
 /// Reads the statistics of a file, if it has any. Fails with RocksDB's message.
-pub(crate) fn read(path: &Path) -> Result<Option<(GarbageSummary, Samples)>, String> {
-    sst::read_property(path, SummaryCollector::NAME).map(|bytes| GarbageSummary::decode(&bytes))
+pub(crate) fn read(
+    path: &Path,
+    key: Option<&NodeKey>,
+) -> Result<Option<(GarbageSummary, Samples)>, String> {
+    sst::read_property(path, encrypted_env::of(key), SummaryCollector::NAME)
+        .map(|bytes| GarbageSummary::decode(&bytes))
 }

@@ -1,7 +1,8 @@
 //! The engine's health: the failures and shortages that determine whether writes are accepted.
 
-use crate::error;
 use crate::ownership::has_name;
+use crate::{encrypted_env, error};
+use quorate_encryption::NodeKey;
 use quorate_engine::{DiskAdmission, EngineError, FLUSHES_BEHIND, MEMORY_LOW};
 use quorate_types::TableId;
 use quorate_types::sync::lock;
@@ -174,12 +175,20 @@ impl CorruptFiles {
 
     /// Attributes an error that names no SST file to those that cannot be opened, and returns whether there are any.
     /// RocksDB parses a file's properties before it verifies their checksum, and the parser does not know the name.
-    pub(crate) fn report_unnamed(&self, message: &str, directory: &Path) -> bool {
+    pub(crate) fn report_unnamed(
+        &self,
+        message: &str,
+        directory: &Path,
+        key: Option<&NodeKey>,
+    ) -> bool {
         // RocksDB appends a sentence that blames the manifest.
         let message = message.split("  The file ").next().unwrap_or(message);
+        let environment = encrypted_env::of(key);
         let mut reports = lock(&self.reports);
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-            if has_name(&entry.path(), &["#.sst"]) && FileKeys::open(&entry.path()).is_none() {
+            if has_name(&entry.path(), &["#.sst"])
+                && FileKeys::open(&entry.path(), environment).is_none()
+            {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 reports.insert(
                     name,

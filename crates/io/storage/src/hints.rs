@@ -103,6 +103,7 @@ impl Hints {
         }
         let mut worker = HintWorker::open(
             directory.clone(),
+            config.key.clone(),
             config.hints.file_bytes_max,
             Arc::clone(&summaries),
             Arc::clone(&queued_bytes),

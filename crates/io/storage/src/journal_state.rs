@@ -4,14 +4,16 @@
 mod buffer;
 mod file;
 mod manifest;
+mod storage;
 
 pub(crate) use buffer::TableJournal;
 pub(crate) use file::JournalFile;
 pub(crate) use manifest::{Manifest, Saved};
 
-use crate::blob::{sync_directory, write_checked};
+use crate::blob::{seal, sync_directory, write_checked};
 use crate::health::Health;
 use quorate_commitlog::LogPosition;
+use quorate_encryption::NodeKey;
 use quorate_engine::EngineError;
 use quorate_types::sync::lock;
 use quorate_types::{TableId, TokenRange};
@@ -30,6 +32,8 @@ const CLEARED_RANGES_MAX: usize = 8_192;
 #[derive(Debug)]
 pub(crate) struct Journals {
     pub(crate) directory: PathBuf,
+    /// The key that encrypts the files, and seals the manifest, whose ranges can be single tokens.
+    pub(crate) key: Option<NodeKey>,
     health: Arc<Health>,
     /// Locked before any buffer, and never while its holder waits for the writer thread.
     pub(crate) manifest: Mutex<Manifest>,
@@ -46,9 +50,10 @@ pub(crate) fn random_id() -> u64 {
 }
 
 impl Journals {
-    pub(crate) fn new(directory: PathBuf, health: &Arc<Health>) -> Arc<Self> {
+    pub(crate) fn new(directory: PathBuf, key: Option<NodeKey>, health: &Arc<Health>) -> Arc<Self> {
         Arc::new(Self {
             directory,
+            key,
             health: Arc::clone(health),
             manifest: Mutex::default(),
             needed_segment: AtomicU64::new(u64::MAX),
@@ -73,8 +78,10 @@ impl Journals {
     pub(crate) fn persist(&self, manifest: &mut Manifest) {
         let path = self.directory.join(MANIFEST);
         if !manifest.tables.is_empty() {
-            let written = fs::create_dir_all(&self.directory)
-                .and_then(|()| write_checked(&path, &manifest.encode()));
+            let encoded = manifest.encode();
+            let stored = seal(self.key.as_ref(), MANIFEST, &encoded);
+            let written =
+                fs::create_dir_all(&self.directory).and_then(|()| write_checked(&path, &stored));
             match written {
                 Ok(()) => return self.needed_segment.store(manifest.needed_segment, SeqCst),
                 Err(error) => {

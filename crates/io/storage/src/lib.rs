@@ -3,7 +3,8 @@
 //! This crate stores the rows of one node. It makes writes durable and visible (`apply`), executes reads (`read`), runs
 //! tombstone GC, which is called a sweep (`sweep`), and recovers after a crash (`open`). It also stores the hints for
 //! other nodes (`hints`) and the node's small durable files ([`BlobStore`]).
-//! `snapshot` exports tables, and `bulk` adds whole files to them.
+//! `snapshot` exports tables, and `bulk` adds whole files to them. With a [`node_key`], every file that can hold a
+//! row, a key or a token is encrypted.
 //!
 //! It is the only crate that uses RocksDB, and it does not depend on clusters, consistency levels or CQL.
 //! `quorate_data::reconcile` merges row versions, and `quorate_commitlog` makes records durable.
@@ -34,6 +35,7 @@ mod damage;
 mod deferred_exports;
 mod dirty;
 mod dropping;
+mod encrypted_env;
 mod engine;
 mod error;
 mod export;
@@ -56,6 +58,7 @@ mod measurement;
 mod memtable_filters;
 mod merge_property;
 mod merge_watch;
+pub mod node_key;
 mod non_row_tokens;
 mod open;
 mod operands;

@@ -37,6 +37,7 @@ use quorate_commitlog::{
     CommitLog, LogCorruption, LogError, LogPosition, Replay, ReplayRecord, TornTail,
 };
 use quorate_data::{EncodedMutation, Mutation};
+use quorate_encryption::NodeKey;
 use quorate_engine::{EngineError, LogFault, LogRecord, SnapshotRequest};
 use quorate_types::TableId;
 use rocksdb::{DB, Options, WriteBatch, WriteOptions};
@@ -234,14 +235,17 @@ fn open_rocksdb(
     options.set_compaction_service(FileRemover);
     rocks_log::install(&mut options, &path);
     options.set_max_open_files(config.table_files_max);
-    options.add_event_listener(BackgroundListener(Arc::clone(&health)));
+    options.add_event_listener(BackgroundListener {
+        health: Arc::clone(&health),
+        key: config.key.clone(),
+    });
     options.add_event_listener(FlushListener(Arc::clone(&shared.flushes)));
-    let db = open_database(options, &path, &families, &health)
+    let db = open_database(options, &path, &families, &health, config.key.as_ref())
         .map_err(|error| error::rocksdb("open RocksDB", &error))?;
     let state = State {
         skip_memory: SkipMemory::new(&config.memory),
         replay_floors: ReplayFloors::load(config.replay_floors_file()),
-        journals: Journals::new(config.journal_directory(), &health),
+        journals: Journals::new(config.journal_directory(), config.key.clone(), &health),
         log_hold: LogHold::new(config.log.is_held.then_some(0)),
         outbox_allowance: Allowance::new(
             (config.memory.write_buffer_bytes / 4).min(RECENT_CHANGES_BYTES_MAX),
@@ -308,6 +312,7 @@ fn open_database(
     path: &Path,
     families: &[(String, Options)],
     health: &Health,
+    key: Option<&NodeKey>,
 ) -> Result<DB, rocksdb::Error> {
     let open = |options: &Options| DB::open_cf_with_opts(options, path, families.iter().cloned());
     open(&options).or_else(|error| {
@@ -317,7 +322,7 @@ fn open_database(
             Some(name) => path.join(name).exists() && files.report(message),
             None => {
                 error.kind() == rocksdb::ErrorKind::Corruption
-                    && files.report_unnamed(message, path)
+                    && files.report_unnamed(message, path, key)
             }
         };
         if !is_file_corrupt {

@@ -30,6 +30,7 @@ pub const BLOBS: &[&str] = &[
     "metadata-log",
     "metadata-state",
     "movement",
+    "node-key",
     "outcomes",
     "peer-progress",
     "promises",

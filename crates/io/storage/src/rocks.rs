@@ -20,10 +20,11 @@ use crate::merge_property::MergeTokenCollector;
 use crate::merge_watch::note_merge;
 use crate::non_row_tokens::PartCollector;
 use crate::table::{AllVersions, Table, table_of_family};
-use crate::{EngineConfig, Space, token_list};
+use crate::{EngineConfig, Space, encrypted_env, token_list};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogPosition;
 use quorate_data::reconcile::{Versions, merge_or_quarantine};
+use quorate_encryption::NodeKey;
 use quorate_engine::EngineError;
 use quorate_types::TableId;
 use quorate_types::sync::lock;
@@ -75,6 +76,7 @@ pub(crate) type RecentFlushes = Arc<Mutex<BTreeMap<TableId, Flushed>>>;
 /// The resources that all column families share.
 pub(crate) struct Shared {
     pub(crate) flushes: RecentFlushes,
+    key: Option<NodeKey>,
     cache: Cache,
     files: SstFileManager,
     write_buffers: WriteBufferManager,
@@ -97,6 +99,7 @@ impl Shared {
         files.set_compaction_buffer_size(SPACE_LIMIT_OFFSET_BYTES);
         Self {
             flushes: RecentFlushes::default(),
+            key: config.key.clone(),
             files,
             cache: Cache::new_hyper_clock_cache(memory.block_cache_bytes, 0),
             write_buffers: WriteBufferManager::new_write_buffer_manager(
@@ -146,7 +149,7 @@ impl Shared {
 
     /// Options of the database itself.
     pub(crate) fn database_options(&self) -> Options {
-        let mut options = base_options();
+        let mut options = encrypted_env::select(base_options(), self.key.as_ref());
         options.create_if_missing(true);
         options.set_write_buffer_manager(&self.write_buffers);
         options.set_sst_file_manager(&self.files);
@@ -175,7 +178,8 @@ impl Shared {
 
     /// Options of a table's column family.
     pub(crate) fn family_options(&self, schema: Option<&TableSchema>) -> Options {
-        let mut options = self.table_options(schema);
+        // A column family uses the environment of its database.
+        let mut options = self.table_options(live_options(), schema);
         // Compact runs of deletions. In an index that is used as a queue, every seek would step over them.
         options.add_compact_on_deletion_collector_factory(32_768, 16_384, 0.0);
         // Zstandard level 1 instead of 3 makes compaction cheaper. The other arguments are the defaults.
@@ -183,9 +187,8 @@ impl Shared {
         options
     }
 
-    /// The options that a column family shares with the files that are built for it.
-    fn table_options(&self, schema: Option<&TableSchema>) -> Options {
-        let mut options = live_options();
+    /// Adds the options that a column family shares with the files that are built for it.
+    fn table_options(&self, mut options: Options, schema: Option<&TableSchema>) -> Options {
         options.set_merge_operator(MERGE_OPERATOR, merge_full, merge_partial);
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
         options.set_write_buffer_size(self.memtable_bytes);
@@ -211,7 +214,8 @@ impl Shared {
         schema: Option<&TableSchema>,
         is_compressible: bool,
     ) -> Options {
-        let mut options = self.table_options(schema);
+        let base = encrypted_env::select(live_options(), self.key.as_ref());
+        let mut options = self.table_options(base, schema);
         options.set_bottommost_compression_type(compression(schema).0);
         if !is_compressible {
             // For LZ4, a negative level is the stride of the search for matches. The other arguments are the defaults.
@@ -307,8 +311,8 @@ fn memtable_bytes(limit: usize) -> usize {
 
 /// Returns the options of an export's database and column family. It never compacts, and has no block cache that could
 /// hide a corrupt file.
-pub(crate) fn export_options() -> Options {
-    let mut options = collecting_options();
+pub(crate) fn export_options(key: Option<&NodeKey>) -> Options {
+    let mut options = encrypted_env::select(collecting_options(), key);
     options.set_merge_operator(MERGE_OPERATOR, merge_full, merge_partial);
     options.set_disable_auto_compactions(true);
     options.set_compression_type(DBCompressionType::None);
@@ -389,12 +393,15 @@ fn merge(existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
 
 /// Listens for flush and compaction events. Most background errors make RocksDB reject writes until it is reopened, but
 /// a full disk is recoverable.
-pub(crate) struct BackgroundListener(pub(crate) Arc<Health>);
+pub(crate) struct BackgroundListener {
+    pub(crate) health: Arc<Health>,
+    pub(crate) key: Option<NodeKey>,
+}
 
 impl EventListener for BackgroundListener {
     fn on_flush_completed(&self, job: &FlushJobInfo) {
         if let Some(path) = job.file_path() {
-            token_list::write(&path);
+            token_list::write(&path, self.key.as_ref());
         }
     }
 
@@ -408,7 +415,7 @@ impl EventListener for BackgroundListener {
             && job.output_file_count() == 1
             && let Some(path) = job.output_file_at(0)
         {
-            token_list::write(path);
+            token_list::write(path, self.key.as_ref());
         }
         // The other kinds mean that the compaction was cancelled.
         if let Err(error) = job.status()
@@ -416,7 +423,7 @@ impl EventListener for BackgroundListener {
             && let Some(family) = job.cf_name()
             && let Some(table) = table_of_family(&String::from_utf8_lossy(&family))
         {
-            lock(&self.0.compaction_failures)
+            lock(&self.health.compaction_failures)
                 .insert(table, crate::error::rocksdb("compact", &error));
         }
     }
@@ -429,14 +436,14 @@ impl EventListener for BackgroundListener {
             reason,
             DBBackgroundErrorReason::KCompaction | DBBackgroundErrorReason::KAsyncFileOpen
         );
-        if is_harmless && self.0.corrupt_files.report(error.as_ref()) {
+        if is_harmless && self.health.corrupt_files.report(error.as_ref()) {
             // The operation has changed nothing, so writes can continue.
             status.reset();
         } else if status.severity() >= StatusSeverity::KFatalError {
             let reason = format!("RocksDB failed in the background: {error}");
-            self.0.poison(&EngineError::Poisoned(reason));
+            self.health.poison(&EngineError::Poisoned(reason));
         } else if status.severity() == StatusSeverity::KHardError && is_disk_full(error) {
-            self.0.rocksdb_failed("flush", error);
+            self.health.rocksdb_failed("flush", error);
         }
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! RocksDB's own logger keeps the options of every column family that was ever created in memory, and repeats them at
 //! the start of each file. After a few hundred dropped tables they fill the file, so that every message rewrites it.
+//!
+//! The file is never encrypted, so the keys that some messages quote are removed.
 
 use quorate_types::sync::lock;
 use rocksdb::{LogLevel, Options};
@@ -12,6 +14,8 @@ use std::sync::Mutex;
 use std::time::SystemTime;
 
 const FILE_BYTES_MAX: u64 = 4 << 20;
+/// The hexadecimal digits of a token, with which every storage key of a row or an index entry begins.
+const KEY_DIGITS_MIN: usize = 16;
 
 /// Makes the database that is opened with `options` log to `directory`.
 pub(crate) fn install(options: &mut Options, directory: &Path) {
@@ -28,10 +32,27 @@ pub(crate) fn install(options: &mut Options, directory: &Path) {
             .elapsed()
             .unwrap_or_default()
             .as_secs_f64();
-        let line = format!("{secs:.6} {level:?} {message}\n");
+        let line = format!("{secs:.6} {level:?} {}\n", without_keys(message));
         // The engine reports a full or failed disk when its own writes fail.
         drop(lock(&log).append(&line));
     });
+}
+
+/// Removes keys, which RocksDB prints in uppercase hexadecimal after a quotation mark. It cuts off long messages, so the
+/// closing mark may be missing.
+fn without_keys(message: &str) -> String {
+    let mut pieces = message.split_inclusive('\'');
+    let mut kept = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let rest = piece.trim_start_matches(|digit: char| matches!(digit, '0'..='9' | 'A'..='F'));
+        if piece.len() - rest.len() >= KEY_DIGITS_MIN {
+            kept.push_str("(key)");
+            kept.push_str(rest);
+        } else {
+            kept.push_str(piece);
+        }
+    }
+    kept
 }
 
 struct RollingFile {
@@ -81,6 +102,16 @@ impl RollingFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quoted_keys_are_removed_even_from_a_message_that_is_cut_off() {
+        assert_eq!(
+            without_keys("from '80000000000000014061' seq:7, type:1 .. '80000000000000024062"),
+            "from '(key)' seq:7, type:1 .. '(key)"
+        );
+        let ordinary = r#"can't flush 'default' at '00': {"time_micros": 1767225600000000}"#;
+        assert_eq!(without_keys(ordinary), ordinary);
+    }
 
     #[test]
     fn two_files_hold_the_newest_lines_across_restarts() {

@@ -175,7 +175,13 @@ fn export_table(
     let directory = state.snapshots.export_directory(request.epoch, id);
     let scratch = state.snapshots.scratch()?;
     without_stalls(state, &table, &family, || {
-        export::write(&state.db, &family, &scratch, &directory)
+        export::write(
+            &state.db,
+            &family,
+            &scratch,
+            &directory,
+            state.config.key.as_ref(),
+        )
     })
     .inspect_err(|_| delete(&directory))
 }

@@ -2,11 +2,15 @@
 //!
 //! Such a file spans its table, so each of its few blocks spans a large part of it. The list tells which partitions a bad block held. It is
 //! written without a sync and any failure is ignored, because without it the node only fetches more.
+//!
+//! A token is a hash that is easy to invert for a short key, so an encrypted node seals its lists.
 
-use crate::blob::read_checked;
+use crate::blob::{read_sealed, seal};
 use crate::damage::prefix_of;
+use crate::encrypted_env;
 use crate::keys::ENTRIES_START;
 use crate::ownership::has_name;
+use quorate_encryption::NodeKey;
 use rust_librocksdb_sys::file_keys::FileKeys;
 use std::ffi::OsStr;
 use std::fs;
@@ -19,22 +23,23 @@ const EXTENSION: &str = "tokens";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Writes the list of the SST file at `path`, if it is small.
-pub(crate) fn write(path: &[u8]) {
+pub(crate) fn write(path: &[u8], node_key: Option<&NodeKey>) {
     let path = Path::new(OsStr::from_bytes(path));
-    if let Some(bytes) = encode(path)
+    if let Some(bytes) = encode(path, node_key)
         && let Err(error) = fs::write(path.with_extension(EXTENSION), bytes)
     {
         tracing::debug!(%error, "failed to list the tokens of a file");
     }
 }
 
-fn encode(path: &Path) -> Option<Vec<u8>> {
-    let size = fs::metadata(path).ok()?.len();
+fn encode(path: &Path, node_key: Option<&NodeKey>) -> Option<Vec<u8>> {
+    let size = encrypted_env::content_bytes(fs::metadata(path).ok()?.len(), node_key);
     if size > FILE_BYTES_MAX {
         return None;
     }
     // A range deletion affects keys that are not listed.
-    let mut keys = FileKeys::open(path).filter(|keys| !keys.has_range_deletions())?;
+    let mut keys = FileKeys::open(path, encrypted_env::of(node_key))
+        .filter(|keys| !keys.has_range_deletions())?;
     let (mut bytes, mut last) = (size.to_be_bytes().to_vec(), None);
     keys.seek(&ENTRIES_START);
     while let Some((key, _)) = keys.next_key() {
@@ -43,13 +48,19 @@ fn encode(path: &Path) -> Option<Vec<u8>> {
             bytes.extend_from_slice(&prefix.to_be_bytes());
         }
     }
-    bytes.extend_from_slice(&crc32fast::hash(&bytes).to_be_bytes());
-    (last.is_some() && !keys.has_failed()).then_some(bytes)
+    let stored = seal(node_key, EXTENSION, &bytes);
+    let checksum = crc32fast::hash(&stored).to_be_bytes();
+    (last.is_some() && !keys.has_failed()).then(|| [&*stored, checksum.as_slice()].concat())
 }
 
 /// Returns the sorted key prefixes of an SST file, if it has a list that matches its size and its last prefix.
-pub(crate) fn read(path: &Path, size: u64, last: u64) -> Option<Vec<u64>> {
-    let bytes = read_checked(&path.with_extension(EXTENSION)).ok()??;
+pub(crate) fn read(
+    path: &Path,
+    node_key: Option<&NodeKey>,
+    size: u64,
+    last: u64,
+) -> Option<Vec<u64>> {
+    let bytes = read_sealed(&path.with_extension(EXTENSION), node_key, EXTENSION).ok()??;
     let (listed_size, prefixes) = bytes.as_chunks::<8>().0.split_first()?;
     let prefixes: Vec<u64> = prefixes.iter().copied().map(u64::from_be_bytes).collect();
     (u64::from_be_bytes(*listed_size) == size && prefixes.last() == Some(&last)).then_some(prefixes)

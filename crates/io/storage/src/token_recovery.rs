@@ -1,5 +1,6 @@
 //! Rebuilds each table's `non_row_tokens` and merge tokens at startup, from the properties of its SST files.
 
+use crate::encrypted_env;
 use crate::merge_property::MergeTokenCollector;
 use crate::non_row_tokens::{NonRowTokens, PartCollector};
 use crate::state::State;
@@ -53,6 +54,7 @@ impl Loader<'_> {
         name: &CStr,
         mut include: impl FnMut(&[u8]) -> bool,
     ) -> Option<()> {
+        let environment = encrypted_env::of(self.state.config.key.as_ref());
         let mut seen = BTreeSet::new();
         'listing: loop {
             let mut unseen = files::list(self.state, table).ok()?;
@@ -63,7 +65,7 @@ impl Loader<'_> {
             for file in unseen {
                 self.files_left -= 1;
                 let path = file.path(self.state);
-                match sst::read_property(&path, name) {
+                match sst::read_property(&path, environment, name) {
                     Ok(property) => include(&property).then_some(())?,
                     // A compaction has replaced the file.
                     Err(_) if !path.exists() => continue 'listing,

@@ -257,8 +257,8 @@ mod tests {
         let (catalogue, _) = catalogue.split_once("\n}").unwrap();
         let files = catalogue.split(" = ").skip(1);
         let mut names: Vec<&str> = files.filter_map(|file| file.split('"').nth(1)).collect();
-        // The server reads this one before a node exists.
-        names.push("host-id");
+        // The server reads these before a node exists.
+        names.extend(["host-id", "node-key"]);
         names.sort_unstable();
         assert_eq!(names, quorate_storage::ownership::BLOBS);
     }

@@ -55,6 +55,7 @@ pub(crate) fn import(
         bytes,
         &scratch,
         !is_for_backup,
+        state.config.key.as_ref(),
     ) {
         // The snapshot was deleted meanwhile.
         Err(_) if snapshots.export_bytes(snapshot, source) == Ok(None) => return Ok(false),

@@ -10,7 +10,7 @@ use crate::index_set::Family;
 use crate::keys::ENTRIES_START;
 use crate::state::State;
 use crate::table::Table;
-use crate::{Space, error, token_list};
+use crate::{Space, encrypted_env, error, token_list};
 use quorate_commitlog::LogWriter;
 use quorate_engine::{DiskAdmission, EngineError};
 use rocksdb::{LiveFile, Range, ReadOptions, WriteBatch};
@@ -85,9 +85,9 @@ impl Salvage<'_> {
             )));
         };
         let bounds = prefix_of(first)..=prefix_of(last);
-        let Some(mut keys) =
-            FileKeys::open(&self.state.config.rocksdb_directory().join(&file.name))
-        else {
+        let path = self.state.config.rocksdb_directory().join(&file.name);
+        let environment = encrypted_env::of(self.state.config.key.as_ref());
+        let Some(mut keys) = FileKeys::open(&path, environment) else {
             self.lost.push(bounds);
             return Ok(());
         };
@@ -126,7 +126,8 @@ impl Salvage<'_> {
         let spans = mem::take(&mut self.lost);
         let path = self.state.config.rocksdb_directory().join(&file.name);
         let last = file.end_key.as_deref().map_or(0, prefix_of);
-        let Some(prefixes) = token_list::read(&path, file.size as u64, last) else {
+        let key = self.state.config.key.as_ref();
+        let Some(prefixes) = token_list::read(&path, key, file.size as u64, last) else {
             salvaged.to_repair.extend_from_slice(&spans);
             salvaged.lost.extend(spans);
             return;

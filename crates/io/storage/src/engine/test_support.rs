@@ -8,6 +8,7 @@ use quorate_data::{
     Cell, CellState, ColumnId, EncodedMutation, Limits, Mutation, PartitionData, ReadBudget,
     ReadCommand, ReadPurpose, ReadTarget, Row, Slice,
 };
+use quorate_encryption::NodeKey;
 use quorate_engine::prelude::*;
 use quorate_engine::{EngineError, Ingestion, SnapshotRequest};
 use quorate_types::{Epoch, NowInSeconds, TableId, TokenRange};
@@ -95,9 +96,20 @@ pub(crate) fn snapshot_request(epoch: u64, table: u128, truncated: u64) -> Snaps
     }
 }
 
+thread_local!(static IS_ENCRYPTED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
+
+/// Runs a test in which [`config`] has a node key.
+pub(crate) fn encrypted<T>(test: impl FnOnce() -> T) -> T {
+    IS_ENCRYPTED.set(true);
+    let outcome = test();
+    IS_ENCRYPTED.set(false);
+    outcome
+}
+
 /// A small engine: little memory, small segments.
 pub(crate) fn config(directory: &Path) -> EngineConfig {
     let mut config = EngineConfig::new(directory);
+    config.key = IS_ENCRYPTED.get().then_some(NodeKey::from_bytes([1; 32]));
     config.log.segment_bytes = 1 << 20;
     config.log.bytes_max = 8 << 20;
     config.memory.block_cache_bytes = 4 << 20;

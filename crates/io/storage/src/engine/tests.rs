@@ -19,6 +19,7 @@ mod corruption;
 mod crash;
 mod damage;
 mod dropping;
+mod encryption;
 mod failures;
 mod garbage;
 mod indexes;

@@ -7,6 +7,7 @@ use super::decode;
 use crate::blob::{read_checked, sync_directory, write_checked};
 use crate::{error, ownership};
 use quorate_commitlog::{RecordFileError, RecordFileReader, RecordFileWriter};
+use quorate_encryption::NodeKey;
 use quorate_engine::{EngineError, Hint, HintPosition, HintSummary};
 use quorate_types::HostId;
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ const MARK: &str = "delivered";
 
 pub(super) struct TargetFiles {
     directory: PathBuf,
+    key: Option<NodeKey>,
     /// By number, oldest first.
     files: BTreeMap<u64, FileState>,
     /// The delivery position: all hints before it have been delivered.
@@ -36,7 +38,7 @@ struct FileState {
 }
 
 impl TargetFiles {
-    pub(super) fn open(directory: PathBuf) -> Result<Self, EngineError> {
+    pub(super) fn open(directory: PathBuf, key: Option<NodeKey>) -> Result<Self, EngineError> {
         make_directory(&directory)?;
         let mut target = Self {
             mark: load_mark(&directory),
@@ -44,6 +46,7 @@ impl TargetFiles {
             writer: None,
             next_file: 1,
             directory,
+            key,
         };
         let failed = |error| error::io("list", &target.directory, &error);
         let mut numbers = Vec::new();
@@ -76,8 +79,9 @@ impl TargetFiles {
         if self.writer.is_none() {
             make_directory(&self.directory)?;
             let number = self.next_file;
-            let writer = RecordFileWriter::create(self.path(number), number)
-                .map_err(|error| failed(&error))?;
+            let writer =
+                RecordFileWriter::create_with_key(self.path(number), number, self.key.as_ref())
+                    .map_err(|error| failed(&error))?;
             self.next_file += 1;
             self.files.insert(number, FileState::default());
             self.writer = Some((number, writer));
@@ -229,7 +233,8 @@ impl TargetFiles {
         mark: HintPosition,
     ) -> Result<impl Iterator<Item = Result<(HintPosition, Hint), EngineError>> + use<>, EngineError>
     {
-        let mut reader = match RecordFileReader::open(self.path(number)) {
+        let mut reader = match RecordFileReader::open_with_key(self.path(number), self.key.as_ref())
+        {
             Ok(reader) => Some(reader),
             Err(error @ RecordFileError::Header { .. }) => {
                 tracing::error!(%error, "skipping an unreadable hint file; the replica will miss its writes until it is repaired");

@@ -165,3 +165,8 @@ fn unreadable_hints_are_deleted_and_new_ones_accepted() {
     let (engine, _) = open(dir.path(), &[]);
     assert_eq!(numbers(&block_on(engine.hints(target(1), 1)).unwrap()), [2]);
 }
+
+#[test]
+fn encrypted_hints_survive_a_crash() {
+    encrypted(hints_and_delivery_position_survive_a_crash);
+}

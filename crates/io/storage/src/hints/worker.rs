@@ -3,6 +3,7 @@
 use super::files::TargetFiles;
 use super::{HintJob, Reply, Summaries};
 use crate::error;
+use quorate_encryption::NodeKey;
 use quorate_engine::{EngineError, HintSummary};
 use quorate_types::HostId;
 use quorate_types::sync::lock;
@@ -19,6 +20,7 @@ const BATCH_MAX: usize = 1_024;
 
 pub(super) struct HintWorker {
     directory: PathBuf,
+    key: Option<NodeKey>,
     file_bytes_max: u64,
     targets: BTreeMap<HostId, TargetFiles>,
     summaries: Summaries,
@@ -32,6 +34,7 @@ impl HintWorker {
     /// Loads the existing hint files.
     pub(super) fn open(
         directory: PathBuf,
+        key: Option<NodeKey>,
         file_bytes_max: u64,
         summaries: Summaries,
         queued_bytes: Arc<AtomicUsize>,
@@ -45,10 +48,11 @@ impl HintWorker {
                 tracing::warn!(path = %entry.path().display(), "ignoring an unknown entry in the hints directory");
                 continue;
             };
-            targets.insert(target, TargetFiles::open(entry.path())?);
+            targets.insert(target, TargetFiles::open(entry.path(), key.clone())?);
         }
         let worker = Self {
             directory,
+            key,
             file_bytes_max,
             targets,
             summaries,
@@ -135,7 +139,7 @@ impl HintWorker {
             std::collections::btree_map::Entry::Occupied(known) => known.into_mut(),
             std::collections::btree_map::Entry::Vacant(new) => {
                 let path = self.directory.join(target.0.as_hyphenated().to_string());
-                new.insert(TargetFiles::open(path)?)
+                new.insert(TargetFiles::open(path, self.key.clone())?)
             }
         };
         files.append(created_millis, record, self.file_bytes_max)?;

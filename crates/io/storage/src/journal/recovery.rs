@@ -1,6 +1,6 @@
 //! Restores the journals at startup, and ends those that do not match the commit log and the tables.
 
-use crate::blob::read_checked;
+use crate::blob::read_sealed;
 use crate::journal_state::{MANIFEST, Manifest};
 use crate::state::State;
 use quorate_commitlog::LogPosition;
@@ -9,7 +9,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Loads the manifest. This must precede replay and any truncation.
 pub(crate) fn load(state: &State, first_segment: u64) {
-    let stored = read_checked(&state.journals.directory.join(MANIFEST)).unwrap_or_else(|error| {
+    let path = state.journals.directory.join(MANIFEST);
+    let stored = read_sealed(&path, state.journals.key.as_ref(), MANIFEST).unwrap_or_else(|error| {
         tracing::warn!(%error, "failed to load the change journals; the next repair and backup will read all rows");
         None
     });

@@ -1,11 +1,10 @@
 //! A journal file: blocks of records in token order, and an index that is searched on disk.
 
+use super::storage::{Reader, Writer};
 use super::{Journals, random_id};
 use bytes::{Buf, BufMut};
 use quorate_engine::journal::{ChangeSet, Record};
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::io;
 
 const BLOCK_BYTES: usize = 2 << 10;
 const INDEX_ENTRY_BYTES: u64 = 24;
@@ -35,8 +34,7 @@ impl JournalFile {
         records.sort_unstable();
         let (id, mut last) = (random_id(), 0);
         let (mut index, mut block) = (Vec::<u8>::new(), Vec::new());
-        let mut out =
-            io::BufWriter::with_capacity(64 << 10, File::create_new(journals.path_of(id))?);
+        let mut out = Writer::create(&journals.path_of(id), journals.key.as_ref())?;
         let (mut records, mut bytes) = (records.into_iter().peekable(), 0);
         while let Some(record) = records.next() {
             let next = records.peek();
@@ -53,14 +51,13 @@ impl JournalFile {
                 index.put_u32(crc32fast::hash(&block));
                 let checksum = crc32fast::hash(index.split_at(start).1);
                 index.put_u32(checksum);
-                out.write_all(&block)?;
+                out.append(&mut block)?;
                 bytes += block.len() as u32;
                 block.clear();
             }
         }
-        out.write_all(&index)?;
-        out.flush()?;
-        out.get_ref().sync_all()?;
+        out.append(&mut index)?;
+        out.sync()?;
         Ok(Self {
             id,
             last,
@@ -76,7 +73,7 @@ impl JournalFile {
         changes: &mut ChangeSet,
         since: u64,
     ) -> io::Result<()> {
-        let file = File::open(journals.path_of(self.id))?;
+        let file = Reader::open(&journals.path_of(self.id), journals.key.as_ref())?;
         let (mut low, mut high) = (0, self.blocks);
         while low < high {
             let middle = u64::midpoint(low, high);
@@ -98,14 +95,14 @@ impl JournalFile {
 
     /// Appends all records to `out`.
     pub(crate) fn read_into(&self, journals: &Journals, out: &mut Vec<u8>) -> io::Result<()> {
-        let file = File::open(journals.path_of(self.id))?;
+        let file = Reader::open(&journals.path_of(self.id), journals.key.as_ref())?;
         for number in 0..self.blocks {
             out.extend(self.block(&file, number)?.read(&file)?);
         }
         Ok(())
     }
 
-    fn block(&self, file: &File, number: u64) -> io::Result<Block> {
+    fn block(&self, file: &Reader, number: u64) -> io::Result<Block> {
         let mut entry = [0; INDEX_ENTRY_BYTES as usize];
         file.read_exact_at(&mut entry, self.bytes + number * INDEX_ENTRY_BYTES)?;
         let (mut fields, mut checksum) = entry.split_at(entry.len() - 4);
@@ -120,7 +117,7 @@ impl JournalFile {
 }
 
 impl Block {
-    fn read(&self, file: &File) -> io::Result<Vec<u8>> {
+    fn read(&self, file: &Reader) -> io::Result<Vec<u8>> {
         let mut records = vec![0; self.bytes as usize];
         file.read_exact_at(&mut records, self.offset.into())?;
         check(&records, self.checksum)?;

@@ -1,5 +1,6 @@
 //! Lists the SST files of a table, and verifies their checksums.
 
+use crate::encrypted_env;
 use crate::pacer::Pacer;
 use crate::state::State;
 use crate::table::Table;
@@ -64,6 +65,7 @@ fn token_of(key: &[u8]) -> Option<Token> {
 /// a token that its number determines, which spreads a large index over the ring.
 pub(crate) fn verify(state: &State, table: &Table, range: TokenRange) -> Result<(), EngineError> {
     let mut pacer = Pacer::new(&state.health);
+    let environment = encrypted_env::of(state.config.key.as_ref());
     let mut result = Ok(());
     for file in list(state, table)? {
         let token = file.tokens.map_or_else(
@@ -74,7 +76,7 @@ pub(crate) fn verify(state: &State, table: &Table, range: TokenRange) -> Result<
             continue;
         }
         let path = file.path(state);
-        if let Err(message) = sst::verify(&path)
+        if let Err(message) = sst::verify(&path, environment)
             && path.exists()
         {
             state.health.corrupt_files.report(&message);

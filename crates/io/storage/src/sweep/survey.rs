@@ -94,7 +94,9 @@ pub(crate) fn survey(state: &State, table: &Table) -> Result<Vec<FileGarbage>, E
         {
             probes_left -= 1;
             cached.probed_version = cache.deletions_version;
-            if let Ok(Some((summary, samples))) = garbage_property::read(&file.path(state)) {
+            if let Ok(Some((summary, samples))) =
+                garbage_property::read(&file.path(state), state.config.key.as_ref())
+            {
                 cached.shadowed = probe(&summary, &samples);
             }
             pacer.pause()?;
@@ -175,7 +177,7 @@ fn update_files(
             continue;
         }
         let path = file.path(state);
-        match garbage_property::read(&path) {
+        match garbage_property::read(&path, state.config.key.as_ref()) {
             Ok(property) => {
                 let summary = property.map(|(summary, _)| Arc::new(summary));
                 let has_deletions = summary

@@ -53,8 +53,8 @@ fn manual_lists_each_file_and_whether_the_node_starts_without_it() {
         .filter_map(|line| line.strip_prefix("| `")?.split_once('`'))
         .map(|(name, rest)| (name, rest.ends_with("| The node does not start. |")))
         .collect();
-    // The server reads the host ID before it opens the node.
-    let mut expected = vec![("host-id", true)];
+    // The server reads these two before it opens the node.
+    let mut expected = vec![("node-key", true), ("host-id", true)];
     expected.extend(
         ALL.iter()
             .map(|file| (file.name, file.if_unreadable == Fallback::RefuseToStart)),

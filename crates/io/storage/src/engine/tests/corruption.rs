@@ -83,3 +83,8 @@ fn a_manual_compaction_reports_its_failure() {
     assert!(error.contains("failed to compact: Corruption"), "{error}");
     block_on(engine.compact(table_id(2))).unwrap();
 }
+
+#[test]
+fn corrupt_encrypted_table_is_reported_and_can_be_discarded() {
+    encrypted(a_corrupt_table_is_reported_and_can_be_discarded);
+}

@@ -320,3 +320,10 @@ fn a_close_that_has_no_time_to_flush_is_clean_and_loses_nothing() {
         assert_eq!(value(&engine, table, b"k", 1).unwrap(), "logged");
     }
 }
+
+#[test]
+fn encrypted_engine_recovers_from_crashes() {
+    encrypted(acknowledged_writes_survive_a_crash);
+    encrypted(torn_tail_loses_no_acknowledged_write);
+    encrypted(crash_during_writes_loses_no_acknowledged_write);
+}

@@ -71,7 +71,10 @@ fn stop(engine: DiskEngine) -> (Pairs, Vec<LiveFile>) {
 
 fn flip(file: &LiveFile, offset: usize) {
     let path = format!("{}{}", file.directory, file.name);
-    let byte = fs::read(&path).unwrap()[offset] ^ 0x10;
+    let bytes = fs::read(&path).unwrap();
+    // RocksDB does not count the header of an encrypted file.
+    let offset = offset + bytes.len() - file.size;
+    let byte = bytes[offset] ^ 0x10;
     let file = fs::File::options().write(true).open(path).unwrap();
     file.write_all_at(&[byte], offset as u64).unwrap();
 }
@@ -507,4 +510,16 @@ fn a_file_with_unsorted_properties_is_found_although_the_error_does_not_name_it(
         assert!((1..=file.num_entries).contains(&(discard(&engine, &damaged, &before) as u64)));
         assert_eq!(engine.corrupt_tables(), []);
     }
+}
+
+#[test]
+fn damage_in_encrypted_files_is_confined() {
+    encrypted(several_blocks_in_several_levels_are_confined);
+    encrypted(a_bad_filter_index_or_footer_costs_at_most_the_span_of_its_file);
+}
+
+#[test]
+fn sealed_token_list_confines_the_damage_of_a_small_file() {
+    let lost = encrypted(|| cost_of_small_file(1_500, 5, 500, |_| {}));
+    assert!((1..=20).contains(&lost), "{lost}");
 }

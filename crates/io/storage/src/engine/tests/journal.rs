@@ -292,3 +292,28 @@ fn a_new_wide_partition_is_no_reason_for_a_scan() {
     let page = block_on(engine.changes(table_id(1), TokenRange::FULL, since));
     assert!(page.unwrap().is_some());
 }
+
+#[test]
+fn encrypted_journal_keeps_its_cursors_and_hides_its_keys() {
+    encrypted(cursors_survive_crashes_log_trimming_and_merges);
+
+    let reveals_keys = || {
+        let dir = temp_dir();
+        let engine = reopen(dir.path());
+        visit(&engine);
+        for round in 0..3 {
+            write(&engine, round * 30..round * 30 + 30);
+            flush_and_trim(&engine);
+        }
+        block_on(engine.close()).unwrap();
+        // The keys are padded with spaces.
+        files(dir.path()).any(|path| {
+            fs::read(path)
+                .unwrap()
+                .windows(16)
+                .any(|run| run == [b' '; 16])
+        })
+    };
+    assert!(reveals_keys());
+    assert!(!encrypted(reveals_keys));
+}

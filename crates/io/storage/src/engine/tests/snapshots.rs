@@ -497,3 +497,10 @@ fn tables_that_are_exported_together_keep_their_own_rows() {
         assert_eq!(value(&engine, 2, b"k", 1).unwrap(), text(number));
     }
 }
+
+#[test]
+fn encrypted_files_are_exported_imported_and_ingested() {
+    encrypted(export_is_imported_twice_beside_its_source);
+    encrypted(ingested_rows_survive_crashes_and_older_writes_until_a_truncation);
+    encrypted(timestamp_bound_of_a_row_covers_writes_restarts_compaction_and_import);
+}
