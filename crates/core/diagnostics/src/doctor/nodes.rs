@@ -4,7 +4,7 @@ use super::text::{latency, listed, period, quoted, size};
 use super::{
     CERTIFICATE_DAYS, CLOCK_SKEW_SECS, DISK_FREE_SHARE, Findings, has_condition, measured,
 };
-use crate::{Latency, NodeReport, NodeStats, Report};
+use crate::{Encryption, Latency, NodeReport, NodeStats, Report};
 
 const SHOW_LOG: &str = "sudo journalctl -u quorate -n 100";
 const SHOW_DISKS: &str = "iostat -x 1 5";
@@ -49,6 +49,30 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         disk_speed(report, node, stats, findings);
         process(node, stats, findings);
         certificates(report, node, stats, findings);
+    }
+    unencrypted_nodes(report, findings);
+}
+
+/// Names the plain nodes, once any node has a key. Each holds replicas of the rows that the others protect.
+fn unencrypted_nodes(report: &Report, findings: &mut Findings) {
+    if measured(report).all(|(_, stats)| stats.process.encryption == Encryption::Off) {
+        return;
+    }
+    for (node, stats) in measured(report) {
+        let (message, advice) = match stats.process.encryption {
+            Encryption::On => continue,
+            Encryption::Pending => (
+                "The data directory is not encrypted, because it was created without a key.",
+                "Replace the node with an empty one, while all others are up. To find its host ID:",
+            ),
+            Encryption::Off => (
+                "The data directory is not encrypted, but other nodes have a key.",
+                "Configure a key, and replace the node with an empty one while all others are up. To find its host ID:",
+            ),
+        };
+        findings
+            .warning("unencrypted_node", &node.address, message)
+            .fix(advice, "quorate admin status");
     }
 }
 

@@ -25,9 +25,8 @@ pub(super) fn path(check: &str) -> Option<String> {
         "data_lost" => "lost-writes",
         "movement_stuck" | "handover_owed" | "change_blocked" => "stuck-movement",
         "backup_overdue" | "backup_failed" | "archive_lagging" => "backup-failed",
-        "too_few_nodes" | "too_few_racks" | "settings_differ" | "upgrade_unfinished" => {
-            "configuration"
-        }
+        "too_few_nodes" | "too_few_racks" | "settings_differ" | "upgrade_unfinished"
+        | "unencrypted_node" => "configuration",
         "internal_error" => "internal-error",
         _ => return None,
     };

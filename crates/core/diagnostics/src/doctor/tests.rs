@@ -86,6 +86,8 @@ open_files         /nodes/0/stats/process/open_files=950
 internal_error     /nodes/0/stats/panic_secs_ago=5
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":0}]
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":86400000}]
+unencrypted_node   /nodes/0/stats/process/encryption="on" /nodes/1/stats/process/encryption="on"
+unencrypted_node   /nodes/0/stats/process/encryption="pending" /nodes/1/stats=null /nodes/2/stats=null
 failing_requests   /nodes/0/stats/last_minute/errors=700
 data_lost          /nodes/1/stats/tables_with_losses=1
 hints_expired      /nodes/0/stats/hints_lost_secs_ago=5
@@ -129,6 +131,7 @@ few_slow_syncs     /nodes/0/stats/recent/log_syncs={"count":3,"p50_micros":90000
 brief_slow_syncs   /nodes/0/stats/recent/log_syncs/p50_micros=50000
 equally_slow_disks /nodes/0/stats/recent/log_syncs/p50_micros=200000 /nodes/1/stats/recent/log_syncs/p50_micros=90000 /nodes/2/stats=null
 unknown_limits     /nodes/0/stats/process={"open_files":50}
+all_encrypted      /nodes/0/stats/process/encryption="on" /nodes/1/stats/process/encryption="on" /nodes/2/stats=null
 backpressure       /nodes/0/stats/process/low_memory_secs=2
 few_errors         /nodes/0/stats/last_minute={"requests":5,"errors":2}
 one_replica        /cluster/keyspaces/0/quorum={"spare_nodes":0,"spare_nodes_when_healthy":0}

@@ -150,6 +150,22 @@ pub struct ProcessStats {
     pub workers: Vec<WorkerStats>,
     /// The program that started the process.
     pub supervisor: Supervisor,
+    /// The state of encryption at rest.
+    pub encryption: Encryption,
+}
+
+/// The state of a node's encryption at rest.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Encryption {
+    /// The data directory is encrypted.
+    On,
+    /// A key is configured, but the data directory was created without one.
+    Pending,
+    /// No key is configured.
+    #[default]
+    #[serde(other)]
+    Off,
 }
 
 /// A program that starts nodes.
