@@ -3,8 +3,9 @@
 //! It only reads. It takes no lock and binds none of the node's ports, so it can run beside the node.
 
 use crate::data_directory::{self, HOST_ID_BLOB};
+use crate::keyring::Keyring;
 use crate::permissions::LOST_AND_FOUND;
-use crate::settings::Settings;
+use crate::settings::{KeySource, Settings};
 use crate::world::load_blob;
 use crate::{first_start, logs, telemetry};
 use anyhow::{Context, ensure};
@@ -123,14 +124,16 @@ fn check_certificates(settings: &Settings, findings: &mut Findings) {
 
 fn check_data_directory(settings: &Settings, warnings: &mut Vec<String>) -> anyhow::Result<()> {
     let directory = &settings.data_directory;
-    let mut check_first_start = |mkdir_error| {
+    let key_source = KeySource::of(settings);
+    let operator_keys = key_source.read()?;
+    let check_first_start = |warnings: &mut Vec<String>, mkdir_error| {
         warnings.extend(first_start::warning(settings));
         let arguments = env::args().enumerate();
         let command = arguments.map(|(index, word)| if index == 1 { "serve".into() } else { word });
         first_start::check(settings, mkdir_error, false, command)
     };
     if !directory.exists() {
-        return check_first_start(check_creatable(directory).err());
+        return check_first_start(warnings, check_creatable(directory).err());
     }
     check_writable_directory(directory)
         .with_context(|| format!("cannot write to data_directory {}", directory.display()))?;
@@ -138,18 +141,21 @@ fn check_data_directory(settings: &Settings, warnings: &mut Vec<String>) -> anyh
     for path in settings.engine()?.own_paths() {
         check_accessible(&path)?;
     }
+    let keyring = Keyring::unlock(directory, key_source, operator_keys)?;
+    warnings.extend(keyring.warnings());
     // Opening the blobs would create their directory.
     if !directory.join("blobs").is_dir() {
-        return check_first_start(None);
+        return check_first_start(warnings, None);
     }
     let blobs = BlobStore::open(directory)
-        .with_context(|| format!("cannot open the metadata files in {}", directory.display()))?;
+        .with_context(|| format!("cannot open the metadata files in {}", directory.display()))?
+        .with_key(keyring.node_key());
     let load = |name: &str| load_blob(&blobs, name);
     quorate_node::check_format(load)?;
     let host_id = data_directory::stored_host_id(&blobs)?;
     let is_erased = settings.replace_same_name && quorate_node::may_erase_data_directory(load);
     if is_erased || !quorate_node::knows_cluster(load) {
-        return check_first_start(None);
+        return check_first_start(warnings, None);
     }
     let host_id = host_id.with_context(|| format!("the file blobs/{HOST_ID_BLOB} is missing"))?;
     data_directory::check_table_files(settings, host_id)?;

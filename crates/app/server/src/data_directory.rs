@@ -3,13 +3,13 @@
 use crate::permissions::{LOST_AND_FOUND, make_private};
 use crate::settings::Settings;
 use anyhow::{Context, bail, ensure};
-use quorate_storage::BlobStore;
+use quorate_storage::{BlobStore, node_key};
 use quorate_types::HostId;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 use uuid::Uuid;
 
-/// The blob with this node's host id. It is the first file that a node writes.
+/// The blob with this node's host id. It is the first file that a node writes, except for a node key.
 pub(crate) const HOST_ID_BLOB: &str = "host-id";
 
 /// Checks that a new node would not mistake existing files for its own, and makes the node's files private.
@@ -75,8 +75,13 @@ fn is_in_use(path: &Path, host_id: &Path) -> io::Result<bool> {
     if !path.is_dir() {
         return Ok(path.symlink_metadata().is_ok());
     }
-    // A crash during the first start can leave this file.
-    let unfinished = host_id.with_added_extension("tmp");
+    // A crash during the first start can leave these files.
+    let key_file = host_id.with_file_name(node_key::FILE_NAME);
+    let unfinished = [
+        host_id.with_added_extension("tmp"),
+        key_file.with_added_extension("tmp"),
+        key_file,
+    ];
     // No file of a node begins with a dot, so a placeholder such as `.keep` is safe.
     let is_hidden = |entry: &Path| {
         entry
@@ -85,7 +90,7 @@ fn is_in_use(path: &Path, host_id: &Path) -> io::Result<bool> {
     };
     Ok(entries(path)?
         .iter()
-        .any(|entry| *entry != unfinished && !is_hidden(entry)))
+        .any(|entry| !unfinished.contains(entry) && !is_hidden(entry)))
 }
 
 /// Makes the node's files private, and also the directory unless it is shared with other files.

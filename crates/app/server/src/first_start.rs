@@ -89,9 +89,13 @@ pub(crate) fn warning(settings: &Settings) -> Option<String> {
     })
 }
 
-/// Redacts the internode secrets, because the error may end up in a log.
+/// Redacts the internode secrets and the key command, because the error may end up in a log.
 fn without_secret(word: String) -> String {
-    for setting in ["internode_secret=", "internode_secret_alternate="] {
+    for setting in [
+        "internode_secret=",
+        "internode_secret_alternate=",
+        "encryption_key_command=",
+    ] {
         if let Some((before, _)) = word.split_once(setting) {
             return format!("{before}{setting}…");
         }

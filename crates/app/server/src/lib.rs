@@ -17,6 +17,7 @@ mod disk_id;
 mod first_start;
 #[cfg(test)]
 mod generated;
+mod keyring;
 mod limits;
 mod logs;
 mod memory_guard;

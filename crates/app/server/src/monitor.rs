@@ -8,7 +8,7 @@ use crate::world::RealWorld;
 use crate::{monitoring, systemd};
 use quorate_cluster::Level;
 use quorate_console::Console;
-use quorate_diagnostics::Supervisor;
+use quorate_diagnostics::{Encryption, Supervisor};
 use quorate_http::{HttpRequest, Page, StatusCode, header};
 use quorate_net::{Cores, Identity};
 use quorate_node::metrics::Samples;
@@ -52,6 +52,7 @@ pub(crate) struct Monitor {
     console: Option<Console>,
     /// The TLS identities, each with its metric label.
     certificates: OnceLock<[(&'static str, Option<Identity>); 2]>,
+    encryption: OnceLock<Encryption>,
     workers: OnceLock<Vec<RuntimeMetrics>>,
     cpu_waits: Arc<process::CpuWaits>,
     supervisor: Supervisor,
@@ -101,6 +102,7 @@ impl Monitor {
                 Console::new(settings.console_plaintext, settings.console_proxies.clone())
             }),
             certificates: OnceLock::new(),
+            encryption: OnceLock::new(),
             workers: OnceLock::new(),
             started: Instant::now(),
             started_at: SystemTime::now(),
@@ -135,6 +137,10 @@ impl Monitor {
 
     pub(crate) fn watch_memory(&self, memory: &Arc<Memory>) {
         let _ = self.memory.set(Arc::clone(memory));
+    }
+
+    pub(crate) fn watch_encryption(&self, encryption: Encryption) {
+        let _ = self.encryption.set(encryption);
     }
 
     pub(crate) fn watch_certificates(&self, identities: &Identities) {

@@ -3,12 +3,13 @@
 
 use crate::addresses::{own_address, own_aliases};
 use crate::data_directory::{self, HOST_ID_BLOB};
+use crate::keyring::{Keyring, disable_core_dumps};
 use crate::limits::FileBudget;
 use crate::logs::{LineWriter, Logs};
 use crate::metadata_renewal::renew_metadata;
 use crate::monitor::{Monitor, NodeGuard};
 use crate::permissions::keep_new_files_private;
-use crate::settings::{Identities, Settings};
+use crate::settings::{Identities, KeySource, Settings};
 use crate::signals::stop_signal;
 use crate::status::{answer_status_requests, print_stage};
 use crate::telemetry::ProcessLog;
@@ -18,6 +19,7 @@ use crate::{disk_advice, first_start, memory_guard, stalled_exit, systemd, telem
 use anyhow::Context;
 use clap::Args;
 use quorate_cluster::Level;
+use quorate_encryption::NodeKey;
 use quorate_engine::{EngineError, LogFault};
 use quorate_internode::{Peers, PeersConfig, Suspicion, TransportOptions};
 use quorate_management::{AdminService, ProcessCommand};
@@ -336,7 +338,12 @@ async fn open(
     monitor: &Arc<Monitor>,
     log: ProcessLog,
 ) -> anyhow::Result<Opened> {
-    let (blobs, is_new, lock) = open_blobs(settings, args)?;
+    let OpenDirectory {
+        blobs,
+        keyring,
+        is_new,
+        lock,
+    } = open_directory(settings, args)?;
     let host_id = host_id(&blobs).await?;
     if !is_new {
         data_directory::check_table_files(settings, host_id)?;
@@ -346,6 +353,13 @@ async fn open(
     identities
         .reload_on_change()
         .context("cannot install the SIGHUP handler")?;
+    keyring
+        .rotate_on_hangup()
+        .context("cannot install the SIGHUP handler")?;
+    monitor.watch_encryption(keyring.encryption());
+    for warning in keyring.warnings() {
+        tracing::warn!("{warning}");
+    }
     monitor.watch_certificates(&identities);
     settings.warn_of_insecure_settings();
     settings.warn_of_own_certificate(identities.internode.as_ref());
@@ -404,7 +418,7 @@ async fn open(
         renew_metadata(&identity, &config, &peers, &blobs, monitor).await?;
     }
     monitor.starts_step("opening data files and replaying the commit log");
-    let engine = open_engine(settings, files, &blobs, host_id)?;
+    let engine = open_engine(settings, files, &blobs, host_id, keyring.node_key())?;
     let mut suspicions = peers.suspicions();
     let sandbox = settings.user_functions.then(Interpreter::default);
     let world = RealWorld::new(
@@ -464,9 +478,22 @@ fn lock_directory(directory: &Path) -> anyhow::Result<File> {
     Ok(lock)
 }
 
-/// Returns the blob store, whether the node is new to the cluster, and the lock of the data directory.
-fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStore, bool, File)> {
+/// A data directory that this process has locked, and whose state files it can read.
+struct OpenDirectory {
+    blobs: BlobStore,
+    keyring: Keyring,
+    /// Whether the node is new to the cluster.
+    is_new: bool,
+    lock: File,
+}
+
+fn open_directory(settings: &Settings, args: &ServeArgs) -> anyhow::Result<OpenDirectory> {
     let directory = &settings.data_directory;
+    let key_source = KeySource::of(settings);
+    let operator_keys = key_source.read()?;
+    if !operator_keys.is_empty() {
+        disable_core_dumps()?;
+    }
     if !directory.exists() {
         let mkdir_error = std::fs::create_dir_all(directory).err();
         first_start::check(settings, mkdir_error, args.found_cluster, std::env::args())
@@ -477,12 +504,14 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
             })?;
     }
     let lock = lock_directory(directory)?;
+    // A refused key must change nothing, not even permissions (**EN2**).
+    let mut keyring = Keyring::unlock(directory, key_source, operator_keys)?;
     data_directory::claim(settings)?;
     let open = || {
         BlobStore::open(directory)
             .with_context(|| format!("cannot open the metadata files in {}", directory.display()))
     };
-    let mut blobs = open()?;
+    let mut blobs = open()?.with_key(keyring.node_key());
     // This precedes every step that may write, including --renew-metadata.
     quorate_node::check_format(|name| load_blob(&blobs, name))?;
     if settings.replace_same_name
@@ -495,13 +524,20 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
             .engine()?
             .erase()
             .with_context(|| format!("cannot erase the data directory {}", directory.display()))?;
+        keyring.forget_node_key();
         blobs = open()?;
     }
     let is_new = !quorate_node::knows_cluster(|name| load_blob(&blobs, name));
     if is_new {
         first_start::check(settings, None, args.found_cluster, std::env::args())?;
     }
-    Ok((blobs, is_new, lock))
+    keyring.store()?;
+    Ok(OpenDirectory {
+        blobs: blobs.with_key(keyring.node_key()),
+        keyring,
+        is_new,
+        lock,
+    })
 }
 
 /// The listening sockets of a node.
@@ -694,10 +730,12 @@ fn open_engine(
     files: FileBudget,
     blobs: &BlobStore,
     host_id: HostId,
+    key: Option<NodeKey>,
 ) -> anyhow::Result<DiskEngine> {
     let metadata = quorate_node::recorded_metadata(|name| load_blob(blobs, name))
         .context("cannot read the cluster metadata")?;
     let mut config = settings.engine()?;
+    config.key = key;
     config.table_files_max = i32::try_from(files.tables).unwrap_or(i32::MAX);
     config.log.is_held = metadata.backups.archive.is_some();
     let (tables, snapshots) = (

@@ -4,11 +4,13 @@
 //! All names and values are validated before anything starts. An unknown or contradictory setting
 //! prevents startup, with an error that names it.
 
+mod encryption;
 mod input;
 mod repositories;
 mod security;
 mod tls;
 
+pub(crate) use encryption::KeySource;
 pub use input::DOCUMENTED;
 pub(crate) use tls::Identities;
 
@@ -137,6 +139,9 @@ pub struct Settings {
     pub(crate) commit_log_damage: String,
     pub(crate) disk_free_bytes_min: u64,
     pub(crate) disk_preallocation: bool,
+    encryption_key_files: Vec<PathBuf>,
+    /// The arguments may hold a credential.
+    encryption_key_command: Vec<Secret>,
     pub(crate) auto_snapshot: bool,
     pub(crate) memory_bytes: usize,
     pub(crate) block_cache_bytes: usize,
@@ -251,6 +256,8 @@ impl Default for Settings {
             commit_log_damage: "refuse".to_owned(),
             disk_free_bytes_min: 0,
             disk_preallocation: engine.preallocates,
+            encryption_key_files: Vec::new(),
+            encryption_key_command: Vec::new(),
             auto_snapshot: node.auto_snapshot,
             memory_bytes: 0,
             block_cache_bytes: 0,

@@ -144,6 +144,7 @@ impl Monitor {
             certificates: certificates.collect(),
             workers: workers.collect(),
             supervisor: self.supervisor,
+            encryption: self.encryption.get().copied().unwrap_or_default(),
         }
     }
 
