@@ -6,6 +6,7 @@ mod changes;
 mod choice;
 mod damage;
 mod datacenters;
+mod encryption_at_rest;
 mod large_schema;
 mod majority;
 mod model;

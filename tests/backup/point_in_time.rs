@@ -4,7 +4,7 @@ use crate::repository::TestRepository;
 use crate::shop::{self, WITHIN, admin, admin_fails, admin_field, contents, cql, number};
 use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency::Quorum;
-use quorate_tests::{paths_below, until, with_cluster};
+use quorate_tests::{Setup, paths_below, until, with_cluster};
 use std::fs;
 
 /// Waits for the next second, and returns it. It lies after all earlier writes and before all later ones.
@@ -19,8 +19,19 @@ pub(crate) async fn next_second() -> anyhow::Result<jiff::Timestamp> {
 
 #[test]
 fn the_second_before_a_bad_delete_restores_here_and_in_a_new_cluster() -> anyhow::Result<()> {
+    restore_before_a_bad_delete(shop::setup)
+}
+
+/// The new cluster has other node keys, so the repository must not depend on them.
+#[test]
+#[ignore = "release tier: process"]
+fn encrypted_nodes_restore_to_a_point_in_time() -> anyhow::Result<()> {
+    restore_before_a_bad_delete(|nodes| shop::setup(nodes).encrypted_at_rest())
+}
+
+fn restore_before_a_bad_delete(setup: fn(u8) -> Setup) -> anyhow::Result<()> {
     let (repository, mut before, mut command) = (TestRepository::new()?, Vec::new(), String::new());
-    with_cluster(shop::setup(3).set(&repository.setting()), async |cluster| {
+    with_cluster(setup(3).set(&repository.setting()), async |cluster| {
         shop::create(cluster, 3).await?;
         cql(
             cluster,
@@ -54,7 +65,7 @@ fn the_second_before_a_bad_delete_restores_here_and_in_a_new_cluster() -> anyhow
         .collect();
     hosts.sort();
     hosts.dedup();
-    with_cluster(shop::setup(1).set(&repository.setting()), async |cluster| {
+    with_cluster(setup(1).set(&repository.setting()), async |cluster| {
         fs::remove_dir_all(&hosts[0])?;
         let command = format!(
             "{command} --replace --replication {{'class':'SimpleStrategy','replication_factor':1}}"

@@ -321,6 +321,19 @@ fn a_corrupt_table_is_rebuilt_once_the_loss_of_another_replica_is_accepted() -> 
 }
 
 #[test]
+#[ignore = "release tier: process"]
+fn corrupt_encrypted_file_is_rebuilt_from_the_other_replicas() -> anyhow::Result<()> {
+    with_cluster(setup().encrypted_at_rest(), async |cluster| {
+        fill(cluster, "logs", 50).await?;
+        corrupt_largest_file(cluster, 3).await?;
+        touch(cluster, "logs").await;
+        until_logged(cluster, 3, "no longer fenced").await?;
+        expect_rows(cluster, 3, "logs", One).await?;
+        expect_rows(cluster, 3, "logs", All).await
+    })
+}
+
+#[test]
 fn unreadable_hints_do_not_hold_up_the_others() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let trigger = directory.path().join("bad");

@@ -33,7 +33,17 @@ pub(crate) fn fullest_segment(data: &Path) -> anyhow::Result<(PathBuf, u64, usiz
 
 #[test]
 fn commit_log_corruption_prevents_startup_and_reports_its_offset() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1), async |cluster| {
+    flip_a_bit_in_the_commit_log(Setup::nodes(1))
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn corruption_in_an_encrypted_commit_log_is_reported_and_can_be_skipped() -> anyhow::Result<()> {
+    flip_a_bit_in_the_commit_log(Setup::nodes(1).encrypted_at_rest())
+}
+
+fn flip_a_bit_in_the_commit_log(setup: Setup) -> anyhow::Result<()> {
+    with_cluster(setup, async |cluster| {
         let client = cluster.client().await?;
         fill(&client).await?;
         let rows = count(cluster).await?;

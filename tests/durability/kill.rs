@@ -115,10 +115,20 @@ async fn read_back(client: &Client) -> Result<BTreeMap<i64, i64>, ClientError> {
 #[test]
 fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once_twenty_times()
 -> anyhow::Result<()> {
+    kill_all_repeatedly(Setup::nodes(3))
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn encrypted_nodes_lose_no_acknowledged_write_when_all_are_killed() -> anyhow::Result<()> {
+    kill_all_repeatedly(Setup::nodes(3).encrypted_at_rest())
+}
+
+fn kill_all_repeatedly(setup: Setup) -> anyhow::Result<()> {
     let seed = Random::seed();
     let mut random = Random::new(seed);
     with_cluster(
-        Setup::nodes(3).set("commit_log_segment_bytes=1048576"),
+        setup.set("commit_log_segment_bytes=1048576"),
         async |cluster| {
             let client = cluster.client().await?;
             let keyspace = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";

@@ -6,6 +6,7 @@ mod address;
 mod cluster_creation;
 mod config_check;
 mod encryption;
+mod encryption_at_rest;
 mod hold;
 mod join;
 mod load;

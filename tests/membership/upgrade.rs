@@ -1,6 +1,7 @@
 //! Rolling upgrades from earlier releases, under load: upgrade, roll back, upgrade again and finalize.
 
 use crate::load::Load;
+use crate::movement::host_id;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
 use quorate_tests::{Cluster, Setup, old_release, program, rows_of, until, with_cluster};
@@ -260,6 +261,52 @@ fn writes_reach_both_datacenters_at_every_step_of_an_upgrade() -> anyhow::Result
                 assert_eq!(rows.len(), written);
             }
         }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: upgrade"]
+fn encrypted_node_takes_part_in_an_upgrade_and_an_old_release_refuses_its_files()
+-> anyhow::Result<()> {
+    // The old release does not know this setting, so it is passed only to the new one.
+    const KEY: &str = "encryption_key_command=echo,this-key-is-public-and-only-for-tests";
+    let old = old_release("0.5.0")?;
+    let setup = Setup::nodes(3).set("num_tokens=2").running(old.clone());
+    with_cluster(setup, async |cluster| {
+        let load = Load::begin(cluster).await?;
+        let replaced = host_id(cluster, 3).await?;
+        cluster.stop(3).await?;
+        std::fs::remove_dir_all(cluster.data_directory(3)?)?;
+        cluster.install(3, None)?;
+        cluster.start_with(3, &["--set", KEY, "--replace", &replaced])?;
+        until("the node is replaced", 4 * MINUTE, async || {
+            cluster.wait_until_ready().await
+        })
+        .await?;
+        load.wait_for_requests(50).await?;
+
+        cluster.kill(3)?;
+        cluster.install(3, Some(old.clone()))?;
+        cluster.start(3)?;
+        ensure!(!cluster.wait_for_exit(3, MINUTE).await?.success());
+        cluster.install(3, None)?;
+        cluster.start_with(3, &["--set", KEY])?;
+        cluster.wait_until_ready().await?;
+
+        for number in [1, 2] {
+            cluster.stop(number).await?;
+            cluster.install(number, None)?;
+            cluster.start(number)?;
+            cluster.wait_until_ready().await?;
+        }
+        finalize(cluster, old).await?;
+        let written = usize::try_from(load.end().await?)?;
+        let node = cluster.direct(3)?;
+        let rows = node
+            .read_all_pages("SELECT k FROM shop.log", Consistency::All, 500)
+            .await?;
+        assert_eq!(rows.len(), written);
         Ok(())
     })
 }

@@ -182,6 +182,12 @@ impl Setup {
         self.set("phi_threshold=10000")
     }
 
+    /// Encrypts the files of every node, with a key from a command.
+    #[must_use]
+    pub fn encrypted_at_rest(self) -> Self {
+        self.set("encryption_key_command=echo,this-key-is-public-and-only-for-tests")
+    }
+
     /// Adds a setting for every node, such as `page_size=100`.
     #[must_use]
     pub fn set(mut self, setting: &str) -> Self {

@@ -1,10 +1,11 @@
-//! Conditions in which memory, the network or the capacity for requests is scarce.
+//! Conditions in which memory, the network or the capacity for requests is scarce, or the files are encrypted.
 
 use crate::condition::{Condition, Scope};
 use crate::flood;
 use crate::operation::ready;
 use crate::site::Site;
 use crate::trial::Trial;
+use quorate_tests::Setup;
 use std::time::Duration;
 
 /// The number of requests that an overloaded node admits at once.
@@ -17,6 +18,11 @@ pub(crate) const CONDITIONS: &[Condition] = &[
             plan.scope = Scope::RowsAtQuorum;
             plan.configure(|setup| setup.in_memory(512 << 20).set("memory_bytes=512MiB"));
         },
+        ..Condition::HEALTHY
+    },
+    Condition {
+        name: "encrypted",
+        plan: |plan| plan.configure(Setup::encrypted_at_rest),
         ..Condition::HEALTHY
     },
     Condition {

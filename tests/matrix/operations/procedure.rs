@@ -92,6 +92,7 @@ pub(super) const DISTURBED: &[&str] = &[
     "retry",
     "retry_in_other_datacenter",
     "small_memory",
+    "encrypted",
     "slow_link",
     "overload",
 ];
