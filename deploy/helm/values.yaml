@@ -71,6 +71,11 @@ backup:
   secretName: ""
   claimName: "" # a ReadWriteMany volume claim to mount at /var/backups/quorate
 
+# Encryption at rest, for new volumes. See docs/operate/encryption.md.
+encryption:
+  keys: [] # entries of the secret RELEASE-encryption, which you create; any one of them opens a volume
+  secretName: ""
+
 console:
   enabled: true
   # The Service RELEASE-console, which keeps each client on one node. It also leads to the metrics.

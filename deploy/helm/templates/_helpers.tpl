@@ -22,6 +22,15 @@ imagePullPolicy: {{ . }}
 {{ .Values.backup.secretName | default (printf "%s-backup" .Release.Name) }}
 {{- end }}
 
+{{- define "quorate.encryptionSecret" -}}
+{{ .Values.encryption.secretName | default (printf "%s-encryption" .Release.Name) }}
+{{- end }}
+
+{{/* The setting encryption_key_files. With --reuse-values, the values of an older chart lack the section. */}}
+{{- define "quorate.keyFiles" -}}
+{{- range $index, $key := (.Values.encryption).keys }}{{ if $index }},{{ end }}/etc/quorate/encryption/{{ $key }}{{ end -}}
+{{- end }}
+
 {{/* The DNS name below which the pods have theirs. */}}
 {{- define "quorate.domain" -}}
 {{ .Release.Name }}.{{ .Release.Namespace }}.{{ .Values.dnsSuffix }}

@@ -14,7 +14,7 @@
   {{- fail "with more than three nodes in one rack, two replicas of a row could share a zone: leave zones.rack empty, or set zones.spread=false" -}}
 {{- end -}}
 
-{{- $reserved := "^(listen_address|advertise_address|seeds|rack|datacenter|cluster_name|data_directory|replace_same_name|repositories|console|initial_superuser.*|.*_port|(client|internode)_tls_(certificate|key|authority))$" -}}
+{{- $reserved := "^(listen_address|advertise_address|seeds|rack|datacenter|cluster_name|data_directory|replace_same_name|repositories|encryption_key_files|console|initial_superuser.*|.*_port|(client|internode)_tls_(certificate|key|authority))$" -}}
 {{- range $setting, $_ := .Values.settings -}}
   {{- if regexMatch $reserved $setting -}}
     {{- fail (printf "settings.%s is managed by the chart; see values.yaml" $setting) -}}
@@ -63,6 +63,16 @@
   {{- $isSwap := and (eq $alternate $oldSecret) (eq $secret (get $installed "QUORATE_INTERNODE_SECRET_ALTERNATE")) $secret $oldSecret -}}
   {{- if and .spec.replicas (ne $secret $oldSecret) (not $isSwap) -}}
     {{- fail "with this settings.internode_secret, old and new pods would reject each other: see \"Changing secrets and the CA\" in docs/reference/kubernetes.md" -}}
+  {{- end -}}
+
+  {{- /* A pod opens its volume only with a key that it had before. The keys of a command cannot be compared. */ -}}
+  {{- $oldKeyFiles := get $installed "QUORATE_ENCRYPTION_KEY_FILES" | splitList "," | compact -}}
+  {{- $keepsKey := or (not $oldKeyFiles) (and (get $installed "QUORATE_ENCRYPTION_KEY_COMMAND") (dig "encryption_key_command" "" $.Values.settings)) -}}
+  {{- range include "quorate.keyFiles" $ | splitList "," -}}
+    {{- if has . $oldKeyFiles }}{{ $keepsKey = true }}{{ end -}}
+  {{- end -}}
+  {{- if not $keepsKey -}}
+    {{- fail "encryption.keys must keep one of the installed keys, or the pods could not open their volumes: see \"Changing the key\" in docs/operate/encryption.md" -}}
   {{- end -}}
 
   {{- $claim := (first .spec.volumeClaimTemplates).spec -}}

@@ -105,6 +105,7 @@ spec:
             {{- if ne .Values.clusterName "quorate" }}{{ $_ := set $settings "cluster_name" .Values.clusterName }}{{ end }}
             {{- if ne .Values.datacenter "dc1" }}{{ $_ := set $settings "datacenter" .Values.datacenter }}{{ end }}
             {{- if not .Values.console.enabled }}{{ $_ := set $settings "console" false }}{{ end }}
+            {{- with include "quorate.keyFiles" . }}{{ $_ := set $settings "encryption_key_files" . }}{{ end }}
             {{- range $setting, $value := $settings }}
             - {name: QUORATE_{{ upper $setting }}, value: {{ include "quorate.literal" $value }}}
             {{- end }}
@@ -133,6 +134,9 @@ spec:
             - {name: data, mountPath: /var/lib/quorate}
             - {name: tls, mountPath: /etc/quorate/tls, readOnly: true} # a subPath would not receive renewed certificates
             - {name: backup, mountPath: /etc/quorate/backup, readOnly: true}
+            {{- if include "quorate.keyFiles" . }}
+            - {name: encryption, mountPath: /etc/quorate/encryption, readOnly: true}
+            {{- end }}
             {{- if .Values.backup.claimName }}
             - {name: repository, mountPath: /var/backups/quorate}
             {{- end }}
@@ -141,6 +145,10 @@ spec:
           secret: {secretName: {{ include "quorate.backupSecret" . | quote }}, defaultMode: 288, optional: true} # mode 0440
         - name: tls
           secret: {secretName: {{ include "quorate.tlsSecret" . | quote }}, defaultMode: 288}
+        {{- if include "quorate.keyFiles" . }}
+        - name: encryption
+          secret: {secretName: {{ include "quorate.encryptionSecret" . | quote }}, defaultMode: 288}
+        {{- end }}
         {{- with .Values.backup.claimName }}
         - name: repository
           persistentVolumeClaim: {claimName: {{ quote . }}}

@@ -64,6 +64,8 @@ class Rendering(unittest.TestCase):
             ("backup.repositories.main.bucket=b", "bucket"),
             ("monitoring.repositoryUrl=git.example.com", "repositoryUrl"),
             ("settings.seeds=a", "managed by the chart"),
+            ("settings.encryption_key_files=a", "managed by the chart"),
+            ("encryption.keys={../key}", "keys"),
             ("console.ingress.enabled=true", "console.ingress.host"),
             ("zones.spread=true,replicas=6", "could share a zone"),
             ("join={a}", "username and password of a superuser"),
@@ -85,6 +87,14 @@ class Rendering(unittest.TestCase):
         self.assertEqual(variables["MEMORY_BYTES"], "4294967296")
         self.assertEqual(variables["AUDIT_TABLES"], "a,b")
         self.assertEqual(variables["MONITOR_ROLE"], '$$(POD_NAME)"\n')
+
+    def test_encryption_keys_are_mounted_from_their_secret(self) -> None:
+        self.assertNotIn("encryption", render(*only("statefulset")))
+        rendered = render("--set=encryption.keys={old,new}", *only("statefulset"))
+        files = "/etc/quorate/encryption/old,/etc/quorate/encryption/new"
+        self.assertIn(f'{{name: QUORATE_ENCRYPTION_KEY_FILES, value: "{files}"}}', rendered)
+        self.assertIn("{name: encryption, mountPath: /etc/quorate/encryption, readOnly: true}", rendered)
+        self.assertIn('{secretName: "quorate-encryption", defaultMode: 288}', rendered)
 
     def test_repository_url_makes_each_runbook_a_link(self) -> None:
         alerts = (REPOSITORY / "deploy/monitoring/alerts.yaml").read_text()

@@ -151,6 +151,16 @@ class Updates(unittest.TestCase):
         set_strategy(None)
         self.expect_rollout(2, 1)
 
+    def test_encryption_key_changes_only_in_steps(self) -> None:
+        enter_namespace("encryption")
+        run("helm", "install", "quorate", CHART)
+        upgrade("--set=encryption.keys={old}")
+        for skipping in ['["new"]', "[]"]:
+            with self.assertRaisesRegex(CommandError, "must keep one of the installed keys"):
+                upgrade(f"--set-json=encryption.keys={skipping}")
+        upgrade("--set=encryption.keys={old,new}")
+        upgrade("--set=encryption.keys={new}")
+
     def test_internode_secret_changes_only_in_steps(self) -> None:
         def secrets(secret: str, alternate: str) -> str:
             return f"--set=settings.internode_secret={secret},settings.internode_secret_alternate={alternate}"
