@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Timeout for a message to appear in a log.
 const WITHIN: Duration = Duration::from_secs(30);
 
-async fn logged(cluster: &Cluster, number: u8, words: &[&str]) -> anyhow::Result<()> {
+pub(crate) async fn logged(cluster: &Cluster, number: u8, words: &[&str]) -> anyhow::Result<()> {
     let what = format!("node {number} says {words:?}");
     until(&what, WITHIN, async || {
         let log = cluster.log(number)?;

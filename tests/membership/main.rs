@@ -19,6 +19,7 @@ mod same_name_replacement;
 mod schema;
 mod startup;
 mod status;
+mod tls_policy;
 mod upgrade;
 
 /// A keyspace with replication factor 3.

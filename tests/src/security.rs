@@ -3,8 +3,9 @@
 use crate::{SUPERUSER, SUPERUSER_PASSWORD};
 use quorate_client::{Access, Tls};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
+    date_time_ymd,
 };
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -93,6 +94,9 @@ impl Security {
         let mut params = CertificateParams::new([host.to_owned()])?;
         params.distinguished_name.push(DnType::CommonName, host);
         params.use_authority_key_identifier_extension = true;
+        let (serial, _) = uuid::Uuid::new_v4().as_u64_pair();
+        params.serial_number = Some(serial.into());
+        std::fs::write(self.serial(file), serial.to_string())?;
         if flaw == CertificateDefect::ForClients {
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         }
@@ -109,6 +113,35 @@ impl Security {
         let certificate = params.signed_by(&key, issuer)?;
         replace(&self.key(file), &key.serialize_pem())?;
         replace(&self.certificate(file), &certificate.pem())
+    }
+
+    fn serial(&self, name: &str) -> PathBuf {
+        self.directory.join(format!("{name}.serial"))
+    }
+
+    /// Replaces the trusted CA's revocation list with one of the present certificates `names`. Returns its path.
+    pub fn revoke(&self, names: &[&str]) -> anyhow::Result<PathBuf> {
+        let mut revoked_certs = Vec::new();
+        for name in names {
+            let serial: u64 = std::fs::read_to_string(self.serial(name))?.parse()?;
+            revoked_certs.push(RevokedCertParams {
+                serial_number: serial.into(),
+                revocation_time: date_time_ymd(2000, 1, 1),
+                reason_code: None,
+                invalidity_date: None,
+            });
+        }
+        let list = CertificateRevocationListParams {
+            this_update: date_time_ymd(2000, 1, 1),
+            next_update: date_time_ymd(2100, 1, 1),
+            crl_number: 1_u64.into(),
+            issuing_distribution_point: None,
+            revoked_certs,
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let path = self.directory.join("revoked.crl");
+        replace(&path, &list.signed_by(&self.authority)?.pem()?)?;
+        Ok(path)
     }
 
     /// Issues a certificate for a node, and returns the settings that enable client and internode TLS.

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use quorate_internode::{
     CallError, Destination, MessageHeader, PeerReply, PeerRequest, Peers, PeersConfig, Secret,
 };
-use quorate_net::{Identity, TlsFiles};
+use quorate_net::{Identity, TlsFiles, TlsPolicy};
 use quorate_tests::{CertificateDefect, Cluster, Setup, with_cluster};
 use quorate_types::{ClusterId, Epoch, HostId, WriteTimestamp};
 use std::time::Duration;
@@ -90,6 +90,7 @@ fn client_certificate_is_rejected_on_the_internode_port() -> anyhow::Result<()> 
                 certificate: security.certificate(name),
                 key: security.key(name),
                 authority: Some(security.authority()),
+                policy: TlsPolicy::default(),
             };
             Identity::load(files, &["h2"])
         };

@@ -105,6 +105,15 @@ fn check_certificates(settings: &Settings, findings: &mut Findings) {
         ("client_tls_certificate", &identities.client),
         ("internode_tls_certificate", &identities.internode),
     ] {
+        if let Some(path) = identity
+            .as_ref()
+            .and_then(quorate_net::Identity::outdated_revocation_list)
+        {
+            findings.warnings.push(format!(
+                "a revocation list in {} is out of date",
+                path.display()
+            ));
+        }
         let Some(expiry) = identity.as_ref().and_then(quorate_net::Identity::ends) else {
             continue;
         };

@@ -361,26 +361,17 @@ async fn open_stream(
     compression: &Compression,
     to: &Destination,
 ) -> Result<Opened, ConnectError> {
-    let scheme = if config.identity.is_some() {
-        "https"
-    } else {
-        "http"
-    };
-    let mut endpoint =
-        tonic::transport::Endpoint::from_shared(format!("{scheme}://{}", to.address))?;
-    if let Some(identity) = &config.identity {
-        endpoint = endpoint.tls_config(identity.client_config())?;
-    }
-    let channel: Channel = endpoint
-        .connect_timeout(config.connect_timeout)
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", to.address))?
         .tcp_nodelay(true)
         .http2_keep_alive_interval(Duration::from_secs(5))
         .keep_alive_timeout(Duration::from_secs(5))
         .keep_alive_while_idle(true)
         .initial_stream_window_size(Some(8 << 20))
-        .initial_connection_window_size(Some(16 << 20))
-        .connect()
-        .await?;
+        .initial_connection_window_size(Some(16 << 20));
+    let address = (to.address.host.as_str(), to.address.port);
+    let identity = config.identity.as_ref();
+    let channel: Channel =
+        quorate_net::connect_channel(endpoint, address, identity, config.connect_timeout).await?;
     let (requests, outgoing) = mpsc::channel(4);
     let mut call = tonic::Request::new(ReceiverStream::new(outgoing));
     let introduction = config.introduction(to);

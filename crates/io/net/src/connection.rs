@@ -1,5 +1,6 @@
 //! A TCP connection with or without TLS, and the peer's certificate.
 
+use crate::EncryptedStream;
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
@@ -10,7 +11,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsStream;
 
 /// A plaintext or TLS connection.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub enum Connection {
     /// A plaintext connection.
     Plain(TcpStream),
     /// A TLS connection.
-    Encrypted(Box<TlsStream<TcpStream>>),
+    Encrypted(Box<EncryptedStream>),
 }
 
 /// A peer's certificate, verified against the CA.

@@ -1,6 +1,6 @@
 //! Errors in loading certificates and in TLS handshakes.
 
-use rustls::{AlertDescription, CertificateError};
+use rustls::{AlertDescription, CertificateError, PeerIncompatible};
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
@@ -44,6 +44,14 @@ pub enum TlsError {
         /// The cause of the failure.
         reason: String,
     },
+    /// The certificate revocation lists cannot be used.
+    #[error("revocation list {path}: {reason}")]
+    RevocationList {
+        /// The path of the file with the lists.
+        path: PathBuf,
+        /// The cause of the failure.
+        reason: String,
+    },
 }
 
 /// A failed TLS handshake on an accepted socket.
@@ -53,7 +61,7 @@ pub enum HandshakeError {
     #[error("the peer does not use TLS")]
     Plaintext(TcpStream),
     /// The handshake failed, and the peer was sent an alert.
-    #[error("the TLS handshake failed: {0}")]
+    #[error("the TLS handshake failed: {}", describe_handshake(.0))]
     Failed(#[source] io::Error),
     /// The peer disconnected, as port scanners and probes do.
     #[error("the peer disconnected during the TLS handshake")]
@@ -75,8 +83,38 @@ pub fn refusal_of(error: &(dyn Error + 'static)) -> Option<String> {
     None
 }
 
+fn describe_handshake(error: &io::Error) -> String {
+    tls_error(error)
+        .and_then(describe_policy)
+        .map_or_else(|| error.to_string(), str::to_owned)
+}
+
+/// Describes an error that is due to this node's [policy](crate::TlsPolicy).
+pub(crate) fn describe_policy(error: &rustls::Error) -> Option<&'static str> {
+    match error {
+        rustls::Error::InvalidCertificate(CertificateError::Revoked) => {
+            Some("the certificate has been revoked")
+        }
+        rustls::Error::InvalidCertificate(CertificateError::UnknownRevocationStatus) => {
+            Some("the file of revocation lists has no list from a CA in the certificate's chain")
+        }
+        rustls::Error::InvalidCertRevocationList(_) => Some(
+            "the revocation list of a CA in the certificate's chain has no valid signature of that CA",
+        ),
+        rustls::Error::PeerIncompatible(
+            PeerIncompatible::Tls12NotOffered
+            | PeerIncompatible::Tls12NotOfferedOrEnabled
+            | PeerIncompatible::SupportedVersionsExtensionRequired,
+        ) => Some("the peer's TLS version is older than this port allows"),
+        _ => None,
+    }
+}
+
 /// Describes a TLS error, with the remedy if one is known.
 fn describe(error: &rustls::Error) -> String {
+    if let Some(description) = describe_policy(error) {
+        return description.to_owned();
+    }
     let cause = match error {
         rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
             return "the peer requires a client certificate (CertificateRequired)".to_owned();

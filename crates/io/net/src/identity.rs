@@ -3,16 +3,21 @@
 //!
 //! # Invariants
 //!
-//! * **ID1** Reloads are atomic: the certificate, key and CAs in use all come from the same load.
-//! * **ID2** A reload does not affect existing connections.
+//! * **ID1** Reloads are atomic: the certificate, key, CAs and revocation lists in use all come from the same load.
+//! * **ID2** A reload does not affect an existing connection, unless it revokes the peer's certificate.
 
-use crate::error::SECONDS_OF_DAY;
+use crate::encrypted::{Reloads, RevocationWatch, Verifiers};
+use crate::error::{SECONDS_OF_DAY, describe_policy};
+use crate::revocation::RevocationLists;
 use crate::socket::part;
 use crate::{
-    Certificate as PeerCertificate, Connection, HandshakeError, TlsError, read_config_file,
+    Certificate as PeerCertificate, Connection, EncryptedStream, HandshakeError, TlsError,
+    TlsPolicy, read_config_file,
 };
 use arc_swap::ArcSwap;
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::client::{
+    VerifierBuilderError, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor,
+};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -25,7 +30,6 @@ use std::{fmt, io};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use tonic::transport::{Certificate, ClientTlsConfig};
 
 /// Interval at which the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -39,7 +43,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection: a handshake record (RFC 8446, 5.1).
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// Paths of the PEM files of an identity.
+/// Paths of the PEM files of an identity, and its policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The certificate, followed by any intermediate certificates.
@@ -49,6 +53,8 @@ pub struct TlsFiles {
     /// The trusted CA certificates. If set, clients must present a certificate issued by one of
     /// them.
     pub authority: Option<PathBuf>,
+    /// The allowed versions and the revoked certificates.
+    pub policy: TlsPolicy,
 }
 
 /// A node's certificate, private key and trusted CAs. Clones share the same state.
@@ -60,6 +66,7 @@ struct Inner {
     options: ServerOptions,
     current: ArcSwap<Loaded>,
     reload: Notify,
+    reloads: Arc<Reloads>,
 }
 
 struct ServerOptions {
@@ -74,6 +81,10 @@ struct Loaded {
     server: Arc<ServerConfig>,
     /// The trusted CAs. Empty if peers present no certificate.
     roots: Arc<RootCertStore>,
+    /// Absent if peers present no certificate.
+    verifiers: Option<Arc<Verifiers>>,
+    /// The time at which the first revocation list becomes out of date.
+    next_update: Option<UnixTime>,
 }
 
 /// The files' contents.
@@ -82,6 +93,7 @@ struct Pem {
     certificate: Vec<u8>,
     key: Vec<u8>,
     authority: Option<Vec<u8>>,
+    revocation_list: Option<Vec<u8>>,
 }
 
 impl fmt::Debug for Identity {
@@ -134,6 +146,7 @@ impl Identity {
             options,
             current: ArcSwap::from_pointee(current),
             reload: Notify::new(),
+            reloads: Arc::default(),
         })))
     }
 
@@ -151,6 +164,9 @@ impl Identity {
             if warned.is_none_or(|at| at.elapsed() >= EXPIRY_WARNING_INTERVAL) {
                 warned = Some(Instant::now());
                 self.warn_of_expiry();
+                if let Some(path) = self.outdated_revocation_list() {
+                    tracing::warn!(path = %path.display(), "a certificate revocation list is out of date; it stays in use, but lacks any later revocations");
+                }
             }
             let _ = tokio::time::timeout(RELOAD_INTERVAL, self.0.reload.notified()).await;
             let files = self.0.files.clone();
@@ -195,6 +211,15 @@ impl Identity {
         }
     }
 
+    /// Returns the path of the revocation lists if one of them is past the time of its next update.
+    pub fn outdated_revocation_list(&self) -> Option<&Path> {
+        let next_update = self.0.current.load().next_update?;
+        if next_update.as_secs() > UnixTime::now().as_secs() {
+            return None;
+        }
+        self.0.files.policy.revocation_list.as_deref()
+    }
+
     /// Returns the certificate's expiry time, taken from the error of verifying it at a time in the
     /// far future.
     pub fn ends(&self) -> Option<UnixTime> {
@@ -223,8 +248,16 @@ impl Identity {
             return Ok(false);
         }
         let current = Loaded::new(&self.0.files, pem, &self.0.options)?;
+        let verifiers = current.verifiers.clone();
         self.0.current.store(Arc::new(current));
+        // In the other order, a handshake could use the old lists and count the new ones as checked.
+        self.0.reloads.publish(verifiers);
         Ok(true)
+    }
+
+    fn watch_revocations(&self, server: Option<&ServerName<'static>>) -> Option<RevocationWatch> {
+        let has_lists = self.0.files.policy.revocation_list.is_some();
+        has_lists.then(|| RevocationWatch::new(&self.0.reloads, server.cloned()))
     }
 
     /// Performs the server side of the TLS handshake on an accepted socket.
@@ -232,6 +265,7 @@ impl Identity {
     /// # Errors
     /// [`HandshakeError`].
     pub async fn accept(&self, socket: TcpStream) -> Result<Connection, HandshakeError> {
+        let watch = self.watch_revocations(None);
         let server = Arc::clone(&self.0.current.load().server);
         let handshake = async {
             let mut first = [0];
@@ -246,7 +280,10 @@ impl Identity {
                 .into_fallible()
                 .await
             {
-                Ok(stream) => Ok(Connection::Encrypted(Box::new(stream.into()))),
+                Ok(stream) => {
+                    let stream = EncryptedStream::new(stream.into(), watch);
+                    Ok(Connection::Encrypted(Box::new(stream)))
+                }
                 Err((error, socket)) => {
                     part(socket, &[]).await;
                     Err(failed(error))
@@ -283,6 +320,15 @@ impl Identity {
                 path.display()
             ));
         }
+        if let Some(verifiers) = &current.verifiers
+            && let Err(error) =
+                verifiers
+                    .of_clients
+                    .verify_client_cert(own, intermediates, UnixTime::now())
+            && let Some(description) = describe_policy(&error)
+        {
+            flaws.push(format!("{}: {description}", path.display()));
+        }
         flaws
     }
 
@@ -309,29 +355,14 @@ impl Identity {
     /// verifies the peer against its CAs and against `host`.
     pub(crate) async fn connect(&self, socket: TcpStream, host: &str) -> io::Result<Connection> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let watch = self.watch_revocations(Some(&name));
         let config = self.0.current.load().client_config(&self.0.files);
         let connector = TlsConnector::from(Arc::new(config.map_err(io::Error::other)?));
         let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, connector.connect(name, socket));
         let result = handshake.await;
         let stream = result.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-        Ok(Connection::Encrypted(Box::new(stream.into())))
-    }
-
-    /// Returns a tonic client configuration that presents this identity, and verifies the peer
-    /// against its CAs and against the host that is connected to.
-    pub fn client_config(&self) -> ClientTlsConfig {
-        let current = self.0.current.load();
-        let Pem {
-            certificate,
-            key,
-            authority,
-        } = &current.pem;
-        let presented = tonic::transport::Identity::from_pem(certificate, key);
-        let config = ClientTlsConfig::new().identity(presented);
-        match authority {
-            Some(authority) => config.ca_certificate(Certificate::from_pem(authority)),
-            None => config,
-        }
+        let stream = EncryptedStream::new(stream.into(), watch);
+        Ok(Connection::Encrypted(Box::new(stream)))
     }
 }
 
@@ -348,6 +379,12 @@ impl Pem {
             certificate: read(&files.certificate)?,
             key: read(&files.key)?,
             authority: files.authority.as_deref().map(read).transpose()?,
+            revocation_list: files
+                .policy
+                .revocation_list
+                .as_deref()
+                .map(read)
+                .transpose()?,
         })
     }
 }
@@ -395,12 +432,14 @@ impl Loaded {
         let unusable = |error| unusable(files, error);
         let (chain, key) = chain_and_key(files, &self.pem)?;
         let provider = Arc::new(default_provider());
-        ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(unusable)?
-            .with_root_certificates(Arc::clone(&self.roots))
-            .with_client_auth_cert(chain, key)
-            .map_err(unusable)
+        let config = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(files.policy.version_min.and_newer())
+            .map_err(unusable)?;
+        let config = match &self.verifiers {
+            Some(verifiers) => config.with_webpki_verifier(Arc::clone(&verifiers.of_servers)),
+            None => config.with_root_certificates(Arc::clone(&self.roots)),
+        };
+        config.with_client_auth_cert(chain, key).map_err(unusable)
     }
 
     fn new(files: &TlsFiles, pem: Pem, options: &ServerOptions) -> Result<Self, TlsError> {
@@ -412,9 +451,58 @@ impl Loaded {
             }
         }
         let roots = Arc::new(roots);
-        let server = server_config(files, &pem, &roots, options)?;
-        Ok(Self { pem, server, roots })
+        let revocations = match (&files.policy.revocation_list, &pem.revocation_list) {
+            (Some(path), Some(pem)) => RevocationLists::parse(path, pem)?,
+            _ => RevocationLists::default(),
+        };
+        let verifiers = match &files.authority {
+            Some(authority) => {
+                let built = build_verifiers(&roots, &revocations, options);
+                Some(Arc::new(built.map_err(|error| {
+                    match (&error, &files.policy.revocation_list) {
+                        (VerifierBuilderError::InvalidCrl(_), Some(path)) => {
+                            TlsError::RevocationList {
+                                path: path.clone(),
+                                reason: error.to_string(),
+                            }
+                        }
+                        _ => refused(authority, &error),
+                    }
+                })?))
+            }
+            None => None,
+        };
+        let server = server_config(files, &pem, verifiers.as_deref(), options)?;
+        Ok(Self {
+            pem,
+            server,
+            roots,
+            verifiers,
+            next_update: revocations.next_update,
+        })
     }
+}
+
+/// Returns verifiers that check each certificate of a chain against the list of its CA, and reject it if there are
+/// lists but none of that CA. They accept an outdated list, so that a late update cannot separate the nodes.
+fn build_verifiers(
+    roots: &Arc<RootCertStore>,
+    revocations: &RevocationLists,
+    options: &ServerOptions,
+) -> Result<Verifiers, VerifierBuilderError> {
+    let provider = Arc::new(default_provider());
+    let mut of_clients =
+        WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(&provider))
+            .with_crls(revocations.lists.clone());
+    if options.allows_anonymous {
+        of_clients = of_clients.allow_unauthenticated();
+    }
+    let of_servers = WebPkiServerVerifier::builder_with_provider(Arc::clone(roots), provider)
+        .with_crls(revocations.lists.clone());
+    Ok(Verifiers {
+        of_clients: of_clients.build()?,
+        of_servers: of_servers.build()?,
+    })
 }
 
 fn refused(authority: &Path, reason: &dyn std::error::Error) -> TlsError {
@@ -427,25 +515,17 @@ fn refused(authority: &Path, reason: &dyn std::error::Error) -> TlsError {
 fn server_config(
     files: &TlsFiles,
     pem: &Pem,
-    roots: &Arc<RootCertStore>,
+    verifiers: Option<&Verifiers>,
     options: &ServerOptions,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let unusable = |error| unusable(files, error);
     let (chain, key) = chain_and_key(files, pem)?;
     let provider = Arc::new(default_provider());
-    let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(files.policy.version_min.and_newer())
         .map_err(unusable)?;
-    let config = match &files.authority {
-        Some(path) => {
-            let mut verifier =
-                WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider);
-            if options.allows_anonymous {
-                verifier = verifier.allow_unauthenticated();
-            }
-            let verifier = verifier.build().map_err(|error| refused(path, &error))?;
-            config.with_client_cert_verifier(verifier)
-        }
+    let config = match verifiers {
+        Some(verifiers) => config.with_client_cert_verifier(Arc::clone(&verifiers.of_clients)),
         None => config.with_no_client_auth(),
     };
     let mut config = config.with_single_cert(chain, key).map_err(unusable)?;

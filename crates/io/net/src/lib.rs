@@ -2,7 +2,7 @@
 //! threads, and TLS (rustls with ring).
 //!
 //! An [`Identity`] holds a node's certificate and trusted CAs. It is loaded from PEM files and
-//! reloaded when they change, without affecting existing connections. A listener turns each
+//! reloaded when they change. Only a revocation affects existing connections. A listener turns each
 //! accepted socket into a [`Connection`], with TLS if it has an identity; plaintext is then
 //! rejected. A [`ConnectionLimiter`] limits the connections of a port, and evicts unauthenticated ones when
 //! there are too many.
@@ -14,12 +14,15 @@ mod accepted;
 mod connect;
 mod connection;
 mod cores;
+mod encrypted;
 mod error;
 mod file;
 mod http2;
 mod identity;
 mod incoming;
 mod limiter;
+mod policy;
+mod revocation;
 mod socket;
 mod when_woken;
 
@@ -27,9 +30,10 @@ mod when_woken;
 mod tests;
 
 pub use accepted::{AcceptedConnection, Peer, Traffic};
-pub use connect::connect;
+pub use connect::{connect, connect_channel};
 pub use connection::{Certificate, Connection};
 pub use cores::Cores;
+pub use encrypted::EncryptedStream;
 pub use error::{HandshakeError, TlsError, refusal_of};
 pub use file::read_config_file;
 pub use http2::RESET_STREAMS_MAX;
@@ -39,5 +43,6 @@ pub use limiter::{
     ConnectionLimiter, ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck,
     WeakConnectionPermit,
 };
+pub use policy::{TlsPolicy, TlsVersion};
 pub use socket::{SendProgress, part, send};
 pub use when_woken::when_woken;

@@ -1,16 +1,22 @@
 //! Tests certificate verification on both sides of a connection, and certificate reloading.
 
-use crate::{Connection, HandshakeError, Identity, TlsError, TlsFiles, refusal_of};
+mod policy;
+
+use crate::{
+    Connection, HandshakeError, Identity, TlsError, TlsFiles, TlsPolicy, connect_channel,
+    refusal_of,
+};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
@@ -50,6 +56,7 @@ fn files(directory: &Path) -> TlsFiles {
         certificate: directory.join("node.pem"),
         key: directory.join("node.key"),
         authority: Some(directory.join("authority.pem")),
+        policy: TlsPolicy::default(),
     }
 }
 
@@ -61,6 +68,15 @@ fn identity(authority: &Authority, name: &str, is_expired: bool) -> (TempDir, Id
     (directory, identity)
 }
 
+async fn channel(
+    address: SocketAddr,
+    client: Identity,
+) -> Result<Channel, tonic::transport::Error> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+    let address = ("127.0.0.1", address.port());
+    connect_channel(endpoint, address, Some(&client), Duration::from_mins(1)).await
+}
+
 /// Connects `client` to `server` and returns the result on the server and on the client.
 async fn handshake(
     server: &Identity,
@@ -69,15 +85,13 @@ async fn handshake(
     let _clock = hold_clock();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap();
-    let endpoint = endpoint.tls_config(client.client_config()).unwrap();
     let accepting = async {
         let (socket, _) = listener.accept().await.unwrap();
         let accepted = server.accept(socket).await;
         accepted.map(drop).map_err(|error| error.to_string())
     };
     let connecting = async {
-        let connected = endpoint.connect().await;
+        let connected = channel(address, client.clone()).await;
         let failed = |error: tonic::transport::Error| {
             refusal_of(&error).unwrap_or_else(|| error.to_string())
         };
@@ -173,9 +187,7 @@ async fn changed_files_are_used_by_new_connections_only() {
     let (_c, untrusted) = identity(&theirs, "127.0.0.1", false);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap();
-    let endpoint = endpoint.tls_config(trusted.client_config()).unwrap();
-    let connecting = tokio::spawn(async move { endpoint.connect().await });
+    let connecting = tokio::spawn(channel(address, trusted.clone()));
     let (socket, _) = listener.accept().await.unwrap();
     let mut before: Connection = server.accept(socket).await.unwrap();
     let _client = connecting.await.unwrap().unwrap();

@@ -2,8 +2,8 @@
 
 use super::Settings;
 use anyhow::{Context, ensure};
-use quorate_net::{Identity, TlsFiles};
-use std::path::PathBuf;
+use quorate_net::{Identity, TlsFiles, TlsPolicy, TlsVersion};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -83,11 +83,17 @@ impl Settings {
     }
 
     fn client_tls(&self) -> anyhow::Result<Option<TlsFiles>> {
-        files([
+        let files = files([
             ("client_tls_certificate", &self.client_tls_certificate),
             ("client_tls_key", &self.client_tls_key),
             ("client_tls_authority", &self.client_tls_authority),
-        ])
+        ])?;
+        with_policy(
+            files,
+            "client_tls",
+            &self.client_tls_version_min,
+            &self.client_tls_revocation_list,
+        )
     }
 
     fn internode_tls(&self) -> anyhow::Result<Option<TlsFiles>> {
@@ -101,7 +107,12 @@ impl Settings {
             files.as_ref().is_none_or(|files| files.authority.is_some()),
             "internode_tls_certificate is set, but internode_tls_authority is not; set it to the CA bundle that verifies other nodes"
         );
-        Ok(files)
+        with_policy(
+            files,
+            "internode_tls",
+            &self.internode_tls_version_min,
+            &self.internode_tls_revocation_list,
+        )
     }
 
     /// Returns the reasons why other nodes would reject this node's certificate.
@@ -155,5 +166,36 @@ fn files(named: [(&str, &PathBuf); 3]) -> anyhow::Result<Option<TlsFiles>> {
         certificate: certificate.clone(),
         key: key.clone(),
         authority: (!authority.as_os_str().is_empty()).then(|| authority.clone()),
+        policy: TlsPolicy::default(),
     }))
+}
+
+/// Adds the policy of the settings that begin with `prefix`. Fails if it would have no effect, because the operator
+/// would rely on it.
+fn with_policy(
+    files: Option<TlsFiles>,
+    prefix: &str,
+    version_min: &str,
+    revocation_list: &Path,
+) -> anyhow::Result<Option<TlsFiles>> {
+    let version_min = TlsVersion::named(version_min).with_context(|| {
+        format!("{prefix}_version_min is '{version_min}', expected TLSv1.2 or TLSv1.3")
+    })?;
+    ensure!(
+        version_min == TlsVersion::default() || files.is_some(),
+        "{prefix}_version_min is set, but {prefix}_certificate is not, so there is no TLS"
+    );
+    let has_list = !revocation_list.as_os_str().is_empty();
+    ensure!(
+        !has_list
+            || files
+                .as_ref()
+                .is_some_and(|files| files.authority.is_some()),
+        "{prefix}_revocation_list is set, but {prefix}_authority is not, so peers present no certificates"
+    );
+    let policy = TlsPolicy {
+        version_min,
+        revocation_list: has_list.then(|| revocation_list.to_owned()),
+    };
+    Ok(files.map(|files| TlsFiles { policy, ..files }))
 }
