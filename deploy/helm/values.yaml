@@ -63,6 +63,28 @@ tls:
   secretName: ""
   extraNames: [] # further DNS names for the certificate
   issuerRef: {} # for cert-manager; a new CA for this release if empty
+  # The oldest protocol: TLSv1.2 or TLSv1.3.
+  clientVersionMin: TLSv1.2
+  internodeVersionMin: TLSv1.2
+  # A secret with certificate revocation lists in PEM format. The nodes reload it when it changes.
+  revocation:
+    secretName: ""
+    clientKey: "" # the key with the lists for client certificates, if clients present them
+    internodeKey: "" # the key with the lists for node certificates
+
+# See docs/operate/audit.md.
+audit:
+  # stdout: the container's log, where the node's own messages are on standard error.
+  # file: audit.jsonl on the data volume.
+  # syslog: the socket syslogSocket in the volume syslogVolume.
+  destination: "" # no audit log if empty
+  tables: []
+  roles: []
+  onFull: refuse # or drop
+  # A volume source for the socket's directory, such as {hostPath: {path: /run/quorate-syslog}}. A mounted
+  # socket would be lost when the daemon restarts.
+  syslogVolume: {}
+  syslogSocket: log
 
 # The files of the secret RELEASE-backup, such as keys and credentials, appear in /etc/quorate/backup.
 backup:

@@ -102,6 +102,7 @@ spec:
                 secretKeyRef: {name: {{ include "quorate.backupSecret" . | quote }}, key: repositories, optional: true}
               {{- end }}
             {{- $settings := deepCopy .Values.settings }}
+            {{- $settings = merge $settings (include "quorate.auditAndTlsSettings" . | fromJson) }}
             {{- if ne .Values.clusterName "quorate" }}{{ $_ := set $settings "cluster_name" .Values.clusterName }}{{ end }}
             {{- if ne .Values.datacenter "dc1" }}{{ $_ := set $settings "datacenter" .Values.datacenter }}{{ end }}
             {{- if not .Values.console.enabled }}{{ $_ := set $settings "console" false }}{{ end }}
@@ -132,6 +133,12 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/quorate}
             - {name: tls, mountPath: /etc/quorate/tls, readOnly: true} # a subPath would not receive renewed certificates
+            {{- if ((.Values.tls).revocation).secretName }}
+            - {name: revocation, mountPath: /etc/quorate/revocation, readOnly: true}
+            {{- end }}
+            {{- if (.Values.audit).syslogVolume }}
+            - {name: syslog, mountPath: /run/syslog, readOnly: true}
+            {{- end }}
             - {name: backup, mountPath: /etc/quorate/backup, readOnly: true}
             {{- if .Values.backup.claimName }}
             - {name: repository, mountPath: /var/backups/quorate}
@@ -141,6 +148,13 @@ spec:
           secret: {secretName: {{ include "quorate.backupSecret" . | quote }}, defaultMode: 288, optional: true} # mode 0440
         - name: tls
           secret: {secretName: {{ include "quorate.tlsSecret" . | quote }}, defaultMode: 288}
+        {{- with ((.Values.tls).revocation).secretName }}
+        - name: revocation
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
+        {{- with (.Values.audit).syslogVolume }}
+        - {{ merge (dict "name" "syslog") . | toJson }}
+        {{- end }}
         {{- with .Values.backup.claimName }}
         - name: repository
           persistentVolumeClaim: {claimName: {{ quote . }}}

@@ -59,6 +59,14 @@ class Rendering(unittest.TestCase):
             ("replica=3", "replica"),
             ("replicas=0", "replicas"),
             ("tls.source=none", "source"),
+            ("tls.clientVersionMin=TLSv1.1", "clientVersionMin"),
+            ("tls.revocation.internodeKey=a", "both secretName and a key"),
+            ("tls.revocation.secretName=a", "both secretName and a key"),
+            ("audit.roles={a}", "need audit.destination"),
+            ("audit.destination=stdout,audit.tables={shop.*}", "tables"),
+            ("audit.destination=syslog", "need each other"),
+            ("audit.destination=stdout,settings.audit_log=a", "conflicts with"),
+            ("tls.clientVersionMin=TLSv1.3,settings.client_tls_version_min=TLSv1.2", "conflicts with"),
             ("storage.size=large", "size"),
             ("resources.limits=null", "limits"),
             ("backup.repositories.main.bucket=b", "bucket"),
@@ -85,6 +93,28 @@ class Rendering(unittest.TestCase):
         self.assertEqual(variables["MEMORY_BYTES"], "4294967296")
         self.assertEqual(variables["AUDIT_TABLES"], "a,b")
         self.assertEqual(variables["MONITOR_ROLE"], '$$(POD_NAME)"\n')
+
+    def test_audit_and_tls_values_become_settings_and_volumes(self) -> None:
+        audit = {"destination": "syslog", "tables": ["a", "b.c"], "roles": ["$(POD_NAME)"], "onFull": "drop"}
+        values = [f"--set-json=audit={json.dumps(audit | {'syslogVolume': {'hostPath': {'path': '/run/a'}}})}"]
+        values += ["--set=tls.internodeVersionMin=TLSv1.3,tls.revocation.secretName=s,tls.revocation.internodeKey=k"]
+        rendered = render(*values, *only("statefulset"))
+        found = re.findall(r'name: QUORATE_(AUDIT_\w+|\w+_VERSION_MIN|\w+_LIST), value: (".*")', rendered)
+        expected = {
+            "AUDIT_ON_FULL": "drop",
+            "AUDIT_ROLES": "$$(POD_NAME)",
+            "AUDIT_SYSLOG": "/run/syslog/log",
+            "AUDIT_TABLES": "a,b.c",
+            "INTERNODE_TLS_REVOCATION_LIST": "/etc/quorate/revocation/k",
+            "INTERNODE_TLS_VERSION_MIN": "TLSv1.3",
+        }
+        self.assertEqual({name: json.loads(value) for name, value in found}, expected)
+        self.assertIn("{name: revocation, mountPath: /etc/quorate/revocation,", rendered)
+        self.assertIn('name: revocation\n          secret: {secretName: "s"', rendered)
+        self.assertIn("{name: syslog, mountPath: /run/syslog,", rendered)
+        self.assertIn('{"hostPath":{"path":"/run/a"},"name":"syslog"}', rendered)
+        for destination, setting in [("stdout", 'STDOUT, value: "true"'), ("file", 'LOG, value: "audit.jsonl"')]:
+            self.assertIn(f"QUORATE_AUDIT_{setting}", render(f"--set=audit.destination={destination}"))
 
     def test_repository_url_makes_each_runbook_a_link(self) -> None:
         alerts = (REPOSITORY / "deploy/monitoring/alerts.yaml").read_text()
