@@ -121,6 +121,7 @@ check() { # job
             need_program kill procps "sends signals to test nodes"
             need_program python3 python3 "runs the tests and the Python drivers"
             need_program promtool prometheus "checks the metrics and alert rules"
+            need_program rsyslogd rsyslog "receives the audit log"
             python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "installs the Python drivers and linters"
             ;;
         budget)

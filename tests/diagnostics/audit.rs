@@ -1,11 +1,14 @@
 //! The audit log, and access to the admin services.
 
 use anyhow::{Context, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;
 use quorate_client::{Access, Batch};
 use quorate_tests::proto::{Consistency, FlushRequest};
 use quorate_tests::{
-    Cluster, Direct, Refusal, SUPERUSER, Setup, fails_with, rows_of, until, with_cluster,
+    Cluster, Direct, Refusal, SUPERUSER, SUPERUSER_PASSWORD, Setup, fails_with, http, rows_of,
+    until, with_cluster,
 };
 use serde_json::{Value, json};
 use std::fs;
@@ -299,5 +302,90 @@ fn audited_statements_are_refused_while_the_audit_log_cannot_be_written() -> any
         let records = json_lines(&path)?;
         expect(&records, 1, &json!({"operation": "CREATE TABLE"}))?;
         expect(&records, 1, &json!({"operation": "DROP TABLE"}))
+    })
+}
+
+#[test]
+fn statements_of_audited_roles_and_their_members_are_recorded_on_every_table() -> anyhow::Result<()>
+{
+    let setup = Setup::nodes(1)
+        .with_roles()
+        .set("audit_log=audit.jsonl")
+        .set("audit_roles=staff");
+    with_cluster(setup, async |cluster| {
+        let superuser = cluster.direct(1)?;
+        for statement in [
+            KEYSPACE,
+            "CREATE TABLE shop.items (id int PRIMARY KEY)",
+            "CREATE ROLE staff",
+            "CREATE ROLE support",
+            "CREATE ROLE bob WITH PASSWORD = 'secret' AND LOGIN = true",
+            "GRANT SELECT ON shop.items TO bob",
+            "GRANT staff TO support",
+        ] {
+            run(&superuser, statement).await.context(statement)?;
+        }
+        let bob = connect(cluster, "bob", "secret")?;
+        let select = "SELECT * FROM shop.items WHERE id = 7";
+        // Only the second of bob's three reads is that of a member.
+        for change in ["GRANT support TO bob", "REVOKE support FROM bob"] {
+            run(&bob, select).await?;
+            run(&bob, "LIST ROLES").await?;
+            run(&superuser, change).await?;
+        }
+        run(&bob, select).await?;
+        run(&superuser, select).await?;
+        cluster.stop(1).await?;
+
+        let records = json_lines(&cluster.data_directory(1)?.join("audit.jsonl"))?;
+        expect(&records, 2, &json!({"category": "data"}))?;
+        for operation in ["SELECT", "LIST ROLES"] {
+            expect(
+                &records,
+                1,
+                &json!({"role": "bob", "operation": operation, "outcome": "ok"}),
+            )?;
+        }
+        // The role did not exist at startup.
+        ensure!(cluster.log(1)?.contains("an entry of audit_roles"));
+        Ok(())
+    })
+}
+
+#[test]
+fn password_hashes_and_bundles_are_recorded_without_being_selected() -> anyhow::Result<()> {
+    let setup = Setup::nodes(1).with_roles().set("audit_log=audit.jsonl");
+    with_cluster(setup, async |cluster| {
+        let superuser = cluster.direct(1)?;
+        run(&superuser, "SELECT salted_hash FROM system_auth.roles").await?;
+        run(&superuser, "SELECT * FROM system_auth.role_members").await?;
+        let directory = tempfile::tempdir()?;
+        let bundle = directory.path().join("bundle").display().to_string();
+        cluster.admin(1, &["bundle", &bundle]).await?;
+        let login = STANDARD.encode(format!("{SUPERUSER}:{SUPERUSER_PASSWORD}"));
+        let login = format!("authorization: Basic {login}");
+        let address = cluster.http_address(1)?;
+        for path in ["/api/v1/nodes", "/api/v1/nodes,logs"] {
+            let response = http::get(&address, path, &[login.as_str()]).await?;
+            ensure!(response.status == 200, "{}", response.body);
+        }
+        cluster.stop(1).await?;
+
+        let records = json_lines(&cluster.data_directory(1)?.join("audit.jsonl"))?;
+        for (count, fields) in [
+            (1, json!({"category": "data"})),
+            (
+                1,
+                json!({"resources": ["data/system_auth/roles"], "role": SUPERUSER}),
+            ),
+            (
+                2,
+                json!({"operation": "GetReport", "role": SUPERUSER, "outcome": "ok"}),
+            ),
+            (1, json!({"operation": "GetReport", "text": "logs"})),
+        ] {
+            expect(&records, count, &fields)?;
+        }
+        Ok(())
     })
 }

@@ -2,6 +2,7 @@
 
 mod admin_access;
 mod audit;
+mod audit_destinations;
 mod cli;
 mod console_server;
 mod events;

@@ -155,8 +155,15 @@ impl Console {
             names => {
                 let query =
                     ReportQuery::parse(names, form_urlencoded::parse(request.query.as_bytes()))?;
-                let report =
-                    async move { Ok(node.reports().collect_json(&query, viewer.as_ref()).await?) };
+                let client = self.authenticator.client_address(request);
+                let report = async move {
+                    let json = node.reports().collect_json(&query, viewer.as_ref()).await;
+                    if let Some(log) = node.world().audit_log() {
+                        let role = viewer.as_ref().map(|login| &*login.role);
+                        log.note_report(&query, role, client, json.as_ref().err());
+                    }
+                    Ok(json?)
+                };
                 self.build(&self.reports, report).await?
             }
         };

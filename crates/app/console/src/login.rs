@@ -59,6 +59,11 @@ impl Authenticator {
         Ok(())
     }
 
+    /// Returns the address of the request's client, also behind a trusted proxy.
+    pub(crate) fn client_address(&self, request: &HttpRequest) -> IpAddr {
+        origin::client_address(request, &self.proxies)
+    }
+
     /// Returns the admitted role, or `None` if authentication is off.
     pub(crate) async fn viewer<W: World>(
         &self,

@@ -15,6 +15,7 @@ use quorate_storage::BlobStore;
 use std::io::{self, ErrorKind, Write};
 use std::net::{ToSocketAddrs, UdpSocket};
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
@@ -57,6 +58,7 @@ pub fn run(args: &CheckArgs) -> anyhow::Result<ExitCode> {
     let directory = check_data_directory(&settings, &mut findings.warnings);
     findings.add(directory);
     findings.add(check_logs(&settings));
+    findings.warnings.extend(absent_syslog(&settings));
     check_repositories(&settings, &mut findings)?;
     findings.warnings.extend(settings.security_warnings());
     findings.warnings.extend(settings.budget().warning());
@@ -196,6 +198,21 @@ fn check_logs(settings: &Settings) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns a warning if no syslog daemon listens at `audit_syslog`. It may still start before the node does.
+fn absent_syslog(settings: &Settings) -> Option<String> {
+    let path = &settings.audit_syslog;
+    if path.as_os_str().is_empty() {
+        return None;
+    }
+    let error = UnixDatagram::unbound()
+        .and_then(|socket| socket.connect(path))
+        .err()?;
+    Some(format!(
+        "cannot reach audit_syslog {}: {error}",
+        path.display()
+    ))
 }
 
 /// Reads the keys and credentials of the backup repositories. Object stores are not contacted.

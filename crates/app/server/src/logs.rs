@@ -1,6 +1,9 @@
-//! Opens the audit log and the span log, and connects them to their files.
+//! Opens the audit log and the span log, and connects them to their destinations.
 
+mod destination;
 mod rotating_file;
+mod standard_output;
+mod syslog;
 mod writer;
 
 pub(crate) use rotating_file::{check_regular_file, is_file_of_log};
@@ -9,7 +12,7 @@ pub(crate) use writer::LineWriter;
 
 use crate::settings::Settings;
 use crate::telemetry::ProcessLog;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use jiff::Timestamp;
 use quorate_cluster::Metadata;
 use quorate_diagnostics::audit::{AuditLog, AuditPolicy, AuditRecord, AuditSink};
@@ -17,9 +20,11 @@ use quorate_diagnostics::spans::{SpanLimiter, SpanSink};
 use quorate_node::metrics::{Samples, catalogue};
 use quorate_types::sync::lock;
 use serde::Serialize;
-use std::path::Path;
+use standard_output::StandardOutput;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
+use syslog::Syslog;
 use writer::LineQueue;
 
 /// The logs of this process.
@@ -31,36 +36,42 @@ pub(crate) struct Logs {
 }
 
 impl Logs {
-    /// Opens the configured files. The caller must keep their writers until the node has stopped.
+    /// Opens the configured destinations. The caller must keep their writers until the node has stopped.
     pub(crate) fn open(
         settings: &Settings,
         process: ProcessLog,
     ) -> anyhow::Result<(Self, Vec<LineWriter>)> {
         check_settings(settings)?;
-        let mut writers = Vec::new();
-        let mut start = |setting, path: &Path| {
-            if path.as_os_str().is_empty() {
-                return anyhow::Ok(None);
-            }
-            let writer = LineWriter::start(setting, &settings.data_directory.join(path))?;
-            let queue = Arc::clone(&writer.queue);
-            writers.push(writer);
-            Ok(Some(queue))
-        };
-        let audit_queue = start("audit_log", &settings.audit_log)?;
+        let audit_writer = start_audit_writer(settings)?;
+        let audit_queue = audit_writer
+            .as_ref()
+            .map(|writer| Arc::clone(&writer.queue));
         let audit = audit_queue.clone().map(|queue| {
-            let node = settings.advertised().to_owned();
+            let sink = AuditQueue {
+                queue,
+                node: settings.advertised().to_owned(),
+                next_sequence: AtomicU64::new(1),
+                is_for_syslog: !settings.audit_syslog.as_os_str().is_empty(),
+            };
             let policy = AuditPolicy {
                 tables: settings.audit_tables.clone(),
+                roles: settings.audit_roles.clone(),
                 drops_when_full: settings.audit_on_full == "drop",
             };
-            AuditLog::new(Arc::new(AuditFile { queue, node }), policy)
+            AuditLog::new(Arc::new(sink), policy)
         });
-        let spans = start("span_log", &settings.span_log)?.map(|queue| SpanFile {
-            queue,
+        let span_writer = if settings.span_log.as_os_str().is_empty() {
+            None
+        } else {
+            let path = settings.data_directory.join(&settings.span_log);
+            Some(LineWriter::start("span_log", &path)?)
+        };
+        let spans = span_writer.as_ref().map(|writer| SpanFile {
+            queue: Arc::clone(&writer.queue),
             opened: Instant::now(),
             limiter: Mutex::default(),
         });
+        let writers = audit_writer.into_iter().chain(span_writer).collect();
         Ok((
             Self {
                 process,
@@ -85,6 +96,18 @@ impl Logs {
                 tracing::warn!(
                     name,
                     "an entry of audit_tables is not a user keyspace or base table; check its spelling"
+                );
+            }
+        }
+    }
+
+    /// Warns of the entries of `audit_roles` that match nothing, since they may be misspelled.
+    pub(crate) fn warn_of_unknown_roles(&self, metadata: &Metadata) {
+        for name in self.audit.iter().flat_map(|audit| &audit.policy().roles) {
+            if metadata.roles.roles_of(name).is_empty() {
+                tracing::warn!(
+                    name,
+                    "an entry of audit_roles is not a role; check its spelling"
                 );
             }
         }
@@ -128,44 +151,82 @@ pub(crate) fn check_settings(settings: &Settings) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The file of the audit log.
-#[derive(Debug)]
-struct AuditFile {
-    queue: Arc<LineQueue>,
-    node: String,
+/// Starts the writer of the one destination that the settings name, if any.
+fn start_audit_writer(settings: &Settings) -> anyhow::Result<Option<LineWriter>> {
+    let writer = if settings.audit_stdout {
+        let output =
+            StandardOutput::take().context("cannot use standard output for audit_stdout")?;
+        LineWriter::start_with("audit_stdout", output)?
+    } else if !settings.audit_syslog.as_os_str().is_empty() {
+        let syslog = Syslog::new(&settings.audit_syslog)
+            .context("cannot create a socket for audit_syslog")?;
+        LineWriter::start_with("audit_syslog", syslog)?
+    } else if !settings.audit_log.as_os_str().is_empty() {
+        LineWriter::start(
+            "audit_log",
+            &settings.data_directory.join(&settings.audit_log),
+        )?
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(writer))
 }
 
-/// A record with the fields that the file adds.
+/// Encodes the records of the audit log, and queues them for its writer.
+#[derive(Debug)]
+struct AuditQueue {
+    queue: Arc<LineQueue>,
+    node: String,
+    next_sequence: AtomicU64,
+    is_for_syslog: bool,
+}
+
+/// A record with the fields that the node adds.
 #[derive(Serialize)]
 struct AuditLine<'a> {
+    /// A gap shows that a record was lost, also by a program that it passed through.
+    sequence: u64,
     time: String,
     node: &'a str,
     #[serde(flatten)]
     record: &'a AuditRecord,
 }
 
-impl AuditFile {
+impl AuditQueue {
     fn encode(&self, record: &AuditRecord) -> String {
         let line = AuditLine {
+            sequence: self.next_sequence.fetch_add(1, Ordering::Relaxed),
             time: format!("{:.6}", Timestamp::now()),
             node: &self.node,
             record,
         };
-        serde_json::to_string(&line).expect("a record contains only strings")
+        serde_json::to_string(&line).expect("a record contains only strings and numbers")
+    }
+
+    /// Returns one line, or several if the record is too long for the destination.
+    fn lines(&self, record: &AuditRecord) -> Vec<String> {
+        if !self.is_for_syslog || syslog::fits(record) {
+            return vec![self.encode(record)];
+        }
+        let parts = syslog::split(record);
+        parts.iter().map(|part| self.encode(part)).collect()
     }
 }
 
-impl AuditSink for AuditFile {
+impl AuditSink for AuditQueue {
     fn reserve(&self, bytes: usize) -> bool {
         self.queue.reserve(bytes)
     }
 
-    fn write(&self, record: &AuditRecord, reserved: usize) {
-        self.queue.push(&self.encode(record), reserved);
+    fn write(&self, record: &AuditRecord, mut reserved: usize) {
+        for line in self.lines(record) {
+            self.queue.push(&line, std::mem::take(&mut reserved));
+        }
     }
 
     fn try_write(&self, record: &AuditRecord) -> bool {
-        self.queue.try_push(&self.encode(record))
+        let lines = self.lines(record);
+        lines.iter().all(|line| self.queue.try_push(line))
     }
 }
 

@@ -93,6 +93,10 @@ pub struct ServeArgs {
 pub fn run(args: &ServeArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let settings = Settings::load(args.config.as_deref(), std::env::vars(), &args.settings)?;
+    anyhow::ensure!(
+        !(settings.audit_stdout && args.report_status),
+        "audit_stdout cannot be used with `quorate dev`, which reads the standard output of its nodes; set audit_log instead"
+    );
     let log = telemetry::start(&settings.log_format, &settings.log_filter)?;
     keep_new_files_private();
     let files = FileBudget::allocate(
@@ -205,6 +209,9 @@ async fn serve(
     node.world()
         .logs()
         .warn_of_unknown_tables(&node.current_metadata());
+    node.world()
+        .logs()
+        .warn_of_unknown_roles(&node.current_metadata());
     log_serving(&node, started);
     tokio::spawn(stop_drivers_after_leaving(
         node.clone(),

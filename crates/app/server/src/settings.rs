@@ -4,6 +4,7 @@
 //! All names and values are validated before anything starts. An unknown or contradictory setting
 //! prevents startup, with an error that names it.
 
+mod audit;
 mod input;
 mod repositories;
 mod security;
@@ -168,7 +169,10 @@ pub struct Settings {
     pub(crate) log_format: String,
     pub(crate) log_filter: String,
     pub(crate) audit_log: PathBuf,
+    pub(crate) audit_stdout: bool,
+    pub(crate) audit_syslog: PathBuf,
     pub(crate) audit_tables: Vec<String>,
+    pub(crate) audit_roles: Vec<String>,
     pub(crate) audit_on_full: String,
     pub(crate) span_log: PathBuf,
     pub(crate) worker_threads: usize,
@@ -286,7 +290,10 @@ impl Default for Settings {
             log_format: "text".to_owned(),
             log_filter: "info".to_owned(),
             audit_log: PathBuf::new(),
+            audit_stdout: false,
+            audit_syslog: PathBuf::new(),
             audit_tables: Vec::new(),
+            audit_roles: Vec::new(),
             audit_on_full: "refuse".to_owned(),
             span_log: PathBuf::new(),
             worker_threads: 0,
@@ -459,10 +466,7 @@ impl Settings {
             "audit_on_full is '{}', expected refuse or drop",
             self.audit_on_full
         );
-        ensure!(
-            self.audit_tables.is_empty() || !self.audit_log.as_os_str().is_empty(),
-            "audit_tables requires audit_log"
-        );
+        self.check_audit()?;
         self.sync_mode()?;
         self.corruption_policy()?;
         self.consistency()?;

@@ -1,9 +1,10 @@
-//! The audit log: its records, the choice of audited tables, and the policy for a log that is full.
+//! The audit log: its records, the choice of audited tables and roles, and the policy for a log that is full.
 //!
 //! An operation reserves space for its record before it runs ([`AuditLog::begin`]), and the record is queued when
 //! the outcome is known. An operation therefore never waits for the disk, and can be refused before it has any
 //! effect. Failed authorizations and logins have already been decided, so they are only [noted](AuditLog::note).
 
+use crate::{ReportQuery, Section};
 use quorate_types::RequestError;
 use quorate_types::sync::lock;
 use serde::Serialize;
@@ -115,9 +116,9 @@ impl AuditRecord {
     }
 }
 
-/// A bounded queue in front of the audit log's file. No method waits for the disk.
+/// A bounded queue in front of the audit log's destination. No method waits for the destination.
 pub trait AuditSink: Debug + Send + Sync {
-    /// Reserves space. Returns `false` if the queue is full or the file cannot be written.
+    /// Reserves space. Returns `false` if the queue is full or the destination cannot be written.
     fn reserve(&self, bytes: usize) -> bool;
 
     /// Queues a record in place of a reservation.
@@ -132,6 +133,8 @@ pub trait AuditSink: Debug + Send + Sync {
 pub struct AuditPolicy {
     /// The keyspaces and tables whose reads and writes are recorded, as `KEYSPACE` or `KEYSPACE.TABLE`.
     pub tables: Vec<String>,
+    /// The roles whose statements, and those of their members, are recorded whatever tables they use.
+    pub roles: Vec<String>,
     /// Whether an operation runs even if its record cannot be queued.
     pub drops_when_full: bool,
 }
@@ -234,6 +237,36 @@ impl AuditLog {
     pub fn note(&self, mut record: AuditRecord, error: Option<&RequestError>) {
         record.set_outcome(error);
         self.write_or_drop(&record);
+    }
+
+    /// Records a report that has the nodes' logs, as each support bundle does. A client assembles a bundle from
+    /// ordinary reports, so a flag that announces one could be left out.
+    ///
+    /// The report is never refused, because it may be needed to find out why this log cannot be written.
+    pub fn note_report(
+        &self,
+        query: &ReportQuery,
+        role: Option<&str>,
+        client: IpAddr,
+        error: Option<&RequestError>,
+    ) {
+        if !query.sections.contains(&Section::Logs) {
+            return;
+        }
+        let sections: Vec<&str> = query
+            .sections
+            .iter()
+            .map(|section| section.name())
+            .collect();
+        let record = AuditRecord {
+            category: Category::Admin,
+            operation: "GetReport",
+            role: role.map(str::to_owned),
+            client: Some(client),
+            text: Some(sections.join(",")),
+            ..AuditRecord::default()
+        };
+        self.note(record, error);
     }
 
     fn write_or_drop(&self, record: &AuditRecord) {
@@ -432,8 +465,8 @@ mod tests {
             let log = AuditLog::new(
                 sink,
                 AuditPolicy {
-                    tables: Vec::new(),
                     drops_when_full,
+                    ..AuditPolicy::default()
                 },
             );
             assert_eq!(log.begin(AuditRecord::default()).is_ok(), drops_when_full);
@@ -464,10 +497,21 @@ mod tests {
     }
 
     #[test]
+    fn only_a_report_with_logs_is_recorded() {
+        let sink = Arc::new(FakeSink::default());
+        let log = AuditLog::new(sink.clone(), AuditPolicy::default());
+        for (names, recorded) in [("overview,doctor", 0), ("logs", 1), ("nodes,logs", 2)] {
+            let query = ReportQuery::parse(names, [("limit", "1")]).unwrap();
+            log.note_report(&query, None, IpAddr::from([127, 0, 0, 1]), None);
+            assert_eq!(lock(&sink.outcomes).len(), recorded, "{names}");
+        }
+    }
+
+    #[test]
     fn policy_covers_whole_keyspaces_and_single_tables() {
         let policy = AuditPolicy {
             tables: vec!["bank".to_owned(), "shop.orders".to_owned()],
-            drops_when_full: false,
+            ..AuditPolicy::default()
         };
         assert!(policy.covers("bank", "loans") && policy.covers("shop", "orders"));
         assert!(!policy.covers("shop", "orders2") && !policy.covers("bank2", "orders"));

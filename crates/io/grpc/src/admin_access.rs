@@ -3,6 +3,7 @@
 use crate::admission::Caller;
 use crate::errors;
 use quorate_cluster::Roles;
+use quorate_diagnostics::ReportQuery;
 use quorate_diagnostics::audit::{AuditLog, AuditRecord, Category, Outcome};
 use quorate_diagnostics::logs::abbreviate;
 use quorate_request::{Frontend, Login, TraceParent};
@@ -34,6 +35,21 @@ impl<F: Frontend> AdminGuard<F> {
         let caller = Caller::of(request)?;
         self.authorize(method, &caller, self.monitor_role.as_deref())?;
         Ok(caller.login)
+    }
+
+    /// Calls [`AuditLog::note_report`] for the caller of a report.
+    pub fn note_report<T>(
+        &self,
+        request: &Request<T>,
+        query: &ReportQuery,
+        error: Option<&RequestError>,
+    ) -> Result<(), Status> {
+        if let Some(log) = &self.audit_log {
+            let caller = Caller::of(request)?;
+            let role = caller.login.as_ref().map(|login| &*login.role);
+            log.note_report(query, role, caller.connection.address.ip(), error);
+        }
+        Ok(())
     }
 
     /// Runs a method that requires a superuser, and records it in the audit log. The record includes the request

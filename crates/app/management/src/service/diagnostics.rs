@@ -19,15 +19,16 @@ impl<W: World> DiagnosticsAdmin for AdminService<W> {
         request: Request<proto::GetReportRequest>,
     ) -> Reply<proto::ReportResponse> {
         let viewer = self.guard.admit_monitor("GetReport", &request)?;
-        let request = request.into_inner();
-        let query =
-            ReportQuery::parse(&request.name, request.parameters).map_err(AdminError::from)?;
+        let query = ReportQuery::parse(&request.get_ref().name, &request.get_ref().parameters)
+            .map_err(AdminError::from)?;
         let json = self
             .node()
             .reports()
             .collect_json(&query, viewer.as_ref())
-            .await
-            .map_err(AdminError::from)?;
+            .await;
+        self.guard
+            .note_report(&request, &query, json.as_ref().err())?;
+        let json = json.map_err(AdminError::from)?;
         Ok(Response::new(proto::ReportResponse { json }))
     }
 

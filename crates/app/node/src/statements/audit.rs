@@ -3,7 +3,7 @@
 use quorate_cluster::{Metadata, Resource};
 use quorate_diagnostics::audit::{AuditLog, AuditPolicy, AuditRecord, Category, PendingRecord};
 use quorate_diagnostics::logs::abbreviate;
-use quorate_query::{Plan, Prepared};
+use quorate_query::{Plan, Prepared, RowPlan};
 use quorate_request::{Options, TraceParent};
 use quorate_types::RequestError;
 use std::collections::btree_map::Entry;
@@ -45,9 +45,9 @@ impl RequestAudit {
         statement: AuditedStatement<'_>,
     ) -> Result<(), RequestError> {
         let plan = &statement.prepared.plan;
-        if matches!(plan, Plan::MetadataQuery(_)) {
-            self.0.get_or_insert_default().if_denied = Some((log.clone(), statement.record()));
-        } else if category_of(plan) != Category::Data
+        if category_of(plan) != Category::Data
+            || reads_password_hashes(plan)
+            || has_audited_role(metadata, statement.options, log.policy())
             || uses_audited_table(metadata, plan, log.policy())
         {
             let record = statement.record();
@@ -55,6 +55,8 @@ impl RequestAudit {
             if let Entry::Vacant(entry) = self.0.get_or_insert_default().pending.entry(key) {
                 entry.insert(log.begin(record)?);
             }
+        } else if matches!(plan, Plan::MetadataQuery(_)) {
+            self.0.get_or_insert_default().if_denied = Some((log.clone(), statement.record()));
         }
         Ok(())
     }
@@ -115,6 +117,23 @@ const fn category_of(plan: &Plan) -> Category {
         | Plan::MetadataQuery(_)
         | Plan::Use(_) => Category::Data,
     }
+}
+
+/// Any read of the table counts, because a filter can test the hashes without selecting them.
+fn reads_password_hashes(plan: &Plan) -> bool {
+    matches!(
+        plan.rows(),
+        Some(RowPlan::Select(select)) if select.table().keyspace == "system_auth" && select.table().name == "roles"
+    )
+}
+
+/// Returns whether the request's role is an audited one or, directly or not, a member of one.
+fn has_audited_role(metadata: &Metadata, options: &Options, policy: &AuditPolicy) -> bool {
+    !policy.roles.is_empty()
+        && options.login.as_ref().is_some_and(|login| {
+            let roles = metadata.roles.roles_of(&login.role);
+            roles.iter().any(|role| policy.roles.contains(&role.name))
+        })
 }
 
 /// Uses the plan's permissions, so that reading a materialized view counts as reading its base table.

@@ -1,6 +1,8 @@
 //! A file of lines that is rotated by size: `NAME` becomes `NAME.1`, `NAME.1` becomes `NAME.2`, and so on.
 //! A number is skipped if a file of another program has it.
 
+use super::destination::Destination;
+use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -29,12 +31,8 @@ impl RotatingFile {
         })
     }
 
-    pub(super) fn path(&self) -> &Path {
-        &self.path
-    }
-
     /// Appends whole lines. After an error, the caller may pass the same lines again.
-    pub(super) fn append(&mut self, lines: &[u8]) -> io::Result<()> {
+    fn append(&mut self, lines: &[u8]) -> io::Result<()> {
         let open = self.file.metadata()?;
         let named = fs::metadata(&self.path);
         if !named.is_ok_and(|named| (named.dev(), named.ino()) == (open.dev(), open.ino())) {
@@ -48,10 +46,6 @@ impl RotatingFile {
             // If the partial write cannot be removed either, the retry duplicates some lines.
             let _ = self.file.set_len(length);
         })
-    }
-
-    pub(super) fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -73,6 +67,22 @@ impl RotatingFile {
         }
         self.file = open_for_append(&self.path)?;
         Ok(())
+    }
+}
+
+impl Destination for RotatingFile {
+    fn write_some(&mut self, lines: &[u8]) -> io::Result<usize> {
+        self.append(lines).map(|()| lines.len())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+}
+
+impl fmt::Display for RotatingFile {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}", self.path.display())
     }
 }
 

@@ -1,9 +1,11 @@
-//! A bounded queue of JSON lines, and the thread that writes them to a rotating file.
+//! A bounded queue of JSON lines, and the thread that writes them to their destination.
 
+use super::destination::Destination;
 use super::rotating_file::RotatingFile;
 use anyhow::Context;
 use quorate_diagnostics::logs::escape;
 use quorate_types::sync::{IgnorePoison, lock};
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::{self, JoinHandle};
@@ -18,6 +20,8 @@ const SYNC_DELAY: Duration = Duration::from_secs(1);
 const WRITE_PAUSE: Duration = Duration::from_millis(10);
 /// The pause after a failed write.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The time for which a shutdown waits for a slow destination.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The lines that wait for the writer thread.
 #[derive(Debug, Default)]
@@ -33,14 +37,15 @@ struct QueueState {
     used: usize,
     written: u64,
     has_failed: bool,
-    is_closed: bool,
+    closed_at: Option<Instant>,
 }
 
 impl LineQueue {
-    /// Reserves space for a line. Fails at once while the file cannot be written.
+    /// Reserves space for a line. Fails at once while the destination cannot be written.
     pub(super) fn reserve(&self, bytes: usize) -> bool {
         let mut state = lock(&self.state);
-        let fits = !state.has_failed && !state.is_closed && state.used + bytes <= QUEUE_BYTES_MAX;
+        let fits =
+            !state.has_failed && state.closed_at.is_none() && state.used + bytes <= QUEUE_BYTES_MAX;
         if fits {
             state.used += bytes;
         }
@@ -66,7 +71,7 @@ impl LineQueue {
         fits
     }
 
-    /// Returns the number of lines that have been written to the file.
+    /// Returns the number of lines that have been written to the destination.
     pub(super) fn written(&self) -> u64 {
         lock(&self.state).written
     }
@@ -82,7 +87,7 @@ impl LineQueue {
 
     /// Waits for lines, at most until `deadline`. Returns them, and whether the queue is closed.
     fn take(&self, deadline: Option<Instant>) -> (String, bool) {
-        let is_idle = |state: &mut QueueState| state.lines.is_empty() && !state.is_closed;
+        let is_idle = |state: &mut QueueState| state.lines.is_empty() && state.closed_at.is_none();
         let state = lock(&self.state);
         let mut state = match deadline {
             None => self.changed.wait_while(state, is_idle).ignore_poison(),
@@ -94,24 +99,24 @@ impl LineQueue {
                     .0
             }
         };
-        (std::mem::take(&mut state.lines), state.is_closed)
+        (std::mem::take(&mut state.lines), state.closed_at.is_some())
     }
 
     /// Writes and syncs lines until the queue is closed.
-    fn drain_into(&self, mut file: RotatingFile, setting: &str) {
+    fn drain_into(&self, destination: &mut dyn Destination, setting: &str) {
         let mut sync_at = None;
         loop {
             let (lines, is_closed) = self.take(sync_at);
             if !lines.is_empty() {
-                self.write(&mut file, &lines, setting);
+                self.write(destination, lines.as_bytes(), setting);
                 sync_at.get_or_insert_with(|| Instant::now() + SYNC_DELAY);
             }
             if sync_at
                 .take_if(|at| is_closed || *at <= Instant::now())
                 .is_some()
-                && let Err(error) = file.sync()
+                && let Err(error) = destination.sync()
             {
-                tracing::error!(path = %file.path().display(), %error, "failed to sync {setting}; its last records may be lost");
+                tracing::error!(path = %destination, %error, "failed to sync {setting}; its last records may be lost");
             }
             if is_closed {
                 return;
@@ -120,32 +125,62 @@ impl LineQueue {
         }
     }
 
-    /// Appends lines to the file, and retries until that succeeds or the queue is closed.
-    fn write(&self, file: &mut RotatingFile, lines: &str, setting: &str) {
-        let mut has_failed = false;
-        while let Err(error) = file.append(lines.as_bytes()) {
-            let path = file.path().display();
-            if lock(&self.state).is_closed {
-                tracing::error!(%path, %error, "failed to write {setting} at shutdown; its queued records are lost");
-                return;
+    /// Writes lines, and retries until that succeeds. Once the queue is closed, gives up after an error or a timeout.
+    fn write(&self, destination: &mut dyn Destination, mut lines: &[u8], setting: &str) {
+        while !lines.is_empty() {
+            let result = destination.write_some(lines);
+            let closed_at = lock(&self.state).closed_at;
+            match result {
+                Ok(bytes) => {
+                    let (written, rest) = lines.split_at(bytes);
+                    lines = rest;
+                    if self.count_written(written) {
+                        tracing::info!("{setting} can be written again");
+                    }
+                    if !lines.is_empty()
+                        && closed_at.is_some_and(|at| at.elapsed() >= CLOSE_TIMEOUT)
+                    {
+                        let lost = self.abandon(lines);
+                        tracing::error!(path = %destination, lost, "{setting} is too slow for the shutdown; its queued records are lost");
+                        return;
+                    }
+                }
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if closed_at.is_some() => {
+                    let lost = self.abandon(lines);
+                    tracing::error!(path = %destination, %error, lost, "failed to write {setting} at shutdown; its queued records are lost");
+                    return;
+                }
+                Err(error) => {
+                    let had_failed = std::mem::replace(&mut lock(&self.state).has_failed, true);
+                    if !had_failed {
+                        tracing::error!(path = %destination, %error, "failed to write {setting}; will retry");
+                    }
+                    thread::sleep(RETRY_PAUSE);
+                }
             }
-            if !has_failed {
-                has_failed = true;
-                lock(&self.state).has_failed = true;
-                tracing::error!(%path, %error, "failed to write {setting}; will retry");
-            }
-            thread::sleep(RETRY_PAUSE);
-        }
-        let count = lines.lines().count() as u64;
-        let mut state = lock(&self.state);
-        state.used -= lines.len();
-        state.written += count;
-        state.has_failed = false;
-        drop(state);
-        if has_failed {
-            tracing::info!("{setting} can be written again");
         }
     }
+
+    /// Frees the space of written bytes. Returns whether they end a failure.
+    fn count_written(&self, written: &[u8]) -> bool {
+        let count = line_count(written);
+        let mut state = lock(&self.state);
+        state.used -= written.len();
+        state.written += count;
+        std::mem::take(&mut state.has_failed)
+    }
+
+    /// Discards the queued lines, and returns their number together with that of `unwritten`.
+    fn abandon(&self, unwritten: &[u8]) -> u64 {
+        let queued = std::mem::take(&mut lock(&self.state).lines);
+        line_count(unwritten) + line_count(queued.as_bytes())
+    }
+}
+
+/// Returns the number of lines that end in `bytes`.
+fn line_count(bytes: &[u8]) -> u64 {
+    bytes.split(|byte| *byte == b'\n').count() as u64 - 1
 }
 
 /// A writer thread. Dropping it writes and syncs the queued lines.
@@ -159,11 +194,19 @@ impl LineWriter {
     pub(super) fn start(setting: &'static str, path: &Path) -> anyhow::Result<Self> {
         let file = RotatingFile::open(path, FILE_BYTES_MAX)
             .with_context(|| format!("cannot open {setting} {}", path.display()))?;
+        Self::start_with(setting, file)
+    }
+
+    /// Starts the thread that writes to the destination that `setting` names.
+    pub(super) fn start_with(
+        setting: &'static str,
+        mut destination: impl Destination,
+    ) -> anyhow::Result<Self> {
         let queue = Arc::new(LineQueue::default());
         let lines = Arc::clone(&queue);
         let thread = thread::Builder::new()
             .name(setting.to_owned())
-            .spawn(move || lines.drain_into(file, setting))
+            .spawn(move || lines.drain_into(&mut destination, setting))
             .with_context(|| format!("cannot start the thread that writes {setting}"))?;
         Ok(Self {
             queue,
@@ -174,7 +217,7 @@ impl LineWriter {
 
 impl Drop for LineWriter {
     fn drop(&mut self) {
-        lock(&self.queue.state).is_closed = true;
+        lock(&self.queue.state).closed_at = Some(Instant::now());
         self.queue.changed.notify_one();
         if let Some(thread) = self.thread.take() {
             // The panic hook has already reported a panic.
@@ -186,6 +229,8 @@ impl Drop for LineWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::mpsc::{Receiver, sync_channel};
+    use std::{fmt, io};
 
     #[test]
     fn unreserved_lines_leave_half_of_the_queue_for_reservations() {
@@ -215,5 +260,59 @@ mod tests {
         assert_eq!(queue.written(), 1_000);
         assert_eq!(lock(&queue.state).used, 0);
         assert!(!queue.reserve(1));
+    }
+
+    /// A destination that performs one instruction of the test for each write: it accepts that many bytes, or fails.
+    struct Scripted {
+        instructions: Receiver<Option<usize>>,
+        received: Arc<Mutex<Vec<u8>>>,
+    }
+
+    impl Destination for Scripted {
+        fn write_some(&mut self, lines: &[u8]) -> io::Result<usize> {
+            let bytes = self
+                .instructions
+                .recv()
+                .ok()
+                .flatten()
+                .ok_or(ErrorKind::BrokenPipe)?;
+            lock(&self.received).extend_from_slice(&lines[..bytes]);
+            Ok(bytes)
+        }
+    }
+
+    impl fmt::Display for Scripted {
+        fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+            out.write_str("scripted")
+        }
+    }
+
+    #[test]
+    fn failed_write_refuses_reservations_and_resumes_without_repeating_a_byte() {
+        // Each `send` returns when the thread has begun its next write.
+        let (instruct, instructions) = sync_channel(0);
+        let received = Arc::new(Mutex::new(Vec::new()));
+        let destination = Scripted {
+            instructions,
+            received: Arc::clone(&received),
+        };
+        let writer = LineWriter::start_with("audit_stdout", destination).unwrap();
+        let queue = Arc::clone(&writer.queue);
+        assert!(queue.try_push("record"));
+        for instruction in [Some(2), None, None] {
+            instruct.send(instruction).unwrap();
+        }
+        assert!(!queue.reserve(1));
+        for instruction in [Some(1), Some(4)] {
+            instruct.send(instruction).unwrap();
+        }
+        assert!(queue.reserve(1));
+
+        // From now on each write fails, which must not hold up the shutdown.
+        drop(instruct);
+        queue.push("lost", 1);
+        drop(writer);
+        assert_eq!(*lock(&received), b"record\n");
+        assert_eq!(queue.written(), 1);
     }
 }

@@ -5,8 +5,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The settings, besides the live ones, that should be equal on all nodes. Addresses, paths and sizes may differ.
-const UNIFORM: [&str; 12] = [
+const UNIFORM: [&str; 13] = [
     "audit_on_full",
+    "audit_roles",
     "audit_tables",
     "authentication",
     "commit_log_sync",
