@@ -279,6 +279,37 @@ fn paging_state_hides_a_masked_key_and_works_on_every_node() -> anyhow::Result<(
 
 #[test]
 #[ignore = "release tier: process"]
+fn receipt_lists_the_elements_of_a_masked_collection_only_with_unmask() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1).with_roles(), async |cluster| {
+        administer(cluster, SCHEMA).await?;
+        create_role(cluster, "clerk").await?;
+        let script =
+            "ALTER TABLE ks.t ADD cards set<text>; UPDATE ks.t SET cards = {'4111'} WHERE k = 1;
+            GRANT SELECT ON ks.t TO clerk";
+        administer(cluster, script).await?;
+        let clerk = direct_as(cluster, 1, "clerk")?;
+        for (change, has_history) in [
+            ("ALTER TABLE ks.t ALTER v MASKED WITH DEFAULT", true),
+            ("ALTER TABLE ks.t ALTER cards MASKED WITH DEFAULT", false),
+            ("GRANT UNMASK ON ks.t TO clerk", true),
+        ] {
+            administer(cluster, change).await?;
+            let options = proto::Options {
+                receipt: true,
+                ..proto::Options::default()
+            };
+            // The record covers the whole row, whatever is selected.
+            let query = "SELECT k FROM ks.t WHERE k = 1";
+            let response = clerk.execute_with(query, Vec::new(), options).await?;
+            let history = response.receipt.context("no receipt")?.history;
+            ensure!(history.is_empty() != has_history, "{change}: {history}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
 fn watch_ends_when_its_role_may_no_longer_log_in() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).with_roles(), async |cluster| {
         for (role, change) in [

@@ -25,3 +25,11 @@ pub(crate) fn require(
         .authorize(actor, permission, resource)
         .map_err(|denied| RequestError::Unauthorized(denied.to_string()))
 }
+
+/// Returns whether a mask hides the elements of one of the table's collections from `actor`. Each element has a cell
+/// of its own, so even a list of the row's cells would reveal them.
+pub fn hides_elements(metadata: &Metadata, table: &TableSchema, actor: &str) -> bool {
+    let mut columns = table.columns().iter();
+    columns.any(|column| column.mask.is_some() && column.cql_type.is_multi_cell())
+        && require(metadata, actor, Permission::Unmask, &of_table(table)).is_err()
+}

@@ -68,6 +68,7 @@ mod typing;
 pub mod view;
 mod write;
 
+pub use authorize::hides_elements;
 pub use budget::{Account, Budget, EVALUATION_BYTES_MAX};
 pub use error::refused;
 pub use explanation::{Description, Target, explanation};

@@ -22,7 +22,7 @@ use quorate_coordinator::{Receipt, one_partition_only};
 use quorate_data::read::{Charge, ExpiryWindow, is_changed_by_expiry};
 use quorate_data::{DataReply, ReadCommand};
 use quorate_engine::{EngineError, ReadOrigin};
-use quorate_query::{BoundValue, SelectExecution, SelectPlan};
+use quorate_query::{BoundValue, SelectExecution, SelectPlan, hides_elements};
 use quorate_request::{FREE_BYTES, Outcome, Reservation, Response, Share};
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError};
 use smallvec::SmallVec;
@@ -306,7 +306,7 @@ impl<W: World> SelectRunner<W> {
                 self.history
                     .observe_read(&read.table, command, read.started, read.wants_receipt)
         {
-            Box::pin(self.read_observed(read, command, &observation)).await?
+            Box::pin(self.read_observed(request, read, command, &observation)).await?
         } else {
             self.reader.read_in_place(read, command).await?
         };
@@ -325,6 +325,7 @@ impl<W: World> SelectRunner<W> {
     /// Reads one row, and records its version in the receipt or the sampled history.
     async fn read_observed(
         &self,
+        request: &Request<'_>,
         read: &ReadRequest,
         command: &mut ReadCommand,
         observation: &Observation,
@@ -335,6 +336,12 @@ impl<W: World> SelectRunner<W> {
         let (reply, mut receipt) = self.reader.read_in_place(&read, command).await?;
         self.history
             .finish_observation(observation, Some(&reply), &mut receipt);
+        // The record has a hash of each element, against which the client could test guesses.
+        if let (Some(receipt), Some(login)) = (&mut receipt, &request.options.login)
+            && hides_elements(&request.metadata, &read.table, &login.role)
+        {
+            receipt.record = None;
+        }
         Ok((reply, receipt))
     }
 
