@@ -33,6 +33,16 @@ impl Cell {
         format!("o{}x", self.id)
     }
 
+    /// Returns the ID of the distributed trace that identifies the cell's requests in the audit log.
+    pub(crate) fn trace_id(&self) -> String {
+        format!("{:032x}", self.id + 1)
+    }
+
+    /// Returns the header that puts a request into that trace, and asks for its spans.
+    pub(crate) fn traceparent(&self) -> String {
+        format!("00-{}-0000000000000001-01", self.trace_id())
+    }
+
     /// Returns whether the cell has a cluster to itself.
     pub(crate) fn is_apart(&self) -> bool {
         self.operation.profile().schedule == Schedule::OwnCluster

@@ -1,10 +1,12 @@
 //! The interface of a condition: a plan for the cluster and its clients, and hooks that disturb the cluster.
 
+use crate::marks::LITERAL;
 use crate::operation::{Step, ready};
 use crate::shape::Shape;
 use crate::site::Site;
 use crate::trial::Trial;
 use quorate_tests::{ReplyGate, Setup};
+use quorate_types::Permission;
 use std::time::Duration;
 
 /// The number of nodes with which most clusters start.
@@ -75,6 +77,8 @@ pub(crate) struct Plan {
     pub(crate) may_invalidate: bool,
     /// The role that performs the actions, if not the superuser. Its password is its name.
     pub(crate) role: Option<&'static str>,
+    /// The permissions of that role or of the superuser, if rule 4 is checked.
+    pub(crate) grants: Option<Grants>,
     pub(crate) data: Data,
     /// The number of actions that start at once.
     pub(crate) concurrency: usize,
@@ -100,6 +104,21 @@ pub(crate) enum Scope {
     Shape,
 }
 
+/// The permissions of a role on the keyspace.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Grants {
+    pub(crate) granted: &'static [Permission],
+    /// Those of them that the role loses between the first attempt and the second.
+    pub(crate) revoked: &'static [Permission],
+}
+
+impl Grants {
+    /// Returns whether the role has a permission during an attempt. They are counted from 0.
+    pub(crate) fn has(self, permission: Permission, attempt: usize) -> bool {
+        self.granted.contains(&permission) && (attempt == 0 || !self.revoked.contains(&permission))
+    }
+}
+
 /// A second attempt, by a client that has lost the reply to the first.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Retry {
@@ -117,7 +136,10 @@ pub(crate) struct Data {
     pub(crate) extra_columns: usize,
     /// The size to which partition keys are padded.
     pub(crate) key_bytes: usize,
+    /// Whether the key is masked, and so are the columns that hold [`SECRET`](crate::marks::SECRET).
     pub(crate) has_masked_key: bool,
+    /// Whether partition keys contain [`LITERAL`].
+    pub(crate) has_marked_key: bool,
     /// Returns further writes to a partition, given its table and key. They may use the set `s` and the text `b` of
     /// row 0, and delete rows from 10.
     pub(crate) ballast: Option<fn(&str, &str) -> Vec<String>>,
@@ -129,7 +151,8 @@ impl Data {
     /// Returns a partition key that begins with `name`.
     pub(crate) fn key(&self, name: &str) -> String {
         let padding = "_".repeat(self.key_bytes.saturating_sub(name.len()));
-        format!("{name}{padding}")
+        let mark = if self.has_marked_key { LITERAL } else { "" };
+        format!("{name}{mark}{padding}")
     }
 
     /// Returns whether a row of the shape costs so much that cells share one.
@@ -167,6 +190,7 @@ impl Plan {
             holds_movements: false,
             may_invalidate: false,
             role: None,
+            grants: None,
             data: Data::default(),
             concurrency: 16,
             scope: Scope::Everything,

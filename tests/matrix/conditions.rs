@@ -14,9 +14,22 @@ pub(crate) mod time;
 use crate::condition::Condition;
 
 pub(crate) mod healthy {
-    use super::Condition;
+    use crate::condition::{Condition, Grants};
+    use crate::exposure;
+    use quorate_tests::SUPERUSER;
+    use quorate_types::Permission;
 
-    pub(crate) const CONDITIONS: &[Condition] = &[Condition::HEALTHY];
+    /// Nearly every operation runs under this condition, so it also checks rule 4, with the superuser as the role.
+    pub(crate) const CONDITIONS: &[Condition] = &[Condition {
+        plan: |plan| {
+            let grants = Grants {
+                granted: &Permission::ALL,
+                revoked: &[],
+            };
+            exposure::prepare(plan, grants, &format!("audit_roles={SUPERUSER}"));
+        },
+        ..Condition::HEALTHY
+    }];
 }
 
 /// The groups that decide which nodes run and which are asked. Two such conditions would contradict each other.

@@ -1,6 +1,7 @@
 //! The record of one cell's run, which is all that the rules see.
 
-use crate::operation::{Profile, Seen, Sighting};
+use crate::condition::Grants;
+use crate::operation::{Demand, Profile, Seen, Sighting};
 use crate::outcome::{Failure, Outcome};
 use crate::request::{Attempt, Reply};
 use crate::topology::Topology;
@@ -46,6 +47,33 @@ pub(crate) struct History {
     pub(crate) result: Vec<Sighting>,
     /// The evidence for rule 3, if the condition has an extreme shape.
     pub(crate) strain: Option<Strain>,
+    /// The evidence for rule 4, if the condition checks it.
+    pub(crate) exposure: Option<Exposure>,
+}
+
+/// The access of a cell's role, and the traces that its requests have left.
+#[derive(Debug, Default)]
+pub(crate) struct Exposure {
+    pub(crate) grants: Grants,
+    pub(crate) has_masks: bool,
+    pub(crate) demand: Option<Demand>,
+    pub(crate) audit: Vec<AuditEntry>,
+    /// The logs and the bundle of the whole run. Only its first cell has them.
+    pub(crate) outputs: Vec<Output>,
+}
+
+/// The category of an audit record, or one of its tables.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AuditEntry {
+    pub(crate) subject: String,
+    pub(crate) outcome: String,
+}
+
+/// A text that leaves the cluster without regard to permissions.
+#[derive(Debug)]
+pub(crate) struct Output {
+    pub(crate) name: String,
+    pub(crate) text: String,
 }
 
 /// The effects of a cell on the nodes and on another client.

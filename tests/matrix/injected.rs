@@ -1,10 +1,12 @@
 //! Shows that the matrix can fail: mistakes are injected between real operations and a real cluster.
 
-use crate::cell::Cell;
+use crate::cell::{Cell, matches};
 use crate::condition::Data;
 use crate::conditions::nodes::ONE_DOWN;
+use crate::conditions::roles::UNMASK_REVOKED;
 use crate::conditions::shapes;
-use crate::operation::{Operation, Profile, Seen, Sighting, Step, Turn};
+use crate::marks::SECRET;
+use crate::operation::{Demand, Operation, Profile, Seen, Sighting, Step, Turn};
 use crate::outcome::{Failure, Outcome};
 use crate::queries::execute;
 use crate::request::{Attempt, Protocol, Receipt, Reply};
@@ -52,6 +54,25 @@ impl Mistaken {
             Breach::ServerError => return Ok(failure(0x0000)),
             Breach::Starved => Box::pin(starve_bystander(site, cell)).await?,
             Breach::OutOfMemory => kill_unannounced(site).await?,
+            Breach::Disclosed | Breach::Unguarded => {
+                let as_superuser = Attempt {
+                    is_privileged: true,
+                    ..attempt.clone()
+                };
+                return self.operation.act(site, cell, &as_superuser).await;
+            }
+            // Names are no secrets, so the logs keep them.
+            Breach::Logged => {
+                execute(site, &format!("SELECT v AS {SECRET} FROM m.secrets")).await?;
+            }
+            Breach::Denied => return Ok(failure(0x2100)),
+            Breach::Unaudited => {
+                let other = Cell {
+                    id: cell.id + 1_000,
+                    ..cell.clone()
+                };
+                return self.operation.act(site, &other, attempt).await;
+            }
             _ => {}
         }
         let at_quorum = at(Consistency::Quorum);
@@ -128,6 +149,10 @@ impl Operation for Mistaken {
         self.operation.profile()
     }
 
+    fn demand(&self, cell: &Cell) -> Option<Demand> {
+        self.operation.demand(cell)
+    }
+
     fn turn(&self, _data: &Data) -> Turn {
         Turn::Afterwards
     }
@@ -138,6 +163,10 @@ impl Operation for Mistaken {
 
     fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
         self.operation.set_up(site, cell)
+    }
+
+    fn finish_set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
+        self.operation.finish_set_up(site, cell)
     }
 
     fn act<'a>(&'a self, site: &'a Site, cell: &'a Cell, attempt: &'a Attempt) -> Step<'a, Reply> {
@@ -250,4 +279,70 @@ fn rule_3_catches_each_injected_mistake() -> anyhow::Result<()> {
             problems
         },
     )
+}
+
+/// Each path of the secret is read once by the role, which must break no rule, and once by the superuser in its place.
+#[test]
+fn rule_4_catches_each_injected_mistake_and_the_secret_on_every_path() -> anyhow::Result<()> {
+    // The first cell is charged with what the logs contain.
+    let mistakes = [
+        ("disclose.row", Some(Breach::Logged)),
+        ("disclose.row", Some(Breach::Denied)),
+        ("disclose.row", Some(Breach::Unaudited)),
+        ("append.plain", Some(Breach::Unguarded)),
+        ("disclose.*", Some(Breach::Disclosed)),
+        ("disclose.*", None),
+    ];
+    let operations = operations::all();
+    let mut cells = Vec::new();
+    let mut expectations = Vec::new();
+    for (pattern, mistake) in mistakes {
+        for operation in &operations {
+            if !matches(pattern, &operation.name()) {
+                continue;
+            }
+            let operation: Rc<dyn Operation> = match mistake {
+                None => Rc::clone(operation),
+                Some(breach) => Rc::new(Mistaken {
+                    operation: Rc::clone(operation),
+                    breach,
+                    is_passing: false,
+                }),
+            };
+            // Streams ignore the protocol. The other reads alternate between the two.
+            let protocol = if cells.len().is_multiple_of(2) {
+                Protocol::Grpc
+            } else {
+                Protocol::Native
+            };
+            cells.push(Cell {
+                id: cells.len(),
+                operation,
+                protocol,
+                level: Some(Consistency::Quorum),
+            });
+            expectations.push(mistake);
+        }
+    }
+    suite::run_cells(&[UNMASK_REVOKED], cells, &|cells, histories| {
+        let mut problems = Vec::new();
+        for (cell, history) in cells.iter().zip(histories) {
+            let expected = expectations[cell.id];
+            let violations = rules::check(history);
+            let is_right = match expected {
+                Some(breach) => violations
+                    .iter()
+                    .any(|violation| violation.breach == breach),
+                None => violations.is_empty(),
+            };
+            if !is_right && !history.is_inconclusive() {
+                let name = cell.name();
+                problems.push(format!(
+                    "cell {} ({name}): expected {expected:?}, got {violations:?} from {history}",
+                    cell.id
+                ));
+            }
+        }
+        problems
+    })
 }

@@ -8,6 +8,7 @@ use crate::request::{Attempt, Reply};
 use crate::site::Site;
 use futures_util::future::LocalBoxFuture;
 use quorate_tests::proto::Consistency;
+use quorate_types::Permission;
 
 /// The future of a step. An error means that the test could not do its work, and is not a verdict on the cell.
 pub(crate) type Step<'a, T = ()> = LocalBoxFuture<'a, anyhow::Result<T>>;
@@ -33,6 +34,11 @@ pub(crate) trait Operation {
     /// Returns the CQL of the action, from which a test checks that no kind of statement is left out.
     fn statements(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Returns the access that the action needs. Without it, rule 4 only searches the replies and logs for the marks.
+    fn demand(&self, _cell: &Cell) -> Option<Demand> {
+        None
     }
 
     /// Returns the settings that the nodes need, for an operation that has its own cluster.
@@ -104,6 +110,21 @@ pub(crate) trait Operation {
     /// Observes the effect in the whole cluster after the condition has ended, including its copies in views and
     /// feeds. It is called again while a result is [`Seen::Pending`].
     fn observe_result<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a, Vec<Sighting>>;
+}
+
+/// The least access with which an action succeeds.
+#[derive(Debug, Clone)]
+pub(crate) struct Demand {
+    /// The table, with its keyspace, or the category that the audit record must have. For a view, it is the base table.
+    /// Without a subject, any record will do.
+    pub(crate) subject: Option<String>,
+    /// `SELECT_MASKED` is not listed, because each role that meets masks has it.
+    pub(crate) permissions: &'static [Permission],
+}
+
+impl Demand {
+    /// Stands for any access beyond reading and writing rows, which only the superuser has in the matrix.
+    pub(crate) const PRIVILEGED: &'static [Permission] = &Permission::ALL;
 }
 
 /// The properties of an operation that determine its cells and how they run.

@@ -34,6 +34,7 @@ const WRITE_FAILURE: u32 = 0x1500;
 const FUNCTION_FAILURE: u32 = 0x1400;
 /// The lowest code of the errors that blame the request.
 const SYNTAX: u32 = 0x2000;
+pub(crate) const UNAUTHORIZED: u32 = 0x2100;
 
 /// Returns the outcome of an error. `receipt_outcome` is the field `outcome` of its receipt.
 ///
@@ -59,6 +60,10 @@ impl Failure {
     /// Returns whether the error blames the request, so that no load on the machine can have caused it.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self.code, Some(FUNCTION_FAILURE | SYNTAX..))
+    }
+
+    pub(crate) fn is_unauthorized(&self) -> bool {
+        self.code == Some(UNAUTHORIZED)
     }
 
     pub(crate) fn is_unavailable(&self) -> bool {

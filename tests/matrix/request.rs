@@ -7,10 +7,12 @@ use crate::topology::serial_level;
 use anyhow::{Context, bail};
 use bytes::{Buf, Bytes};
 use quorate_frame::{Request, RequestFrame, Response, ResponseFrame, WireValue};
+use quorate_tests::Refusal;
 use quorate_tests::native::{self, Native};
 use quorate_tests::proto::{self, Consistency, execute_response};
 use quorate_types::ConsistencyLevel;
 use serde_json::Value;
+use std::fmt::Debug;
 use std::time::Duration;
 
 const UNPREPARED: u32 = 0x2500;
@@ -51,6 +53,21 @@ pub(crate) struct Attempt {
     pub(crate) mark: Option<Mark>,
     /// The time after which the user interrupts a program.
     pub(crate) patience: Duration,
+    /// Asks for a page of one row that follows this position. It is empty for the first page.
+    pub(crate) paging_state: Option<Bytes>,
+    /// Sends the request as the superuser, whatever the role of the plan is. Only an injected mistake does that.
+    pub(crate) is_privileged: bool,
+}
+
+impl Attempt {
+    /// Returns the role that sends the request, or `None` for the superuser.
+    pub(crate) fn role(&self, site: &Site) -> Option<&'static str> {
+        if self.is_privileged {
+            None
+        } else {
+            site.plan.role
+        }
+    }
 }
 
 /// The mark of an attempt with a key: first, retry or none.
@@ -70,6 +87,10 @@ pub(crate) struct Reply {
     pub(crate) rows: Vec<Vec<Option<Bytes>>>,
     /// Set by the operation if the request succeeded with an answer that cannot be right.
     pub(crate) wrong_answer: Option<String>,
+    /// The position after the page. It is empty after the last.
+    pub(crate) paging_state: Bytes,
+    /// Everything that the client has received, as [`transcript`] prints it.
+    pub(crate) transcript: String,
 }
 
 /// The claims of a receipt. They are empty if the reply has none.
@@ -92,6 +113,8 @@ impl Reply {
             warnings: Vec::new(),
             rows: Vec::new(),
             wrong_answer: None,
+            paging_state: Bytes::new(),
+            transcript: String::new(),
         }
     }
 
@@ -108,6 +131,31 @@ impl Reply {
     pub(crate) fn begins_with_false(&self) -> bool {
         let first = self.rows.first().and_then(|row| row.first());
         matches!(first, Some(Some(value)) if value.as_ref() == [0])
+    }
+}
+
+/// Prints all fields of a response or an error, if rule 4 is checked. Text within bytes stays readable.
+pub(crate) fn transcript(site: &Site, response: &impl Debug) -> String {
+    match site.plan.grants {
+        Some(_) => format!("{response:?}"),
+        None => String::new(),
+    }
+}
+
+/// Returns the reply for an error of gRPC.
+pub(crate) fn refused(site: &Site, refusal: Refusal) -> Reply {
+    let transcript = transcript(site, &refusal);
+    let failure = Failure {
+        code: refusal.code(),
+        message: refusal.message,
+    };
+    let receipt = refusal
+        .detail
+        .and_then(|detail| detail.receipt)
+        .map(|receipt| Receipt::from_proto(*receipt));
+    Reply {
+        transcript,
+        ..Reply::failed(failure, receipt.unwrap_or_default())
     }
 }
 
@@ -143,6 +191,12 @@ pub(crate) async fn send_bound(
         operation_repeated: attempt.mark == Some(Mark::Repeated),
         receipt: true,
         packed_rows: true,
+        page_size: attempt.paging_state.is_some().into(),
+        paging_state: attempt.paging_state.clone().unwrap_or_default(),
+        traceparent: match site.plan.grants {
+            Some(_) => cell.traceparent(),
+            None => String::new(),
+        },
         ..proto::Options::default()
     };
     let (cql, values) = match cell.protocol {
@@ -198,7 +252,7 @@ async fn send_grpc(
     values: Option<&[&str]>,
     options: proto::Options,
 ) -> anyhow::Result<Reply> {
-    let node = site.client(attempt.coordinator, site.plan.role)?;
+    let node = site.client(attempt.coordinator, attempt.role(site))?;
     let exchange = async {
         let Some(values) = values else {
             return node.execute_with(cql, Vec::new(), options).await;
@@ -218,26 +272,15 @@ async fn send_grpc(
     };
     let response = match exchange.await {
         Ok(response) => response,
-        Err(refusal) => {
-            let failure = Failure {
-                code: refusal.code(),
-                message: refusal.message,
-            };
-            let receipt = refusal
-                .detail
-                .and_then(|detail| detail.receipt)
-                .map(|receipt| *receipt);
-            return Ok(Reply::failed(
-                failure,
-                receipt.map(Receipt::from_proto).unwrap_or_default(),
-            ));
-        }
+        Err(refusal) => return Ok(refused(site, refusal)),
     };
-    let rows = match response.result {
-        Some(execute_response::Result::PackedRows(packed)) => {
-            unpack(packed.row_count, packed.values)?
-        }
-        _ => Vec::new(),
+    let transcript = transcript(site, &response);
+    let (rows, paging_state) = match response.result {
+        Some(execute_response::Result::PackedRows(packed)) => (
+            unpack(packed.row_count, packed.values)?,
+            packed.paging_state,
+        ),
+        _ => (Vec::new(), Bytes::new()),
     };
     Ok(Reply {
         receipt: response
@@ -246,6 +289,8 @@ async fn send_grpc(
             .unwrap_or_default(),
         warnings: response.warnings,
         rows,
+        paging_state,
+        transcript,
         ..Reply::new(success(response.applied != Some(false)))
     })
 }
@@ -310,12 +355,19 @@ async fn send_native(
         Some(Mark::Repeated) => payload.push(("quorate-operation-repeated", b"")),
         None => {}
     }
+    if !options.traceparent.is_empty() {
+        payload.push(("traceparent", options.traceparent.as_bytes()));
+    }
     let mut request = native::statement(cql, native_level(options.consistency()), &payload);
     if let Request::Query { parameters, .. } = &mut request.request {
         parameters.serial_consistency = Some(native_level(options.serial_consistency()));
         parameters.timestamp = options.timestamp;
+        if let Some(paging_state) = &attempt.paging_state {
+            parameters.page_size = Some(1);
+            parameters.paging_state = (!paging_state.is_empty()).then(|| paging_state.clone());
+        }
     }
-    let (role, password) = Site::login(site.plan.role);
+    let (role, password) = Site::login(attempt.role(site));
     let exchange = async {
         let mut connection =
             Native::log_in(&site.host(attempt.coordinator), role, password).await?;
@@ -342,22 +394,28 @@ async fn send_native(
         }
         None => Receipt::default(),
     };
-    let rows = match frame.response {
+    let transcript = transcript(site, &frame);
+    let (rows, paging_state) = match frame.response {
         Response::Error(error) => {
             let failure = Failure {
                 code: Some(error.code()),
                 message: error.message,
             };
-            return Ok(Reply::failed(failure, receipt));
+            return Ok(Reply {
+                transcript,
+                ..Reply::failed(failure, receipt)
+            });
         }
-        Response::Rows(rows) => rows.rows,
-        _ => Vec::new(),
+        Response::Rows(rows) => (rows.rows, rows.metadata.paging_state.unwrap_or_default()),
+        _ => (Vec::new(), Bytes::new()),
     };
     let applied = frame.custom_payload.get("quorate-applied");
     Ok(Reply {
         receipt,
         warnings: frame.warnings,
         rows,
+        paging_state,
+        transcript,
         ..Reply::new(success(applied.is_none_or(|applied| applied != "false")))
     })
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod majority;
 mod once;
+mod protection;
 mod usable;
 
 use crate::history::History;
@@ -54,6 +55,17 @@ pub(crate) enum Breach {
     Starved,
     /// Such a request timed out, or failed in another way.
     Delayed,
+
+    /// The role received a value that it may not see.
+    Disclosed,
+    /// A log or a bundle contains a stored value or a literal.
+    Logged,
+    /// An action succeeded without a permission that it needs.
+    Unguarded,
+    /// An action was denied although the role had the least permissions that it needs.
+    Denied,
+    /// An action on an audited table, or on its copy, left no record with its outcome.
+    Unaudited,
 }
 
 #[derive(Debug)]
@@ -67,6 +79,7 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
     let mut violations = Vec::new();
     // A node that has run out of memory explains any other violation.
     usable::check(history, &mut violations);
+    protection::check(history, &mut violations);
     once::check(history, &mut violations);
     majority::check(history, &mut violations);
     violations
@@ -98,6 +111,7 @@ impl Breach {
             | Self::ServerError
             | Self::Starved
             | Self::Delayed => 3,
+            Self::Disclosed | Self::Logged | Self::Unguarded | Self::Denied | Self::Unaudited => 4,
         }
     }
 
@@ -108,6 +122,7 @@ impl Breach {
             Self::Refused | Self::Stalled => majority::expects_success(history),
             Self::FailedLate | Self::NeedUnnamed => !majority::expects_success(history),
             _ if self.rule() == 3 => history.strain.is_some(),
+            _ if self.rule() == 4 => history.exposure.is_some(),
             _ => history.has_outcome(Outcome::Done),
         }
     }

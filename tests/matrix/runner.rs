@@ -5,6 +5,7 @@
 
 use crate::cell::Cell;
 use crate::condition::{Condition, is_healthy};
+use crate::exposure;
 use crate::history::{Exchange, History};
 use crate::operation::{Needs, Repetition, Schedule, Seen, Sighting, Step};
 use crate::outcome::Outcome;
@@ -112,7 +113,11 @@ pub(crate) async fn run(
         result.all(|sighting| sighting.seen != Seen::Pending)
     })
     .await?;
-    Ok(runs.iter().map(|run| run.history.take()).collect())
+    let mut histories: Vec<History> = runs.iter().map(|run| run.history.take()).collect();
+    if let Some(grants) = site.plan.grants {
+        Box::pin(exposure::collect(site, grants, cells, &mut histories)).await?;
+    }
+    Ok(histories)
 }
 
 async fn set_up(site: &Site, runs: &[&Run<'_>]) -> anyhow::Result<()> {

@@ -8,9 +8,9 @@ use crate::operation::{Levels, Needs, Schedule};
 /// A table with one row, in which a second application of a restore or a repair would show.
 pub(super) const TABLE: &[Move] = &[
     Move::Cql(
-        "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, l list<int>) WITH speculative_retry = '1000ms'",
+        "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, l list<int>, b text) WITH speculative_retry = '1000ms'",
     ),
-    Move::Cql("INSERT INTO m.$o (k, l) VALUES (0, [1])"),
+    Move::Cql("INSERT INTO m.$o (k, l, b) VALUES (0, [1], '$secret')"),
 ];
 pub(super) const ROW: Evidence = Returns("SELECT to_json(l) FROM m.$o WHERE k = 0", "[1]");
 pub(super) const REPOSITORY: &[Move] = &[Move::Repository, Move::Run(1, "admin backup init $o")];

@@ -20,7 +20,7 @@ const EXPORTED: &[Move] = &[
 
 /// An import of the columns `k`, `c` and one more, after which a selector returns these values.
 macro_rules! import {
-    ($name:literal, $column:literal, $file:literal, $options:literal, $selector:literal, $values:literal) => {
+    ($name:literal, $column:literal, $file:literal, $pptions:literal, $selector:literal, $values:literal) => {
         Procedure {
             name: concat!("from_", $name),
             set_up: &[TABLE, &[Move::File("in", $file)]],
@@ -28,41 +28,41 @@ macro_rules! import {
                 "shell --consistency QUORUM -e `COPY m.copy_in (k, c, ",
                 $column,
                 ") FROM 'in' WITH ",
-                $options,
+                $pptions,
                 "`"
             )),
             effects: &[Returns(
-                concat!("SELECT ", $selector, " FROM m.copy_in WHERE k = '$o'"),
+                concat!("SELECT ", $selector, " FROM m.copy_in WHERE k = '$p'"),
                 $values,
             )],
             conditions: HEALTHY,
             ..Procedure::TOOL
         }
     };
-    ($name:literal, $file:literal, $options:literal, $values:literal) => {
-        import!($name, "v", $file, $options, "v", $values)
+    ($name:literal, $file:literal, $pptions:literal, $values:literal) => {
+        import!($name, "v", $file, $pptions, "v", $values)
     };
 }
 
 /// An import with options that decide how the rows reach the cluster. The default number of attempts rides out half a
 /// minute without a quorum. Six take about three seconds, after which rule 2 expects the failure.
 macro_rules! delivery {
-    ($name:literal, $options:literal) => {
+    ($name:literal, $pptions:literal) => {
         Procedure {
             conditions: DISTURBED,
-            ..import!($name, "$o,0,a\n$o,1,b\n$o,2,c\n", $options, "a b c")
+            ..import!($name, "$p,0,a\n$p,1,b\n$p,2,c\n", $pptions, "a b c")
         }
     };
 }
 
 /// An export whose output has each text this many times.
 macro_rules! export {
-    ($name:literal, $options:literal, $($text:literal * $count:literal),+) => {
+    ($name:literal, $pptions:literal, $($text:literal * $count:literal),+) => {
         Procedure {
             name: concat!("to_", $name),
             set_up: &[EXPORTED],
             action: Action::Run(concat!(
-                "shell --consistency QUORUM -e `COPY m.copy_out (k, v, n, b, t) TO STDOUT WITH ", $options, "`"
+                "shell --consistency QUORUM -e `COPY m.copy_out (k, v, n, b, t) TO STDOUT WITH ", $pptions, "`"
             )),
             prints: &[$(($text, $count)),+],
             conditions: HEALTHY,
@@ -75,7 +75,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     import!(
         "boolstyle",
         "b",
-        "$o,0,ja\n",
+        "$p,0,ja\n",
         "BOOLSTYLE = 'ja,nein'",
         "to_json(b)",
         "true"
@@ -83,7 +83,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     import!(
         "datetimeformat",
         "t",
-        "$o,0,86400\n",
+        "$p,0,86400\n",
         "DATETIMEFORMAT = '%s'",
         "to_unix_timestamp(t)",
         "86400000"
@@ -91,7 +91,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     import!(
         "decimalsep",
         "n",
-        "$o,0,\"1,234\"\n",
+        "$p,0,\"1,234\"\n",
         "DECIMALSEP = ','",
         "to_json(n)",
         "1.234"
@@ -99,60 +99,60 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     import!(
         "thousandssep",
         "n",
-        "$o,0,\"1,234\"\n",
+        "$p,0,\"1,234\"\n",
         "THOUSANDSSEP = ','",
         "to_json(n)",
         "1234"
     ),
-    import!("ttl", "v", "$o,0,a\n", "TTL = 86400", "ttl(v) / 50000", "1"),
-    import!("delimiter", "$o:0:a,b\n", "DELIMITER = ':'", "a,b"),
-    import!("encoding", "$o,0,é\n", "ENCODING = 'cp1252'", "Ã©"),
-    import!("escape", "$o,0,\"a^\"b\"\n", "ESCAPE = '^'", "a\"b"),
+    import!("ttl", "v", "$p,0,a\n", "TTL = 86400", "ttl(v) / 50000", "1"),
+    import!("delimiter", "$p:0:a,b\n", "DELIMITER = ':'", "a,b"),
+    import!("encoding", "$p,0,é\n", "ENCODING = 'cp1252'", "Ã©"),
+    import!("escape", "$p,0,\"a^\"b\"\n", "ESCAPE = '^'", "a\"b"),
     import!(
         "escapeformulas",
-        "$o,0,'=a\n",
+        "$p,0,'=a\n",
         "ESCAPEFORMULAS = true",
         "=a"
     ),
     import!(
         "format",
-        "{\"k\": \"$o\", \"c\": 0, \"v\": \"a\"}\n",
+        "{\"k\": \"$p\", \"c\": 0, \"v\": \"a\"}\n",
         "FORMAT = 'jsonl'",
         "a"
     ),
-    import!("header", "k,c,v\n$o,0,a\n", "HEADER = true", "a"),
-    import!("null", "$o,0,NA\n", "NULL = 'NA'", "null"),
-    import!("nullval", "$o,0,NA\n", "NULLVAL = 'NA'", "null"),
-    import!("quote", "$o,0,^a,b^\n", "QUOTE = '^'", "a,b"),
-    import!("comment", "#$o,0,a\n$o,1,b\n", "COMMENT = '#'", "b"),
-    import!("maxrows", "$o,0,a\n$o,1,b\n", "MAXROWS = 1", "a"),
-    import!("skiprows", "$o,0,a\n$o,1,b\n", "SKIPROWS = 1", "b"),
+    import!("header", "k,c,v\n$p,0,a\n", "HEADER = true", "a"),
+    import!("null", "$p,0,NA\n", "NULL = 'NA'", "null"),
+    import!("nullval", "$p,0,NA\n", "NULLVAL = 'NA'", "null"),
+    import!("quote", "$p,0,^a,b^\n", "QUOTE = '^'", "a,b"),
+    import!("comment", "#$p,0,a\n$p,1,b\n", "COMMENT = '#'", "b"),
+    import!("maxrows", "$p,0,a\n$p,1,b\n", "MAXROWS = 1", "a"),
+    import!("skiprows", "$p,0,a\n$p,1,b\n", "SKIPROWS = 1", "b"),
     import!(
         "skipcols",
         "v, n",
-        "$o,0,a,1\n",
+        "$p,0,a,1\n",
         "SKIPCOLS = 'n'",
         "v, n",
         "a null"
     ),
-    import!("skipnulls", "$o,0,a\n$o,0,\n", "SKIPNULLS = true", "a"),
-    import!("trim", "$o,0, a \n", "TRIM = true", "a"),
-    import!("reportfrequency", "$o,0,a\n", "REPORTFREQUENCY = 0.01", "a"),
+    import!("skipnulls", "$p,0,a\n$p,0,\n", "SKIPNULLS = true", "a"),
+    import!("trim", "$p,0, a \n", "TRIM = true", "a"),
+    import!("reportfrequency", "$p,0,a\n", "REPORTFREQUENCY = 0.01", "a"),
     Procedure {
         status: 2,
         effects: &[
-            File("rejected", "$o,x,b"),
-            Returns("SELECT v FROM m.copy_in WHERE k = '$o'", "a c"),
+            File("rejected", "$p,x,b"),
+            Returns("SELECT v FROM m.copy_in WHERE k = '$p'", "a c"),
         ],
         ..import!(
             "errfile",
-            "$o,0,a\n$o,x,b\n$o,2,c\n",
+            "$p,0,a\n$p,x,b\n$p,2,c\n",
             "ERRFILE = 'rejected' AND MAXPARSEERRORS = 1",
             ""
         )
     },
     // Without a checkpoint, the import begins with the first row.
-    import!("resume", "$o,0,a\n", "RESUME = true", "a"),
+    import!("resume", "$p,0,a\n", "RESUME = true", "a"),
     delivery!(
         "batches",
         "CHUNKSIZE = 2 AND MINBATCHSIZE = 1 AND MAXBATCHSIZE = 2 AND MAXATTEMPTS = 6"
@@ -168,12 +168,12 @@ pub(super) const PROCEDURES: &[Procedure] = &[
             Move::Shared(
                 "CREATE TABLE IF NOT EXISTS m.copy_counters (k text PRIMARY KEY, v counter) WITH speculative_retry = '1000ms'",
             ),
-            Move::File("in", "$o,1\n"),
+            Move::File("in", "$p,1\n"),
         ]],
         action: Action::Run(
             "shell --consistency QUORUM -e `COPY m.copy_counters FROM 'in' WITH MAXATTEMPTS = 6`",
         ),
-        effects: &[Counts("SELECT v FROM m.copy_counters WHERE k = '$o'")],
+        effects: &[Counts("SELECT v FROM m.copy_counters WHERE k = '$p'")],
         ..Procedure::TOOL
     },
     export!("boolstyle", "BOOLSTYLE = 'ja,nein'", ",ja," * 1),

@@ -1,10 +1,13 @@
 //! Checks that every kind of statement has an operation.
 
+use crate::cell::{Cell, matches};
+use crate::request::Protocol;
 use quorate_cql::ast::{
     AlterTableOperation, AlterTypeOperation, BatchKind, MetadataQuery, RoleStatement, RowStatement,
     SchemaStatement, Statement,
 };
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 /// Asserts that each pattern matches one of the values. It fails to compile unless the patterns are exhaustive.
 macro_rules! assert_covered {
@@ -122,6 +125,37 @@ fn every_kind_of_statement_has_an_operation() -> anyhow::Result<()> {
         ]
     );
     Ok(())
+}
+
+#[test]
+fn every_operation_that_sends_a_request_states_its_access() {
+    let without_request = [
+        "cluster.serve_*",
+        "cluster.dev",
+        "import.check",
+        "import.to_backup",
+    ];
+    for operation in super::all() {
+        let name = operation.name();
+        // The uses repeat other operations on extreme rows.
+        if matches("use.*", &name) {
+            continue;
+        }
+        assert!(
+            operation.runs_under("healthy") || operation.runs_under("no_permission"),
+            "rule 4 is not checked for {name}"
+        );
+        let cell = Cell {
+            id: 0,
+            operation: Rc::clone(&operation),
+            protocol: Protocol::Grpc,
+            level: None,
+        };
+        let sends_nothing = without_request
+            .iter()
+            .any(|pattern| matches(pattern, &name));
+        assert_eq!(operation.demand(&cell).is_none(), sends_nothing, "{name}");
+    }
 }
 
 #[test]

@@ -10,14 +10,14 @@ const FEED: &[Move] = &[
     Shared(
         "CREATE TABLE IF NOT EXISTS m.reader (k int PRIMARY KEY, v text) WITH cdc = {'enabled': true, 'streams': 1$f}",
     ),
-    Shared("INSERT INTO m.reader (k, v) VALUES (0, 'first')"),
+    Shared("INSERT INTO m.reader (k, v) VALUES (0, 'first $secret')"),
     Shared("INSERT INTO m.reader (k, v) VALUES (0, 'second')"),
 ];
 const OWN_FEED: &[Move] = &[
     Cql(
         "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, v text) WITH cdc = {'enabled': true, 'streams': 1$f}",
     ),
-    Cql("INSERT INTO m.$o (k, v) VALUES (0, 'first')"),
+    Cql("INSERT INTO m.$o (k, v) VALUES (0, 'first $secret')"),
 ];
 const SECOND: &[Move] = &[Cql("INSERT INTO m.$o (k, v) VALUES (0, 'second')")];
 const READER: Procedure = Procedure {

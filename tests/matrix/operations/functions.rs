@@ -8,7 +8,7 @@ mod notation;
 
 use super::tables::has_key;
 use crate::cell::Cell;
-use crate::operation::{Interface, Levels, Operation, Profile, Seen, Sighting, Step};
+use crate::operation::{Demand, Interface, Levels, Operation, Profile, Seen, Sighting, Step};
 use crate::outcome::Outcome;
 use crate::queries::{Rows, execute, execute_once, read};
 use crate::request::{Attempt, Reply, send};
@@ -16,6 +16,7 @@ use crate::site::{KEYSPACE, Site};
 use notation::{Case, Expected, Place, Value};
 use quorate_tests::proto::value::Kind;
 use quorate_tests::proto::{self, Consistency};
+use quorate_types::Permission;
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
@@ -69,6 +70,10 @@ pub(super) fn operations() -> Vec<Rc<dyn Operation>> {
     operations
 }
 
+fn key_of(site: &Site, cell: &Cell) -> String {
+    site.plan.data.key(&cell.id.to_string())
+}
+
 impl Evaluation {
     fn mode(&self) -> &'static str {
         match self.context {
@@ -98,7 +103,7 @@ impl Evaluation {
         }
     }
 
-    fn cql(&self, key: usize) -> String {
+    fn cql(&self, key: &str) -> String {
         let (case, table) = (&self.case, self.table());
         let row = |c: usize| format!("WHERE k = '{key}' AND c = {c}");
         let update = |change: &str| format!("UPDATE {table} SET l = l + [1]{change} {}", row(0));
@@ -174,12 +179,12 @@ impl Evaluation {
         read(site, node, level, &select).await
     }
 
-    fn count(&self, rows: &Rows, cell: &Cell) -> anyhow::Result<Seen> {
-        let (rows, key) = (rows.accepted()?, cell.id.to_string());
+    fn count(&self, rows: &Rows, key: &str) -> anyhow::Result<Seen> {
+        let rows = rows.accepted()?;
         let value = |c: i64, index: usize| {
             let number = Some(Kind::Integer(c));
             let is_wanted = |row: &&Vec<proto::Value>| {
-                has_key(row, &key) && row.get(1).is_some_and(|value| value.kind == number)
+                has_key(row, key) && row.get(1).is_some_and(|value| value.kind == number)
             };
             rows.iter().find(is_wanted)?.get(index)?.kind.as_ref()
         };
@@ -198,7 +203,7 @@ impl Evaluation {
         Ok(if is_right {
             Seen::Times(times)
         } else {
-            Seen::Wrong(format!("{actual} after {}", self.cql(cell.id)))
+            Seen::Wrong(format!("{actual} after {}", self.cql(key)))
         })
     }
 }
@@ -226,6 +231,19 @@ impl Operation for Evaluation {
             || (is_sensitive && !self.is_read() && matches!(condition, "one_down" | "keyed_retry"))
     }
 
+    fn demand(&self, _cell: &Cell) -> Option<Demand> {
+        let permissions: &'static [Permission] = match self.case.place {
+            _ if self.is_read() => &[Permission::Select],
+            Place::Test => &[Permission::Select, Permission::Modify],
+            _ if self.context == Context::Inside => &[Permission::Select, Permission::Modify],
+            _ => &[Permission::Modify],
+        };
+        Some(Demand {
+            subject: Some(self.table()),
+            permissions,
+        })
+    }
+
     fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
         Box::pin(async move {
             let (table, columns, mode) = (self.table(), &self.columns, self.mode());
@@ -234,8 +252,9 @@ impl Operation for Evaluation {
                  WITH speculative_retry = '1000ms' AND transactional_mode = '{mode}'"
             );
             execute_once(site, &create).await?;
+            let key = key_of(site, cell);
             let insert = |(c, value): (usize, &Value)| {
-                let (key, column, literal) = (cell.id, value.column(), &value.literal);
+                let (column, literal) = (value.column(), &value.literal);
                 format!("INSERT INTO {table} (k, c, {column}) VALUES ('{key}', {c}, {literal}); ")
             };
             let inserts: String = self.stored().into_iter().map(insert).collect();
@@ -245,7 +264,7 @@ impl Operation for Evaluation {
 
     fn act<'a>(&'a self, site: &'a Site, cell: &'a Cell, attempt: &'a Attempt) -> Step<'a, Reply> {
         Box::pin(async move {
-            let cql = self.cql(cell.id);
+            let cql = self.cql(&key_of(site, cell));
             let mut reply = send(site, cell, attempt, &cql).await?;
             let is_wrong = match reply.outcome {
                 Outcome::Done if self.is_read() => !self.is_right_answer(&reply),
@@ -272,7 +291,7 @@ impl Operation for Evaluation {
             if rows.is_remote {
                 return Ok(vec![Seen::Hidden]);
             }
-            Ok(vec![self.count(&rows, cell)?])
+            Ok(vec![self.count(&rows, &key_of(site, cell))?])
         })
     }
 
@@ -284,7 +303,10 @@ impl Operation for Evaluation {
             let rows = self
                 .rows(site, site.any_live_node()?, Consistency::All)
                 .await?;
-            Ok(vec![Sighting::new("the table", self.count(&rows, cell)?)])
+            Ok(vec![Sighting::new(
+                "the table",
+                self.count(&rows, &key_of(site, cell))?,
+            )])
         })
     }
 }

@@ -21,9 +21,9 @@ const SOURCE: &[Move] = &[
         "CREATE KEYSPACE IF NOT EXISTS $o WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}",
     ),
     Source(
-        "CREATE TABLE IF NOT EXISTS $o.t (k int PRIMARY KEY, l list<int>) WITH speculative_retry = '1000ms'",
+        "CREATE TABLE IF NOT EXISTS $o.t (k int PRIMARY KEY, l list<int>, b text) WITH speculative_retry = '1000ms'",
     ),
-    Source("INSERT INTO $o.t (k, l) VALUES (0, [1]) USING TIMESTAMP 7"),
+    Source("INSERT INTO $o.t (k, l, b) VALUES (0, [1], '$secret') USING TIMESTAMP 7"),
 ];
 const COUNTERS: &[Move] = &[
     Source(
@@ -172,7 +172,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
             Evidence::Transient(&ROW),
             Evidence::Eventual(&Returns("SELECT count(*) FROM $o.t", "0")),
         ],
-        clean_up: &[Cql("DELETE l FROM $o.t WHERE k = 0")],
+        clean_up: &[Cql("DELETE l, b FROM $o.t WHERE k = 0")],
         ..IMPORT
     },
     Procedure {

@@ -6,6 +6,8 @@
 //! | Variable | Value |
 //! |---|---|
 //! | `$o` | A name that only this cell uses. It is also the name of its backup repository. |
+//! | `$p` | A partition key that only this cell uses. It has the mark of rule 4 if that is checked. |
+//! | `$secret` | The stored value that rule 4 follows |
 //! | `$d` | The cell's directory, in which its programs run |
 //! | `$r` | The replication of the cluster |
 //! | `$f` | Further options of a feed, which the condition needs |
@@ -15,6 +17,7 @@
 //! | `$authority`, `$certificate`, `$key` | The files with which a client connects to that source |
 //! | `$id` | The value that the last [`Move::Keep`] or [`Move::KeepId`] has kept |
 
+mod access;
 mod evidence;
 mod moves;
 mod program;
@@ -23,11 +26,12 @@ pub(super) use evidence::Evidence;
 pub(super) use moves::Move;
 
 use crate::cell::Cell;
+use crate::marks::SECRET;
 use crate::operation::{
-    Interface, Levels, Needs, Operation, Profile, Schedule, Seen, Sighting, Step,
+    Demand, Interface, Levels, Needs, Operation, Profile, Schedule, Seen, Sighting, Step,
 };
 use crate::outcome::Outcome;
-use crate::request::{Attempt, Reply};
+use crate::request::{Attempt, Reply, transcript};
 use crate::site::{STATE_TIMEOUT, Site};
 use quorate_tests::proto::Consistency;
 use std::cell::RefCell;
@@ -70,7 +74,7 @@ pub(super) enum Action {
 pub(super) const HEALTHY: &[&str] = &["healthy"];
 /// For a procedure that has its own cluster, or differs little from another. It leaves node 3 to the condition.
 pub(super) const OUTAGE: &[&str] = &["healthy", "one_down"];
-/// The conditions that a program can notice. Programs choose their own keys and timestamps, and run as the superuser.
+/// The conditions that a program can notice. Programs choose their own keys and timestamps.
 pub(super) const DISTURBED: &[&str] = &[
     "healthy",
     "one_down",
@@ -91,6 +95,7 @@ pub(super) const DISTURBED: &[&str] = &[
     "large_datacenter_down",
     "retry",
     "retry_in_other_datacenter",
+    "no_permission",
     "small_memory",
     "slow_link",
     "overload",
@@ -166,8 +171,8 @@ pub(super) fn operations_of(family: &str, procedures: &[Procedure]) -> Vec<Rc<dy
 /// Runs a command line against the coordinator, and returns its output. If the program fails, the error is a
 /// [`Failure`](crate::outcome::Failure).
 pub(super) async fn run_program(site: &Site, cell: &Cell, line: &str) -> anyhow::Result<String> {
-    let kept = &RefCell::default();
-    let stage = Stage { site, cell, kept };
+    let kept = RefCell::default();
+    let stage = Stage::new(site, cell, &kept);
     let ending = stage
         .run(site.plan.coordinator, line, STATE_TIMEOUT)
         .await?;
@@ -179,8 +184,8 @@ pub(super) async fn run_program(site: &Site, cell: &Cell, line: &str) -> anyhow:
 
 /// Makes moves for an operation that is no procedure.
 pub(super) async fn perform(site: &Site, cell: &Cell, moves: &[Move]) -> anyhow::Result<()> {
-    let kept = &RefCell::default();
-    Stage { site, cell, kept }.perform(moves).await
+    let kept = RefCell::default();
+    Stage::new(site, cell, &kept).perform(moves).await
 }
 
 /// A procedure has one interface and one level, and so only one cell in a run.
@@ -197,9 +202,20 @@ struct Stage<'a> {
     site: &'a Site,
     cell: &'a Cell,
     kept: &'a RefCell<String>,
+    /// The role with which programs log in, if not the superuser. Only an action has one.
+    role: Option<&'static str>,
 }
 
-impl Stage<'_> {
+impl<'a> Stage<'a> {
+    fn new(site: &'a Site, cell: &'a Cell, kept: &'a RefCell<String>) -> Self {
+        Self {
+            site,
+            cell,
+            kept,
+            role: None,
+        }
+    }
+
     fn expand(self, text: &str) -> anyhow::Result<String> {
         let site = self.site;
         let datacenter = site.plan.feed_datacenter;
@@ -207,6 +223,8 @@ impl Stage<'_> {
         let mut text = text
             .replace("$f", &feed_options.unwrap_or_default())
             .replace("$o", &self.cell.object())
+            .replace("$p", &site.plan.data.key(&self.cell.object()))
+            .replace("$secret", SECRET)
             .replace("$d", &site.directory(self.cell).to_string_lossy())
             .replace("$r", &site.plan.replication())
             .replace("$id", &self.kept.borrow());
@@ -245,8 +263,7 @@ impl Stage<'_> {
 
 impl ProcedureOperation {
     fn stage<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Stage<'a> {
-        let kept = &self.kept;
-        Stage { site, cell, kept }
+        Stage::new(site, cell, &self.kept)
     }
 }
 
@@ -261,6 +278,10 @@ impl Operation for ProcedureOperation {
 
     fn runs_under(&self, condition: &str) -> bool {
         self.procedure.conditions.contains(&condition)
+    }
+
+    fn demand(&self, cell: &Cell) -> Option<Demand> {
+        access::demand_of(&self.procedure.line().replace("$o", &cell.object()))
     }
 
     fn settings(&self) -> &[&str] {
@@ -286,7 +307,10 @@ impl Operation for ProcedureOperation {
 
     fn act<'a>(&'a self, site: &'a Site, cell: &'a Cell, attempt: &'a Attempt) -> Step<'a, Reply> {
         Box::pin(async move {
-            let stage = self.stage(site, cell);
+            let stage = Stage {
+                role: attempt.role(site),
+                ..self.stage(site, cell)
+            };
             let ending = match self.procedure.action {
                 Action::Run(line) => {
                     stage
@@ -297,6 +321,7 @@ impl Operation for ProcedureOperation {
                 Action::Serve(node, flags) => stage.serve(node, flags, attempt.patience).await?,
             };
             let mut reply = ending.reply(self.procedure.status);
+            reply.transcript = transcript(site, &[&ending.output, &ending.errors]);
             if reply.outcome == Outcome::Done {
                 self.has_succeeded.set(true);
             }

@@ -10,13 +10,14 @@ use super::tables::{Row, Table, TableKind};
 use crate::cell::Cell;
 use crate::condition::Data;
 use crate::operation::{
-    Levels, Needs, Operation, Profile, Repetition, Seen, Sighting, Step, Turn, ready,
+    Demand, Levels, Needs, Operation, Profile, Repetition, Seen, Sighting, Step, Turn, ready,
 };
 use crate::outcome::Outcome;
 use crate::queries::execute;
 use crate::request::{Attempt, Reply, send, send_bound};
 use crate::site::Site;
 use quorate_tests::proto::Consistency;
+use quorate_types::Permission;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
@@ -246,6 +247,22 @@ impl Operation for RowOperation {
         statements
     }
 
+    fn demand(&self, _cell: &Cell) -> Option<Demand> {
+        // A condition, a `LET` and an adjustment all reveal stored values.
+        let reads = |words: &str| self.statement.cql.contains(words);
+        let permissions: &'static [Permission] = if self.is_read() {
+            &[Permission::Select]
+        } else if self.is_conditional() || reads(" LET ") || reads(" += ") {
+            &[Permission::Select, Permission::Modify]
+        } else {
+            &[Permission::Modify]
+        };
+        Some(Demand {
+            subject: Some(self.table.name.clone()),
+            permissions,
+        })
+    }
+
     fn turn(&self, data: &Data) -> Turn {
         if !data.is_costly() || self.table.kind == TableKind::Counter {
             Turn::Together
@@ -444,5 +461,9 @@ async fn settle(
         Outcome::Done => Outcome::Applied,
         _ => reply.outcome,
     };
-    Ok(Reply { outcome, ..reply })
+    Ok(Reply {
+        outcome,
+        transcript: [reply.transcript.as_str(), &answer.transcript].concat(),
+        ..reply
+    })
 }

@@ -4,7 +4,7 @@ mod statements;
 
 use crate::cell::Cell;
 use crate::operation::{
-    Interface, Needs, Operation, Profile, Repetition, Schedule, Seen, Sighting, Step,
+    Demand, Interface, Needs, Operation, Profile, Repetition, Schedule, Seen, Sighting, Step,
 };
 use crate::queries::{execute_once, probe, read};
 use crate::request::{Attempt, Reply, send};
@@ -155,6 +155,16 @@ impl Operation for SchemaOperation {
 
     fn statements(&self) -> Vec<String> {
         vec![self.change.cql.replace("$r", "{}").replace('$', "")]
+    }
+
+    fn demand(&self, _cell: &Cell) -> Option<Demand> {
+        // Every role may read the schema and list its own roles, but not list those of another.
+        let is_public =
+            matches!(self.change.effect, Effect::None) && !self.change.cql.contains(" OF ");
+        Some(Demand {
+            subject: None,
+            permissions: if is_public { &[] } else { Demand::PRIVILEGED },
+        })
     }
 
     fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {

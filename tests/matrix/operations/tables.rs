@@ -127,6 +127,10 @@ impl Table {
             TableKind::Constrained => "v int CHECK v >= 0, w int, l list<int>, s set<int>, b text",
             _ => "v int, w int, l list<int>, s set<int>, b text",
         };
+        if self.kind != TableKind::Counter {
+            // The last column, `b`, holds the secret.
+            columns += mask;
+        }
         let extra_type = if self.kind == TableKind::Counter {
             "counter"
         } else {

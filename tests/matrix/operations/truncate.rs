@@ -3,9 +3,12 @@
 use super::tables::{Table, TableKind};
 use crate::cell::Cell;
 use crate::condition::Data;
-use crate::operation::{Levels, Needs, Operation, Profile, Schedule, Seen, Sighting, Step, Turn};
+use crate::operation::{
+    Demand, Levels, Needs, Operation, Profile, Schedule, Seen, Sighting, Step, Turn,
+};
 use crate::request::{Attempt, Reply, send};
 use crate::site::Site;
+use quorate_types::Permission;
 use std::rc::Rc;
 
 const KEY: &str = "key";
@@ -41,6 +44,13 @@ impl Operation for Truncate {
 
     fn statements(&self) -> Vec<String> {
         vec!["TRUNCATE t".to_owned()]
+    }
+
+    fn demand(&self, cell: &Cell) -> Option<Demand> {
+        Some(Demand {
+            subject: Some(self.table(cell).name),
+            permissions: &[Permission::Modify],
+        })
     }
 
     fn turn(&self, data: &Data) -> Turn {

@@ -2,12 +2,12 @@
 
 use super::Stage;
 use crate::condition::NODES;
-use crate::outcome::{Failure, Outcome};
+use crate::outcome::{Failure, Outcome, UNAUTHORIZED};
 use crate::request::{Receipt, Reply};
-use crate::site::STATE_TIMEOUT;
+use crate::site::{STATE_TIMEOUT, Site};
 use anyhow::ensure;
 use futures_util::future::{Either, select};
-use quorate_tests::{SUPERUSER, SUPERUSER_PASSWORD, program, until};
+use quorate_tests::{program, until};
 use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
@@ -26,6 +26,8 @@ const SIGNS_OF_LOAD: [&str; 6] = [
     "overloaded",
     "did not answer",
 ];
+/// Parts of the messages that report a missing permission.
+const SIGNS_OF_NO_ACCESS: [&str; 2] = ["only superusers", "or any of its parents"];
 /// The phrases with which a program promises that it had no effect.
 const DENIALS: [&str; 3] = ["nothing was", "nothing has been", "unexpected argument"];
 
@@ -60,7 +62,11 @@ impl Ending {
         } else {
             Outcome::Unknown
         };
-        let code = (self.status.is_some() && !says(&SIGNS_OF_LOAD)).then_some(INVALID);
+        let code = if says(&SIGNS_OF_NO_ACCESS) {
+            Some(UNAUTHORIZED)
+        } else {
+            (self.status.is_some() && !says(&SIGNS_OF_LOAD)).then_some(INVALID)
+        };
         Reply {
             outcome,
             ..Reply::failed(Failure { code, message }, Receipt::default())
@@ -86,10 +92,8 @@ impl Stage<'_> {
             .kill_on_drop(true);
         // A development cluster has no roles.
         if !line.starts_with("dev ") {
-            command.envs([
-                ("QUORATE_USERNAME", SUPERUSER),
-                ("QUORATE_PASSWORD", SUPERUSER_PASSWORD),
-            ]);
+            let (name, password) = Site::login(self.role);
+            command.envs([("QUORATE_USERNAME", name), ("QUORATE_PASSWORD", password)]);
         }
         let Ok(output) = tokio::time::timeout(within, command.output()).await else {
             return Ok(Ending::silent(None, "interrupted".to_owned()));
