@@ -30,7 +30,7 @@ namespace=${2:-$(cat namespace 2>/dev/null || echo quorate)}
 new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
 if [[ ! -e authority.key ]]; then
     "${new[@]}" -days 3650 -subj "/CN=Quorate authority" -keyout authority.key -out secret/ca.crt \
-        -addext keyUsage=critical,keyCertSign
+        -addext keyUsage=critical,keyCertSign,cRLSign
 fi
 "${new[@]}" -days 365 -subj "/CN=Quorate node" -keyout secret/tls.key -out secret/tls.crt \
     -CA secret/ca.crt -CAkey authority.key \
