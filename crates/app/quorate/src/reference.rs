@@ -32,7 +32,7 @@ The node refuses to start if a name is unknown or a value is invalid. `SELECT * 
 | Size | Names that contain `_bytes`, and the thresholds of `batch_size` and `column_value_size` | A number of bytes, or a number with a unit: `B`, `KiB`, `MiB`, `GiB`, `TiB` (powers of 1,024; also `Ki`, `Mi`, `Gi`, `Ti`), or `kB`, `MB`, `GB`, `TB` (powers of 1,000) |
 | Duration | Names that end in `_ms` | A number of milliseconds, or a number with a unit: `ms`, `s`, `m` or `min`, `h`, `d` |
 | Threshold | [Guardrails](../operate/guardrails.md) that end in `_threshold` | A positive number or size. Unless a range is stated, `-1` or `"off"` disables the threshold. |
-| List | `seeds`, `audit_tables`, and lists of consistency levels | A TOML array of strings, or values separated by commas |
+| List | `seeds`, `audit_tables`, `audit_roles`, and lists of consistency levels | A TOML array of strings, or values separated by commas |
 | Table | `repositories` | Sections at the end of the file, or a TOML inline table |
 
 In the file, put a value with a unit in double quotes. Units are not case-sensitive, and the number may have a fraction, as in `"1.5GiB"`.
