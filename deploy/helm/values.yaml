@@ -72,7 +72,7 @@ tls:
     clientKey: "" # the key with the lists for client certificates, if clients present them
     internodeKey: "" # the key with the lists for node certificates
 
-# See docs/operate/audit.md.
+# See docs/operate/security.md#audit-log.
 audit:
   # stdout: the container's log, where the node's own messages are on standard error.
   # file: audit.jsonl on the data volume.
