@@ -102,6 +102,7 @@ spec:
                 secretKeyRef: {name: {{ include "quorate.backupSecret" . | quote }}, key: repositories, optional: true}
               {{- end }}
             {{- $settings := deepCopy .Values.settings }}
+            {{- $settings = merge $settings (include "quorate.auditAndTlsSettings" . | fromJson) }}
             {{- if ne .Values.clusterName "quorate" }}{{ $_ := set $settings "cluster_name" .Values.clusterName }}{{ end }}
             {{- if ne .Values.datacenter "dc1" }}{{ $_ := set $settings "datacenter" .Values.datacenter }}{{ end }}
             {{- if not .Values.console.enabled }}{{ $_ := set $settings "console" false }}{{ end }}
@@ -133,6 +134,12 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/quorate}
             - {name: tls, mountPath: /etc/quorate/tls, readOnly: true} # a subPath would not receive renewed certificates
+            {{- if ((.Values.tls).revocation).secretName }}
+            - {name: revocation, mountPath: /etc/quorate/revocation, readOnly: true}
+            {{- end }}
+            {{- if (.Values.audit).syslogVolume }}
+            - {name: syslog, mountPath: /run/syslog, readOnly: true}
+            {{- end }}
             - {name: backup, mountPath: /etc/quorate/backup, readOnly: true}
             {{- if include "quorate.keyFiles" . }}
             - {name: encryption, mountPath: /etc/quorate/encryption, readOnly: true}
@@ -148,6 +155,13 @@ spec:
         {{- if include "quorate.keyFiles" . }}
         - name: encryption
           secret: {secretName: {{ include "quorate.encryptionSecret" . | quote }}, defaultMode: 288}
+        {{- end }}
+        {{- with ((.Values.tls).revocation).secretName }}
+        - name: revocation
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
+        {{- with (.Values.audit).syslogVolume }}
+        - {{ merge (dict "name" "syslog") . | toJson }}
         {{- end }}
         {{- with .Values.backup.claimName }}
         - name: repository

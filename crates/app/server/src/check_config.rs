@@ -16,6 +16,7 @@ use quorate_storage::BlobStore;
 use std::io::{self, ErrorKind, Write};
 use std::net::{ToSocketAddrs, UdpSocket};
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
@@ -58,6 +59,7 @@ pub fn run(args: &CheckArgs) -> anyhow::Result<ExitCode> {
     let directory = check_data_directory(&settings, &mut findings.warnings);
     findings.add(directory);
     findings.add(check_logs(&settings));
+    findings.warnings.extend(absent_syslog(&settings));
     check_repositories(&settings, &mut findings)?;
     findings.warnings.extend(settings.security_warnings());
     findings.warnings.extend(settings.budget().warning());
@@ -106,6 +108,15 @@ fn check_certificates(settings: &Settings, findings: &mut Findings) {
         ("client_tls_certificate", &identities.client),
         ("internode_tls_certificate", &identities.internode),
     ] {
+        if let Some(path) = identity
+            .as_ref()
+            .and_then(quorate_net::Identity::outdated_revocation_list)
+        {
+            findings.warnings.push(format!(
+                "a revocation list in {} is out of date",
+                path.display()
+            ));
+        }
         let Some(expiry) = identity.as_ref().and_then(quorate_net::Identity::ends) else {
             continue;
         };
@@ -193,6 +204,21 @@ fn check_logs(settings: &Settings) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns a warning if no syslog daemon listens at `audit_syslog`. It may still start before the node does.
+fn absent_syslog(settings: &Settings) -> Option<String> {
+    let path = &settings.audit_syslog;
+    if path.as_os_str().is_empty() {
+        return None;
+    }
+    let error = UnixDatagram::unbound()
+        .and_then(|socket| socket.connect(path))
+        .err()?;
+    Some(format!(
+        "cannot reach audit_syslog {}: {error}",
+        path.display()
+    ))
 }
 
 /// Reads the keys and credentials of the backup repositories. Object stores are not contacted.

@@ -5,6 +5,7 @@
 //! prevents startup, with an error that names it.
 
 mod encryption;
+mod audit;
 mod input;
 mod repositories;
 mod security;
@@ -119,10 +120,14 @@ pub struct Settings {
     pub client_tls_certificate: PathBuf,
     pub(crate) client_tls_key: PathBuf,
     pub(crate) client_tls_authority: PathBuf,
+    client_tls_revocation_list: PathBuf,
+    client_tls_version_min: String,
     pub(crate) internode_tls_certificate: PathBuf,
     pub(crate) internode_tls_key: PathBuf,
     pub(crate) internode_tls_authority: PathBuf,
     pub(crate) internode_tls_name: String,
+    internode_tls_revocation_list: PathBuf,
+    internode_tls_version_min: String,
     internode_secret: Secret,
     internode_secret_alternate: Secret,
     internode_compression: String,
@@ -169,7 +174,10 @@ pub struct Settings {
     pub(crate) log_format: String,
     pub(crate) log_filter: String,
     pub(crate) audit_log: PathBuf,
+    pub(crate) audit_stdout: bool,
+    pub(crate) audit_syslog: PathBuf,
     pub(crate) audit_tables: Vec<String>,
+    pub(crate) audit_roles: Vec<String>,
     pub(crate) audit_on_full: String,
     pub(crate) span_log: PathBuf,
     pub(crate) worker_threads: usize,
@@ -238,10 +246,14 @@ impl Default for Settings {
             client_tls_certificate: PathBuf::new(),
             client_tls_key: PathBuf::new(),
             client_tls_authority: PathBuf::new(),
+            client_tls_revocation_list: PathBuf::new(),
+            client_tls_version_min: "TLSv1.2".to_owned(),
             internode_tls_certificate: PathBuf::new(),
             internode_tls_key: PathBuf::new(),
             internode_tls_authority: PathBuf::new(),
             internode_tls_name: String::new(),
+            internode_tls_revocation_list: PathBuf::new(),
+            internode_tls_version_min: "TLSv1.2".to_owned(),
             internode_secret: Secret::default(),
             internode_secret_alternate: Secret::default(),
             internode_compression: "dc".to_owned(),
@@ -285,7 +297,10 @@ impl Default for Settings {
             log_format: "text".to_owned(),
             log_filter: "info".to_owned(),
             audit_log: PathBuf::new(),
+            audit_stdout: false,
+            audit_syslog: PathBuf::new(),
             audit_tables: Vec::new(),
+            audit_roles: Vec::new(),
             audit_on_full: "refuse".to_owned(),
             span_log: PathBuf::new(),
             worker_threads: 0,
@@ -458,10 +473,7 @@ impl Settings {
             "audit_on_full is '{}', expected refuse or drop",
             self.audit_on_full
         );
-        ensure!(
-            self.audit_tables.is_empty() || !self.audit_log.as_os_str().is_empty(),
-            "audit_tables requires audit_log"
-        );
+        self.check_audit()?;
         self.sync_mode()?;
         self.corruption_policy()?;
         self.consistency()?;
@@ -912,6 +924,10 @@ mod tests {
             ("audit_tables=shop", "audit_log"),
             ("tables_fail_threshold=0", "tables_fail_threshold"),
             ("client_tls_certificate=node.pem", "client_tls_key"),
+            ("client_tls_version_min=1.3", "expected TLSv1.2 or TLSv1.3"),
+            ("client_tls_version_min=TLSv1.3", "client_tls_certificate"),
+            ("client_tls_revocation_list=a", "client_tls_authority"),
+            ("internode_tls_revocation_list=a", "internode_tls_authority"),
             (
                 "internode_tls_authority=all.pem",
                 "internode_tls_certificate",
