@@ -24,6 +24,7 @@ mod indexes;
 mod jobs;
 mod keyspaces;
 mod legacy;
+mod logins;
 mod metadata_replicas;
 mod movement_queue;
 mod movements;
@@ -47,6 +48,7 @@ use crate::{
     BackupChange, Change, Level, Metadata, NodeChange, PositionKey, Refused, Resource, Routine,
     SchemaChange, TableSchema, Transformation,
 };
+use logins::LoginParts;
 use nodes::NodeUpdate;
 use schema_rules::schema_rules_of;
 use std::sync::Arc;
@@ -89,6 +91,9 @@ impl Metadata {
         let mut next = self.clone();
         next.epoch = self.epoch.next();
         let change = next.change(transformation)?;
+        if change == Change::Roles {
+            next.logins.follow_roles(&next.roles);
+        }
         next.follow_feeds(self)?;
         if let Transformation::Dated { micros, secret, .. } = transformation {
             next.feeds.date_feeds(
@@ -202,6 +207,16 @@ impl Metadata {
                 &self.routines,
                 change,
             ),
+            Transformation::Login(change) => LoginParts {
+                level: self.level,
+                epoch: self.epoch,
+                nodes: &self.nodes,
+                keyspaces: &self.keyspaces,
+                routines: &self.routines,
+                roles: &mut self.roles,
+                logins: &mut self.logins,
+            }
+            .apply(change),
             Transformation::Movement(change) => self.change_movement(change),
             Transformation::View(change) => self.change_views(change),
             Transformation::Backup(change) => self.change_backups(change),

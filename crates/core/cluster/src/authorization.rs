@@ -64,13 +64,20 @@ impl Roles {
         Some(Login {
             role: role.name.as_str().into(),
             created: role.created,
+            credential: None,
         })
     }
 
     /// Whether the role that the client logged in as is still there.
     pub fn has_role_of(&self, login: &Login) -> bool {
-        let role = self.get(&*login.role);
-        role.is_some_and(|role| role.created == login.created)
+        self.role_of(login).is_some()
+    }
+
+    /// Returns the role that the client logged in as, unless it has been dropped.
+    #[inline]
+    pub fn role_of(&self, login: &Login) -> Option<&Role> {
+        let role: &Role = self.get(&*login.role)?;
+        (role.created == login.created).then_some(role)
     }
 
     /// Whether the role that the client logged in as is still there, and may still log in.

@@ -1,5 +1,6 @@
 //! Catalogs: copies of the metadata that are reduced to some tables, and renamed for a restore.
 
+mod logins;
 mod merge;
 mod protection;
 
@@ -119,6 +120,7 @@ impl Metadata {
         self.backups.archive.is_some()
             && (versions(self) != versions(before)
                 || self.roles != before.roles
+                || self.logins != before.logins
                 || jobs.any(|job| *job > before.epoch))
     }
 
@@ -138,8 +140,13 @@ impl Metadata {
         catalog.nodes.clear();
         if !options.adds_roles {
             catalog.roles.keep_only_grants(&catalog.keyspaces);
+            catalog.logins = crate::LoginDirectory::default();
         }
         catalog.keep_protection_of(self, options.adds_roles, place, warnings)?;
+        if catalog.logins.is_used(&catalog.roles) {
+            // The catalog of an older backup could not store the restrictions that it has taken from a later one.
+            catalog.level = catalog.level.max(Level::LOGIN_RULES);
+        }
         if let Some(target) = &options.rename_to {
             if self.level >= Level::PROTECTION {
                 // The catalog of an older backup could not store the origins.
@@ -218,6 +225,7 @@ impl Roles {
         self.retain(|_, role| {
             let role = Arc::make_mut(role);
             role.salted_hash = None;
+            role.login_rules = crate::LoginRules::default();
             role.member_of.clear();
             role.permissions.retain(|resource, _| {
                 resource

@@ -16,6 +16,7 @@ mod consistency;
 mod feeds;
 mod indexes;
 mod legacy;
+mod logins;
 mod options;
 mod protection;
 mod roles;
@@ -75,7 +76,8 @@ impl Metadata {
         out.finish()
     }
 
-    /// Returns the length of a snapshot without its optional sections. It does not encode unchanged tables.
+    /// Returns the length of a snapshot without its optional sections, except that the logins count as roles. It does
+    /// not encode unchanged tables.
     pub(crate) fn encoded_len_without_sections(&self) -> usize {
         let mut rest = self.clone();
         for keyspace in rest.keyspaces.values_mut() {
@@ -83,6 +85,7 @@ impl Metadata {
         }
         rest.write_without_sections().finish().len()
             + self.keyspaces.encoded_len_of_tables(self.level)
+            + logins::encoded_len(&self.logins, self.level)
     }
 
     fn write_without_sections(&self) -> Writer {
@@ -210,6 +213,7 @@ impl Transformation {
             Self::Movement(MovementChange::Excuse { .. } | MovementChange::HandedOver { .. }) => {
                 Level::ABSENCES
             }
+            Self::Login(_) => Level::LOGIN_RULES,
             Self::View(_) => Level::VIEWS,
             Self::Backup(BackupChange::BeginTimeline { .. } | BackupChange::CloseGap { .. }) => {
                 Level::TIMELINES
@@ -299,6 +303,7 @@ fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
         return corrupt(format!("a rate limit at format level {}", metadata.level));
     }
     feeds::check(&metadata.feeds)?;
+    logins::check(&metadata.logins, &metadata.roles, metadata.level)?;
     consistency::check(metadata.topology())?;
     roles::check(&metadata.roles)
 }

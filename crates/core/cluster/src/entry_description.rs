@@ -3,8 +3,8 @@
 //! Descriptions contain names only, never password hashes or function bodies.
 
 use crate::{
-    BackupChange, Change, JobOutcome, MovementChange, NodeChange, RoleChange, SchemaChange,
-    Setting, Transformation,
+    BackupChange, Change, JobOutcome, LoginChange, MovementChange, NodeChange, RoleChange,
+    SchemaChange, Setting, Transformation,
 };
 use std::collections::BTreeSet;
 
@@ -43,6 +43,7 @@ pub fn describe_entry(request: Option<&Transformation>, change: &Change) -> Stri
         Some(Transformation::Nodes(nodes)) => describe_nodes(nodes),
         Some(Transformation::Movement(movement)) => describe_movement(movement),
         Some(Transformation::Role(roles)) => describe_roles(roles),
+        Some(Transformation::Login(login)) => describe_login(login),
         Some(Transformation::CreateFirstSuperuser { name, .. }) => {
             format!("created the initial superuser {name}")
         }
@@ -254,6 +255,19 @@ fn describe_roles(change: &RoleChange) -> String {
             resource,
             permissions,
         } => format!("revoked {} on {resource} from {role}", list(permissions)),
+    }
+}
+
+fn describe_login(change: &LoginChange) -> String {
+    match change {
+        LoginChange::DefineRole { change, .. } => describe_roles(change),
+        LoginChange::AddIdentity { identity, role, .. } => {
+            format!("added identity {identity} to role {role}")
+        }
+        LoginChange::DropIdentity { identity, .. } => format!("dropped identity {identity}"),
+        LoginChange::CreateCidrGroup { name, .. } => format!("created CIDR group {name}"),
+        LoginChange::AlterCidrGroup { name, .. } => format!("altered CIDR group {name}"),
+        LoginChange::DropCidrGroup { name, .. } => format!("dropped CIDR group {name}"),
     }
 }
 

@@ -100,7 +100,13 @@ pub use policy_change::{PolicyChange, consistency_warnings};
 pub use quorate_ring::ReplicationStrategy;
 pub use quorum::QuorumPolicy;
 pub use ring::{PendingReplicas, Replica, ReplicaSet, TokenRing};
-pub use role::{Login, Objects, Resource, Role, Roles, SaltedHash, ShaCrypt};
+pub use role::login::{
+    Cidr, CidrGroups, LoginDirectory, LoginPlace, LoginRefusal, PasswordPolicy,
+    TOKEN_IDENTITY_PREFIX,
+};
+pub use role::{
+    Credential, Login, LoginRules, Objects, Resource, Role, Roles, SaltedHash, ShaCrypt,
+};
 pub use routine::{Routine, RoutineBody, RoutineKind, RoutineName, Routines};
 pub use schema::{
     Column, ColumnKind, DroppedColumn, Keyspace, Keyspaces, Mask, Missing, SYSTEM_KEYSPACES,
@@ -117,6 +123,7 @@ pub use system_tables::{
 };
 pub use timeline::{Lineage, Timeline, TimelineCause, TimelineId};
 pub use transactions::{Drain, DrainChange, DrainStep, Period, TransactionMetadata};
+pub use transformation::login::{LoginChange, LoginRulesUpdate, Rotation};
 pub use transformation::{
     Change, ColumnDefinition, KeyspaceProperties, MovementChange, NodeChange, RoleChange,
     SchemaChange, TableChange, TableDefinition, Transformation, TypeChange, Undated,

@@ -47,6 +47,8 @@ pub struct Metadata {
     pub metadata_replicas: MetadataReplicas,
     /// The roles and their permissions, by name.
     pub roles: Roles,
+    /// The identities of certificates and tokens, and the CIDR groups.
+    pub logins: crate::LoginDirectory,
     /// The range movement in progress.
     pub movement: Option<Movement>,
     /// The epochs of the last placement changes, used to detect stale request plans.
@@ -92,6 +94,7 @@ impl PartialEq for Metadata {
             && self.keyspaces == other.keyspaces
             && self.metadata_replicas == other.metadata_replicas
             && self.roles == other.roles
+            && self.logins == other.logins
             && self.movement == other.movement
             && self.layout == other.layout
             && self.level == other.level
@@ -122,6 +125,7 @@ impl Metadata {
             keyspaces: Keyspaces::default(),
             metadata_replicas: MetadataReplicas::default(),
             roles: Roles::default(),
+            logins: crate::LoginDirectory::default(),
             movement: None,
             layout: LayoutEpochs::default(),
             level: Level::FIRST,

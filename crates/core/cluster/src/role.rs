@@ -1,5 +1,7 @@
 //! Roles, resources and password hashes. These are plain data: `authorization` checks permissions, and `apply`
-//! changes roles.
+//! changes roles. `login` has the conditions under which a login is valid.
+
+pub(crate) mod login;
 
 use crate::map_part::impl_map_part;
 use crate::{Keyspaces, RoutineName, Routines, is_system_keyspace};
@@ -59,6 +61,27 @@ pub struct Role {
     pub salted_hash: Option<SaltedHash>,
     /// The permissions granted directly to the role. No set is empty.
     pub permissions: BTreeMap<Resource, BTreeSet<Permission>>,
+    /// The rules for logins as this role. Its members do not inherit them.
+    pub login_rules: LoginRules,
+}
+
+/// The restrictions and the second password of a role.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct LoginRules {
+    /// The datacenters whose nodes serve the role. An empty set allows all.
+    pub datacenters: BTreeSet<String>,
+    /// The CIDR groups from which the role may connect. An empty set allows all addresses.
+    pub cidr_groups: BTreeSet<String>,
+    /// The hash of the previous password, while that is still valid.
+    pub old_hash: Option<SaltedHash>,
+}
+
+impl LoginRules {
+    /// Returns whether the role is restricted to datacenters or CIDR groups.
+    #[inline]
+    pub fn restricts_access(&self) -> bool {
+        !self.datacenters.is_empty() || !self.cidr_groups.is_empty()
+    }
 }
 
 /// The identity of a logged-in client. It does not match a later role of the same name.
@@ -68,6 +91,17 @@ pub struct Login {
     pub role: Arc<str>,
     /// The epoch that made the role.
     pub created: Epoch,
+    /// The certificate or token with which the client logged in, or `None` for a password.
+    pub credential: Option<Arc<Credential>>,
+}
+
+/// The facts about a certificate or token on which a login depends.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Credential {
+    /// The identity that led to the role.
+    pub identity: String,
+    /// The time at which a token expires, in milliseconds since 1970.
+    pub expires_ms: Option<u64>,
 }
 
 /// The parts of a SHA-512 crypt hash, which ScyllaDB uses: `$6$[rounds=N$]SALT$DIGEST`.

@@ -1,6 +1,8 @@
 //! Transformations (the entries of the metadata log) and the changes that they report. These are plain data;
 //! `apply` validates them.
 
+pub(crate) mod login;
+
 use crate::{
     BackupChange, ClusterValue, Constraint, DrainChange, IndexDefinition, Level, Mask,
     MovementStep, Node, NodePosition, Property, Refused, Resource, Routine, RoutineKind,
@@ -20,6 +22,8 @@ pub enum Transformation {
     Schema(SchemaChange),
     /// CREATE, ALTER, DROP, GRANT or REVOKE of roles and permissions.
     Role(RoleChange),
+    /// Identities, CIDR groups and the login rules of roles.
+    Login(login::LoginChange),
     /// Range movements.
     Movement(MovementChange),
     /// CREATE, ALTER or DROP of materialized views, and how far they are built.

@@ -8,8 +8,8 @@
 
 use super::invalid;
 use crate::{
-    Change, Keyspaces, Level, Objects, Refused, Resource, Role, RoleChange, Roles, Routines,
-    SaltedHash, Transformation, is_system_keyspace,
+    Change, Keyspaces, Level, LoginChange, Objects, Refused, Resource, Role, RoleChange, Roles,
+    Routines, SaltedHash, Transformation, is_system_keyspace,
 };
 use quorate_types::{Epoch, Permission};
 use std::collections::BTreeSet;
@@ -121,6 +121,8 @@ impl Roles {
         role.is_superuser = update.is_superuser.unwrap_or(role.is_superuser);
         if let Some(salted_hash) = update.salted_hash {
             role.salted_hash = Some(salted_hash.clone());
+            // A password is often changed because it has leaked, so no earlier one may survive by accident.
+            role.login_rules.old_hash = None;
         }
         Ok(if *role == *before {
             Change::None
@@ -221,9 +223,14 @@ impl Roles {
             // A view has the permissions of its base.
             (_, Transformation::View(_)) => return Ok(change),
             (Change::TableCreated { keyspace, name, .. }, _) => Resource::table(keyspace, name),
-            (Change::Roles, Transformation::Role(RoleChange::Create { name, .. })) => {
-                Resource::Role(name.clone())
-            }
+            (
+                Change::Roles,
+                Transformation::Role(RoleChange::Create { name, .. })
+                | Transformation::Login(LoginChange::DefineRole {
+                    change: RoleChange::Create { name, .. },
+                    ..
+                }),
+            ) => Resource::Role(name.clone()),
             (
                 Change::None
                 | Change::Nodes

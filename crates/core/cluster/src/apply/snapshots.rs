@@ -228,6 +228,7 @@ impl BackupState {
 
 fn snapshot_of(epoch: Epoch, mut catalog: Metadata, cause: SnapshotCause) -> Snapshot {
     catalog.roles.keep_only_grants(&catalog.keyspaces);
+    catalog.logins = crate::LoginDirectory::default();
     Snapshot {
         name: format!("{AUTOMATIC_PREFIX}{epoch}"),
         cause,

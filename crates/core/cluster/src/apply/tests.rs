@@ -3,6 +3,7 @@
 mod backups;
 mod consistency;
 mod feeds;
+mod logins;
 mod movement_queue;
 mod movements;
 mod nodes;

@@ -52,6 +52,9 @@ impl Metadata {
             self.protection.add_origins(*id, names.iter().cloned());
         }
 
+        if adds_roles {
+            self.logins.add_older(&older.logins, &self.roles);
+        }
         let mut roles = std::mem::take(&mut self.roles);
         for (name, saved) in &older.roles {
             if adds_roles {

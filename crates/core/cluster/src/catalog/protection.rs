@@ -142,6 +142,8 @@ impl Metadata {
         }
         if limits_roles && let Some(newest) = catalogs.last() {
             self.roles.limit_to(newest.objects(), true, warnings);
+            self.logins
+                .limit_to(&newest.logins, &newest.roles, warnings);
         }
     }
 
@@ -161,6 +163,8 @@ impl Metadata {
         self.follow_protection(successor, successor, warnings);
         if limits_roles {
             self.roles.limit_to(successor.objects(), is_own, warnings);
+            self.logins
+                .limit_to(&successor.logins, &successor.roles, warnings);
         }
     }
 
@@ -389,6 +393,7 @@ impl Roles {
                 role.can_login = false;
                 lost.push("LOGIN".to_owned());
             }
+            lost.extend(role.login_rules.limit_to(&newer.login_rules));
             // The change of the password may be what the operator wants to undo.
             if is_own && role.salted_hash != newer.salted_hash {
                 warnings.push(format!(

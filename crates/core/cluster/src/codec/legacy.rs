@@ -105,6 +105,7 @@ fn role(reader: &mut Reader<'_>) -> Decoded<Arc<Role>> {
         member_of: Coded::read(reader)?,
         salted_hash: Coded::read(reader)?,
         permissions: Coded::read(reader)?,
+        login_rules: crate::LoginRules::default(),
     }))
 }
 

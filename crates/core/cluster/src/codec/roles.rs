@@ -10,7 +10,7 @@ use std::sync::Arc;
 coded_struct!(Role {
     name,
     created,
-    can_login,
+    can_login + login_rules,
     is_superuser,
     member_of,
     salted_hash,

@@ -24,6 +24,7 @@ tagged_fields!(Metadata, "section" {
     8 => catch_up,
     9 => absences,
     10 => protection,
+    11 => logins,
 });
 
 /// Writes the optional sections.

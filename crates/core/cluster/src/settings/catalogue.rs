@@ -101,6 +101,10 @@ settings! {
         "Whether DROP TABLE and TRUNCATE are allowed.";
     DropKeyspace "drop_keyspace_enabled" Kind::Switch, 1,
         "Whether DROP KEYSPACE is allowed.";
+    PasswordLengthMin "password_length_min" Kind::Count(0, 72), 0,
+        "Rejects a new password with fewer characters than this.";
+    PasswordClassesMin "password_classes_min" Kind::Count(0, 4), 0,
+        "Rejects a new password with fewer character classes than this.";
     ReadLevelsWarned "read_consistency_levels_warned" Kind::Levels, 0,
         "Warns of reads at these consistency levels.";
     ReadLevelsDisallowed "read_consistency_levels_disallowed" Kind::Levels, 0,
