@@ -70,6 +70,7 @@ fn every_kind_of_statement_has_an_operation() -> anyhow::Result<()> {
             Statement::Roles(RoleStatement::DropUser(_)),
             Statement::Roles(RoleStatement::AddIdentity(_)),
             Statement::Roles(RoleStatement::DropIdentity(_)),
+            Statement::Roles(RoleStatement::CidrGroup(_)),
             Statement::Roles(RoleStatement::Grant(_)),
             Statement::Roles(RoleStatement::Revoke(_)),
             Statement::Roles(RoleStatement::GrantRole(_)),

@@ -184,6 +184,8 @@ pub enum RoleStatement {
     AddIdentity(AddIdentity),
     /// `DROP IDENTITY 'i'`
     DropIdentity(DropIdentity),
+    /// `CREATE|ALTER|DROP CIDR GROUP …`
+    CidrGroup(CidrGroup),
     /// `GRANT permission ON resource TO role`
     Grant(Box<Grant>),
     /// `REVOKE permission ON resource FROM role`
@@ -340,6 +342,7 @@ impl RoleStatement {
             Self::DropUser(_) => "DROP USER",
             Self::AddIdentity(_) => "ADD IDENTITY",
             Self::DropIdentity(_) => "DROP IDENTITY",
+            Self::CidrGroup(group) => group.verb.statement_name(),
             Self::Grant(_) => "GRANT",
             Self::Revoke(_) => "REVOKE",
             Self::GrantRole(_) => "GRANT ROLE",

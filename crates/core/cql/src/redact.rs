@@ -37,6 +37,14 @@ impl Statement {
                         | RoleStatement::DropUser(_)
                 )
             ),
+            keeps_strings: matches!(
+                self,
+                Self::Roles(
+                    RoleStatement::AddIdentity(_)
+                        | RoleStatement::DropIdentity(_)
+                        | RoleStatement::CidrGroup(_)
+                )
+            ),
             ..Redactor::default()
         };
         redactor.run(&self.to_string())
@@ -56,6 +64,8 @@ struct Redactor {
     keeps_booleans: bool,
     /// Set for user statements, whose first string is the name of the user.
     keeps_next_string: bool,
+    /// Set for statements about identities and CIDR groups, whose strings are all names.
+    keeps_strings: bool,
     output: String,
     /// The open brackets and the open batch, innermost last.
     lists: Vec<List>,
@@ -114,7 +124,7 @@ impl Redactor {
             | TokenKind::Identifier
             | TokenKind::QuotedIdentifier
             | TokenKind::Symbol => true,
-            TokenKind::String => std::mem::take(&mut self.keeps_next_string),
+            TokenKind::String => self.keeps_strings || std::mem::take(&mut self.keeps_next_string),
             TokenKind::Boolean => self.keeps_booleans,
             TokenKind::Integer
             | TokenKind::Float

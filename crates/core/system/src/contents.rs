@@ -2,6 +2,7 @@
 
 mod feeds;
 mod indexes;
+mod logins;
 mod nodes;
 mod peers;
 mod reported;
@@ -85,6 +86,7 @@ pub fn contents_for(
         ("system_auth", "resource_role_permissons_index") => {
             roles::roles_by_resource(&mut rows, snapshot);
         }
+        ("system_auth", name) => logins::LoginTables(snapshot.metadata).fill(&mut rows, name),
         ("system_traces", "sessions") => traces::sessions(&mut rows, snapshot),
         ("system_traces", "events") => traces::events(&mut rows, snapshot),
         ("system_views", "clients") => views::clients(&mut rows, snapshot),

@@ -19,10 +19,14 @@ const AGGREGATE: &str =
     "CREATE AGGREGATE IF NOT EXISTS m.$o_all (int) SFUNC $o STYPE int INITCOND 0";
 const ROLE: &str = "CREATE ROLE IF NOT EXISTS $o";
 const GROUP: &str = "CREATE ROLE IF NOT EXISTS team";
+const IDENTITY: &str = "ADD IDENTITY IF NOT EXISTS '$o' TO ROLE '$o'";
+const CIDR_GROUP: &str = "CREATE CIDR GROUP IF NOT EXISTS $o WITH CIDRS {'192.0.2.0/24'}";
 
 const COLUMNS: &str = "DESCRIBE TABLE m.columns_$s";
 const PERMISSIONS: &str = "LIST ALL PERMISSIONS OF $o";
 const ROLES: &str = "LIST ROLES";
+const IDENTITIES: &str = "SELECT role FROM system_auth.identity_to_role WHERE identity = '$o'";
+const RANGES: &str = "SELECT toJson(cidrs) FROM system_auth.cidr_groups WHERE cidr_group = '$o'";
 
 const fn change(
     name: &'static str,
@@ -283,9 +287,47 @@ pub(super) const CHANGES: &[Change] = &[
         "add_identity",
         &[ROLE],
         "ADD IDENTITY '$o' TO ROLE '$o'",
-        Effect::Refused,
+        Appears(IDENTITIES, "$o"),
     ),
-    change("drop_identity", &[], "DROP IDENTITY '$o'", Effect::Refused),
+    change(
+        "drop_identity",
+        &[ROLE, IDENTITY],
+        "DROP IDENTITY '$o'",
+        Disappears(IDENTITIES, "$o"),
+    ),
+    change(
+        "create_cidr_group",
+        &[],
+        "CREATE CIDR GROUP $o WITH CIDRS {'192.0.2.0/24'}",
+        Appears(RANGES, "192.0.2.0"),
+    ),
+    change(
+        "alter_cidr_group",
+        &[CIDR_GROUP],
+        "ALTER CIDR GROUP $o WITH CIDRS {'198.51.100.0/24'}",
+        Appears(RANGES, "198.51.100.0"),
+    ),
+    change(
+        "drop_cidr_group",
+        &[CIDR_GROUP],
+        "DROP CIDR GROUP $o",
+        Disappears(RANGES, "192.0.2.0"),
+    ),
+    change(
+        "restrict_to_cidr_group",
+        &[ROLE, CIDR_GROUP],
+        "ALTER ROLE $o WITH ACCESS FROM CIDRS {'$o'}",
+        Appears(
+            "SELECT role FROM system_auth.cidr_permissions WHERE role = '$o'",
+            "$o",
+        ),
+    ),
+    change(
+        "restrict_to_datacenter",
+        &[ROLE],
+        "ALTER ROLE $o WITH ACCESS TO DATACENTERS {'dc1'}",
+        Appears("LIST ROLES OF $o", "dc1"),
+    ),
     change(
         "grant",
         &[ROLE],

@@ -47,6 +47,10 @@ pub enum RoleOption {
     HashedPassword(String),
     /// `GENERATED PASSWORD`
     GeneratedPassword,
+    /// `RETAIN CURRENT PASSWORD`
+    RetainCurrentPassword,
+    /// `DISCARD OLD PASSWORD`
+    DiscardOldPassword,
     /// `SUPERUSER = b`
     Superuser(bool),
     /// `LOGIN = b`
@@ -138,6 +142,41 @@ pub struct DropIdentity {
     pub identity: String,
     /// IF EXISTS.
     pub if_exists: bool,
+}
+
+/// `CREATE|ALTER|DROP CIDR GROUP [IF [NOT] EXISTS] name [WITH CIDRS {'10.0.0.0/8', …}]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CidrGroup {
+    /// The first word of the statement.
+    pub verb: CidrGroupVerb,
+    /// The group: folded when unquoted, kept when quoted or a string.
+    pub name: String,
+    /// IF NOT EXISTS for CREATE, and otherwise IF EXISTS.
+    pub is_conditional: bool,
+    /// The address ranges as written. Empty only for DROP.
+    pub ranges: Vec<String>,
+}
+
+/// The kind of a statement about a CIDR group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CidrGroupVerb {
+    /// CREATE
+    Create,
+    /// ALTER
+    Alter,
+    /// DROP
+    Drop,
+}
+
+impl CidrGroupVerb {
+    /// See [`Statement::name`](super::Statement::name).
+    pub const fn statement_name(self) -> &'static str {
+        match self {
+            Self::Create => "CREATE CIDR GROUP",
+            Self::Alter => "ALTER CIDR GROUP",
+            Self::Drop => "DROP CIDR GROUP",
+        }
+    }
 }
 
 /// `GRANT permissions ON resource TO role` or `REVOKE … FROM role`.

@@ -2,9 +2,9 @@
 
 use super::{Parsed, Parser};
 use crate::ast::{
-    AddIdentity, AlterRole, AlterUser, CreateRole, CreateUser, DropIdentity, DropRole, Grant,
-    GrantRole, ListPermissions, ListRoles, MetadataQuery, Permissions, Resource, RoleOption,
-    RoleStatement, UserPassword,
+    AddIdentity, AlterRole, AlterUser, CidrGroup, CidrGroupVerb, CreateRole, CreateUser,
+    DropIdentity, DropRole, Grant, GrantRole, ListPermissions, ListRoles, MetadataQuery,
+    Permissions, Resource, RoleOption, RoleStatement, UserPassword,
 };
 use crate::lexer::TokenKind;
 use quorate_types::Permission;
@@ -70,6 +70,10 @@ impl Parser<'_> {
             self.string().map(RoleOption::HashedPassword)
         } else if self.accept_all(&["GENERATED", "PASSWORD"]) {
             Ok(RoleOption::GeneratedPassword)
+        } else if self.accept_all(&["RETAIN", "CURRENT", "PASSWORD"]) {
+            Ok(RoleOption::RetainCurrentPassword)
+        } else if self.accept_all(&["DISCARD", "OLD", "PASSWORD"]) {
+            Ok(RoleOption::DiscardOldPassword)
         } else if self.accept_all(&["OPTIONS", "="]) {
             self.literal_map().map(RoleOption::Options)
         } else if self.accept_all(&["SUPERUSER", "="]) {
@@ -166,7 +170,16 @@ impl Parser<'_> {
         }
     }
 
-    pub(super) fn add_identity(&mut self) -> Parsed<RoleStatement> {
+    /// `ADD IDENTITY …`, or the rest of `DROP IDENTITY …`.
+    pub(super) fn identity(&mut self) -> Parsed<RoleStatement> {
+        if self.accept("IDENTITY") {
+            let if_exists = self.if_exists()?;
+            let identity = self.user_name()?;
+            return Ok(RoleStatement::DropIdentity(DropIdentity {
+                identity,
+                if_exists,
+            }));
+        }
         self.expect_all(&["ADD", "IDENTITY"])?;
         let if_not_exists = self.if_not_exists()?;
         let identity = self.user_name()?;
@@ -179,13 +192,25 @@ impl Parser<'_> {
         }))
     }
 
-    pub(super) fn drop_identity(&mut self) -> Parsed<RoleStatement> {
-        self.expect("IDENTITY")?;
-        let if_exists = self.if_exists()?;
-        let identity = self.user_name()?;
-        Ok(RoleStatement::DropIdentity(DropIdentity {
-            identity,
-            if_exists,
+    pub(super) fn cidr_group(&mut self, verb: CidrGroupVerb) -> Parsed<RoleStatement> {
+        self.expect_all(&["CIDR", "GROUP"])?;
+        let is_conditional = if verb == CidrGroupVerb::Create {
+            self.if_not_exists()?
+        } else {
+            self.if_exists()?
+        };
+        let name = self.role_name()?;
+        let ranges = if verb == CidrGroupVerb::Drop {
+            Vec::new()
+        } else {
+            self.expect_all(&["WITH", "CIDRS"])?;
+            self.string_set()?
+        };
+        Ok(RoleStatement::CidrGroup(CidrGroup {
+            verb,
+            name,
+            is_conditional,
+            ranges,
         }))
     }
 }

@@ -1,7 +1,7 @@
 //! The top-level grammar rule: dispatches on the first keywords of a statement.
 
 use super::{Parsed, Parser};
-use crate::ast::{RowStatement, Statement};
+use crate::ast::{CidrGroupVerb, RowStatement, Statement};
 use crate::lexer::TokenKind;
 
 impl Parser<'_> {
@@ -67,7 +67,7 @@ impl Parser<'_> {
             "DROP" => self.drop(),
             "DESCRIBE" | "DESC" => self.describe().map(Statement::MetadataQuery),
             "LIST" => self.list_statement().map(Statement::MetadataQuery),
-            "ADD" => self.add_identity().map(Statement::Roles),
+            "ADD" => self.identity().map(Statement::Roles),
             "GRANT" => self.grant().map(Statement::Roles),
             "REVOKE" => self.revoke().map(Statement::Roles),
             _ => self.none_of("SELECT INSERT UPDATE DELETE BEGIN TRUNCATE SETTLE USE CREATE ALTER DROP DESCRIBE LIST ADD GRANT REVOKE"),
@@ -100,9 +100,10 @@ impl Parser<'_> {
             "FUNCTION" => self.create_function(false).map(Statement::Schema),
             "AGGREGATE" => self.create_aggregate(false).map(Statement::Schema),
             "TRIGGER" => self.create_trigger().map(Statement::Schema),
+            "CIDR" => self.cidr_group(CidrGroupVerb::Create).map(Statement::Roles),
             "ROLE" => self.create_role().map(Statement::Roles),
             "USER" => self.create_user().map(Statement::Roles),
-            _ => self.none_of("KEYSPACE TABLE TYPE INDEX CUSTOM MATERIALIZED FUNCTION AGGREGATE TRIGGER ROLE USER"),
+            _ => self.none_of("KEYSPACE TABLE TYPE INDEX CUSTOM MATERIALIZED FUNCTION AGGREGATE TRIGGER CIDR ROLE USER"),
         }
     }
 
@@ -113,9 +114,10 @@ impl Parser<'_> {
             "TABLE" | "COLUMNFAMILY" => self.alter_table().map(Statement::Schema),
             "TYPE" => self.alter_type().map(Statement::Schema),
             "MATERIALIZED" => self.alter_view().map(Statement::Schema),
+            "CIDR" => self.cidr_group(CidrGroupVerb::Alter).map(Statement::Roles),
             "ROLE" => self.alter_role().map(Statement::Roles),
             "USER" => self.alter_user().map(Statement::Roles),
-            _ => self.none_of("KEYSPACE TABLE TYPE MATERIALIZED ROLE USER"),
+            _ => self.none_of("KEYSPACE TABLE TYPE MATERIALIZED CIDR ROLE USER"),
         }
     }
 
@@ -130,10 +132,11 @@ impl Parser<'_> {
             "FUNCTION" => self.drop_function().map(Statement::Schema),
             "AGGREGATE" => self.drop_aggregate().map(Statement::Schema),
             "TRIGGER" => self.drop_trigger().map(Statement::Schema),
+            "CIDR" => self.cidr_group(CidrGroupVerb::Drop).map(Statement::Roles),
             "ROLE" => self.drop_role().map(Statement::Roles),
             "USER" => self.drop_user().map(Statement::Roles),
-            "IDENTITY" => self.drop_identity().map(Statement::Roles),
-            _ => self.none_of("KEYSPACE TABLE TYPE INDEX MATERIALIZED FUNCTION AGGREGATE TRIGGER ROLE USER IDENTITY"),
+            "IDENTITY" => self.identity().map(Statement::Roles),
+            _ => self.none_of("KEYSPACE TABLE TYPE INDEX MATERIALIZED FUNCTION AGGREGATE TRIGGER CIDR ROLE USER IDENTITY"),
         }
     }
 

@@ -4,8 +4,9 @@ use super::expression::FunctionName;
 use super::schema::{IF_EXISTS, IF_NOT_EXISTS};
 use super::{enclosed, entries, optional, separated};
 use crate::ast::{
-    AddIdentity, AlterRole, AlterUser, CreateRole, CreateUser, DropIdentity, Grant, GrantRole,
-    ListPermissions, ListRoles, Permissions, Resource, RoleOption, UserPassword,
+    AddIdentity, AlterRole, AlterUser, CidrGroup, CidrGroupVerb, CreateRole, CreateUser,
+    DropIdentity, Grant, GrantRole, ListPermissions, ListRoles, Permissions, Resource, RoleOption,
+    UserPassword,
 };
 use crate::quote::{quote_identifier, quote_string};
 use std::fmt;
@@ -56,6 +57,8 @@ impl Display for RoleOption {
             Self::Password(password) => write!(f, "PASSWORD = {}", quote_string(password)),
             Self::HashedPassword(hash) => write!(f, "HASHED PASSWORD = {}", quote_string(hash)),
             Self::GeneratedPassword => f.write_str("GENERATED PASSWORD"),
+            Self::RetainCurrentPassword => f.write_str("RETAIN CURRENT PASSWORD"),
+            Self::DiscardOldPassword => f.write_str("DISCARD OLD PASSWORD"),
             Self::Superuser(superuser) => write!(f, "SUPERUSER = {superuser}"),
             Self::Login(login) => write!(f, "LOGIN = {login}"),
             Self::Options(pairs) => enclosed(f, "OPTIONS = {", &entries(pairs), "}"),
@@ -121,6 +124,26 @@ impl Display for DropIdentity {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let guard = optional(self.if_exists, IF_EXISTS);
         write!(f, "DROP IDENTITY {guard}{}", quote_string(&self.identity))
+    }
+}
+
+impl Display for CidrGroup {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let guard = match self.verb {
+            CidrGroupVerb::Create => optional(self.is_conditional, IF_NOT_EXISTS),
+            CidrGroupVerb::Alter | CidrGroupVerb::Drop => optional(self.is_conditional, IF_EXISTS),
+        };
+        let name = quote_string(&self.name);
+        write!(f, "{} {guard}{name}", self.verb.statement_name())?;
+        if self.ranges.is_empty() {
+            return Ok(());
+        }
+        let ranges: Vec<String> = self
+            .ranges
+            .iter()
+            .map(|range| quote_string(range))
+            .collect();
+        enclosed(f, " WITH CIDRS {", &ranges, "}")
     }
 }
 

@@ -104,6 +104,7 @@ impl Display for RoleStatement {
             }
             Self::AddIdentity(node) => node.fmt(f),
             Self::DropIdentity(node) => node.fmt(f),
+            Self::CidrGroup(node) => node.fmt(f),
             Self::Grant(grant) => write!(f, "GRANT {grant} TO {}", role(&grant.role)),
             Self::Revoke(grant) => write!(f, "REVOKE {grant} FROM {}", role(&grant.role)),
             Self::GrantRole(grant) => {

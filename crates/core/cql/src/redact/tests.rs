@@ -31,6 +31,7 @@ fn role_statements_keep_names_and_lose_passwords() {
     check(
         "CREATE ROLE 'app' WITH PASSWORD = 'secret' AND SUPERUSER = true => CREATE ROLE app WITH PASSWORD = ? AND SUPERUSER = true
          ALTER ROLE app WITH HASHED PASSWORD = 'secret' => ALTER ROLE app WITH HASHED PASSWORD = ?
+         ADD IDENTITY 'jwt:team' TO ROLE app => ADD IDENTITY 'jwt:team' TO ROLE 'app'
          CREATE USER app WITH PASSWORD 'secret' => CREATE USER 'app' WITH PASSWORD ?
          EXPLAIN ALTER USER app WITH PASSWORD 'secret' => EXPLAIN ALTER USER ? WITH PASSWORD ?",
     );

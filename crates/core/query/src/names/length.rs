@@ -35,6 +35,7 @@ fn check_roles(statement: &RoleStatement) -> Result<(), RequestError> {
         RoleStatement::CreateRole(create) => check_name("Role", &create.name),
         RoleStatement::CreateUser(create) => check_name("Role", &create.name),
         RoleStatement::AddIdentity(add) => check_name("Identity", &add.identity),
+        RoleStatement::CidrGroup(group) => check_name("CIDR group", &group.name),
         _ => Ok(()),
     }
 }

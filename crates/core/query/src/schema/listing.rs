@@ -111,11 +111,14 @@ impl RoleListPlan {
             ListTarget::Users => {
                 let roles = visible(metadata, actor, None, true)?;
                 let users = roles.values().filter(|role| role.can_login);
-                users.map(|role| user_row(role)).collect()
+                users.map(|role| user_row(metadata, role)).collect()
             }
             ListTarget::Roles { of, recursive } => {
                 let roles = visible(metadata, actor, of.as_deref(), *recursive)?;
-                roles.values().map(|role| role_row(role)).collect()
+                roles
+                    .values()
+                    .map(|role| role_row(metadata, role))
+                    .collect()
             }
             ListTarget::Permissions {
                 permissions,
@@ -254,19 +257,36 @@ fn permission_rows(
     rows
 }
 
-fn user_row(role: &Role) -> Vec<Option<Bytes>> {
-    row([text(&role.name), boolean(role.is_superuser), text("ALL")])
+fn user_row(metadata: &Metadata, role: &Role) -> Vec<Option<Bytes>> {
+    row([
+        text(&role.name),
+        boolean(role.is_superuser),
+        datacenters(metadata, role),
+    ])
 }
 
-fn role_row(role: &Role) -> Vec<Option<Bytes>> {
-    let no_options: [(&str, &str); 0] = [];
+fn role_row(metadata: &Metadata, role: &Role) -> Vec<Option<Bytes>> {
+    let mut options: Vec<(&str, &str)> = Vec::new();
+    if role.login_rules.old_hash.is_some() {
+        options.push(("old_password", "retained"));
+    }
     row([
         text(&role.name),
         boolean(role.is_superuser),
         boolean(role.can_login),
-        encode_entries(&no_options),
-        text("ALL"),
+        encode_entries(&options),
+        datacenters(metadata, role),
     ])
+}
+
+/// Returns the datacenters that serve a role. A restriction does not apply to a superuser.
+fn datacenters(metadata: &Metadata, role: &Role) -> Bytes {
+    let allowed = &role.login_rules.datacenters;
+    if allowed.is_empty() || metadata.roles.is_superuser(&role.name) {
+        return text("ALL");
+    }
+    let names: Vec<&str> = allowed.iter().map(String::as_str).collect();
+    text(&names.join(", "))
 }
 
 fn row<const N: usize>(values: [Bytes; N]) -> Vec<Option<Bytes>> {

@@ -10,7 +10,10 @@ use crate::names::Names;
 use crate::spec::ColumnSpec;
 use crate::{EncodedRows, ResultSet};
 use bytes::Bytes;
-use quorate_cluster::{Metadata, Resource, RoleChange, SaltedHash, Transformation};
+use quorate_cluster::{
+    Level, LoginChange, LoginRulesUpdate, Metadata, PasswordPolicy, Resource, RoleChange,
+    SaltedHash, Transformation,
+};
 use quorate_cql::ast;
 use quorate_cql::ast::{RoleOption, RoleStatement, UserPassword};
 use quorate_types::{Permission, RequestError};
@@ -20,6 +23,7 @@ use std::fmt;
 use std::sync::Arc;
 
 mod authorization;
+mod logins;
 
 /// The maximum password length in bytes. Bcrypt ignores any further bytes.
 const PASSWORD_BYTES_MAX: usize = 72;
@@ -29,10 +33,19 @@ const GENERATED_PASSWORD: &str = "generated_password";
 /// A planned change of roles or permissions.
 #[derive(Debug, Clone)]
 pub struct RolePlan {
-    template: RoleChange,
+    template: Template,
     password: Option<Password>,
+    /// The login rules of a CREATE or ALTER.
+    rules: LoginRulesUpdate,
     /// Whether the statement says ALL instead of listing permissions.
     names_all: bool,
+}
+
+/// The change, without the hash of a password and without login rules.
+#[derive(Debug, Clone)]
+enum Template {
+    Role(RoleChange),
+    Login(LoginChange),
 }
 
 /// A password that must be hashed before the role can be changed.
@@ -60,6 +73,7 @@ struct RoleAttributes {
     is_superuser: Option<bool>,
     password: Option<Password>,
     hash: Option<SaltedHash>,
+    rules: LoginRulesUpdate,
 }
 
 /// Plans a statement that changes roles or permissions.
@@ -124,9 +138,16 @@ pub(crate) fn compile(
             };
             RolePlan::of_permissions(template, &grant.permissions)
         }
-        RoleStatement::AddIdentity(_) | RoleStatement::DropIdentity(_) => {
-            return Err(unsupported("statement", statement.name()));
-        }
+        RoleStatement::AddIdentity(add) => RolePlan::of_login(LoginChange::AddIdentity {
+            identity: add.identity.clone(),
+            role: add.role.clone(),
+            if_not_exists: add.if_not_exists,
+        }),
+        RoleStatement::DropIdentity(drop) => RolePlan::of_login(LoginChange::DropIdentity {
+            identity: drop.identity.clone(),
+            if_exists: drop.if_exists,
+        }),
+        RoleStatement::CidrGroup(group) => RolePlan::of_login(logins::cidr_group(group)?),
     })
 }
 
@@ -140,6 +161,7 @@ fn created(name: &str, attributes: RoleAttributes, if_not_exists: bool) -> RoleP
     };
     RolePlan {
         password: attributes.password,
+        rules: attributes.rules,
         ..RolePlan::of(template)
     }
 }
@@ -162,13 +184,17 @@ fn altered(
     };
     Ok(RolePlan {
         password: attributes.password,
+        rules: attributes.rules,
         ..RolePlan::of(template)
     })
 }
 
 impl RoleAttributes {
     fn of_role(options: &[RoleOption]) -> Result<Self, RequestError> {
-        let mut attributes = Self::default();
+        let mut attributes = Self {
+            rules: logins::rules(options)?,
+            ..Self::default()
+        };
         let twice = |name| {
             let message = format!("Multiple definition for property '{name}'");
             Err(RequestError::Syntax(message))
@@ -192,18 +218,12 @@ impl RoleAttributes {
                         "org.apache.cassandra.auth.CassandraRoleManager doesn't support OPTIONS",
                     ));
                 }
-                RoleOption::AccessToAllDatacenters | RoleOption::AccessFromAllCidrs => {}
-                RoleOption::AccessToDatacenters(_) => {
-                    return Err(invalid(
-                        "ACCESS TO DATACENTERS operations not supported by AllowAllNetworkAuthorizer",
-                    ));
-                }
-                RoleOption::AccessFromCidrs(groups) => {
-                    return Err(invalid(format!(
-                        "Invalid CIDR group(s): [{}]. Available CIDR Groups are: []",
-                        groups.join(", ")
-                    )));
-                }
+                RoleOption::AccessToAllDatacenters
+                | RoleOption::AccessToDatacenters(_)
+                | RoleOption::AccessFromAllCidrs
+                | RoleOption::AccessFromCidrs(_)
+                | RoleOption::RetainCurrentPassword
+                | RoleOption::DiscardOldPassword => {}
             }
         }
         Ok(attributes)
@@ -294,10 +314,19 @@ pub(crate) fn columns(table: &str, columns: &[(&str, CqlType)]) -> Arc<[ColumnSp
 }
 
 impl RolePlan {
-    const fn of(template: RoleChange) -> Self {
+    fn of(change: RoleChange) -> Self {
+        Self::new(Template::Role(change))
+    }
+
+    fn of_login(change: LoginChange) -> Self {
+        Self::new(Template::Login(change))
+    }
+
+    fn new(template: Template) -> Self {
         Self {
             template,
             password: None,
+            rules: LoginRulesUpdate::default(),
             names_all: false,
         }
     }
@@ -348,7 +377,10 @@ impl RolePlan {
 
     /// Returns whether the statement's text contains a password or a password hash, and so must not be shown.
     pub fn has_secret(&self) -> bool {
-        let has_hash = match &self.template {
+        let Template::Role(change) = &self.template else {
+            return false;
+        };
+        let has_hash = match change {
             RoleChange::Create { salted_hash, .. } | RoleChange::Alter { salted_hash, .. } => {
                 salted_hash.is_some()
             }
@@ -361,9 +393,47 @@ impl RolePlan {
         has_hash || self.password().is_some()
     }
 
-    /// Returns the transformation to propose to the metadata log. `hash` is the hash of the password.
+    /// Checks the new password, if there is one. A hash cannot be checked, so it needs an actor that `is_superuser`.
+    pub fn check_password(
+        &self,
+        policy: PasswordPolicy,
+        is_superuser: bool,
+    ) -> Result<(), RequestError> {
+        let Template::Role(
+            RoleChange::Create {
+                name, salted_hash, ..
+            }
+            | RoleChange::Alter {
+                name, salted_hash, ..
+            },
+        ) = &self.template
+        else {
+            return Ok(());
+        };
+        if salted_hash.is_some() && policy.is_enabled() && !is_superuser {
+            return Err(RequestError::Unauthorized(
+                "Only superusers can use HASHED PASSWORD while there is a password policy"
+                    .to_owned(),
+            ));
+        }
+        match self.password() {
+            Some(password) => policy.check(name, password).map_err(invalid),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns [`Self::transformation_at`] the newest format level.
     pub fn transformation(&self, hash: Option<SaltedHash>) -> Transformation {
-        let mut change = self.template.clone();
+        self.transformation_at(Level::NEWEST, hash)
+    }
+
+    /// Returns the transformation to propose to the metadata log of a cluster at `level`. `hash` is the hash of the
+    /// password.
+    pub fn transformation_at(&self, level: Level, hash: Option<SaltedHash>) -> Transformation {
+        let mut change = match &self.template {
+            Template::Role(change) => change.clone(),
+            Template::Login(change) => return Transformation::Login(change.clone()),
+        };
         if let (
             Some(hash),
             RoleChange::Create { salted_hash, .. } | RoleChange::Alter { salted_hash, .. },
@@ -371,13 +441,27 @@ impl RolePlan {
         {
             *salted_hash = Some(hash);
         }
-        Transformation::Role(change)
+        // ACCESS TO ALL DATACENTERS must keep working in a cluster whose level has no rules to remove.
+        let may_have_rules =
+            level >= Level::LOGIN_RULES && matches!(change, RoleChange::Alter { .. });
+        if self.rules == LoginRulesUpdate::default()
+            || (self.rules.only_removes_rules() && !may_have_rules)
+        {
+            return Transformation::Role(change);
+        }
+        Transformation::Login(LoginChange::DefineRole {
+            change,
+            update: self.rules.clone(),
+        })
     }
 
     /// Returns a warning if the statement grants a permission that the role had in `before`, or revokes one
     /// that it did not have. A statement with ALL gets no warning, since such overlap is expected.
     pub fn warning(&self, before: &Metadata) -> Option<String> {
-        let (role, resource, permissions, is_grant) = match &self.template {
+        let Template::Role(change) = &self.template else {
+            return None;
+        };
+        let (role, resource, permissions, is_grant) = match change {
             RoleChange::GrantPermissions {
                 role,
                 resource,

@@ -440,6 +440,42 @@ fn alter_role_requires_own_role_or_permission() {
 }
 
 #[test]
+fn identities_need_control_of_their_role_and_restrictions_need_a_superuser() {
+    run_script(
+        &mut staff(),
+        "maker: CREATE ROLE bob WITH LOGIN = true => yes
+         maker: ADD IDENTITY 'b' TO ROLE 'bob' => yes
+         maker: ADD IDENTITY 'a' TO ROLE 'ann' => no
+         ann: ADD IDENTITY 'a' TO ROLE 'ann' => no
+         ann: DROP IDENTITY 'b' => no
+         maker: DROP IDENTITY 'b' => yes
+         root: GRANT ALTER ON ALL ROLES TO maker => yes
+         maker: ADD IDENTITY 'r' TO ROLE 'root' => Only superusers can change the identities of a role with superuser status
+         maker: CREATE CIDR GROUP g WITH CIDRS {'::/0'} => Only superusers can change CIDR groups
+         root: CREATE CIDR GROUP g WITH CIDRS {'::/0'} => yes
+         root: ALTER ROLE ann WITH ACCESS FROM CIDRS {'g'} => yes
+         ann: ALTER ROLE ann WITH ACCESS FROM ALL CIDRS => Only superusers are allowed to alter access from CIDR groups.
+         ann: ALTER ROLE ann WITH ACCESS TO ALL DATACENTERS => Only superusers are allowed to alter access to datacenters.
+         ann: ALTER ROLE ann WITH PASSWORD = 'new' AND RETAIN CURRENT PASSWORD => yes
+         ann: ALTER ROLE ann WITH DISCARD OLD PASSWORD => yes",
+    );
+}
+
+#[test]
+fn clause_that_allows_all_needs_no_new_format_level() {
+    let statement = "ALTER ROLE ann WITH ACCESS TO ALL DATACENTERS";
+    let Plan::Roles(plan) = staff().prepare(statement).unwrap().plan else {
+        panic!("{statement}");
+    };
+    let old = plan.transformation_at(quorate_cluster::Level(5), None);
+    assert!(matches!(old, Transformation::Role(_)));
+    assert!(matches!(
+        plan.transformation(None),
+        Transformation::Login(_)
+    ));
+}
+
+#[test]
 fn grant_and_revoke_role_require_authorize() {
     run_script(
         &mut staff(),

@@ -2,7 +2,7 @@
 
 use super::SystemTable;
 
-pub(super) const AUTH: [SystemTable; 7] = [
+pub(super) const AUTH: [SystemTable; 8] = [
     SystemTable {
         name: "roles",
         comment: "role definitions",
@@ -44,6 +44,13 @@ pub(super) const AUTH: [SystemTable; 7] = [
         partition_key: "role text",
         clustering: "",
         regular_columns: "cidr_groups frozen<set<text>>",
+    },
+    SystemTable {
+        name: "cidr_groups",
+        comment: "cidr groups to cidrs mapping",
+        partition_key: "cidr_group text",
+        clustering: "",
+        regular_columns: "cidrs frozen<set<frozen<tuple<inet, smallint>>>>",
     },
     SystemTable {
         name: "identity_to_role",

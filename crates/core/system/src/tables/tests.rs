@@ -149,6 +149,10 @@ const COLUMNS: &[(&str, &str)] = &[
         "system_auth.cidr_permissions",
         "(role text); cidr_groups frozen<set<text>>",
     ),
+    (
+        "system_auth.cidr_groups",
+        "(cidr_group text); cidrs frozen<set<frozen<tuple<inet, smallint>>>>",
+    ),
     ("system_auth.identity_to_role", "(identity text); role text"),
     (
         "system_traces.sessions",

@@ -1,9 +1,9 @@
 //! Authorization of changes to roles and permissions.
 
-use super::RolePlan;
+use super::{RolePlan, Template};
 use crate::authorize::require;
 use crate::error::invalid;
-use quorate_cluster::{Metadata, Resource, RoleChange};
+use quorate_cluster::{LoginChange, Metadata, Resource, RoleChange};
 use quorate_types::{Permission, RequestError};
 
 impl RolePlan {
@@ -13,7 +13,11 @@ impl RolePlan {
         let need = |permission, resource: &Resource| require(metadata, actor, permission, resource);
         let over = |permission, role: &Resource| privileged(metadata, actor, permission, role);
         let role = |name: &String| Resource::Role(name.clone());
-        match &self.template {
+        let change = match &self.template {
+            Template::Role(change) => change,
+            Template::Login(change) => return authorize_login_change(metadata, actor, change),
+        };
+        match change {
             RoleChange::Create { is_superuser, .. } => {
                 over(Permission::Create, &Resource::AllRoles)?;
                 let done = "can create a role with superuser status";
@@ -30,7 +34,12 @@ impl RolePlan {
                     login: can_login.is_some(),
                     superuser: is_superuser.is_some(),
                 };
-                authorize_alter(metadata, actor, &altered)
+                authorize_alter(metadata, actor, &altered)?;
+                // A role may alter itself, but must not lift its own restrictions.
+                let action = "are allowed to alter access to datacenters.";
+                only_superusers(metadata, actor, self.rules.datacenters.is_some(), action)?;
+                let action = "are allowed to alter access from CIDR groups.";
+                only_superusers(metadata, actor, self.rules.cidr_groups.is_some(), action)
             }
             RoleChange::Drop { name, .. } => {
                 if name == actor {
@@ -61,6 +70,32 @@ impl RolePlan {
             }
         }
     }
+}
+
+/// An identity opens a role as its password does, so it needs the permission to set that password.
+fn authorize_login_change(
+    metadata: &Metadata,
+    actor: &str,
+    change: &LoginChange,
+) -> Result<(), RequestError> {
+    let role = match change {
+        LoginChange::AddIdentity { role, .. } => {
+            privileged(metadata, actor, Permission::Create, &Resource::AllRoles)?;
+            Some(role)
+        }
+        LoginChange::DropIdentity { identity, .. } => metadata.logins.identities.get(identity),
+        LoginChange::DefineRole { .. }
+        | LoginChange::CreateCidrGroup { .. }
+        | LoginChange::AlterCidrGroup { .. }
+        | LoginChange::DropCidrGroup { .. } => {
+            return only_superusers(metadata, actor, true, "can change CIDR groups");
+        }
+    };
+    let resource = role.map_or(Resource::AllRoles, |role| Resource::Role(role.clone()));
+    privileged(metadata, actor, Permission::Alter, &resource)?;
+    let is_superuser = role.is_some_and(|role| metadata.roles.is_superuser(role));
+    let action = "can change the identities of a role with superuser status";
+    only_superusers(metadata, actor, is_superuser, action)
 }
 
 /// The role that an ALTER changes, and whether it sets LOGIN and SUPERUSER.
