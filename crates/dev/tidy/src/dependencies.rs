@@ -123,6 +123,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("quorate-frame", &["quorate-types", "quorate-value"]),
+    ("quorate-jwt", &["quorate-types"]),
     (
         "quorate-import-rules",
         &[
