@@ -3,7 +3,7 @@
 //! Every request is checked against the current roles, so a revocation applies at once.
 
 use crate::error::ApiError;
-use crate::sessions::{LIFETIME, Session, Sessions};
+use crate::sessions::{LIFETIME, Session, Sessions, passwords_of};
 use crate::{json_page, origin};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -11,6 +11,7 @@ use quorate_cluster::Login;
 use quorate_diagnostics::audit::{AuditRecord, Category};
 use quorate_http::{HttpRequest, Method, Page, StatusCode, header};
 use quorate_node::{Node, World};
+use quorate_request::Frontend;
 use quorate_types::RequestError;
 use quorate_types::sync::lock;
 use ring::rand::{SecureRandom, SystemRandom};
@@ -69,7 +70,7 @@ impl Authenticator {
             return Ok(None);
         }
         let client = origin::client_address(request, &self.proxies);
-        let login = if let Some(login) = self.resume(node, request) {
+        let login = if let Some(login) = self.resume(node, request, client) {
             login
         } else {
             let basic = request
@@ -101,11 +102,7 @@ impl Authenticator {
             ApiError::invalid("expected a JSON object with the strings role and password")
         })?;
         // Read the hash first, so that a change during the check invalidates the session.
-        let password = node
-            .current_metadata()
-            .roles
-            .get(&given.role)
-            .and_then(|role| role.salted_hash.clone());
+        let passwords = passwords_of(&node.current_metadata(), &given.role);
         let client = origin::client_address(request, &self.proxies);
         let login = node.log_in(given.role, given.password, client).await?;
         admit(node, &login, client)?;
@@ -116,7 +113,7 @@ impl Authenticator {
             &id,
             Session {
                 login,
-                password,
+                passwords,
                 began,
             },
         );
@@ -129,11 +126,18 @@ impl Authenticator {
         json_page(StatusCode::OK, "{}".to_owned()).with_header(header::SET_COOKIE, &expired)
     }
 
-    fn resume<W: World>(&self, node: &Node<W>, request: &HttpRequest) -> Option<Login> {
+    fn resume<W: World>(
+        &self,
+        node: &Node<W>,
+        request: &HttpRequest,
+        client: IpAddr,
+    ) -> Option<Login> {
         let id = session_id(node, request)?;
         let mut sessions = lock(&self.sessions);
         let session = sessions.get(id, Instant::now())?;
-        if session.is_valid(&node.current_metadata()) {
+        if session.is_valid(&node.current_metadata())
+            && node.check_login_rules(&session.login, client).is_ok()
+        {
             return Some(session.login.clone());
         }
         sessions.remove(id);

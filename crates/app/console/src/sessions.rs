@@ -11,18 +11,27 @@ const SESSIONS_MAX: usize = 1_000;
 /// A successful login.
 pub(crate) struct Session {
     pub(crate) login: Login,
-    /// The role's password hash at that time.
-    pub(crate) password: Option<SaltedHash>,
+    /// The role's [password hashes](passwords_of) at that time.
+    pub(crate) passwords: Vec<SaltedHash>,
     pub(crate) began: Instant,
 }
 
 impl Session {
-    /// Returns whether the role could still log in with the same password.
+    /// Returns whether the role could still log in, with the same password if the login used one.
     pub(crate) fn is_valid(&self, metadata: &Metadata) -> bool {
-        let role = metadata.roles.get(&*self.login.role);
-        metadata.roles.has_role_of(&self.login)
-            && role.is_some_and(|role| role.can_login && role.salted_hash == self.password)
+        metadata.roles.is_valid_login(&self.login)
+            && (self.login.credential.is_some()
+                || passwords_of(metadata, &self.login.role) == self.passwords)
     }
+}
+
+/// Returns the hashes of a role's valid passwords. There are two during a rotation.
+pub(crate) fn passwords_of(metadata: &Metadata, role: &str) -> Vec<SaltedHash> {
+    let Some(role) = metadata.roles.get(role) else {
+        return Vec::new();
+    };
+    let hashes = role.salted_hash.iter().chain(&role.login_rules.old_hash);
+    hashes.cloned().collect()
 }
 
 /// The sessions by the hash of their id, so that the time of a lookup reveals nothing about the ids.
@@ -78,10 +87,11 @@ mod tests {
         let login = Login {
             role: role.into(),
             created: Epoch(1),
+            credential: None,
         };
         Session {
             login,
-            password: None,
+            passwords: Vec::new(),
             began,
         }
     }

@@ -248,7 +248,7 @@ impl<W: World> Node<W> {
         self.0.base.readiness_probe.announce_shutdown();
     }
 
-    /// Authenticates a role by its password. The error does not reveal whether the name or the password is
+    /// Authenticates a role by its password or a token. The error does not reveal whether the name or the password is
     /// wrong.
     ///
     /// # Errors
@@ -381,6 +381,26 @@ impl<W: World> Frontend for Node<W> {
         from: IpAddr,
     ) -> impl Future<Output = Result<Login, RequestError>> + Send {
         self.0.executor.authenticate(name, password, from, true)
+    }
+
+    fn accepts_tokens(&self) -> bool {
+        self.config().token_verifier.is_some()
+    }
+
+    fn authenticate_certificate(
+        &self,
+        names: &[String],
+        from: IpAddr,
+    ) -> Result<Option<Login>, RequestError> {
+        self.0.access.logins.log_in_with_certificate(names, from)
+    }
+
+    fn check_login_rules(&self, login: &Login, from: IpAddr) -> Result<(), RequestError> {
+        self.0.access.logins.check_current_rules(login, from)
+    }
+
+    fn login_time_left(&self, login: &Login) -> Option<Duration> {
+        self.0.access.logins.time_left(login)
     }
 
     fn track_connection(&self, connection: Weak<dyn Connected>) {

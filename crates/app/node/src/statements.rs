@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod audit;
 mod clients;
 mod functions;
+pub(crate) mod logins;
 pub(crate) mod passwords;
 pub(crate) mod requests;
 mod size_estimates;

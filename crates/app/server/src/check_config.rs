@@ -4,7 +4,7 @@
 
 use crate::data_directory::{self, HOST_ID_BLOB};
 use crate::permissions::LOST_AND_FOUND;
-use crate::settings::Settings;
+use crate::settings::{LoginSettings, Settings};
 use crate::world::load_blob;
 use crate::{first_start, logs, telemetry};
 use anyhow::{Context, ensure};
@@ -53,6 +53,7 @@ pub fn run(args: &CheckArgs) -> anyhow::Result<ExitCode> {
     let mut findings = Findings::default();
     findings.add(telemetry::check_filter(&settings.log_filter));
     findings.add(check_addresses(&settings));
+    findings.add(LoginSettings(&settings).token_keys().map(drop));
     check_certificates(&settings, &mut findings);
     let directory = check_data_directory(&settings, &mut findings.warnings);
     findings.add(directory);

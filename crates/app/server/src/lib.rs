@@ -33,6 +33,7 @@ pub mod status;
 mod systemd;
 mod telemetry;
 mod threads;
+mod token_keys;
 pub mod verify_backup;
 mod world;
 

@@ -238,6 +238,7 @@ impl Monitor {
                 match node.log_in(name, password, asked.from).await {
                     Ok(_) => return Ok(()),
                     Err(RequestError::Authentication(why)) => (StatusCode::UNAUTHORIZED, why),
+                    Err(RequestError::Unauthorized(why)) => (StatusCode::FORBIDDEN, why),
                     Err(other) => (StatusCode::SERVICE_UNAVAILABLE, other.to_string()),
                 }
             }

@@ -8,11 +8,12 @@ use crate::logs::{LineWriter, Logs};
 use crate::metadata_renewal::renew_metadata;
 use crate::monitor::{Monitor, NodeGuard};
 use crate::permissions::keep_new_files_private;
-use crate::settings::{Identities, Settings};
+use crate::settings::{Identities, LoginSettings, Settings};
 use crate::signals::stop_signal;
 use crate::status::{answer_status_requests, print_stage};
 use crate::telemetry::ProcessLog;
 use crate::threads::Threads;
+use crate::token_keys::TokenKeys;
 use crate::world::{RealWorld, load_blob};
 use crate::{disk_advice, first_start, memory_guard, stalled_exit, systemd, telemetry, threads};
 use anyhow::Context;
@@ -347,6 +348,7 @@ async fn open(
         .reload_on_change()
         .context("cannot install the SIGHUP handler")?;
     monitor.watch_certificates(&identities);
+    let token_keys = LoginSettings(settings).token_keys()?;
     settings.warn_of_insecure_settings();
     settings.warn_of_own_certificate(identities.internode.as_ref());
     let (sockets, http) = Sockets::bind(settings).await?;
@@ -382,6 +384,7 @@ async fn open(
         adopt_metadata_from: args.adopt_metadata.clone(),
         replaces: args.replace.map(HostId),
         lost_for_good: args.accept_data_loss.iter().copied().map(HostId).collect(),
+        token_verifier: token_keys.map(TokenKeys::reload_on_change),
         ..settings.node()?
     };
     let peers_config = PeersConfig {

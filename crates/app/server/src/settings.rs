@@ -5,11 +5,13 @@
 //! prevents startup, with an error that names it.
 
 mod input;
+mod logins;
 mod repositories;
 mod security;
 mod tls;
 
 pub use input::DOCUMENTED;
+pub(crate) use logins::LoginSettings;
 pub(crate) use tls::Identities;
 
 use crate::addresses::address_of_interface;
@@ -46,7 +48,7 @@ const PASSWORD_BYTES_MAX: usize = 72;
 /// Minimum of `memory_bytes`. With less, a node would constantly reject requests.
 const MEMORY_BYTES_MIN: usize = 256 << 20;
 /// Environment variables with the prefix that are not node settings.
-const ENVIRONMENT_OTHERS: [&str; 14] = [
+const ENVIRONMENT_OTHERS: [&str; 15] = [
     "QUORATE_CONFIG",
     "QUORATE_HOST",
     "QUORATE_CACHE",
@@ -55,6 +57,7 @@ const ENVIRONMENT_OTHERS: [&str; 14] = [
     "QUORATE_ROCKSDB",
     "QUORATE_USERNAME",
     "QUORATE_PASSWORD",
+    "QUORATE_TOKEN_FILE",
     "QUORATE_FROM_USERNAME",
     "QUORATE_FROM_PASSWORD",
     "QUORATE_TLS_AUTHORITY",
@@ -130,6 +133,12 @@ pub struct Settings {
     pub(crate) initial_superuser: String,
     #[serde(skip)]
     initial_superuser_password: Secret,
+    certificate_logins: bool,
+    client_certificate_required: bool,
+    jwt_keys: PathBuf,
+    jwt_issuer: String,
+    jwt_audience: String,
+    jwt_claim: String,
     pub(crate) commit_log_sync: String,
     pub(crate) commit_log_sync_interval_ms: u64,
     pub(crate) commit_log_segment_bytes: u32,
@@ -244,6 +253,12 @@ impl Default for Settings {
             monitor_role: String::new(),
             initial_superuser: String::new(),
             initial_superuser_password: Secret::default(),
+            certificate_logins: node.certificate_logins,
+            client_certificate_required: true,
+            jwt_keys: PathBuf::new(),
+            jwt_issuer: String::new(),
+            jwt_audience: String::new(),
+            jwt_claim: "sub".to_owned(),
             commit_log_sync: "group".to_owned(),
             commit_log_sync_interval_ms: 10_000,
             commit_log_segment_bytes: engine.log.segment_bytes,
@@ -419,6 +434,7 @@ impl Settings {
         );
         self.check_engine_sizes()?;
         self.check_superuser()?;
+        LoginSettings(self).check()?;
         self.check_tls()?;
         self.check_secret()?;
         self.compression()?;
@@ -658,6 +674,8 @@ impl Settings {
             live: self.live.clone(),
             monitor_role: (!self.monitor_role.is_empty()).then(|| self.monitor_role.clone()),
             authentication: self.authentication,
+            certificate_logins: self.certificate_logins,
+            token_verifier: None,
             initial_superuser: self.superuser(),
         })
     }

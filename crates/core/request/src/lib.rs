@@ -388,8 +388,8 @@ pub trait Frontend: Clone + Send + Sync + 'static {
     /// Returns whether clients must log in before they send other requests.
     fn requires_authentication(&self) -> bool;
 
-    /// Authenticates a client by name and password. Repeated attempts from one address queue behind attempts
-    /// from other addresses.
+    /// Authenticates a client by name and password, or by a token in place of the password. With a token, the name may
+    /// be empty. Repeated attempts from one address queue behind attempts from other addresses.
     fn authenticate(
         &self,
         name: String,
@@ -406,6 +406,32 @@ pub trait Frontend: Clone + Send + Sync + 'static {
         from: IpAddr,
     ) -> impl Future<Output = Result<Login, RequestError>> + Send {
         self.authenticate(name, password, from)
+    }
+
+    /// Returns whether a client may log in with a token, which is much longer than a password.
+    fn accepts_tokens(&self) -> bool {
+        false
+    }
+
+    /// Authenticates a client by the names in its verified certificate. Returns `None` if they lead to no role, so that
+    /// the client needs other credentials.
+    fn authenticate_certificate(
+        &self,
+        _names: &[String],
+        _from: IpAddr,
+    ) -> Result<Option<Login>, RequestError> {
+        Ok(None)
+    }
+
+    /// Checks that the token or identity of a login is still valid, and that the restrictions of its role still admit
+    /// the client. It is for streams and sessions that run no statements. It does not check that the role exists.
+    fn check_login_rules(&self, _login: &Login, _from: IpAddr) -> Result<(), RequestError> {
+        Ok(())
+    }
+
+    /// Returns the time until the token of a login expires, but at most a year, or `None` for other logins.
+    fn login_time_left(&self, _login: &Login) -> Option<Duration> {
+        None
     }
 
     /// Adds a connection to the client list that operators see, until the connection is dropped.

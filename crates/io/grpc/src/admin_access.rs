@@ -2,6 +2,7 @@
 
 use crate::admission::Caller;
 use crate::errors;
+use crate::login::check_login;
 use quorate_cluster::Roles;
 use quorate_diagnostics::audit::{AuditLog, AuditRecord, Category, Outcome};
 use quorate_diagnostics::logs::abbreviate;
@@ -72,8 +73,14 @@ impl<F: Frontend> AdminGuard<F> {
         &self,
         request: &Request<T>,
     ) -> Result<impl Fn() -> Result<(), Status> + Send + use<F, T>, Status> {
-        let (frontend, login) = (self.frontend.clone(), Caller::of(request)?.login);
-        Ok(move || check_superuser(&frontend.metadata().roles, login.as_ref()))
+        let frontend = self.frontend.clone();
+        let caller = Caller::of(request)?;
+        let from = caller.connection.address.ip();
+        let login = caller.login;
+        Ok(move || {
+            check_superuser(&frontend.metadata().roles, login.as_ref())?;
+            check_login(&frontend, login.as_ref(), from).map_err(|error| errors::status(&error))
+        })
     }
 
     /// Admits superusers and the members of `other_role`, or all callers if authentication is disabled.
@@ -142,6 +149,7 @@ mod tests {
         let login = Login {
             role: "root".into(),
             created: Epoch(1),
+            credential: None,
         };
         let mut roles = Roles::default();
         assert!(check_superuser(&roles, None).is_ok());

@@ -231,7 +231,7 @@ where
         let waiting = self.service.clone();
         let mut service = std::mem::replace(&mut self.service, waiting);
         let frontend = self.frontend.clone();
-        let mut call = strip_unused_headers(call);
+        let mut call = strip_unused_headers(call, frontend.accepts_tokens());
         let is_compressed = accepts_compression(&call);
         if is_compressed {
             call = call.map(compression::decompress);
@@ -308,11 +308,13 @@ fn accepts_compression(call: &Request<Body>) -> bool {
 
 /// Removes the headers that are not used. Many calls may be waiting, and even short headers can
 /// make large maps.
-fn strip_unused_headers(mut call: Request<Body>) -> Request<Body> {
+fn strip_unused_headers(mut call: Request<Body>, accepts_tokens: bool) -> Request<Body> {
     let mut kept = HeaderMap::with_capacity(HEADERS.len());
     for name in HEADERS {
         let value = call.headers_mut().remove(name);
-        if let Some(value) = value.filter(|value| value.len() <= VALUE_BYTES_MAX) {
+        // The limit on all headers of a call bounds a token.
+        let may_be_long = accepts_tokens && name == "authorization";
+        if let Some(value) = value.filter(|value| may_be_long || value.len() <= VALUE_BYTES_MAX) {
             // Copy the value, which may be a slice of a much larger buffer.
             let value = HeaderValue::from_bytes(value.as_bytes());
             kept.extend(
@@ -399,7 +401,14 @@ async fn admit<F: Frontend>(
         identity::check(frontend, call.headers())
             .inspect_err(|_| peer.traffic.set_limit_notice(UNAUTHENTICATED_GOAWAY))?;
         let password_check = peer.permit.begin_password_check();
-        let login = login::login_of(frontend, call.headers(), peer.address, &last_login).await;
+        let login = login::login_of(
+            frontend,
+            call.headers(),
+            peer.certificate.as_ref(),
+            peer.address,
+            &last_login,
+        )
+        .await;
         drop(password_check);
         let login = login.map_err(|error| {
             // A large body can use up the connection's allowance. The client's next call would then never be read.

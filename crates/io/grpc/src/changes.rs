@@ -7,7 +7,7 @@ use crate::admission::{Caller, Outgoing, Unsent};
 use crate::framing::Chunk;
 use crate::proto::changes_request::Start as ProtoStart;
 use crate::values::ValueFormat;
-use crate::{convert, errors, proto};
+use crate::{convert, errors, login, proto};
 use encoder::PageEncoder;
 use quorate_cluster::{Column, Metadata, TableSchema};
 use quorate_feed::{FeedError, Start};
@@ -28,17 +28,26 @@ pub(crate) async fn serve<F: Frontend>(
     pages: Pages,
     mut stops: watch::Receiver<bool>,
 ) {
+    let time_left = || login::time_left(&frontend, caller.login.as_ref());
+    let mut has_expired = false;
     let result = tokio::select! {
         result = send_pages(&frontend, request, &caller, &pages) => result,
         () = pages.closed() => return,
+        () = login::expiry(time_left()) => {
+            has_expired = true;
+            Ok(())
+        }
         _ = stops.wait_for(|stops| *stops) => Err(RequestError::Bootstrapping("the node is shutting down".to_owned()).into()),
     };
-    if let Err(error) = result {
-        // The client may have disconnected.
-        let _ = pages
-            .send((Err(errors::feed_status(&error)), Unsent::default()))
-            .await;
-    }
+    let status = match result {
+        Ok(()) if has_expired => login::expired(),
+        Ok(()) => return,
+        // A page may be refused just before the timer fires, with an error after which a consumer would give up.
+        Err(_) if time_left().is_some_and(|left| left.is_zero()) => login::expired(),
+        Err(error) => errors::feed_status(&error),
+    };
+    // The client may have disconnected.
+    let _ = pages.send((Err(status), Unsent::default())).await;
 }
 
 async fn send_pages<F: Frontend>(

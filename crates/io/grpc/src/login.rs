@@ -1,13 +1,17 @@
-//! Authenticates calls by their `authorization: Basic …` header (RFC 7617).
+//! Authenticates calls by their `authorization` header, which is `Basic` (RFC 7617) or `Bearer` (RFC 6750). A call
+//! without that header is authenticated by the certificate of its connection.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
+use quorate_net::Certificate;
 use quorate_request::{Frontend, Login};
 use quorate_types::RequestError;
 use quorate_types::sync::lock;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Mutex;
+use std::time::Duration;
+use tonic::Status;
 
 /// The `authorization` header of a connection's last successful login, until a call has another one. A proxy can put
 /// several clients on one connection, so one guess ends the trust in it.
@@ -38,6 +42,7 @@ impl LastLogin {
 pub(crate) fn check_login(
     frontend: &impl Frontend,
     login: Option<&Login>,
+    from: IpAddr,
 ) -> Result<(), RequestError> {
     match login {
         Some(login) if !frontend.metadata().roles.is_valid_login(login) => {
@@ -46,14 +51,34 @@ pub(crate) fn check_login(
                 login.role
             )))
         }
-        _ => Ok(()),
+        Some(login) => frontend.check_login_rules(login, from),
+        None => Ok(()),
     }
+}
+
+/// Returns the time until the caller's token expires, or `None` if it has none.
+pub(crate) fn time_left(frontend: &impl Frontend, login: Option<&Login>) -> Option<Duration> {
+    frontend.login_time_left(login?)
+}
+
+/// Completes after [`time_left`], and never for a login without a token.
+pub(crate) async fn expiry(time_left: Option<Duration>) {
+    match time_left {
+        Some(left) => tokio::time::sleep(left).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Returns the status that ends a stream when its token expires. Its code tells a client to open the stream again.
+pub(crate) fn expired() -> Status {
+    Status::unavailable("the token has expired; open the stream again with a new one")
 }
 
 /// Authenticates a call. Returns `None` if authentication is disabled.
 pub(crate) async fn login_of(
     frontend: &impl Frontend,
     headers: &HeaderMap,
+    certificate: Option<&Certificate>,
     from: Option<SocketAddr>,
     last: &LastLogin,
 ) -> Result<Option<Login>, RequestError> {
@@ -61,15 +86,22 @@ pub(crate) async fn login_of(
         return Ok(None);
     }
     let refused = |message: &str| RequestError::Authentication(message.to_owned());
-    let value = headers.get("authorization").ok_or_else(|| {
-        refused(
+    let from = from.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |from| from.ip());
+    let Some(value) = headers.get("authorization") else {
+        if let Some(certificate) = certificate
+            && let Some(login) = frontend.authenticate_certificate(&certificate.names(), from)?
+        {
+            return Ok(Some(login));
+        }
+        return Err(refused(
             "You must log in: the call has no credentials (with quorate shell or quorate admin, use -u ROLE)",
+        ));
+    };
+    let (name, password) = value.to_str().ok().and_then(credentials).ok_or_else(|| {
+        refused(
+            "The authorization header must contain valid 'Basic' credentials, or a 'Bearer' token",
         )
     })?;
-    let (name, password) = value.to_str().ok().and_then(credentials).ok_or_else(|| {
-        refused("The authorization header must contain valid 'Basic' credentials")
-    })?;
-    let from = from.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |from| from.ip());
     if last.is_repeated_by(value.as_bytes()) {
         let login = frontend.authenticate_again(name, password, from).await?;
         return Ok(Some(login));
@@ -79,9 +111,13 @@ pub(crate) async fn login_of(
     Ok(Some(login))
 }
 
-/// Parses `Basic base64(name:password)` into the name and the password.
+/// Parses `Basic base64(name:password)` into the name and the password, and `Bearer token` into an empty name and the
+/// token.
 pub fn credentials(value: &str) -> Option<(String, String)> {
     let (scheme, encoded) = value.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return Some((String::new(), encoded.trim().to_owned()));
+    }
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;
     }
@@ -110,7 +146,8 @@ mod tests {
         let given = [
             ("Basic YW5uOm9wZW4gc2VzYW1l", both("ann", "open sesame")),
             ("basic YW5uOmE6Yg==", both("ann", "a:b")),
-            ("Bearer YW5uOm9wZW4gc2VzYW1l", None),
+            ("Bearer a.b.c", both("", "a.b.c")),
+            ("Digest YW5uOm9wZW4gc2VzYW1l", None),
             ("Basic", None),
             ("Basic YW5u", None),
             ("Basic !", None),

@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
 use quorate_coordinator::RequestOutcome;
-use quorate_proto::decode_request;
+use quorate_proto::{LOGIN_TIME_LEFT_HEADER, decode_request};
 use quorate_request::{
     FREE_BYTES, Failure, Frontend, Options, Reservation, ResponseThrottle, Share,
 };
@@ -169,6 +169,7 @@ impl<F: Frontend> Quorate for Service<F> {
         let body = request.extensions_mut().remove::<RawBody>();
         let body = body.ok_or_else(|| Status::internal("internal error: the call has no body"))?;
         let (responses, outgoing) = mpsc::channel(SESSION_RESPONSES_MAX);
+        let time_left = login::time_left(&self.frontend, caller.login.as_ref());
         tokio::spawn(serve_session(
             self.frontend.clone(),
             caller,
@@ -176,7 +177,15 @@ impl<F: Frontend> Quorate for Service<F> {
             responses,
             self.stops.clone(),
         ));
-        Ok(streaming_response(outgoing))
+        let mut response = streaming_response(outgoing);
+        if let Some(left) = time_left {
+            // With this, a driver can move to a new session before this one ends under its requests.
+            let millis = left.as_millis() as u64;
+            response
+                .metadata_mut()
+                .insert(LOGIN_TIME_LEFT_HEADER, millis.into());
+        }
+        Ok(response)
     }
 
     async fn changes(
@@ -205,6 +214,10 @@ impl<F: Frontend> Quorate for Service<F> {
         let (snapshots, outgoing) = mpsc::channel(1);
         tokio::spawn(async move {
             let mut seen = 0;
+            let mut expiry = pin!(login::expiry(login::time_left(
+                &frontend,
+                caller.login.as_ref()
+            )));
             loop {
                 let permit = tokio::select! {
                     permit = snapshots.reserve() => permit,
@@ -217,10 +230,15 @@ impl<F: Frontend> Quorate for Service<F> {
                     now = frontend.changed(seen) => now,
                     _ = stops.wait_for(|stops| *stops) => return,
                     () = snapshots.closed() => return,
+                    () = &mut expiry => {
+                        permit.send((Err(login::expired()), Unsent::default()));
+                        return;
+                    }
                 };
                 let snapshot = snapshot::of(&frontend, &build);
                 // This sees metadata that is at least as new as the snapshot.
-                if let Err(error) = login::check_login(&frontend, caller.login.as_ref()) {
+                let from = caller.connection.address.ip();
+                if let Err(error) = login::check_login(&frontend, caller.login.as_ref(), from) {
                     permit.send((Err(errors::status(&error)), Unsent::default()));
                     return;
                 }
@@ -482,10 +500,20 @@ async fn serve_session<F: Frontend>(
     responses: mpsc::Sender<Outgoing<Box<proto::SessionResponse>>>,
     mut stops: watch::Receiver<bool>,
 ) {
-    let mut shutdown = pin!(async {
-        // An error means that the listener has been dropped.
-        let _ = stops.wait_for(|stops| *stops).await;
-        sleep(SESSION_GRACE).await;
+    let time_left = login::time_left(&frontend, caller.login.as_ref());
+    // Completes with the error that ends the session, or without one at shutdown.
+    let mut ending = pin!(async {
+        let shutdown = async {
+            // An error means that the listener has been dropped.
+            let _ = stops.wait_for(|stops| *stops).await;
+            sleep(SESSION_GRACE).await;
+        };
+        if let Some(left) = time_left {
+            let stopped = tokio::time::timeout(left, shutdown).await;
+            return stopped.is_err().then(login::expired);
+        }
+        shutdown.await;
+        None
     });
     let mut pace = ResponseThrottle::new(caller.share.clone());
     let mut in_flight = FuturesUnordered::new();
@@ -531,7 +559,10 @@ async fn serve_session<F: Frontend>(
                 open = false;
                 None
             }
-            () = &mut shutdown, if in_flight.is_empty() => return,
+            status = &mut ending, if in_flight.is_empty() => {
+                broken = status;
+                break;
+            }
         };
         let mut next = ready;
         while let Some((response, held)) = next {

@@ -224,6 +224,8 @@ struct Connection<F> {
     handshake_bytes: usize,
     /// Deadline for the partially received frame.
     frame_deadline: Option<Instant>,
+    /// The expiry of the client's token. The connection then closes when it is idle, so that the driver reconnects.
+    login_deadline: Option<Instant>,
     /// Whether a frame was completed since the deadline was set, so that the next frame needs a new
     /// one.
     has_taken: bool,
@@ -263,6 +265,7 @@ impl<F: Frontend> Connection<F> {
             due: None,
             handshake_bytes: 0,
             frame_deadline: None,
+            login_deadline: None,
             has_taken: false,
             sent_bytes: 0,
             last_progress: None,
@@ -415,6 +418,7 @@ impl<F: Frontend> Connection<F> {
         let ends = self
             .frame_deadline
             .map_or(ends, |frame_deadline| frame_deadline.min(ends));
+        let ends = self.login_deadline.map_or(ends, |expiry| expiry.min(ends));
         deadline.as_mut().reset(ends);
     }
 
@@ -643,7 +647,10 @@ impl<F: Frontend> Connection<F> {
             Ok(compression) => compression,
             Err(error) => return self.refuse(stream, &error),
         };
-        let must_log_in = self.session.must_log_in();
+        if let Err(error) = self.log_in_with_certificate() {
+            return self.refuse_and_close(stream, &error);
+        }
+        let must_log_in = self.session.must_log_in() && self.session.login().is_none();
         self.session.start_up(version, options);
         self.answer(
             stream,
@@ -665,11 +672,32 @@ impl<F: Frontend> Connection<F> {
         }
     }
 
+    /// Logs the client in if its certificate has an identity. A driver without credentials fails if it is asked for any.
+    fn log_in_with_certificate(&self) -> Result<(), RequestError> {
+        let session = &self.session;
+        if !session.must_log_in() || session.certificate_names.is_empty() {
+            return Ok(());
+        }
+        let login = self
+            .shared
+            .frontend
+            .authenticate_certificate(&session.certificate_names, session.address.ip())?;
+        if let Some(login) = login {
+            session.log_in(login);
+        }
+        Ok(())
+    }
+
     /// Marks the connection as established, or rejects it if the connection limit is reached.
     fn become_ready(&mut self) {
         if self.permit.establish() {
             self.incoming.allow(self.shared.config.frame_bytes_max);
             self.phase = Phase::Ready;
+            self.login_deadline = self
+                .session
+                .login()
+                .and_then(|login| self.shared.frontend.login_time_left(&login))
+                .map(|left| Instant::now() + left);
         } else {
             let message = "Too many clients are connected".to_owned();
             self.refuse_and_close(0, &RequestError::Overloaded(message));
@@ -713,8 +741,11 @@ impl<F: Frontend> Connection<F> {
             // not read.
             Ok(event) if self.registered.contains(&event.kind()) => {
                 // A role that was dropped or may no longer log in gets no further events.
+                let frontend = &self.shared.frontend;
+                let from = self.session.address.ip();
                 if let Some(login) = self.session.login()
-                    && !self.shared.frontend.metadata().roles.is_valid_login(&login)
+                    && (!frontend.metadata().roles.is_valid_login(&login)
+                        || frontend.check_login_rules(&login, from).is_err())
                 {
                     self.phase = Phase::Closing;
                     return;

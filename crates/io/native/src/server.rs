@@ -92,7 +92,8 @@ async fn accept_all<F: Frontend>(
                         Some(HTTP_2) => Box::pin(refuse_grpc(stream, &shared.frontend)).await,
                         Some(_) => {
                             let halves = stream.into_split();
-                            serve_one(halves, peer, None, permit.clone(), &shared).await;
+                            serve_one(halves, peer, None, Vec::new(), permit.clone(), &shared)
+                                .await;
                         }
                     },
                     // Boxed, like the future above, to keep the task of a plaintext connection
@@ -138,10 +139,12 @@ async fn serve_one<F: Frontend>(
     (reader, writer): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
     peer: SocketAddr,
     ssl: Option<SslView>,
+    certificate_names: Vec<String>,
     permit: ConnectionPermit,
     shared: &Arc<Shared<F>>,
 ) {
-    let session = Session::new(peer, ssl, shared.frontend.requires_authentication());
+    let mut session = Session::new(peer, ssl, shared.frontend.requires_authentication());
+    session.certificate_names = certificate_names;
     if let Err(error) = connection::run(reader, writer, session, permit, shared).await {
         tracing::debug!(%peer, %error, "a connection broke");
     }
@@ -160,7 +163,8 @@ async fn serve_encrypted<F: Frontend>(
                 cipher_suite,
                 protocol,
             });
-            return serve_one(tokio::io::split(stream), peer, ssl, permit, shared).await;
+            let names = stream.certificate_names();
+            return serve_one(tokio::io::split(stream), peer, ssl, names, permit, shared).await;
         }
         Err(error) => error,
     };

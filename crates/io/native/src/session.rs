@@ -19,6 +19,8 @@ pub(crate) struct Session {
     pub(crate) address: SocketAddr,
     /// The TLS version and cipher suite, if encrypted.
     ssl: Option<SslView>,
+    /// The names in the client's verified certificate, if it presented one.
+    pub(crate) certificate_names: Vec<String>,
     /// Whether the client must authenticate.
     must_log_in: bool,
     /// The protocol version and options of STARTUP.
@@ -43,6 +45,7 @@ impl Session {
         Self {
             address,
             ssl,
+            certificate_names: Vec::new(),
             must_log_in,
             startup: OnceLock::new(),
             keyspace: OnceLock::new(),
@@ -147,6 +150,7 @@ mod tests {
         session.log_in(Login {
             role: "ann".into(),
             created: Epoch(3),
+            credential: None,
         });
         session.use_keyspace("shop", session.count_request());
         let view = session.view();

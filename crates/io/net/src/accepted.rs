@@ -81,7 +81,7 @@ pub struct Peer<T> {
     pub address: Option<SocketAddr>,
     /// See [`Connection::encryption`].
     pub encryption: Option<(String, String)>,
-    /// The peer's certificate, if the port requires one.
+    /// The peer's verified certificate, if it presented one.
     pub certificate: Option<Certificate>,
     /// The connection's permit. The server marks it as established after authentication.
     pub permit: ConnectionPermit,

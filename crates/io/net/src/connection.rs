@@ -45,6 +45,20 @@ impl Certificate {
         };
         ServerName::try_from(host).is_ok_and(|name| verify_server_name(&certificate, &name).is_ok())
     }
+
+    /// Returns the URIs and then the DNS names among the subject alternative names. DNS names are in lower case.
+    pub fn names(&self) -> Vec<String> {
+        alternative_names(&self.presented)
+    }
+}
+
+fn alternative_names(presented: &CertificateDer<'_>) -> Vec<String> {
+    let Ok(certificate) = webpki::EndEntityCert::try_from(presented) else {
+        return Vec::new();
+    };
+    let uris = certificate.valid_uri_names().map(str::to_owned);
+    let hosts = certificate.valid_dns_names().map(str::to_ascii_lowercase);
+    uris.chain(hosts).collect()
 }
 
 impl Connection {
@@ -54,6 +68,15 @@ impl Connection {
             Self::Plain(socket) => socket,
             Self::Encrypted(stream) => stream.get_ref().0,
         }
+    }
+
+    /// Returns the [names](Certificate::names) in the peer's certificate. Without a certificate, there are none.
+    pub fn certificate_names(&self) -> Vec<String> {
+        let Self::Encrypted(stream) = self else {
+            return Vec::new();
+        };
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        chain.first().map(alternative_names).unwrap_or_default()
     }
 
     /// Returns the TLS version and the cipher suite, as RFC 8446 and Java name them (`TLSv1.3`,
@@ -125,5 +148,25 @@ impl AsyncWrite for Connection {
             Self::Plain(socket) => Pin::new(socket).poll_shutdown(context),
             Self::Encrypted(stream) => Pin::new(stream).poll_shutdown(context),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rcgen::{CertificateParams, DnType, KeyPair, SanType};
+
+    #[test]
+    fn names_are_the_uris_and_dns_names_but_not_the_subject() {
+        let hosts = ["App.Example".to_owned(), "192.0.2.1".to_owned()];
+        let mut params = CertificateParams::new(hosts).unwrap();
+        params.distinguished_name.push(DnType::CommonName, "admin");
+        let uri = "spiffe://example/App".try_into().unwrap();
+        params.subject_alt_names.push(SanType::URI(uri));
+        let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        assert_eq!(
+            Certificate::new(signed.der(), false).names(),
+            ["spiffe://example/App", "app.example"]
+        );
     }
 }

@@ -67,6 +67,8 @@ struct ServerOptions {
     protocols: Vec<Vec<u8>>,
     /// Whether a client without a certificate completes the handshake even if there are trusted CAs.
     allows_anonymous: bool,
+    /// Whether such a client may also use what is protected.
+    serves_anonymous: bool,
 }
 
 struct Loaded {
@@ -107,6 +109,7 @@ impl Identity {
             ServerOptions {
                 protocols,
                 allows_anonymous: false,
+                serves_anonymous: false,
             },
         )
     }
@@ -122,6 +125,29 @@ impl Identity {
             ServerOptions {
                 protocols: Vec::new(),
                 allows_anonymous: true,
+                serves_anonymous: false,
+            },
+        )
+    }
+
+    /// Like [`Identity::load`], for a port whose clients may present a certificate, but need not.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn load_with_optional_certificates(
+        files: TlsFiles,
+        protocols: &[&str],
+    ) -> Result<Self, TlsError> {
+        let protocols = protocols
+            .iter()
+            .map(|name| name.as_bytes().to_vec())
+            .collect();
+        Self::with_options(
+            files,
+            ServerOptions {
+                protocols,
+                allows_anonymous: true,
+                serves_anonymous: true,
             },
         )
     }
@@ -286,9 +312,11 @@ impl Identity {
         flaws
     }
 
-    /// Returns whether there are trusted CAs, but the peer presented no certificate.
+    /// Returns whether the peer needs a certificate, but presented none.
     pub fn lacks_required_certificate(&self, connection: &Connection) -> bool {
-        self.0.files.authority.is_some() && self.peer_certificate(connection).is_none()
+        self.0.files.authority.is_some()
+            && !self.0.options.serves_anonymous
+            && self.peer_certificate(connection).is_none()
     }
 
     /// Returns the peer's certificate, if it presented one.

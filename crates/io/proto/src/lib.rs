@@ -31,6 +31,8 @@ pub use codec::{REQUEST_BYTES_MAX, decode_request};
 pub const CLUSTER_ID_HEADER: &str = "quorate-cluster-id";
 /// The header with the host ID of the node that a request is meant for, or that sent a response.
 pub const HOST_ID_HEADER: &str = "quorate-host-id";
+/// The header of a session's response that gives the milliseconds until the caller's token expires.
+pub const LOGIN_TIME_LEFT_HEADER: &str = "quorate-login-ms-left";
 /// The path of the `Session` method.
 pub const SESSION_PATH: &str = "/quorate.v1.Quorate/Session";
 

@@ -5,6 +5,7 @@ use quorate_coordinator::HintPolicy;
 use quorate_types::{ConsistencyLevel, Endpoint, HostId};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The settings of one node. [`NodeConfig::default`] gives what `config/quorate.toml` documents.
@@ -111,6 +112,10 @@ pub struct NodeConfig {
     pub shown_settings: Vec<(String, String)>,
     /// Whether clients must log in and are limited to their granted permissions.
     pub authentication: bool,
+    /// Whether a client certificate with a known identity logs its client in.
+    pub certificate_logins: bool,
+    /// The verifier of the tokens that clients may send in place of a password.
+    pub token_verifier: Option<Arc<quorate_jwt::Verifier>>,
     /// The role whose members may use the console and the read-only admin commands.
     pub monitor_role: Option<String>,
     /// The role to create if the cluster has none. It can then create other roles.
@@ -221,6 +226,8 @@ impl Default for NodeConfig {
             shown_settings: Vec::new(),
             shown_descriptions: BTreeMap::new(),
             authentication: false,
+            certificate_logins: false,
+            token_verifier: None,
             monitor_role: None,
             initial_superuser: None,
         }

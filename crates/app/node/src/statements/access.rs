@@ -10,8 +10,9 @@ use crate::coordinator::recorder::Recorder;
 use crate::membership::metadata_log::{CommitError, MetadataService};
 use crate::services::prepared::CachedStatement;
 use crate::statements::audit::{AuditedStatement, RequestAudit};
+use crate::statements::logins::{Logins, wrong_credentials};
 use crate::statements::passwords::{Attempt, Passwords};
-use quorate_cluster::{Change, Metadata, SaltedHash, Transformation};
+use quorate_cluster::{Change, Metadata, PasswordPolicy, SaltedHash, Setting, Transformation};
 use quorate_diagnostics::audit::AuditLog;
 use quorate_query::{Plan, Prepared, RolePlan};
 use quorate_request::{Login, Options, Outcome, Response};
@@ -22,8 +23,6 @@ use std::time::Duration;
 
 /// The pause between attempts to create the initial superuser.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The length of generated passwords.
-const GENERATED_CHARS: usize = 20;
 
 /// Returns the error for a schema or role change that was not committed. One that may still be committed is a timeout,
 /// whose message is fixed, so the cause becomes its explanation.
@@ -52,6 +51,7 @@ pub(crate) struct AccessControl<W: World> {
     context: Arc<NodeContext<W>>,
     metadata_service: Arc<MetadataService<W>>,
     passwords: Passwords,
+    pub(crate) logins: Logins<W>,
 }
 
 impl<W: World> AccessControl<W> {
@@ -64,6 +64,7 @@ impl<W: World> AccessControl<W> {
             context: context.clone(),
             metadata_service: metadata_service.clone(),
             passwords,
+            logins: Logins::new(context),
         })
     }
 
@@ -77,7 +78,7 @@ impl<W: World> AccessControl<W> {
         audit: &mut RequestAudit,
     ) -> Result<(), RequestError> {
         let Some(log) = self.context.world.audit_log() else {
-            return self.authorize_login(metadata, options.login.as_ref(), &cached.prepared);
+            return self.authorize_login(metadata, options, &cached.prepared);
         };
         let statement = AuditedStatement {
             options,
@@ -99,12 +100,17 @@ impl<W: World> AccessControl<W> {
         prepared: &Prepared,
     ) -> Result<(), RequestError> {
         if let Some(login) = &options.login
-            && metadata.roles.is_valid_login(login)
+            && let Some(role) = metadata.roles.role_of(login)
+            && role.can_login
+            && self
+                .logins
+                .check_rules(metadata, role, login, options.client)
+                .is_ok()
         {
             return Ok(());
         }
         let Some(log) = self.context.world.audit_log() else {
-            return self.authorize_login(metadata, options.login.as_ref(), prepared);
+            return self.authorize_login(metadata, options, prepared);
         };
         let statement = AuditedStatement {
             options,
@@ -123,12 +129,8 @@ impl<W: World> AccessControl<W> {
         log: &AuditLog,
         statement: AuditedStatement<'_>,
     ) -> Result<(), RequestError> {
-        self.authorize_login(
-            metadata,
-            statement.options.login.as_ref(),
-            statement.prepared,
-        )
-        .inspect_err(|error| log.note(statement.record(), Some(error)))
+        self.authorize_login(metadata, statement.options, statement.prepared)
+            .inspect_err(|error| log.note(statement.record(), Some(error)))
     }
 
     /// Checks that the logged-in role may execute the plan. Without authentication, everything is allowed. A
@@ -136,11 +138,13 @@ impl<W: World> AccessControl<W> {
     pub(crate) fn authorize_login(
         &self,
         metadata: &Metadata,
-        login: Option<&Login>,
+        options: &Options,
         prepared: &Prepared,
     ) -> Result<(), RequestError> {
-        match login {
-            Some(login) if metadata.roles.has_role_of(login) => {
+        match &options.login {
+            Some(login) if let Some(role) = metadata.roles.role_of(login) => {
+                self.logins
+                    .check_rules(metadata, role, login, options.client)?;
                 prepared.authorize(metadata, &login.role)
             }
             None if !self.context.config.authentication => Ok(()),
@@ -155,7 +159,7 @@ impl<W: World> AccessControl<W> {
         }
     }
 
-    /// Authenticates a role by its password. The error does not reveal whether the name or the password is
+    /// Authenticates a role by its password or a token. The error does not reveal whether the name or the password is
     /// wrong.
     ///
     /// # Errors
@@ -167,9 +171,17 @@ impl<W: World> AccessControl<W> {
         from: IpAddr,
         is_repeated: bool,
     ) -> Result<Login, RequestError> {
+        if let Some(verifier) = &self.context.config.token_verifier
+            && quorate_jwt::is_token(&password)
+        {
+            return self
+                .logins
+                .log_in_with_token(verifier, &name, &password, from);
+        }
         let metadata = self.context.current_metadata();
         let role = metadata.roles.get(&name);
         let hash = role.and_then(|role| role.salted_hash.as_ref());
+        let old_hash = role.and_then(|role| role.login_rules.old_hash.as_ref());
         let attempt = Attempt {
             name: &name,
             from,
@@ -180,19 +192,16 @@ impl<W: World> AccessControl<W> {
         let log = self.context.world.audit_log();
         let minute = || self.context.clock.unix_millis() / 60_000;
         let pending = log.map(|log| log.watch_login(audited_name, from, minute()));
-        let is_right = self.passwords.is_of(attempt, &password, hash).await?;
+        let is_right = self
+            .passwords
+            .is_of_either(attempt, &password, hash, old_hash)
+            .await?;
         let login = if is_right {
             // Use the metadata that the hash came from. The next request sees any later change.
-            metadata
-                .roles
-                .login(&name)
-                .ok_or_else(|| format!("{name} is not permitted to log in"))
+            self.logins.admit(&metadata, &name, None, from)
         } else {
-            Err(format!(
-                "Provided username {name} and/or password are incorrect"
-            ))
+            Err(wrong_credentials(&name))
         };
-        let login = login.map_err(RequestError::Authentication);
         if let Some(pending) = pending {
             pending.finish(login.as_ref().err(), minute());
         }
@@ -207,15 +216,24 @@ impl<W: World> AccessControl<W> {
         recorder: &Recorder,
         plan: &RolePlan,
     ) -> Result<Response, RequestError> {
+        let policy = PasswordPolicy {
+            length_min: self.context.live.get(Setting::PasswordLengthMin) as usize,
+            classes_min: self.context.live.get(Setting::PasswordClassesMin) as usize,
+        };
+        let is_superuser = options
+            .login
+            .as_ref()
+            .is_none_or(|login| self.context.peek().roles.is_superuser(&login.role));
+        plan.check_password(policy, is_superuser)?;
         let generated = plan
             .generates_password()
-            .then(|| generated_password(&self.context.world));
+            .then(|| policy.generate(|| self.context.world.random()));
         let hash = match plan.password().or(generated.as_deref()) {
             Some(password) => Some(self.hash(options, password.to_owned()).await?),
             None => None,
         };
-        let transformation = plan.transformation(hash);
         let before = self.context.current_metadata();
+        let transformation = plan.transformation_at(before.level, hash);
         let (change, _) = self
             .metadata_service
             .commit(authored(options, transformation))
@@ -274,17 +292,6 @@ impl<W: World> AccessControl<W> {
         committed?;
         Ok(())
     }
-}
-
-/// Returns a random password of letters and digits.
-fn generated_password<W: World>(world: &W) -> String {
-    let characters = ('a'..='z').chain('A'..='Z').chain('0'..='9');
-    let characters: Vec<char> = characters.collect();
-    let one = || {
-        let index = world.random() % characters.len() as u64;
-        characters.get(index as usize).copied()
-    };
-    (0..GENERATED_CHARS).filter_map(|_| one()).collect()
 }
 
 /// Attributes a transformation to the request's role, which gets all permissions on the objects that it

@@ -116,15 +116,19 @@ impl Passwords {
         })
     }
 
-    /// Returns whether the password matches the hash. Without a hash the result is `false`, but takes equally
-    /// long.
-    pub(crate) async fn is_of(
+    /// Returns whether the password matches the hash or, during a rotation, the old hash. Without a hash the result is
+    /// `false`, but takes equally long.
+    pub(crate) async fn is_of_either(
         &self,
         attempt: Attempt<'_>,
         password: &str,
         hash: Option<&SaltedHash>,
+        old_hash: Option<&SaltedHash>,
     ) -> Result<bool, RequestError> {
-        let compared = hash.map_or(DUMMY_HASH, SaltedHash::expose);
+        let current = hash.map_or(DUMMY_HASH, SaltedHash::expose);
+        // Both hashes form one credential. Apart, each call with the old password would be a wrong guess at the new one.
+        let both = old_hash.map(|old| [current, old.expose()].concat());
+        let compared = both.as_deref().unwrap_or(current);
         // Include the name, so that unknown names are verified separately, as existing ones are.
         let digest = self.digest([attempt.name, compared, password]);
         let credential = || self.digest([attempt.name, compared]);
@@ -161,7 +165,7 @@ impl Passwords {
             }
         };
         let is_right = self
-            .compare(attempt, (credential(), digest), password, hash)
+            .compare(attempt, (credential(), digest), password, hash, old_hash)
             .await?;
         if let Some(guard) = &mut guard {
             guard.result = Some(is_right);
@@ -175,7 +179,9 @@ impl Passwords {
         (credential, digest): (Digest, Digest),
         password: &str,
         hash: Option<&SaltedHash>,
+        old_hash: Option<&SaltedHash>,
     ) -> Result<bool, RequestError> {
+        let old_hash = old_hash.cloned();
         let (password, hash, known) = (password.to_owned(), hash.cloned(), Arc::clone(&self.known));
         let from = attempt.from;
         // The thread fills the cache, so that a client whose timeout is shorter than a verification succeeds when it retries.
@@ -185,7 +191,9 @@ impl Passwords {
                 && lock(&known)
                     .verified
                     .accepts_with_permit(credential, digest, from);
-            let is_right = is_cached || verify(&password, hash.as_ref());
+            let is_right = is_cached
+                || verify(&password, hash.as_ref())
+                || old_hash.is_some_and(|old| verify(&password, Some(&old)));
             let mut known = lock(&known);
             if is_right && !is_cached {
                 known.verified.insert(credential, digest, from);
@@ -270,6 +278,17 @@ mod tests {
         is_repeated: false,
     };
 
+    impl Passwords {
+        async fn is_of(
+            &self,
+            attempt: Attempt<'_>,
+            password: &str,
+            hash: Option<&SaltedHash>,
+        ) -> Result<bool, RequestError> {
+            self.is_of_either(attempt, password, hash, None).await
+        }
+    }
+
     async fn hash(passwords: &Passwords, password: &str, salt: u8) -> SaltedHash {
         let hash = passwords.hash(ANN, password.to_owned(), [salt; 16]).await;
         hash.unwrap()
@@ -303,6 +322,23 @@ mod tests {
         drop(busy);
         let new = hash(&passwords, "other", 8).await;
         assert_eq!(passwords.is_of(ANN, "secret", Some(&new)).await, Ok(false));
+    }
+
+    #[tokio::test]
+    async fn both_passwords_of_a_rotation_are_cached_until_it_ends() {
+        let passwords = Passwords::new(b"key");
+        let old = hash(&passwords, "old", 7).await;
+        let new = hash(&passwords, "new", 8).await;
+        for is_busy in [false, true] {
+            let _busy = is_busy.then(|| passwords.permits.fill(ANN.from));
+            for password in ["old", "new"] {
+                let result = passwords.is_of_either(ANN, password, Some(&new), Some(&old));
+                assert_eq!(result.await, Ok(true), "{password}");
+            }
+        }
+        let wrong = passwords.is_of_either(ANN, "other", Some(&new), Some(&old));
+        assert_eq!(wrong.await, Ok(false));
+        assert_eq!(passwords.is_of(ANN, "old", Some(&new)).await, Ok(false));
     }
 
     #[tokio::test]

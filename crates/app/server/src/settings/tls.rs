@@ -70,13 +70,24 @@ impl Settings {
                 .map(|files| Identity::load(files, protocols))
                 .transpose()
         };
-        Ok(Identities {
-            client: load(client.clone(), HTTP_2).context(CLIENT_FILES)?,
-            native: load(client.clone(), &[]).context(CLIENT_FILES)?,
-            http: client
+        let load_for_clients = |protocols: &[&str]| match client.clone() {
+            Some(files) if !self.client_certificate_required => {
+                Identity::load_with_optional_certificates(files, protocols).map(Some)
+            }
+            files => load(files, protocols),
+        };
+        let http = if self.client_certificate_required {
+            client
+                .clone()
                 .map(Identity::load_allowing_anonymous)
                 .transpose()
-                .context(CLIENT_FILES)?,
+        } else {
+            load_for_clients(&[])
+        };
+        Ok(Identities {
+            client: load_for_clients(HTTP_2).context(CLIENT_FILES)?,
+            native: load_for_clients(&[]).context(CLIENT_FILES)?,
+            http: http.context(CLIENT_FILES)?,
             internode: load(internode, HTTP_2)
                 .context("cannot load the files in the internode_tls_* settings")?,
         })

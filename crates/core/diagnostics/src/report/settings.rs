@@ -5,16 +5,20 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The settings, besides the live ones, that should be equal on all nodes. Addresses, paths and sizes may differ.
-const UNIFORM: [&str; 12] = [
+const UNIFORM: [&str; 16] = [
     "audit_on_full",
     "audit_tables",
     "authentication",
+    "certificate_logins",
     "commit_log_sync",
     "default_consistency",
     "gossip_interval_ms",
     "hint_window_ms",
     "hinted_handoff",
     "history_sample_rate",
+    "jwt_audience",
+    "jwt_claim",
+    "jwt_issuer",
     "monitor_role",
     "timestamp_ahead_max_ms",
     "user_functions",

@@ -244,6 +244,7 @@ async fn event_closes_the_connection_of_a_dropped_role() {
     let dropped = Login {
         role: "dropped".into(),
         created: Epoch(1),
+        credential: None,
     };
     for (login, expected) in [(None, Some(EVENT)), (Some(dropped), None)] {
         let server = Server::new(None);

@@ -344,6 +344,7 @@ fn key_is_shown_only_with_select_and_unmask() {
             let login = Login {
                 role: "viewer".into(),
                 created: Epoch(created),
+                credential: None,
             };
             for hides_all in [false, true] {
                 let query = ReportQuery {

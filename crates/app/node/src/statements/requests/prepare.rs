@@ -200,8 +200,7 @@ impl<W: World> StatementPlanner<W> {
                 "a table was altered during the request; retry".to_owned(),
             ));
         }
-        self.access
-            .authorize_login(metadata, options.login.as_ref(), &prepared)?;
+        self.access.authorize_login(metadata, options, &prepared)?;
         Ok(Arc::new(CachedStatement {
             prepared,
             text: cached.text.clone(),
