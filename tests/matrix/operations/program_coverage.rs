@@ -15,11 +15,12 @@ const READ_ONLY: &str = "admin status, admin doctor, admin events, admin top, ad
 
 /// The flags that only decide whether a tool can connect to the cluster. The address and the login of every procedure
 /// are in its environment.
-const CONNECTION: [&str; 8] = [
+const CONNECTION: [&str; 9] = [
     "--help",
     "--host",
     "--username",
     "--password",
+    "--token-file",
     "--tls-ca",
     "--tls-server-name",
     "--tls-certificate",

@@ -221,8 +221,16 @@ const EQUIVALENTS: &[(&str, &str)] = &[
         "changes to roles and permissions take effect without invalidating a cache",
     ),
     (
-        "cidrfilteringstats dropcidrgroup getcidrgroupsofip listcidrgroups reloadcidrgroupscache updatecidrgroup invalidatecidrpermissionscache invalidatenetworkpermissionscache",
-        "roles cannot be restricted by network; use a firewall or client certificates",
+        "dropcidrgroup getcidrgroupsofip listcidrgroups updatecidrgroup",
+        "use CREATE, ALTER and DROP CIDR GROUP; system_auth.cidr_groups lists the groups",
+    ),
+    (
+        "reloadcidrgroupscache invalidatecidrpermissionscache invalidatenetworkpermissionscache",
+        "changes to CIDR groups and restrictions take effect without invalidating a cache",
+    ),
+    (
+        "cidrfilteringstats",
+        "refused logins are in the node's log and in the audit log",
     ),
     (
         "enableoldprotocolversions disableoldprotocolversions",

@@ -47,6 +47,10 @@ pub struct AccessArgs {
     )]
     pub password: Option<Secret>,
 
+    /// Log in with the token (JWT) in this file instead of a password
+    #[arg(long, global = true, env = "QUORATE_TOKEN_FILE", value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
+
     /// Use TLS, and verify the server against this CA bundle (a PEM file)
     #[arg(
         long = "tls-ca",
@@ -113,6 +117,12 @@ impl AccessArgs {
         let mut access = Access::default();
         if let Some(tls) = self.tls()? {
             access = access.tls(tls);
+        }
+        if let Some(path) = self.token_file.clone() {
+            read(&path)?;
+            // The file is read for each connection, so that a long command outlives its first token.
+            let token = move || std::fs::read_to_string(&path);
+            return Ok(access.tokens(self.username.as_deref(), token)?);
         }
         let Some(name) = &self.username else {
             ensure!(
@@ -208,6 +218,7 @@ mod tests {
         let refused = |args: &[&str]| parse(args).unwrap().access().unwrap_err().to_string();
         assert!(refused(&["-p", "open sesame"]).contains("--username"));
         assert!(refused(&["--tls-key", "k.pem"]).contains("--tls-certificate"));
+        assert!(refused(&["--token-file", "/absent/token"]).contains("/absent/token"));
         let absent = refused(&["--tls-authority", "/absent/authority.pem"]);
         assert!(absent.contains("/absent/authority.pem"), "{absent}");
     }

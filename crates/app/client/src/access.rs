@@ -4,7 +4,8 @@ use crate::ClientError;
 use crate::error::of_status;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use std::fmt;
+use std::sync::Arc;
+use std::{fmt, io};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Error, Identity};
@@ -21,7 +22,54 @@ const NAME_MISMATCH: &str = "not valid for name";
 pub struct Access {
     /// The `authorization` header. It is marked as sensitive, so `Debug` never prints the password.
     authorization: Option<AsciiMetadataValue>,
+    /// Replaces `authorization` if it is set.
+    tokens: Option<TokenSource>,
     tls: Option<Tls>,
+}
+
+/// A function that returns the current token, and the role to use it for.
+#[derive(Clone)]
+struct TokenSource {
+    role: Option<String>,
+    token: Arc<dyn Fn() -> io::Result<String> + Send + Sync>,
+}
+
+impl fmt::Debug for TokenSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TokenSource").field(&self.role).finish()
+    }
+}
+
+impl TokenSource {
+    fn authorization(&self) -> Result<AsciiMetadataValue, Status> {
+        let token = (self.token)()
+            .map_err(|error| Status::unauthenticated(format!("cannot get a token: {error}")))?;
+        let value = match &self.role {
+            Some(role) => basic(role, token.trim()),
+            None => sensitive(format!("Bearer {}", token.trim())),
+        };
+        value.ok_or_else(|| Status::unauthenticated("the token contains invalid characters"))
+    }
+}
+
+fn basic(role: &str, password: &str) -> Option<AsciiMetadataValue> {
+    let encoded = STANDARD.encode(format!("{role}:{password}"));
+    sensitive(format!("Basic {encoded}"))
+}
+
+fn sensitive(header: String) -> Option<AsciiMetadataValue> {
+    let mut value = AsciiMetadataValue::try_from(header).ok()?;
+    value.set_sensitive(true);
+    Some(value)
+}
+
+fn check_role(role: &str) -> Result<(), ClientError> {
+    if role.contains(':') {
+        return Err(ClientError::InvalidArgument(
+            "a role name that contains ':' cannot be used to log in".to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 /// TLS configuration: the trusted certificate authorities and an optional client certificate.
@@ -89,19 +137,43 @@ impl Access {
     /// [`ClientError::InvalidArgument`] if the role name contains a colon, which is the separator in
     /// HTTP Basic authentication (RFC 7617).
     pub fn credentials(mut self, role: &str, password: &str) -> Result<Self, ClientError> {
-        let sendable = || {
-            let encoded = STANDARD.encode(format!("{role}:{password}"));
-            AsciiMetadataValue::try_from(format!("Basic {encoded}")).ok()
-        };
-        let value = (!role.contains(':')).then(sendable).flatten();
-        let mut value = value.ok_or_else(|| {
-            ClientError::InvalidArgument(
-                "a role name that contains ':' cannot be used to log in".to_owned(),
-            )
-        })?;
-        value.set_sensitive(true);
-        self.authorization = Some(value);
+        check_role(role)?;
+        self.authorization = basic(role, password);
+        self.tokens = None;
         Ok(self)
+    }
+
+    /// Logs in with signed tokens (JWT). `role` may be `None` if the tokens allow only one.
+    ///
+    /// `token` is called for each new connection, and must not block for long. The driver replaces a connection shortly
+    /// before its token expires, so requests keep succeeding if `token` has a newer one by then.
+    ///
+    /// ```
+    /// let access = quorate_client::Access::default()
+    ///     .tokens(Some("analyst"), || std::fs::read_to_string("token.jwt"))?;
+    /// # let _ = access;
+    /// # Ok::<(), quorate_client::ClientError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`ClientError::InvalidArgument`] if the role name contains a colon.
+    pub fn tokens(
+        mut self,
+        role: Option<&str>,
+        token: impl Fn() -> io::Result<String> + Send + Sync + 'static,
+    ) -> Result<Self, ClientError> {
+        role.map_or(Ok(()), check_role)?;
+        self.authorization = None;
+        self.tokens = Some(TokenSource {
+            role: role.map(str::to_owned),
+            token: Arc::new(token),
+        });
+        Ok(self)
+    }
+
+    /// Returns whether a new connection may get a newer token than the present ones have.
+    pub(crate) const fn renews_tokens(&self) -> bool {
+        self.tokens.is_some()
     }
 
     /// Enables TLS.
@@ -161,10 +233,12 @@ impl Access {
 
 impl Interceptor for Access {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(value) = &self.authorization {
-            request
-                .metadata_mut()
-                .insert("authorization", value.clone());
+        let authorization = match &self.tokens {
+            Some(tokens) => Some(tokens.authorization()?),
+            None => self.authorization.clone(),
+        };
+        if let Some(value) = authorization {
+            request.metadata_mut().insert("authorization", value);
         }
         Ok(request)
     }
@@ -186,6 +260,22 @@ mod tests {
             !shown.contains("sesame") && !shown.contains("YW5u"),
             "{shown}"
         );
+    }
+
+    #[test]
+    fn each_call_gets_the_current_token() {
+        let count = std::sync::atomic::AtomicU8::new(0);
+        let next = move || {
+            let number = count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            Ok(format!("a.b.{number}\n"))
+        };
+        let mut access = Access::default().tokens(None, next).unwrap();
+        for expected in ["Bearer a.b.0", "Bearer a.b.1"] {
+            let request = access.call(Request::new(())).unwrap();
+            let sent = request.metadata().get("authorization").unwrap();
+            assert_eq!(sent.to_str().unwrap(), expected);
+            assert!(!format!("{access:?} {request:?}").contains("a.b."));
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ use http_body::{Body as _, Frame};
 use prost::Message;
 use proto::session_request::Request;
 use proto::session_response::Response;
-use quorate_proto::{HOST_ID_HEADER, SESSION_PATH, compression};
+use quorate_proto::{HOST_ID_HEADER, LOGIN_TIME_LEFT_HEADER, SESSION_PATH, compression};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, RequestError};
 use std::future::poll_fn;
@@ -30,6 +30,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::yield_now;
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::{self, HeaderValue};
@@ -40,6 +41,10 @@ use uuid::Uuid;
 const PROBE_ID: u64 = 0;
 /// Queued requests are written together until they reach this size.
 const WRITE_BYTES: usize = 64 << 10;
+/// A connection takes no requests in the last quarter of its token's time, or in this much of it if that is less.
+const RENEWAL_MARGIN_MAX: Duration = Duration::from_secs(30);
+/// With less time left, the source has no newer token, and further connections would be in vain.
+const RENEWAL_TIME_LEFT_MIN: Duration = Duration::from_millis(500);
 
 /// The reason that a call failed.
 #[derive(Debug)]
@@ -60,6 +65,8 @@ pub(crate) struct Connection {
     shared: Arc<Shared>,
     /// The node's flag, which any response clears.
     is_silent: Arc<AtomicBool>,
+    /// The time from which new requests need a connection with a newer token.
+    retires_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -124,6 +131,21 @@ pub(crate) struct OpenedSession {
     shared: Arc<Shared>,
     responses: Body,
     tasks: TaskGroup,
+    retires_at: Option<Instant>,
+}
+
+/// Returns the time at which to replace a session whose response has these headers.
+fn retirement(headers: &http::HeaderMap) -> Option<Instant> {
+    let millis = headers.get(LOGIN_TIME_LEFT_HEADER)?.to_str().ok()?;
+    let left = Duration::from_millis(millis.parse().ok()?);
+    if left < RENEWAL_TIME_LEFT_MIN {
+        return None;
+    }
+    Instant::now().checked_add(left.saturating_sub(RENEWAL_MARGIN_MAX.min(left / 4)))
+}
+
+fn is_retired(retires_at: Option<Instant>) -> bool {
+    retires_at.is_some_and(|at| Instant::now() >= at)
 }
 
 impl OpenedSession {
@@ -183,8 +205,14 @@ impl OpenedSession {
                     .host_id,
             ),
         };
+        let retires_at = if connector.settings.access.renews_tokens() {
+            retirement(&head.headers)
+        } else {
+            None
+        };
         Ok(Self {
             host_id,
+            retires_at,
             queue,
             shared,
             responses,
@@ -204,6 +232,7 @@ impl OpenedSession {
             shared,
             responses,
             tasks,
+            retires_at,
             ..
         } = self;
         let connection = Connection {
@@ -211,6 +240,7 @@ impl OpenedSession {
             slots: Arc::new(Semaphore::new(in_flight_max)),
             shared: Arc::clone(&shared),
             is_silent: Arc::clone(&is_silent),
+            retires_at,
         };
         tasks.spawn(Box::pin(async move {
             let message = deliver(responses, &shared, &is_silent)
@@ -222,7 +252,10 @@ impl OpenedSession {
             for call in pending.calls.into_iter().flatten() {
                 let _ = call.reply.send(Err(message.clone()));
             }
-            on_break();
+            // The end of a retired connection says nothing about its node.
+            if !is_retired(retires_at) {
+                on_break();
+            }
         }));
         connection
     }
@@ -231,7 +264,9 @@ impl OpenedSession {
 impl Connection {
     /// Returns whether the connection accepts requests.
     pub(crate) fn is_open(&self) -> bool {
-        !self.shared.is_broken.load(Ordering::Acquire) && !self.queue.is_closed()
+        !self.shared.is_broken.load(Ordering::Acquire)
+            && !self.queue.is_closed()
+            && !is_retired(self.retires_at)
     }
 
     /// Sends a request of about `bytes` bytes, and waits for its answer.

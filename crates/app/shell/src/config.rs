@@ -192,6 +192,10 @@ impl SavedConnection {
                 .collect();
         }
         let access = &mut args.access;
+        if is_open("token_file") && (self.password.is_some() || self.password_file.is_some()) {
+            // A token in the environment would replace the saved password, and may be meant for another cluster.
+            access.token_file = None;
+        }
         if is_open("username") && self.username.is_some() {
             if is_open("password") && access.username.is_some() && access.username != self.username
             {

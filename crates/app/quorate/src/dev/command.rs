@@ -60,7 +60,8 @@ pub(super) fn set_environment(
     if !settings.authentication {
         command
             .env_remove("QUORATE_USERNAME")
-            .env_remove("QUORATE_PASSWORD");
+            .env_remove("QUORATE_PASSWORD")
+            .env_remove("QUORATE_TOKEN_FILE");
     } else if std::env::var_os("QUORATE_USERNAME").is_none()
         && let Some(superuser) = settings.superuser()
     {
