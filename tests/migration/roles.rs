@@ -2,7 +2,7 @@
 
 use crate::support::{Importer, execute, rows, same_rows, with_clusters};
 use quorate_harness::{SUPERUSER, SUPERUSER_PASSWORD};
-use quorate_tests::{Cluster, Direct, Setup, proto};
+use quorate_tests::{Cluster, Direct, Setup, fails_with, proto};
 
 /// `O'Neil` is a member of `readers` both directly and through `Editors`.
 const SOURCE: &str = "
@@ -111,5 +111,46 @@ fn roles_keep_passwords_and_grants_and_unrelated_roles_stay_unchanged() -> anyho
         node.execute("SELECT * FROM ks.t", Vec::new(), proto::Consistency::Quorum)
             .await?;
         Ok(())
+    })
+}
+
+#[test]
+fn identities_and_restrictions_are_copied() -> anyhow::Result<()> {
+    const RESTRICTED: &str = "
+CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
+CREATE CIDR GROUP office WITH CIDRS {'127.66.2.0/24', '2001:db8::/32'};
+CREATE CIDR GROUP guests WITH CIDRS {'127.66.2.128/25'};
+CREATE ROLE clerk WITH LOGIN = true AND PASSWORD = 'open sesame'
+    AND ACCESS FROM CIDRS {'office'} AND ACCESS TO DATACENTERS {'dc1'};
+ADD IDENTITY 'spiffe://example/clerk' TO ROLE 'clerk'";
+    let setup = || Setup::nodes(1).secured();
+    with_clusters(setup(), setup(), async |source, target| {
+        execute(source, RESTRICTED).await?;
+        let superuser =
+            importer(source, target, SUPERUSER, SUPERUSER_PASSWORD)?.with(&["--roles", "--json"]);
+        superuser
+            .run(&["--schema-only"], 0)
+            .await?
+            .mentions(&["certificate_logins"])?;
+        for (table, count) in [
+            ("cidr_groups", 2),
+            ("cidr_permissions", 1),
+            ("network_permissions", 1),
+            ("identity_to_role", 1),
+        ] {
+            let cql = format!("SELECT * FROM system_auth.{table}");
+            assert_eq!(same_rows(source, target, &cql).await?, count);
+        }
+        let again = superuser.run(&["--check"], 0).await?;
+        assert_eq!(again.json("/check/role_statements")?, 0);
+
+        let login = target
+            .security()?
+            .access()?
+            .credentials("clerk", "open sesame")?;
+        let node = Direct::new(&target.client_address(1)?, login)?;
+        let cql = "SELECT rack FROM system.local";
+        let result = node.execute(cql, Vec::new(), proto::Consistency::One).await;
+        fails_with(result, "You do not have access from this IP")
     })
 }

@@ -6,7 +6,7 @@ use crate::args::SchemaArgs;
 use crate::context::Context;
 use anyhow::{Context as _, bail, ensure};
 use quorate_cassandra::{ErrorKind, Session};
-use quorate_client::{Client, ClientError, Query, RequestError, RequestOptions};
+use quorate_client::{Access, Client, ClientError, Query, RequestError, RequestOptions};
 use quorate_cluster::is_system_keyspace;
 use quorate_cql::quote_identifier;
 use quorate_import_rules::schema::{
@@ -19,12 +19,12 @@ pub(crate) use system_tables::list_permissions;
 /// Reads and translates the source's schema, and changes nothing. Without a target, the plan is for a backup.
 pub(crate) async fn read(
     source: &Session,
-    target: Option<&Client>,
+    target: Option<(&Client, &Access)>,
     args: &SchemaArgs,
 ) -> anyhow::Result<ImportPlan> {
     let catalogs = read_source(source, args).await?;
     let destination = match target {
-        Some(client) => read_target(client, &catalogs)
+        Some((client, _)) => read_target(client, &catalogs)
             .await
             .context("cannot read the schema of the target")?,
         None => backup_target(source, args),
@@ -50,12 +50,12 @@ pub(crate) async fn read(
             .await
             .context("cannot read the roles of the source")?;
         let existing = match target {
-            Some(client) => system_tables::target_roles(client)
+            Some((client, access)) => system_tables::target_roles(client, access)
                 .await
                 .context("cannot read the roles of the target (--roles needs a superuser)")?,
             None => AuthCatalog::default(),
         };
-        schema.add_roles(&wanted, &existing, args.role_options());
+        schema.add_roles(&wanted, &existing, args.role_options(), &args.replication());
     }
     Ok(schema)
 }

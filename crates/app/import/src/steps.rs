@@ -67,7 +67,7 @@ async fn run_mode(
         Destination::Cluster(client, access) => Some((client, &**access)),
         Destination::Backup(_) => None,
     };
-    let mut schema = schema::read(&source, target.map(|(client, _)| client), &args.schema).await?;
+    let mut schema = schema::read(&source, target, &args.schema).await?;
     let loads_rows = !args.mode.verify || args.mode.fix;
     if loads_rows && let Some((client, _)) = target {
         schema::block_transactional_tables(&mut schema, client);

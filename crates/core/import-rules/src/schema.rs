@@ -14,6 +14,7 @@ mod description;
 mod existing;
 mod feeds;
 mod findings;
+mod logins;
 mod model;
 mod planner;
 mod replication;
@@ -26,6 +27,7 @@ mod tests;
 
 pub use catalog::{Catalog, Row, TableShape};
 pub use findings::{Finding, Findings};
+pub use logins::LoginCatalog;
 pub use planner::{Target, plan};
 pub use replication::Replication;
 pub use role_options::{Grants, RestrictedRoles, RoleOptions};
@@ -92,7 +94,7 @@ pub struct ImportPlan {
     pub view_steps: Vec<Step>,
     /// The steps that enable change feeds, which must follow the copy.
     pub feed_steps: Vec<Step>,
-    /// The steps for roles, memberships and permissions.
+    /// The steps for roles, memberships, permissions, CIDR groups and identities.
     pub role_steps: Vec<Step>,
     /// The names of the tables that the target lacks.
     pub missing_tables: Vec<String>,

@@ -27,7 +27,7 @@ pub(crate) struct SchemaArgs {
     /// grants that are `stored` in the source.
     #[arg(long, requires = "roles", value_name = "full|stored")]
     grants: Option<Grants>,
-    /// How to import roles that the source restricts to datacenters or CIDR groups: with `no-login`, or `unrestricted`.
+    /// Import roles without their restrictions to datacenters or CIDR groups: with `no-login`, or `unrestricted`.
     #[arg(long, requires = "roles", value_name = "no-login|unrestricted")]
     restricted_roles: Option<RestrictedRoles>,
     /// The replication of new keyspaces: a factor for every datacenter, or a CQL map. The default is the source's.

@@ -1,10 +1,13 @@
 //! Reads `system_schema` and `system_auth` from the source and the target.
 
+use anyhow::Context as _;
 use futures_util::TryStreamExt;
 use quorate_cassandra::{Error, ErrorKind, Page, Session};
-use quorate_client::{Client, ConsistencyLevel, Query};
+use quorate_client::proto::admin_client::AdminClient;
+use quorate_client::{Access, Client, ConsistencyLevel, Query, proto};
+use quorate_cluster::Level;
 use quorate_cql::quote_string;
-use quorate_import_rules::schema::{AuthCatalog, Catalog, Row};
+use quorate_import_rules::schema::{AuthCatalog, Catalog, LoginCatalog, Row};
 
 /// Reads tables of `system_schema` for a keyspace, or for one of its tables.
 pub(super) async fn source_catalog(
@@ -44,23 +47,20 @@ pub(super) async fn source_roles(source: &Session) -> Result<AuthCatalog, Error>
         Some(role) => format!("LIST ALL PERMISSIONS OF {}", quote_string(role)),
         None => "LIST ALL PERMISSIONS".to_owned(),
     };
-    let mut catalog = AuthCatalog {
+    let mut restrictions = optional(read(keyspace, "network_permissions").await)?;
+    restrictions.extend(optional(read(keyspace, "cidr_permissions").await)?);
+    Ok(AuthCatalog {
         roles: read(keyspace, "roles").await?,
         // ScyllaDB creates this table only for an authorizer that uses it.
         permissions: optional(read(keyspace, "role_permissions").await)?,
         allows_all: list_permissions(source, &list).await?.is_none(),
-        unsupported: Vec::new(),
-    };
-    for table in [
-        "network_permissions",
-        "cidr_permissions",
-        "identity_to_role",
-    ] {
-        catalog
-            .unsupported
-            .extend(optional(read(keyspace, table).await)?);
-    }
-    Ok(catalog)
+        logins: LoginCatalog {
+            restrictions,
+            cidr_groups: optional(read(keyspace, "cidr_groups").await)?,
+            identities: optional(read(keyspace, "identity_to_role").await)?,
+            lacks_format_level: false,
+        },
+    })
 }
 
 /// Executes LIST PERMISSIONS. Returns `None` if the source checks no permissions.
@@ -115,12 +115,39 @@ pub(super) async fn target_catalog(client: &Client, keyspace: &str) -> anyhow::R
     Ok(catalog)
 }
 
-pub(super) async fn target_roles(client: &Client) -> anyhow::Result<AuthCatalog> {
+pub(super) async fn target_roles(client: &Client, access: &Access) -> anyhow::Result<AuthCatalog> {
     Ok(AuthCatalog {
-        roles: target_rows(client, "SELECT JSON * FROM system_auth.roles").await?,
-        permissions: target_rows(client, "SELECT JSON * FROM system_auth.role_permissions").await?,
-        ..AuthCatalog::default()
+        roles: target_auth_rows(client, "roles").await?,
+        permissions: target_auth_rows(client, "role_permissions").await?,
+        logins: target_logins(client, access).await?,
+        allows_all: false,
     })
+}
+
+async fn target_logins(client: &Client, access: &Access) -> anyhow::Result<LoginCatalog> {
+    let channel = client.channel().context("no node is connected")?;
+    let response = AdminClient::with_interceptor(channel, access.clone())
+        .status(proto::StatusRequest::default())
+        .await
+        .map_err(|status| anyhow::Error::msg(access.reason_of(&status)))?;
+    if response.into_inner().level < u32::from(Level::LOGIN_RULES.0) {
+        return Ok(LoginCatalog {
+            lacks_format_level: true,
+            ..LoginCatalog::default()
+        });
+    }
+    let mut restrictions = target_auth_rows(client, "network_permissions").await?;
+    restrictions.extend(target_auth_rows(client, "cidr_permissions").await?);
+    Ok(LoginCatalog {
+        restrictions,
+        cidr_groups: target_auth_rows(client, "cidr_groups").await?,
+        identities: target_auth_rows(client, "identity_to_role").await?,
+        lacks_format_level: false,
+    })
+}
+
+async fn target_auth_rows(client: &Client, table: &str) -> anyhow::Result<Vec<Row>> {
+    target_rows(client, &format!("SELECT JSON * FROM system_auth.{table}")).await
 }
 
 async fn target_rows(client: &Client, cql: &str) -> anyhow::Result<Vec<Row>> {

@@ -1,11 +1,11 @@
-//! Finds the roles that would have less or more access in the target than in the source.
+//! Finds the roles that would lose their access because the source checks no permissions.
 //!
-//! Neither a locked-out application nor a lifted restriction is a safe default, so each is a blocker until the operator
-//! has chosen.
+//! Neither a locked-out application nor full access is a safe default, so each is a blocker until the operator has
+//! chosen.
 
-use super::role_options::{Grants, RestrictedRoles};
+use super::role_options::Grants;
 use super::{AuthCatalog, ImportPlan, Row};
-use quorate_cluster::{Metadata, Role};
+use quorate_cluster::Metadata;
 use quorate_cql::{quote_identifier, quote_string};
 
 /// The permissions of [`Grants::Full`]. AUTHORIZE is missing, because such a source has no GRANT.
@@ -21,25 +21,6 @@ const ON_DATA: [&str; 7] = [
 const ON_FUNCTIONS: [&str; 4] = ["CREATE", "ALTER", "DROP", "EXECUTE"];
 
 impl AuthCatalog {
-    /// Describes the network restrictions of a role, if it has any.
-    fn restrictions(&self, role: &str) -> Option<String> {
-        let mut restrictions = Vec::new();
-        for row in &self.unsupported {
-            // `network_permissions` names the role as a resource.
-            let name = row.text("role");
-            if name != role && name.strip_prefix("roles/") != Some(role) {
-                continue;
-            }
-            for (column, kind) in [("dcs", "datacenters"), ("cidr_groups", "CIDR groups")] {
-                let allowed = row.texts(column).join(", ");
-                if !allowed.is_empty() {
-                    restrictions.push(format!("{kind} ({allowed})"));
-                }
-            }
-        }
-        (!restrictions.is_empty()).then(|| restrictions.join(" and "))
-    }
-
     /// Returns whether a role has a direct grant on any data of a keyspace.
     fn has_grant_in(&self, role: &str, keyspace: &str) -> bool {
         self.permissions.iter().any(|row| {
@@ -85,41 +66,5 @@ impl ImportPlan {
             }
         }
         rows
-    }
-
-    /// Reports the network restrictions of a login role, and returns whether it may log in to the target.
-    pub(super) fn review_restrictions(
-        &mut self,
-        role: &Role,
-        source: &AuthCatalog,
-        choice: Option<RestrictedRoles>,
-    ) -> bool {
-        let Some(restrictions) = source.restrictions(&role.name) else {
-            return true;
-        };
-        let object = format!("role {}", role.name);
-        let problem = format!("its restriction to {restrictions} is not supported");
-        // For an existing role, the operator has already chosen.
-        let existing = self
-            .metadata
-            .roles
-            .get(&role.name)
-            .map(|role| role.can_login);
-        let Some(can_login) =
-            existing.or(choice.map(|choice| choice == RestrictedRoles::Unrestricted))
-        else {
-            self.findings.block(&object, format!(
-                "{problem}. Use --restricted-roles no-login, or --restricted-roles unrestricted to let it log in from anywhere"
-            ));
-            return false;
-        };
-        let result = if can_login {
-            "it can log in from anywhere"
-        } else {
-            "it cannot log in until ALTER ROLE sets LOGIN = true"
-        };
-        self.findings
-            .approximate(&object, format!("{problem}; {result}"));
-        can_login
     }
 }

@@ -1,12 +1,12 @@
 //! Executes statements on metadata in memory, with the code that a node uses.
 
-use quorate_cluster::{Change, Level, Metadata, Node, NodeState};
+use quorate_cluster::{Change, Level, Metadata, Node, NodeState, Transformation};
 use quorate_query::{Plan, prepare};
 use quorate_types::{Endpoint, HostId, Token};
 use uuid::Uuid;
 
-/// The lowest format level that has everything an import can create. An import into a backup repository writes its
-/// catalog at this level, and a cluster below it cannot restore that backup.
+/// The lowest format level that has everything an import can create, except login rules. An import into a backup
+/// repository writes its catalog at this level, and a cluster below it cannot restore that backup.
 const IMPORT_LEVEL: Level = Level(5);
 
 /// Returns metadata without nodes or schema.
@@ -48,6 +48,10 @@ pub(super) fn execute(metadata: &mut Metadata, cql: &str, id: Uuid) -> Result<bo
         Plan::Roles(plan) => plan.transformation(None),
         _ => return Err(format!("{} is not a definition", prepared.kind)),
     };
+    if matches!(transformation, Transformation::Login(_)) {
+        // Only an import that has login rules needs their level.
+        metadata.level = metadata.level.max(Level::LOGIN_RULES);
+    }
     let (next, change) = metadata
         .apply(&transformation)
         .map_err(|error| error.to_string())?;

@@ -7,7 +7,7 @@ use std::str::FromStr;
 pub struct RoleOptions {
     /// The choice for a source that checks no permissions.
     pub grants: Option<Grants>,
-    /// The choice for roles with network restrictions.
+    /// The choice for roles with network restrictions. Without one, the restrictions are copied.
     pub restricted: Option<RestrictedRoles>,
 }
 
@@ -32,7 +32,7 @@ impl FromStr for Grants {
     }
 }
 
-/// The treatment of roles that are restricted to datacenters or CIDR groups.
+/// The treatment of roles that are restricted to datacenters or CIDR groups, in place of a copy of the restriction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestrictedRoles {
     /// They are created with `LOGIN = false`.

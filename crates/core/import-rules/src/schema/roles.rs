@@ -3,7 +3,8 @@
 //! An import never alters or revokes anything. It adds missing grants to roles from an earlier import, so that
 //! an interrupted run can be completed, but grants nothing to or on an unrelated role of the same name.
 
-use super::{ImportPlan, RoleOptions, Row, Step, ddl, model};
+use super::logins::{LoginCatalog, LoginPlanner, access_clauses};
+use super::{ImportPlan, Replication, RoleOptions, Row, Step, ddl, model};
 use quorate_cluster::{Metadata, Resource, Role, SaltedHash};
 use quorate_cql::{quote_identifier, quote_string};
 use quorate_types::Permission;
@@ -19,14 +20,14 @@ pub struct AuthCatalog {
     pub roles: Vec<Row>,
     /// The rows of `role_permissions`.
     pub permissions: Vec<Row>,
-    /// The rows of `network_permissions`, `cidr_permissions` and `identity_to_role`.
-    pub unsupported: Vec<Row>,
+    /// The identities, CIDR groups and restrictions.
+    pub logins: LoginCatalog,
     /// Whether the cluster checks no permissions, as with `AllowAllAuthorizer`.
     pub allows_all: bool,
 }
 
 impl AuthCatalog {
-    /// Returns metadata that has the roles and their memberships.
+    /// Returns metadata that has the roles, with their memberships and restrictions.
     fn metadata(&self) -> Metadata {
         let mut metadata = model::empty();
         for row in &self.roles {
@@ -40,6 +41,7 @@ impl AuthCatalog {
                     .map(str::to_owned)
                     .collect(),
                 salted_hash: SaltedHash::new(row.text("salted_hash")),
+                login_rules: self.logins.rules_of(row.text("role")),
                 ..Role::default()
             };
             metadata.roles.insert(role.name.clone(), Arc::new(role));
@@ -92,25 +94,39 @@ fn is_copy(source: &Role, target: &Role, extended: &BTreeSet<String>) -> bool {
 }
 
 impl ImportPlan {
-    /// Adds the steps that create the source's roles, memberships and permissions.
-    pub fn add_roles(&mut self, source: &AuthCatalog, target: &AuthCatalog, options: RoleOptions) {
+    /// Adds the steps that create the source's roles, with their memberships, permissions and login rules.
+    /// `replication` has the new names of datacenters.
+    pub fn add_roles(
+        &mut self,
+        source: &AuthCatalog,
+        target: &AuthCatalog,
+        options: RoleOptions,
+        replication: &Replication,
+    ) {
         let mut source = source.clone();
         let mut wanted = source.metadata();
         self.metadata.roles = target.metadata().roles;
+        self.metadata.logins = target.logins.directory();
         if source.allows_all {
             source
                 .permissions
                 .extend(self.implicit_grants(&wanted, target, options.grants));
         }
-        for role in wanted.roles.values_mut().filter(|role| role.can_login) {
-            Arc::make_mut(role).can_login =
-                self.review_restrictions(role, &source, options.restricted);
+        let mut logins = LoginPlanner::new(
+            &source.logins,
+            &target.logins,
+            options.restricted,
+            replication,
+        );
+        logins.add_groups(self);
+        for role in wanted.roles.values_mut() {
+            logins.review_restrictions(self, Arc::make_mut(role));
         }
         let extended = extended_roles(&source, target);
         let mut imported = BTreeSet::new();
         for (name, role) in &wanted.roles {
             match self.metadata.roles.get(name) {
-                None => self.add_role(role),
+                None => self.add_role(role, logins.has_identity(name)),
                 Some(existing) if is_copy(role, existing, &extended) => {}
                 Some(_) => {
                     self.note(
@@ -124,23 +140,15 @@ impl ImportPlan {
         }
         self.add_memberships(&wanted, &target.memberships(), &imported);
         self.add_permissions(&source, &target.grants(), &imported);
-        for row in &source.unsupported {
-            let role = row.text("role");
-            if let Some(identity) = row.value("identity").as_str() {
-                self.note(
-                    role,
-                    &format!("the certificate identity {identity} is not imported"),
-                );
-            }
-        }
+        logins.add_identities(self, &imported);
     }
 
-    fn note(&mut self, role: &str, message: &str) {
+    pub(super) fn note(&mut self, role: &str, message: &str) {
         self.findings.approximate(&format!("role {role}"), message);
     }
 
     /// Adds a step if the model accepts it. `object` describes it without a password hash.
-    fn add_role_step(&mut self, object: String, cql: String) {
+    pub(super) fn add_role_step(&mut self, object: String, cql: String) {
         match model::execute(&mut self.metadata, &cql, Uuid::nil()) {
             Ok(_) => self.role_steps.push(Step { object, cql }),
             Err(reason) => self
@@ -149,7 +157,7 @@ impl ImportPlan {
         }
     }
 
-    fn add_role(&mut self, role: &Role) {
+    fn add_role(&mut self, role: &Role, has_identity: bool) {
         let Role {
             name,
             can_login,
@@ -160,15 +168,16 @@ impl ImportPlan {
             .salted_hash
             .as_ref()
             .map(|hash| format!(" AND HASHED PASSWORD = {}", quote_string(hash.expose())));
-        if *can_login && password.is_none() {
+        if *can_login && password.is_none() && !has_identity {
             self.note(name, "the source has no password hash that Quorate accepts; set a password with ALTER ROLE");
         } else if *can_login && *is_superuser && name == "cassandra" {
             self.note(name, "Cassandra's default superuser is imported with its password; drop it if that is still the default");
         }
         let cql = format!(
-            "CREATE ROLE IF NOT EXISTS {} WITH LOGIN = {can_login} AND SUPERUSER = {is_superuser}{}",
+            "CREATE ROLE IF NOT EXISTS {} WITH LOGIN = {can_login} AND SUPERUSER = {is_superuser}{}{}",
             quote_string(name),
-            password.unwrap_or_default()
+            password.unwrap_or_default(),
+            access_clauses(&role.login_rules)
         );
         self.add_role_step(format!("role {name}"), cql);
     }

@@ -1,7 +1,7 @@
 //! Tests with catalogs that a Quorate node cannot produce as a source.
 
 use super::*;
-use quorate_cluster::Resource;
+use quorate_cluster::{Level, Resource};
 use quorate_types::Permission;
 
 fn row(json: &str) -> Row {
@@ -287,17 +287,25 @@ fn role_details_that_are_not_imported_are_reported() {
             row(r#"{"role": "app", "resource": "mbean", "permissions": ["SELECT"]}"#),
         ],
         allows_all: false,
-        unsupported: vec![
-            row(r#"{"role": "app", "dcs": ["east"]}"#),
-            row(r#"{"role": "app", "dcs": []}"#),
-        ],
+        logins: LoginCatalog {
+            restrictions: vec![
+                row(r#"{"role": "app", "dcs": ["east"]}"#),
+                row(r#"{"role": "app", "dcs": []}"#),
+            ],
+            ..LoginCatalog::default()
+        },
     };
     let mut plan = planned(with_table(REGULAR, &[VALUE]));
     let options = RoleOptions {
         restricted: Some(RestrictedRoles::Unrestricted),
         grants: None,
     };
-    plan.add_roles(&source, &AuthCatalog::default(), options);
+    plan.add_roles(
+        &source,
+        &AuthCatalog::default(),
+        options,
+        &Replication::default(),
+    );
     assert_findings(
         &plan.findings.approximations,
         &[
@@ -314,4 +322,116 @@ fn role_details_that_are_not_imported_are_reported() {
         Ok(())
     );
     assert!(!format!("{plan:?}").contains("secret"));
+}
+
+/// Returns a source with the roles `app`, which is restricted to `east` and `west`, and `clerk`, which is restricted to
+/// the CIDR group `office` and has an identity.
+fn restricted_roles() -> AuthCatalog {
+    let hash = format!("$2a$10${}", "a".repeat(53));
+    AuthCatalog {
+        roles: vec![
+            row(&format!(
+                r#"{{"role": "app", "can_login": true, "salted_hash": "{hash}"}}"#
+            )),
+            row(r#"{"role": "clerk", "can_login": true}"#),
+        ],
+        logins: LoginCatalog {
+            restrictions: vec![
+                row(r#"{"role": "roles/app", "dcs": ["east", "west"]}"#),
+                row(r#"{"role": "clerk", "cidr_groups": ["office"]}"#),
+            ],
+            cidr_groups: vec![
+                row(
+                    r#"{"cidr_group": "office", "cidrs": [["10.0.0.0", 8], ["2001:db8:0:0:0:0:0:0", 32]]}"#,
+                ),
+                row(r#"{"cidr_group": "guests", "cidrs": [["10.9.0.0", 16]]}"#),
+            ],
+            identities: vec![row(r#"{"identity": "spiffe://a/clerk", "role": "clerk"}"#)],
+            lacks_format_level: false,
+        },
+        ..AuthCatalog::default()
+    }
+}
+
+fn planned_roles(source: &AuthCatalog, target: &AuthCatalog, east: &str) -> ImportPlan {
+    let replication = Replication {
+        replacement: None,
+        renames: [("east".to_owned(), east.to_owned())].into(),
+    };
+    let mut plan = planned(with_table(REGULAR, &[VALUE]));
+    plan.add_roles(source, target, RoleOptions::default(), &replication);
+    plan
+}
+
+#[test]
+fn identities_groups_and_restrictions_are_copied() {
+    let source = restricted_roles();
+    let plan = planned_roles(&source, &AuthCatalog::default(), "dc1");
+    assert_findings(&plan.findings.blockers, &[]);
+    assert_findings(
+        &plan.findings.approximations,
+        &[
+            "role app: the target has no datacenter west",
+            "certificate_logins",
+        ],
+    );
+    let roles = &plan.metadata.roles;
+    assert!(roles["app"].login_rules.datacenters.iter().eq(["dc1"]));
+    assert!(roles["clerk"].login_rules.cidr_groups.iter().eq(["office"]));
+    // No role names `guests`, but that group takes its addresses out of `office`.
+    assert_eq!(plan.metadata.logins, source.logins.directory());
+    assert_eq!(plan.metadata.level, Level::LOGIN_RULES);
+}
+
+#[test]
+fn import_without_login_rules_keeps_the_lower_format_level() {
+    let source = AuthCatalog {
+        logins: LoginCatalog::default(),
+        ..restricted_roles()
+    };
+    let plan = planned_roles(&source, &AuthCatalog::default(), "dc1");
+    assert_eq!(plan.role_steps.len(), 2);
+    assert!(plan.metadata.level < Level::LOGIN_RULES);
+}
+
+#[test]
+fn restriction_that_cannot_be_copied_is_a_blocker() {
+    let source = restricted_roles();
+    let mut target = AuthCatalog::default();
+    let plan = planned_roles(&source, &target, "dc9");
+    assert_findings(&plan.findings.blockers, &["--rename-datacenter"]);
+
+    // Without this group, its addresses would count as those of `office`.
+    let other = row(r#"{"cidr_group": "guests", "cidrs": [["192.0.2.0", 24]]}"#);
+    target.logins.cidr_groups.push(other);
+    let plan = planned_roles(&source, &target, "dc1");
+    assert_findings(&plan.findings.blockers, &["role clerk"]);
+
+    target.logins = LoginCatalog {
+        lacks_format_level: true,
+        ..LoginCatalog::default()
+    };
+    let plan = planned_roles(&source, &target, "dc1");
+    assert_findings(&plan.findings.blockers, &["format level 6"; 2]);
+    assert!(!plan.metadata.logins.is_used(&plan.metadata.roles));
+}
+
+#[test]
+fn identity_is_not_given_to_an_unrelated_role_or_taken_from_one() {
+    let mut target = AuthCatalog::default();
+    target.roles.push(row(
+        r#"{"role": "clerk", "can_login": true, "is_superuser": true}"#,
+    ));
+    let plan = planned_roles(&restricted_roles(), &target, "dc1");
+    assert!(plan.metadata.logins.identities.is_empty());
+
+    target.roles = vec![row(r#"{"role": "other"}"#)];
+    let taken = row(r#"{"identity": "spiffe://a/clerk", "role": "other"}"#);
+    target.logins.identities.push(taken);
+    let plan = planned_roles(&restricted_roles(), &target, "dc1");
+    assert_eq!(plan.metadata.logins.identities["spiffe://a/clerk"], "other");
+    assert_findings(
+        &plan.findings.approximations,
+        &["west", "belongs to role other"],
+    );
 }
