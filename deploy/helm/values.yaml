@@ -64,6 +64,18 @@ tls:
   extraNames: [] # further DNS names for the certificate
   issuerRef: {} # for cert-manager; a new CA for this release if empty
 
+# Logins without a password. See docs/operate/logins.md. Nodes reload the CA and the keys when they change.
+logins:
+  certificates:
+    # A secret whose key ca.crt has the CA of the clients' certificates. Clients without a certificate
+    # can still use passwords, as the commands in a pod do.
+    authoritySecretName: ""
+  tokens:
+    keysConfigMapName: "" # a ConfigMap whose key keys.json has the provider's public keys (JWKS)
+    issuer: ""
+    audience: ""
+    claim: sub
+
 # The files of the secret RELEASE-backup, such as keys and credentials, appear in /etc/quorate/backup.
 backup:
   # As in docs/reference/backups.md. If empty, the key "repositories" of the secret is used.

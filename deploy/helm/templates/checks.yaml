@@ -14,11 +14,16 @@
   {{- fail "with more than three nodes in one rack, two replicas of a row could share a zone: leave zones.rack empty, or set zones.spread=false" -}}
 {{- end -}}
 
-{{- $reserved := "^(listen_address|advertise_address|seeds|rack|datacenter|cluster_name|data_directory|replace_same_name|repositories|console|initial_superuser.*|.*_port|(client|internode)_tls_(certificate|key|authority))$" -}}
+{{- $reserved := "^(listen_address|advertise_address|seeds|rack|datacenter|cluster_name|data_directory|replace_same_name|repositories|console|initial_superuser.*|certificate_logins|client_certificate_required|jwt_.*|.*_port|(client|internode)_tls_(certificate|key|authority))$" -}}
 {{- range $setting, $_ := .Values.settings -}}
   {{- if regexMatch $reserved $setting -}}
     {{- fail (printf "settings.%s is managed by the chart; see values.yaml" $setting) -}}
   {{- end -}}
+{{- end -}}
+
+{{- $tokens := dig "tokens" dict (.Values.logins | default dict) -}}
+{{- if and (or $tokens.keysConfigMapName $tokens.issuer $tokens.audience) (not (and $tokens.keysConfigMapName $tokens.issuer $tokens.audience)) -}}
+  {{- fail "logins.tokens needs keysConfigMapName, issuer and audience together" -}}
 {{- end -}}
 
 {{- if hasKey .Values.podLabels "app.kubernetes.io/name" -}}

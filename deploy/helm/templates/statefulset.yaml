@@ -1,5 +1,8 @@
 {{- $name := .Release.Name -}}
 {{- $domain := printf "%s.$(POD_NAMESPACE).%s" $name .Values.dnsSuffix -}}
+{{- /* After an upgrade with --reuse-values from an earlier chart, there is no value "logins". */ -}}
+{{- $clientAuthority := dig "certificates" "authoritySecretName" "" (.Values.logins | default dict) -}}
+{{- $tokens := dig "tokens" dict (.Values.logins | default dict) -}}
 {{- $seeds := list -}}
 {{- range until (int (min 3 .Values.replicas)) -}}
   {{- $seeds = append $seeds (printf "%s-%d.%s" $name . $domain) -}}
@@ -105,6 +108,17 @@ spec:
             {{- if ne .Values.clusterName "quorate" }}{{ $_ := set $settings "cluster_name" .Values.clusterName }}{{ end }}
             {{- if ne .Values.datacenter "dc1" }}{{ $_ := set $settings "datacenter" .Values.datacenter }}{{ end }}
             {{- if not .Values.console.enabled }}{{ $_ := set $settings "console" false }}{{ end }}
+            {{- if $clientAuthority }}
+            {{- $_ := set $settings "certificate_logins" true }}
+            {{- $_ := set $settings "client_certificate_required" false }}
+            {{- $_ := set $settings "client_tls_authority" "/etc/quorate/client-authority/ca.crt" }}
+            {{- end }}
+            {{- if $tokens.keysConfigMapName }}
+            {{- $_ := set $settings "jwt_keys" "/etc/quorate/token-keys/keys.json" }}
+            {{- $_ := set $settings "jwt_issuer" $tokens.issuer }}
+            {{- $_ := set $settings "jwt_audience" $tokens.audience }}
+            {{- $_ := set $settings "jwt_claim" ($tokens.claim | default "sub") }}
+            {{- end }}
             {{- range $setting, $value := $settings }}
             - {name: QUORATE_{{ upper $setting }}, value: {{ include "quorate.literal" $value }}}
             {{- end }}
@@ -133,6 +147,12 @@ spec:
             - {name: data, mountPath: /var/lib/quorate}
             - {name: tls, mountPath: /etc/quorate/tls, readOnly: true} # a subPath would not receive renewed certificates
             - {name: backup, mountPath: /etc/quorate/backup, readOnly: true}
+            {{- if $clientAuthority }}
+            - {name: client-authority, mountPath: /etc/quorate/client-authority, readOnly: true}
+            {{- end }}
+            {{- if $tokens.keysConfigMapName }}
+            - {name: token-keys, mountPath: /etc/quorate/token-keys, readOnly: true}
+            {{- end }}
             {{- if .Values.backup.claimName }}
             - {name: repository, mountPath: /var/backups/quorate}
             {{- end }}
@@ -141,6 +161,14 @@ spec:
           secret: {secretName: {{ include "quorate.backupSecret" . | quote }}, defaultMode: 288, optional: true} # mode 0440
         - name: tls
           secret: {secretName: {{ include "quorate.tlsSecret" . | quote }}, defaultMode: 288}
+        {{- with $clientAuthority }}
+        - name: client-authority # the secret may also hold the CA's key, which a node must not see
+          secret: {secretName: {{ quote . }}, defaultMode: 288, items: [{key: ca.crt, path: ca.crt}]}
+        {{- end }}
+        {{- with $tokens.keysConfigMapName }}
+        - name: token-keys
+          configMap: {name: {{ quote . }}}
+        {{- end }}
         {{- with .Values.backup.claimName }}
         - name: repository
           persistentVolumeClaim: {claimName: {{ quote . }}}

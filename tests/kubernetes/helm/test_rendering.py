@@ -64,6 +64,8 @@ class Rendering(unittest.TestCase):
             ("backup.repositories.main.bucket=b", "bucket"),
             ("monitoring.repositoryUrl=git.example.com", "repositoryUrl"),
             ("settings.seeds=a", "managed by the chart"),
+            ("settings.jwt_keys=/keys.json", "managed by the chart"),
+            ("logins.tokens.keysConfigMapName=keys,logins.tokens.issuer=a", "issuer and audience together"),
             ("console.ingress.enabled=true", "console.ingress.host"),
             ("zones.spread=true,replicas=6", "could share a zone"),
             ("join={a}", "username and password of a superuser"),
@@ -85,6 +87,25 @@ class Rendering(unittest.TestCase):
         self.assertEqual(variables["MEMORY_BYTES"], "4294967296")
         self.assertEqual(variables["AUDIT_TABLES"], "a,b")
         self.assertEqual(variables["MONITOR_ROLE"], '$$(POD_NAME)"\n')
+
+    def test_logins_mount_their_files_and_keep_passwords_working(self) -> None:
+        self.assertNotRegex(render(*only("statefulset")), "JWT|CERTIFICATE_LOGINS|client-authority|token-keys")
+        tokens = {"keysConfigMapName": "provider", "issuer": "https://id.example", "audience": "quorate"}
+        logins = {"certificates": {"authoritySecretName": "clients"}, "tokens": tokens}
+        rendered = render(f"--set-json=logins={json.dumps(logins)}", *only("statefulset"))
+        for expected in [
+            'QUORATE_CERTIFICATE_LOGINS, value: "true"',
+            'QUORATE_CLIENT_CERTIFICATE_REQUIRED, value: "false"',
+            'QUORATE_CLIENT_TLS_AUTHORITY, value: "/etc/quorate/client-authority/ca.crt"',
+            'QUORATE_JWT_KEYS, value: "/etc/quorate/token-keys/keys.json"',
+            'QUORATE_JWT_ISSUER, value: "https://id.example"',
+            'QUORATE_JWT_CLAIM, value: "sub"',
+            "mountPath: /etc/quorate/client-authority,",
+            "mountPath: /etc/quorate/token-keys,",
+            'secretName: "clients"',
+            'configMap: {name: "provider"}',
+        ]:
+            self.assertIn(expected, rendered)
 
     def test_repository_url_makes_each_runbook_a_link(self) -> None:
         alerts = (REPOSITORY / "deploy/monitoring/alerts.yaml").read_text()
