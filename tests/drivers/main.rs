@@ -13,6 +13,7 @@ mod forwarding;
 mod go;
 mod java;
 mod latte;
+mod logins;
 mod manual;
 mod native_python;
 mod node;

@@ -71,19 +71,21 @@ pub fn python(name: &str, packages: &[&str], imports: &str) -> anyhow::Result<Pa
     })
 }
 
-/// Returns a Python interpreter that has Cassandra's driver, cqlsh, their compression libraries and pytest.
+/// Returns a Python interpreter that has Cassandra's driver, cqlsh, their compression libraries, PyJWT and pytest.
 pub fn cassandra_python() -> anyhow::Result<PathBuf> {
     // The versions are pinned, so a new failure is Quorate's.
     let packages = [
         "cassandra-driver==3.30.1",
         "cqlsh==6.2.2",
+        "cryptography==48.0.0",
         "lz4==4.4.5",
+        "PyJWT==2.10.1",
         "pytest==8.4.2",
         "python-snappy==0.7.3",
     ];
     python(
         "python-native",
         &packages,
-        "cassandra.cluster, cqlshlib, lz4.block, pytest, snappy",
+        "cassandra.cluster, cqlshlib, cryptography, jwt, lz4.block, pytest, snappy",
     )
 }
