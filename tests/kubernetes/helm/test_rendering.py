@@ -74,6 +74,8 @@ class Rendering(unittest.TestCase):
             ("settings.seeds=a", "managed by the chart"),
             ("settings.encryption_key_files=a", "managed by the chart"),
             ("encryption.keys={../key}", "keys"),
+            ("settings.jwt_keys=/keys.json", "managed by the chart"),
+            ("logins.tokens.keysConfigMapName=keys,logins.tokens.issuer=a", "issuer and audience together"),
             ("console.ingress.enabled=true", "console.ingress.host"),
             ("zones.spread=true,replicas=6", "could share a zone"),
             ("join={a}", "username and password of a superuser"),
@@ -125,6 +127,25 @@ class Rendering(unittest.TestCase):
         self.assertIn('{"hostPath":{"path":"/run/a"},"name":"syslog"}', rendered)
         for destination, setting in [("stdout", 'STDOUT, value: "true"'), ("file", 'LOG, value: "audit.jsonl"')]:
             self.assertIn(f"QUORATE_AUDIT_{setting}", render(f"--set=audit.destination={destination}"))
+
+    def test_logins_mount_their_files_and_keep_passwords_working(self) -> None:
+        self.assertNotRegex(render(*only("statefulset")), "JWT|CERTIFICATE_LOGINS|client-authority|token-keys")
+        tokens = {"keysConfigMapName": "provider", "issuer": "https://id.example", "audience": "quorate"}
+        logins = {"certificates": {"authoritySecretName": "clients"}, "tokens": tokens}
+        rendered = render(f"--set-json=logins={json.dumps(logins)}", *only("statefulset"))
+        for expected in [
+            'QUORATE_CERTIFICATE_LOGINS, value: "true"',
+            'QUORATE_CLIENT_CERTIFICATE_REQUIRED, value: "false"',
+            'QUORATE_CLIENT_TLS_AUTHORITY, value: "/etc/quorate/client-authority/ca.crt"',
+            'QUORATE_JWT_KEYS, value: "/etc/quorate/token-keys/keys.json"',
+            'QUORATE_JWT_ISSUER, value: "https://id.example"',
+            'QUORATE_JWT_CLAIM, value: "sub"',
+            "mountPath: /etc/quorate/client-authority,",
+            "mountPath: /etc/quorate/token-keys,",
+            'secretName: "clients"',
+            'configMap: {name: "provider"}',
+        ]:
+            self.assertIn(expected, rendered)
 
     def test_repository_url_makes_each_runbook_a_link(self) -> None:
         alerts = (REPOSITORY / "deploy/monitoring/alerts.yaml").read_text()
