@@ -35,6 +35,7 @@ mod restore_steps;
 mod roles;
 mod routines;
 mod schema_rules;
+mod service_levels;
 mod snapshots;
 mod timelines;
 mod transactions;
@@ -120,6 +121,7 @@ impl Metadata {
             next.restart_restore();
         }
         next.queue.follow_queue(&next.keyspaces);
+        next.service_levels.follow_roles(&next.roles);
         next.absences
             .follow_absences(&next.keyspaces, next.movement.as_ref());
         next.catch_up
@@ -200,6 +202,7 @@ impl Metadata {
                 self.epoch,
                 &self.keyspaces,
                 &self.routines,
+                &mut self.service_levels,
                 change,
             ),
             Transformation::Movement(change) => self.change_movement(change),

@@ -119,6 +119,7 @@ impl Metadata {
         self.backups.archive.is_some()
             && (versions(self) != versions(before)
                 || self.roles != before.roles
+                || self.service_levels != before.service_levels
                 || jobs.any(|job| *job > before.epoch))
     }
 
@@ -138,6 +139,7 @@ impl Metadata {
         catalog.nodes.clear();
         if !options.adds_roles {
             catalog.roles.keep_only_grants(&catalog.keyspaces);
+            catalog.service_levels = crate::ServiceLevels::default();
         }
         catalog.keep_protection_of(self, options.adds_roles, place, warnings)?;
         if let Some(target) = &options.rename_to {

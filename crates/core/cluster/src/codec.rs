@@ -22,6 +22,7 @@ mod roles;
 mod routines;
 mod schema;
 mod sections;
+mod service_levels;
 mod tagged;
 mod timelines;
 mod transactions;
@@ -211,6 +212,7 @@ impl Transformation {
                 Level::ABSENCES
             }
             Self::View(_) => Level::VIEWS,
+            Self::Role(RoleChange::ServiceLevel(_)) => Level::SERVICE_LEVELS,
             Self::Backup(BackupChange::BeginTimeline { .. } | BackupChange::CloseGap { .. }) => {
                 Level::TIMELINES
             }

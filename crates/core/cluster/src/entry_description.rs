@@ -244,6 +244,7 @@ fn describe_roles(change: &RoleChange) -> String {
         RoleChange::Drop { name, .. } => format!("dropped role {name}"),
         RoleChange::GrantRole { role, grantee } => format!("granted role {role} to {grantee}"),
         RoleChange::RevokeRole { role, grantee } => format!("revoked role {role} from {grantee}"),
+        RoleChange::ServiceLevel(change) => change.describe(),
         RoleChange::GrantPermissions {
             role,
             resource,

@@ -11,7 +11,7 @@
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
 //! | 4 | 0.4.0 | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE; snapshots and backups; purged Paxos state; the `consistency` table option, replica lag and sessions; reports, live settings and rate limits |
 //! | 5 | 0.5.0 | version 13 of the metadata: the hash chain; timelines; packs in backups; restores of large schemas; backups from some datacenters; SHA-512 crypt password hashes; dropped columns added again with another type; cells with the written form of a key; records of data loss; fences of one table; restores from several backups; repair participation; the bound on unknown LWT outcomes; the clocks of earlier runs; column constraints; transactions; change feeds |
-//! | 6 | 0.6.0 | version 14 of the metadata: tagged lists of table options and of snapshot sections; the queue of range movements; replicas that are behind on a table; the peers that a node does not reach; `ALTER KEYSPACE` keeps omitted factors; checkpoints of repairs that decide open LWTs; range movements without a node; commits at both `QUORUM` and another level; retries of scheduled backups; a timestamp for each partition of a transaction; kept results; idempotency keys across datacenters; expiry checks of LWTs; extracts and read budgets in Paxos rounds; parts, selected cells and measurements of large rows; replies that omit dead rows; the start of a backup in the commit log archive; journal cursors for the snapshots of backups; the deletion of one backup; the UUID of a node's volume; the start times, earlier retention periods, ID watermarks, datacenters, rescans, wakeups and stubs of change feeds; the masks and grants of dropped objects, the origins of restored tables, and encrypted paging states and cursors |
+//! | 6 | 0.6.0 | version 14 of the metadata: tagged lists of table options and of snapshot sections; the queue of range movements; replicas that are behind on a table; the peers that a node does not reach; service levels; `ALTER KEYSPACE` keeps omitted factors; checkpoints of repairs that decide open LWTs; range movements without a node; commits at both `QUORUM` and another level; retries of scheduled backups; a timestamp for each partition of a transaction; kept results; idempotency keys across datacenters; expiry checks of LWTs; extracts and read budgets in Paxos rounds; parts, selected cells and measurements of large rows; replies that omit dead rows; the start of a backup in the commit log archive; journal cursors for the snapshots of backups; the deletion of one backup; the UUID of a node's volume; the start times, earlier retention periods, ID watermarks, datacenters, rescans, wakeups and stubs of change feeds; the masks and grants of dropped objects, the origins of restored tables, and encrypted paging states and cursors |
 //!
 //! # Invariants
 //!
@@ -74,6 +74,8 @@ impl Level {
     pub const OMITTED_ROWS: Self = Self(6);
     /// The first level at which nodes gossip the peers that they do not reach.
     pub const LINKS: Self = Self(6);
+    /// The first level with service levels, and with requests that name theirs to a replica.
+    pub(crate) const SERVICE_LEVELS: Self = Self(6);
     /// The first level at which a failed scheduled backup is repeated within its interval.
     pub(crate) const BACKUP_RETRIES: Self = Self(6);
     /// The first level at which the commit log archive shows exactly which writes precede a backup.

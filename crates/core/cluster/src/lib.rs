@@ -46,6 +46,7 @@ mod role;
 mod routine;
 mod schema;
 mod schema_diff;
+mod service_level;
 mod settings;
 mod snapshot_copy;
 mod staging;
@@ -107,6 +108,10 @@ pub use schema::{
     TableDirectory, TableSchema, Truncations, is_replicated_system_keyspace, is_system_keyspace,
 };
 pub use schema_diff::changed_tables;
+pub use service_level::{
+    EffectiveLevel, SERVICE_LEVELS_MAX, ServiceLevel, ServiceLevelChange, ServiceLevelId,
+    ServiceLevelOption, ServiceLevels, WorkloadType,
+};
 pub use settings::{
     ClusterSettings, ClusterValue, Guardrail, Setting, Violation, level_bit, units,
 };

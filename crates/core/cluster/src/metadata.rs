@@ -55,6 +55,8 @@ pub struct Metadata {
     pub level: Level,
     /// The users' functions and aggregates.
     pub routines: Routines,
+    /// The service levels, and the roles to which they are attached.
+    pub service_levels: crate::ServiceLevels,
     /// The tables that refuse writes because a truncation is prepared, with the epoch at which it was.
     pub truncating: Truncations,
     /// The snapshots, jobs and backup schedules.
@@ -96,6 +98,7 @@ impl PartialEq for Metadata {
             && self.layout == other.layout
             && self.level == other.level
             && self.routines == other.routines
+            && self.service_levels == other.service_levels
             && self.truncating == other.truncating
             && self.backups == other.backups
             && self.settings == other.settings
@@ -126,6 +129,7 @@ impl Metadata {
             layout: LayoutEpochs::default(),
             level: Level::FIRST,
             routines: Routines::default(),
+            service_levels: crate::ServiceLevels::default(),
             truncating: Truncations::default(),
             backups: BackupState::default(),
             settings: ClusterSettings::default(),

@@ -435,6 +435,8 @@ pub enum RoleChange {
         /// The role that loses it.
         grantee: String,
     },
+    /// A change to the service levels or to the roles that have them.
+    ServiceLevel(crate::ServiceLevelChange),
     /// GRANT of permissions. Those held already stay.
     GrantPermissions {
         /// The role that receives the permissions.

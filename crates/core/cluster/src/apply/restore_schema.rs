@@ -86,6 +86,8 @@ impl Metadata {
         self.routines
             .add_missing(&self.keyspaces, &catalog.routines)?;
         if plan.adds_roles {
+            self.service_levels
+                .add_missing(&catalog.service_levels, &self.roles);
             self.roles.add_missing(self.epoch, &catalog.roles);
         }
         let is_own = catalog.cluster_id == self.cluster_id;

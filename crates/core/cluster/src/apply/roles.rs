@@ -280,6 +280,7 @@ impl Roles {
         epoch: Epoch,
         keyspaces: &Keyspaces,
         routines: &Routines,
+        service_levels: &mut crate::ServiceLevels,
         change: &RoleChange,
     ) -> Result<Change, Refused> {
         match change {
@@ -316,6 +317,9 @@ impl Roles {
             RoleChange::Drop { name, if_exists } => self.drop_role(name, *if_exists),
             RoleChange::GrantRole { role, grantee } => self.grant_role(role, grantee),
             RoleChange::RevokeRole { role, grantee } => self.revoke_role(role, grantee),
+            RoleChange::ServiceLevel(change) => {
+                service_levels.change_service_levels(level, self, change)
+            }
             RoleChange::GrantPermissions {
                 role,
                 resource,

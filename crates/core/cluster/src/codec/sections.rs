@@ -24,6 +24,7 @@ tagged_fields!(Metadata, "section" {
     8 => catch_up,
     9 => absences,
     10 => protection,
+    31 => service_levels,
 });
 
 /// Writes the optional sections.

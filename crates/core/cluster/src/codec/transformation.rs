@@ -18,7 +18,7 @@ coded_enum!(Transformation, "transformation" {
     61 => ChangeSetting { name, value },
     85 => Dated { micros, secret, undated },
     87 => CaughtUp { host, tables },
-} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 => Role, 24..=26 | 28..=29 | 76..=78 | 91..=92 => Movement, 45..=48 | 95 => View, 51..=60 | 62..=64 | 88 => Backup, 70..=72 => Drain, 73..=75 | 86 => Feed);
+} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 | 49..=50 => Schema, 11..=17 | 116..=120 => Role, 24..=26 | 28..=29 | 76..=78 | 91..=92 => Movement, 45..=48 | 95 => View, 51..=60 | 62..=64 | 88 => Backup, 70..=72 => Drain, 73..=75 | 86 => Feed);
 
 coded_enum!(NodeChange, "node change" {
     1 => Initialize { cluster_id, cluster_name, first, num_tokens },
@@ -75,7 +75,7 @@ coded_enum!(RoleChange, "role change" {
     15 => RevokeRole { role, grantee },
     16 => GrantPermissions { role, resource, permissions },
     17 => RevokePermissions { role, resource, permissions },
-});
+} 116..=120 => ServiceLevel);
 
 coded_enum!(ViewChange, "view change" {
     45 => Create { definition, if_not_exists },
