@@ -34,6 +34,7 @@ mod expression;
 mod modify;
 mod schema;
 mod select;
+mod service_level;
 mod transaction;
 mod types;
 
@@ -42,6 +43,7 @@ pub use expression::*;
 pub use modify::*;
 pub use schema::*;
 pub use select::*;
+pub use service_level::*;
 pub use transaction::*;
 pub use types::*;
 
@@ -192,6 +194,8 @@ pub enum RoleStatement {
     GrantRole(GrantRole),
     /// `REVOKE role FROM role`
     RevokeRole(GrantRole),
+    /// `CREATE SERVICE LEVEL …` and the other changes of service levels.
+    ServiceLevel(ServiceLevelStatement),
 }
 
 /// A read-only statement about the schema or the roles: LIST or DESCRIBE.
@@ -199,6 +203,8 @@ pub enum RoleStatement {
 pub enum MetadataQuery {
     /// `LIST permissions …`
     ListPermissions(Box<ListPermissions>),
+    /// `LIST … SERVICE LEVEL …`
+    ListServiceLevels(ServiceLevelQuery),
     /// `LIST ROLES …`
     ListRoles(ListRoles),
     /// `LIST USERS`
@@ -344,6 +350,7 @@ impl RoleStatement {
             Self::Revoke(_) => "REVOKE",
             Self::GrantRole(_) => "GRANT ROLE",
             Self::RevokeRole(_) => "REVOKE ROLE",
+            Self::ServiceLevel(statement) => statement.name(),
         }
     }
 }
@@ -353,6 +360,7 @@ impl MetadataQuery {
     pub const fn name(&self) -> &'static str {
         match self {
             Self::ListPermissions(_) => "LIST PERMISSIONS",
+            Self::ListServiceLevels(_) => "LIST SERVICE LEVELS",
             Self::ListRoles(_) => "LIST ROLES",
             Self::ListUsers => "LIST USERS",
             Self::Describe(_) => "DESCRIBE",

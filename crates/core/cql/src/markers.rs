@@ -75,6 +75,7 @@ impl MarkerCollector {
         self.expressions(&select.per_partition_limit);
         self.expressions(&select.limit);
         self.expressions(&select.max_staleness);
+        self.expressions(&select.timeout);
     }
 
     fn insert(&mut self, insert: &Insert) {
@@ -157,6 +158,7 @@ impl MarkerCollector {
     fn using(&mut self, using: &Using) {
         self.expressions(&using.timestamp);
         self.expressions(&using.ttl);
+        self.expressions(&using.timeout);
     }
 
     fn condition(&mut self, condition: Option<&IfClause>) {

@@ -24,6 +24,7 @@ mod modify;
 mod name;
 mod schema;
 mod select;
+mod service_level;
 mod statement;
 mod table;
 mod transaction;

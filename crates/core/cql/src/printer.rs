@@ -15,10 +15,11 @@ mod expression;
 mod modify;
 mod schema;
 mod select;
+mod service_level;
 mod statement;
 mod transaction;
 
-use crate::ast::QualifiedName;
+use crate::ast::{Expression, QualifiedName};
 use crate::quote::quote_identifier;
 use std::fmt;
 use std::fmt::{Display, Formatter};
@@ -44,6 +45,28 @@ fn enclosed<T: Display>(
     f.write_str(open)?;
     separated(f, items, ", ")?;
     f.write_str(close)
+}
+
+/// Writes a USING clause with a leading space, unless no option has a value.
+fn using(f: &mut Formatter<'_>, options: &[(&str, Option<&Expression>)]) -> fmt::Result {
+    let marker_index = |term: &Expression| match term {
+        Expression::Marker(marker) => Some(marker.index),
+        _ => None,
+    };
+    let mut present: Vec<(&str, &Expression)> = options
+        .iter()
+        .filter_map(|(word, term)| Some((*word, (*term)?)))
+        .collect();
+    // PR2: markers keep the order they were written in.
+    let markers = present.iter().filter_map(|(_, term)| marker_index(term));
+    if !markers.is_sorted() {
+        present.sort_by_key(|(_, term)| marker_index(term));
+    }
+    for (position, (word, term)) in present.into_iter().enumerate() {
+        let keyword = if position == 0 { "USING" } else { "AND" };
+        write!(f, " {keyword} {word} {term}")?;
+    }
+    Ok(())
 }
 
 /// An identifier that is quoted when displayed, if necessary.

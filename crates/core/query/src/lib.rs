@@ -64,6 +64,7 @@ mod sizes;
 mod spec;
 mod steps;
 mod term;
+mod timeout;
 mod typing;
 pub mod view;
 mod write;

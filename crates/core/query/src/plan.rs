@@ -14,6 +14,8 @@ use crate::names::{Names, check_name, check_new_names};
 use crate::read::SelectPlan;
 use crate::schema::{MetadataQueryPlan, RolePlan, SchemaPlan};
 use crate::spec::{ColumnSpec, Markers};
+use crate::term::BoundValue;
+use crate::timeout::StatementTimeout;
 use crate::write::{BatchPlan, LoadElement, LoadRow, ModifyPlan, TransactionPlan, applied};
 use crate::{explanation, schema, write};
 use quorate_cluster::{Metadata, TableSchema};
@@ -24,6 +26,7 @@ use quorate_types::{Epoch, RequestError};
 use quorate_value::Scalar;
 use quorate_value::text::parse_text;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 /// A prepared statement. It holds no bound values and may be executed any number of times.
 #[derive(Debug, Clone)]
@@ -54,6 +57,7 @@ pub struct Prepared {
     pub kind: &'static str,
     /// The memory of the plan in addition to [`plan_bytes`].
     pub expanded_bytes: usize,
+    timeout: Option<StatementTimeout>,
     redacted: OnceLock<Arc<str>>,
 }
 
@@ -67,6 +71,24 @@ impl Prepared {
                 .unwrap_or(self.kind)
                 .into()
         })
+    }
+
+    /// Returns whether the statement has `USING TIMEOUT`.
+    #[inline]
+    pub const fn has_timeout(&self) -> bool {
+        self.timeout.is_some()
+    }
+
+    /// Returns the value of `USING TIMEOUT` for an execution with these values.
+    pub fn timeout(
+        &self,
+        values: &[BoundValue],
+        names: Option<&[String]>,
+    ) -> Result<Option<Duration>, RequestError> {
+        match self.timeout {
+            Some(timeout) => timeout.evaluate(&self.markers, values, names),
+            None => Ok(None),
+        }
     }
 
     /// Returns whether the statement is a write or a batch that would be idempotent on a table that is not transactional.
@@ -227,6 +249,7 @@ pub fn prepare_load(
         calls: None,
         kind: "LOAD",
         expanded_bytes: 0,
+        timeout: None,
         redacted: OnceLock::from(text),
     };
     Ok((prepared, table))
@@ -273,6 +296,7 @@ fn prepare_with(
         calls: calls.finish(),
         kind: statement.name(),
         expanded_bytes: budget.used(),
+        timeout: StatementTimeout::of(statement)?,
         redacted: OnceLock::new(),
         plan,
     })

@@ -9,6 +9,7 @@ mod mask;
 mod options;
 mod roles;
 mod routines;
+mod service_levels;
 mod view;
 mod warnings;
 
@@ -18,6 +19,7 @@ use describe::DescribePlan;
 use listing::RoleListPlan;
 pub use roles::RolePlan;
 pub(crate) use roles::compile as change_roles;
+use service_levels::ServiceLevelListPlan;
 
 use crate::ResultSet;
 use crate::names::Names;
@@ -35,12 +37,16 @@ pub struct MetadataQueryPlan(Kind);
 enum Kind {
     Describe(DescribePlan),
     List(RoleListPlan),
+    ServiceLevels(ServiceLevelListPlan),
 }
 
 impl MetadataQueryPlan {
     pub(crate) fn new(question: &MetadataQuery, names: &Names<'_>) -> Result<Self, RequestError> {
         let kind = match question {
             MetadataQuery::Describe(describe) => Kind::Describe(DescribePlan::new(describe, names)),
+            MetadataQuery::ListServiceLevels(query) => {
+                Kind::ServiceLevels(ServiceLevelListPlan::new(query))
+            }
             MetadataQuery::ListUsers => Kind::List(listing::users()),
             MetadataQuery::ListRoles(list) => Kind::List(listing::roles(list)),
             MetadataQuery::ListPermissions(list) => Kind::List(listing::permissions(list, names)?),
@@ -52,6 +58,7 @@ impl MetadataQueryPlan {
         match &self.0 {
             Kind::Describe(describe) => describe.columns(),
             Kind::List(list) => list.columns(),
+            Kind::ServiceLevels(list) => list.columns(),
         }
     }
 
@@ -64,6 +71,7 @@ impl MetadataQueryPlan {
         match &self.0 {
             Kind::Describe(describe) => describe.execute(metadata),
             Kind::List(list) => list.execute(metadata, actor),
+            Kind::ServiceLevels(list) => list.execute(metadata, actor),
         }
     }
 }

@@ -2,13 +2,15 @@
 
 use super::{BindMarker, Expression, InValues, Operator, QualifiedName, Relation};
 
-/// `USING TIMESTAMP t AND TTL t`; each an integer literal or a marker.
+/// `USING TIMESTAMP t AND TTL t AND TIMEOUT d`; each a literal or a marker.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Using {
     /// TIMESTAMP, in microseconds.
     pub timestamp: Option<Expression>,
     /// TTL, in seconds; never there for DELETE.
     pub ttl: Option<Expression>,
+    /// TIMEOUT, a duration.
+    pub timeout: Option<Expression>,
 }
 
 /// `INSERT INTO …`.
@@ -203,7 +205,7 @@ pub struct Delete {
     pub targets: Vec<Target>,
     /// The table.
     pub table: QualifiedName,
-    /// USING; only TIMESTAMP.
+    /// USING, without TTL.
     pub using: Using,
     /// WHERE, never empty.
     pub where_clause: Vec<Relation>,
@@ -245,6 +247,15 @@ pub enum Modification {
 }
 
 impl Modification {
+    /// Returns its USING clause.
+    pub const fn using(&self) -> &Using {
+        match self {
+            Self::Insert(insert) => &insert.using,
+            Self::Update(update) => &update.using,
+            Self::Delete(delete) => &delete.using,
+        }
+    }
+
     /// The table it writes.
     pub fn table(&self) -> &QualifiedName {
         match self {

@@ -27,6 +27,8 @@ pub struct Select {
     pub allow_filtering: bool,
     /// USING MAX_STALENESS: a duration literal or a marker.
     pub max_staleness: Option<Expression>,
+    /// USING TIMEOUT: a duration literal or a marker.
+    pub timeout: Option<Expression>,
 }
 
 /// The selection clause of a SELECT.

@@ -1,5 +1,6 @@
 //! Grammar rules for roles, users, identities and permissions.
 
+use super::service_level::ServiceLevelRules;
 use super::{Parsed, Parser};
 use crate::ast::{
     AddIdentity, AlterRole, AlterUser, CreateRole, CreateUser, DropIdentity, DropRole, Grant,
@@ -333,6 +334,9 @@ impl Parser<'_> {
             };
             let recursive = !self.accept("NORECURSIVE");
             return Ok(MetadataQuery::ListRoles(ListRoles { role, recursive }));
+        }
+        if let Some(query) = ServiceLevelRules(self).list()? {
+            return Ok(query);
         }
         let permissions = self.permissions()?;
         let resource = if self.accept("ON") {

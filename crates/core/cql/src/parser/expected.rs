@@ -166,7 +166,7 @@ mod tests {
             [Expected::Keyword("FROM".to_owned())]
         );
         assert_eq!(
-            expected_after("SELECT * FROM t USING MAX_STALENESS 1s"),
+            expected_after("SELECT * FROM t USING MAX_STALENESS 1s AND TIMEOUT 1s"),
             [Expected::End]
         );
         assert_eq!(expected_after("SELECT * FORM t"), []);

@@ -47,7 +47,7 @@ impl Parser<'_> {
         })
     }
 
-    /// `USING TIMESTAMP t AND TTL t`, when it comes next.
+    /// `USING TIMESTAMP t AND TTL t AND TIMEOUT d`, when it comes next.
     fn using(&mut self, with_ttl: bool) -> Parsed<Using> {
         let mut using = Using::default();
         if !self.accept("USING") {
@@ -59,6 +59,8 @@ impl Parser<'_> {
                 ("TTL", &mut using.ttl)
             } else if self.accept("TIMESTAMP") {
                 ("TIMESTAMP", &mut using.timestamp)
+            } else if self.accept("TIMEOUT") {
+                ("TIMEOUT", &mut using.timeout)
             } else if with_ttl {
                 return self.no_viable();
             } else {
@@ -70,8 +72,15 @@ impl Parser<'_> {
                     format!("{name} is given more than once"),
                 ));
             }
-            *option = Some(self.integer_or_marker()?);
-            if !with_ttl || !self.accept("AND") {
+            *option = Some(if name == "TIMEOUT" {
+                self.duration_or_marker(name)?
+            } else {
+                self.integer_or_marker()?
+            });
+            // As in Cassandra, which has no TIMEOUT, any other continuation of a DELETE's timestamp is an error at AND.
+            let may_continue =
+                with_ttl || using.timestamp.is_none() || self.at_all(&["AND", "TIMEOUT"]);
+            if !may_continue || !self.accept("AND") {
                 return Ok(using);
             }
         }

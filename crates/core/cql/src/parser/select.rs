@@ -6,6 +6,13 @@ use crate::ast::{
 };
 use crate::lexer::TokenKind;
 
+/// The USING clause of a SELECT.
+#[derive(Default)]
+struct SelectUsing {
+    max_staleness: Option<Expression>,
+    timeout: Option<Expression>,
+}
+
 /// The statement and its clauses.
 impl Parser<'_> {
     pub(super) fn select(&mut self) -> Parsed<Box<Select>> {
@@ -45,7 +52,7 @@ impl Parser<'_> {
         if self.word(0).eq_ignore_ascii_case("BYPASS") {
             self.expect_all(&["BYPASS", "CACHE"])?;
         }
-        let max_staleness = self.max_staleness()?;
+        let using = self.select_using()?;
         Ok(Box::new(Select {
             json,
             distinct,
@@ -57,37 +64,49 @@ impl Parser<'_> {
             per_partition_limit,
             limit,
             allow_filtering,
-            max_staleness,
+            max_staleness: using.max_staleness,
+            timeout: using.timeout,
         }))
     }
 
-    /// `USING MAX_STALENESS bound`, if present.
-    fn max_staleness(&mut self) -> Parsed<Option<Expression>> {
-        if self.at("USING") && self.at_ahead(1, "STALENESS") {
-            return Err(self.reject("USING STALENESS is not a clause; write USING MAX_STALENESS"));
+    /// `USING MAX_STALENESS bound AND TIMEOUT duration`, if present.
+    fn select_using(&mut self) -> Parsed<SelectUsing> {
+        let mut using = SelectUsing::default();
+        let mut keyword = "USING";
+        loop {
+            if self.at(keyword) && self.at_ahead(1, "STALENESS") {
+                return Err(
+                    self.reject("USING STALENESS is not a clause; write USING MAX_STALENESS")
+                );
+            }
+            let (name, option) =
+                if using.max_staleness.is_none() && self.accept_all(&[keyword, "MAX_STALENESS"]) {
+                    ("MAX_STALENESS", &mut using.max_staleness)
+                } else if using.timeout.is_none() && self.accept_all(&[keyword, "TIMEOUT"]) {
+                    ("TIMEOUT", &mut using.timeout)
+                } else {
+                    return Ok(using);
+                };
+            *option = Some(self.duration_or_marker(name)?);
+            if ["WHERE", "GROUP", "ORDER", "PER", "LIMIT", "ALLOW"]
+                .into_iter()
+                .any(|word| self.word(0).eq_ignore_ascii_case(word))
+            {
+                return Err(self.reject(format!("USING {name} must be the last clause")));
+            }
+            keyword = "AND";
         }
-        if !self.accept_all(&["USING", "MAX_STALENESS"]) {
-            return Ok(None);
-        }
-        let bound = self.staleness_bound()?;
-        if ["WHERE", "GROUP", "ORDER", "PER", "LIMIT", "ALLOW"]
-            .into_iter()
-            .any(|word| self.word(0).eq_ignore_ascii_case(word))
-        {
-            return Err(self.reject("USING MAX_STALENESS must be the last clause"));
-        }
-        Ok(Some(bound))
     }
 
-    /// A duration literal or a marker. The planner checks the range.
-    fn staleness_bound(&mut self) -> Parsed<Expression> {
+    /// A duration literal or a marker, as the value of the option `name`. The planner checks the range.
+    pub(super) fn duration_or_marker(&mut self, name: &str) -> Parsed<Expression> {
         if let Some(marker) = self.marker()? {
             return Ok(Expression::Marker(marker));
         }
         if self.kind(0) != Some(TokenKind::Duration) {
-            return Err(self.reject(
-                "MAX_STALENESS requires a positive duration such as 200ms (a whole number and a unit, without quotes), or a bind marker",
-            ));
+            return Err(self.reject(format!(
+                "{name} requires a positive duration such as 200ms (a whole number and a unit, without quotes), or a bind marker"
+            )));
         }
         self.literal().map(Expression::Literal)
     }

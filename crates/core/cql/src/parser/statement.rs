@@ -1,5 +1,6 @@
 //! The top-level grammar rule: dispatches on the first keywords of a statement.
 
+use super::service_level::ServiceLevelRules;
 use super::{Parsed, Parser};
 use crate::ast::{RowStatement, Statement};
 use crate::lexer::TokenKind;
@@ -70,7 +71,15 @@ impl Parser<'_> {
             "ADD" => self.add_identity().map(Statement::Roles),
             "GRANT" => self.grant().map(Statement::Roles),
             "REVOKE" => self.revoke().map(Statement::Roles),
-            _ => self.none_of("SELECT INSERT UPDATE DELETE BEGIN TRUNCATE SETTLE USE CREATE ALTER DROP DESCRIBE LIST ADD GRANT REVOKE"),
+            "ATTACH" => {
+                self.expect("ATTACH")?;
+                ServiceLevelRules(self).attach()
+            }
+            "DETACH" => {
+                self.expect("DETACH")?;
+                ServiceLevelRules(self).detach()
+            }
+            _ => self.none_of("SELECT INSERT UPDATE DELETE BEGIN TRUNCATE SETTLE USE CREATE ALTER DROP DESCRIBE LIST ADD GRANT REVOKE ATTACH DETACH"),
         }
     }
 
@@ -100,9 +109,10 @@ impl Parser<'_> {
             "FUNCTION" => self.create_function(false).map(Statement::Schema),
             "AGGREGATE" => self.create_aggregate(false).map(Statement::Schema),
             "TRIGGER" => self.create_trigger().map(Statement::Schema),
+            "SERVICE" | "SERVICE_LEVEL" => ServiceLevelRules(self).create(),
             "ROLE" => self.create_role().map(Statement::Roles),
             "USER" => self.create_user().map(Statement::Roles),
-            _ => self.none_of("KEYSPACE TABLE TYPE INDEX CUSTOM MATERIALIZED FUNCTION AGGREGATE TRIGGER ROLE USER"),
+            _ => self.none_of("KEYSPACE TABLE TYPE INDEX CUSTOM MATERIALIZED FUNCTION AGGREGATE TRIGGER ROLE USER SERVICE"),
         }
     }
 
@@ -113,9 +123,10 @@ impl Parser<'_> {
             "TABLE" | "COLUMNFAMILY" => self.alter_table().map(Statement::Schema),
             "TYPE" => self.alter_type().map(Statement::Schema),
             "MATERIALIZED" => self.alter_view().map(Statement::Schema),
+            "SERVICE" | "SERVICE_LEVEL" => ServiceLevelRules(self).alter(),
             "ROLE" => self.alter_role().map(Statement::Roles),
             "USER" => self.alter_user().map(Statement::Roles),
-            _ => self.none_of("KEYSPACE TABLE TYPE MATERIALIZED ROLE USER"),
+            _ => self.none_of("KEYSPACE TABLE TYPE MATERIALIZED ROLE USER SERVICE"),
         }
     }
 
@@ -130,10 +141,11 @@ impl Parser<'_> {
             "FUNCTION" => self.drop_function().map(Statement::Schema),
             "AGGREGATE" => self.drop_aggregate().map(Statement::Schema),
             "TRIGGER" => self.drop_trigger().map(Statement::Schema),
+            "SERVICE" | "SERVICE_LEVEL" => ServiceLevelRules(self).drop(),
             "ROLE" => self.drop_role().map(Statement::Roles),
             "USER" => self.drop_user().map(Statement::Roles),
             "IDENTITY" => self.drop_identity().map(Statement::Roles),
-            _ => self.none_of("KEYSPACE TABLE TYPE INDEX MATERIALIZED FUNCTION AGGREGATE TRIGGER ROLE USER IDENTITY"),
+            _ => self.none_of("KEYSPACE TABLE TYPE INDEX MATERIALIZED FUNCTION AGGREGATE TRIGGER ROLE USER IDENTITY SERVICE"),
         }
     }
 

@@ -80,6 +80,7 @@ impl Parser<'_> {
             limit,
             allow_filtering: false,
             max_staleness: None,
+            timeout: None,
         };
         Ok(Let { name, select })
     }

@@ -1,10 +1,10 @@
 //! Prints INSERT, UPDATE, DELETE and BATCH.
 
 use super::select::where_clause;
-use super::{Name, enclosed, names, optional, separated};
+use super::{Name, enclosed, names, optional, separated, using};
 use crate::ast::{
-    Assignment, Batch, BatchKind, Condition, ConditionTest, Delete, Expression, IfClause, Insert,
-    InsertSource, JsonValue, Modification, Target, Update, Using,
+    Assignment, Batch, BatchKind, Condition, ConditionTest, Delete, IfClause, Insert, InsertSource,
+    JsonValue, Modification, Target, Update, Using,
 };
 use crate::quote::quote_string;
 use std::fmt;
@@ -51,28 +51,12 @@ impl Display for JsonValue {
 /// Prints a leading space, unless the clause is empty.
 impl Display for Using {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let mut options = Vec::new();
-        options.extend(self.timestamp.as_ref().map(|term| ("TIMESTAMP", term)));
-        options.extend(self.ttl.as_ref().map(|term| ("TTL", term)));
-        let index = |term: &Expression| match term {
-            Expression::Marker(marker) => Some(marker.index),
-            _ => None,
-        };
-        // PR2: two markers keep the order they were written in.
-        if let (Some(timestamp), Some(ttl)) = (&self.timestamp, &self.ttl)
-            && let (Some(timestamp), Some(ttl)) = (index(timestamp), index(ttl))
-            && ttl < timestamp
-        {
-            options.reverse();
-        }
-        for (position, (word, term)) in options.into_iter().enumerate() {
-            write!(
-                f,
-                "{}{word} {term}",
-                if position == 0 { " USING " } else { " AND " }
-            )?;
-        }
-        Ok(())
+        let options = [
+            ("TIMESTAMP", self.timestamp.as_ref()),
+            ("TTL", self.ttl.as_ref()),
+            ("TIMEOUT", self.timeout.as_ref()),
+        ];
+        using(f, &options)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Prints SELECT and the relations of WHERE.
 
-use super::{Name, enclosed, names, optional, separated};
+use super::{Name, enclosed, names, optional, separated, using};
 use crate::ast::{Direction, Ordering, Relation, Select, SelectItem, Selection};
 use std::fmt;
 use std::fmt::{Display, Formatter};
@@ -25,10 +25,11 @@ impl Display for Select {
             write!(f, " LIMIT {limit}")?;
         }
         f.write_str(optional(self.allow_filtering, " ALLOW FILTERING"))?;
-        if let Some(bound) = &self.max_staleness {
-            write!(f, " USING MAX_STALENESS {bound}")?;
-        }
-        Ok(())
+        let options = [
+            ("MAX_STALENESS", self.max_staleness.as_ref()),
+            ("TIMEOUT", self.timeout.as_ref()),
+        ];
+        using(f, &options)
     }
 }
 

@@ -106,6 +106,7 @@ impl Display for RoleStatement {
             Self::DropIdentity(node) => node.fmt(f),
             Self::Grant(grant) => write!(f, "GRANT {grant} TO {}", role(&grant.role)),
             Self::Revoke(grant) => write!(f, "REVOKE {grant} FROM {}", role(&grant.role)),
+            Self::ServiceLevel(node) => node.fmt(f),
             Self::GrantRole(grant) => {
                 f.write_str("GRANT ")?;
                 grant_role(f, grant, "TO")
@@ -122,6 +123,7 @@ impl Display for MetadataQuery {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::ListPermissions(node) => node.fmt(f),
+            Self::ListServiceLevels(node) => node.fmt(f),
             Self::ListRoles(node) => node.fmt(f),
             Self::ListUsers => f.write_str("LIST USERS"),
             Self::Describe(node) => node.fmt(f),

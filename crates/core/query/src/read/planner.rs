@@ -74,6 +74,7 @@ pub(super) fn shape(
         "[per_partition_limit]",
     )?;
     let max_staleness = max_staleness(&mut terms, select.max_staleness.as_ref())?;
+    crate::timeout::declare(select.timeout.as_ref(), &mut terms)?;
     let filter_slots = clause
         .filters
         .iter()

@@ -5,6 +5,7 @@
 //! or generates one, and passes its hash back.
 
 use super::routines::full_name;
+use super::service_levels;
 use crate::error::{invalid, unsupported};
 use crate::names::Names;
 use crate::spec::ColumnSpec;
@@ -97,6 +98,9 @@ pub(crate) fn compile(
                 name: drop.name.clone(),
                 if_exists: drop.if_exists,
             })
+        }
+        RoleStatement::ServiceLevel(change) => {
+            RolePlan::of(RoleChange::ServiceLevel(service_levels::compile(change)?))
         }
         RoleStatement::GrantRole(grant) => RolePlan::of(RoleChange::GrantRole {
             role: grant.role.clone(),
@@ -353,6 +357,7 @@ impl RolePlan {
                 salted_hash.is_some()
             }
             RoleChange::Drop { .. }
+            | RoleChange::ServiceLevel(_)
             | RoleChange::GrantRole { .. }
             | RoleChange::RevokeRole { .. }
             | RoleChange::GrantPermissions { .. }
@@ -391,6 +396,7 @@ impl RolePlan {
             RoleChange::Create { .. }
             | RoleChange::Alter { .. }
             | RoleChange::Drop { .. }
+            | RoleChange::ServiceLevel(_)
             | RoleChange::GrantRole { .. }
             | RoleChange::RevokeRole { .. } => return None,
         };

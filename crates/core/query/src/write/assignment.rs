@@ -81,6 +81,7 @@ pub(super) fn using(
             compiler.table.full_name()
         )));
     }
+    crate::timeout::declare(using.timeout.as_ref(), compiler)?;
     let mut term = |term: &Option<Expression>, name, scalar: Scalar| match term {
         None => Ok(None),
         Some(term) => {

@@ -73,12 +73,7 @@ pub(super) fn compile_one(
 }
 
 pub(super) const fn own_timestamp(statement: &Modification) -> bool {
-    let using = match statement {
-        Modification::Insert(insert) => &insert.using,
-        Modification::Update(update) => &update.using,
-        Modification::Delete(delete) => &delete.using,
-    };
-    using.timestamp.is_some()
+    statement.using().timestamp.is_some()
 }
 
 /// Checks that the batch does not mix counter and non-counter tables, and that its type suits them.

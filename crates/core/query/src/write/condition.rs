@@ -137,6 +137,7 @@ impl If {
             limit: None,
             allow_filtering: false,
             max_staleness: None,
+            timeout: None,
         };
         let all_columns = select(names, table, &everything)?;
         let position_of = |column: &Column| {

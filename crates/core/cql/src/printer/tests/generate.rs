@@ -507,6 +507,7 @@ fn select_statement(named: bool) -> Generator<Select> {
                     per_partition_limit,
                     limit,
                     allow_filtering,
+                    timeout: max_staleness.clone(),
                     max_staleness,
                 }
             },
@@ -515,8 +516,13 @@ fn select_statement(named: bool) -> Generator<Select> {
 }
 
 fn using(named: bool) -> Generator<Using> {
-    (limit(named), limit(named))
-        .prop_map(|(timestamp, ttl)| Using { timestamp, ttl })
+    let timeout = option::of(marker(named).prop_map(Expression::Marker));
+    (limit(named), limit(named), timeout)
+        .prop_map(|(timestamp, ttl, timeout)| Using {
+            timestamp,
+            ttl,
+            timeout,
+        })
         .boxed()
 }
 
@@ -644,7 +650,7 @@ fn delete(named: bool) -> Generator<Delete> {
         .prop_map(|(targets, table, timestamp, where_clause, condition)| {
             let using = Using {
                 timestamp,
-                ttl: None,
+                ..Using::default()
             };
             Delete {
                 targets,
@@ -761,6 +767,7 @@ fn transaction(named: bool) -> Generator<Transaction> {
                     per_partition_limit: None,
                     allow_filtering: false,
                     max_staleness: None,
+                    timeout: None,
                     ..select
                 },
             }

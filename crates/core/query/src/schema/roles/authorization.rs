@@ -40,6 +40,9 @@ impl RolePlan {
                 let done = "can drop a role with superuser status";
                 only_superusers(metadata, actor, metadata.roles.is_superuser(name), done)
             }
+            RoleChange::ServiceLevel(_) => {
+                only_superusers(metadata, actor, true, "can change service levels")
+            }
             RoleChange::GrantRole { role: given, .. }
             | RoleChange::RevokeRole { role: given, .. } => {
                 over(Permission::Authorize, &role(given))?;
