@@ -4,7 +4,7 @@
 //! A protocol server decodes an [`Execute`], a [`Batch`] or a prepare request, passes it to its [`Frontend`],
 //! and encodes the [`Response`] or [`Failure`]. The crate also accounts for the memory that clients use
 //! (`Memory`), and limits the requests in flight by the size of their responses (`ResponseThrottle`) and by their
-//! waiting time (`Backlog`). Start with [`Frontend`].
+//! waiting time (`Backlog`). `Scheduler` and `RoleLimits` apply service levels. Start with [`Frontend`].
 
 mod backlog;
 mod changes;
@@ -12,6 +12,8 @@ mod cursor_text;
 mod failure;
 mod markers;
 mod memory;
+mod role_limits;
+mod scheduler;
 mod schema_events;
 mod shedding;
 mod throttle;
@@ -29,6 +31,8 @@ pub use memory::{
 pub use quorate_cluster::Login;
 pub use quorate_diagnostics::trace_context::TraceParent;
 pub use quorate_system::{ClientView, SslView, keyspaces_in as system_keyspaces};
+pub use role_limits::{Assignment, LimitReached, RoleConnection, RoleLimits};
+pub use scheduler::{Admission, Priority, Scheduler, Stage, Ticket};
 pub use shedding::{IN_FLIGHT_MAX, LoadShedder};
 pub use throttle::ResponseThrottle;
 pub use wait_limit::{Bounds, start_within};
@@ -406,6 +410,12 @@ pub trait Frontend: Clone + Send + Sync + 'static {
         from: IpAddr,
     ) -> impl Future<Output = Result<Login, RequestError>> + Send {
         self.authenticate(name, password, from)
+    }
+
+    /// Counts a connection that has logged in, or refuses it if its role has too many. The connection must keep the
+    /// result until it closes.
+    fn admit_connection(&self, _login: &Login) -> Result<RoleConnection, RequestError> {
+        Ok(RoleConnection::default())
     }
 
     /// Adds a connection to the client list that operators see, until the connection is dropped.
