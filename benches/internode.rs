@@ -32,6 +32,7 @@ const HEADER: MessageHeader = MessageHeader {
     history: 0,
     epoch: Epoch(7),
     clock: WriteTimestamp::MIN,
+    service_level: None,
 };
 
 fn main() -> anyhow::Result<()> {

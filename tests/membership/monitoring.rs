@@ -47,6 +47,8 @@ const STATIC_METRICS: [(&str, &str); 15] = [
 
 /// A metric that only a node with TLS exports.
 const CERTIFICATE: &str = "quorate_certificate_expiry_timestamp_seconds";
+/// The prefix of the metrics that need roles. `cql/service_levels.rs` checks them.
+const SERVICE_LEVELS: &str = "quorate_service_level_";
 
 /// The values observed for each node and series. `None` records that the series was absent.
 #[derive(Default)]
@@ -575,8 +577,11 @@ mod real_time {
             seen.until(cluster, new, "quorate_feed_consumers{").await?;
             let text = seen.scrape(cluster, new).await?;
             seen.scrape(cluster, 1).await?;
-            for metric in CATALOGUE.iter().filter(|metric| metric.name != CERTIFICATE) {
+            for metric in CATALOGUE {
                 let name = metric.name;
+                if name == CERTIFICATE || name.starts_with(SERVICE_LEVELS) {
+                    continue;
+                }
                 let is_there = seen.0.keys().any(|(_, series)| series.contains(name));
                 let is_still = STATIC_METRICS.iter().any(|(still, _)| *still == name);
                 ensure!(is_there, "nobody has seen {name}");

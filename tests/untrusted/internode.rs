@@ -39,6 +39,7 @@ async fn request_metadata_snapshot(
         history: 0,
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
+        service_level: None,
     };
     let mut suspicions = peers.suspicions();
     let timeout = Duration::from_secs(10);

@@ -32,6 +32,7 @@ pub(crate) mod probes;
 pub(crate) mod published;
 pub(crate) mod row_parts;
 pub(crate) mod runs;
+pub(crate) mod service_levels;
 pub(crate) mod silence;
 pub(crate) mod state_files;
 pub(crate) mod status;
@@ -105,6 +106,7 @@ pub(crate) struct NodeContext<W: World> {
     pub(crate) namesakes: namesakes::Namesakes,
     pub(crate) forwarding: forwarding::Forwarding,
     pub(crate) requests: Arc<Requests>,
+    pub(crate) service_levels: Arc<service_levels::ServiceLevelGate<W>>,
     pub(crate) lag: lag::Lag<W>,
     pub(crate) runs: runs::Runs,
     pub(crate) loss_store: losses::LossStore,
@@ -140,6 +142,10 @@ impl<W: World> NodeContext<W> {
         let live = Arc::new(LiveSettings::new(&world, &config, &cluster));
         Arc::new(Self {
             accounts: evaluation::Accounts::new(&world, &config),
+            service_levels: service_levels::ServiceLevelGate::new(
+                &world,
+                config.requests_in_flight_max,
+            ),
             prober: probes::Prober::new(
                 &world, &config, &live, &clock, &silence, &peers, &calls, &requests,
             ),

@@ -36,7 +36,7 @@ use quorate_internode::{
 };
 use quorate_request::{
     Batch, ChangePage, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options,
-    PreparedStatement, Response, Subscription,
+    PreparedStatement, Response, RoleConnection, Subscription,
 };
 use quorate_system::IndexView;
 use quorate_types::{ClusterId, Endpoint, HostId, RequestError};
@@ -381,6 +381,10 @@ impl<W: World> Frontend for Node<W> {
         from: IpAddr,
     ) -> impl Future<Output = Result<Login, RequestError>> + Send {
         self.0.executor.authenticate(name, password, from, true)
+    }
+
+    fn admit_connection(&self, login: &Login) -> Result<RoleConnection, RequestError> {
+        self.0.executor.admit_connection(login)
     }
 
     fn track_connection(&self, connection: Weak<dyn Connected>) {

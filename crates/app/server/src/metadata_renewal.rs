@@ -107,6 +107,7 @@ async fn ask(
         history: 0,
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
+        service_level: None,
     };
     peers.call(&to, header, timeout, request).await
 }

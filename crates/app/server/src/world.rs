@@ -111,6 +111,10 @@ impl World for RealWorld {
         RequestTimer::after(duration)
     }
 
+    fn yield_now(&self) -> impl Future<Output = ()> + Send + 'static {
+        tokio::task::yield_now()
+    }
+
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         // Without the box, tokio's task machinery would be compiled again for each of hundreds of types.
         let task: BoxFuture<'static, ()> = Box::pin(task);

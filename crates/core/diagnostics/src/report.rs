@@ -14,6 +14,7 @@ mod node;
 mod partition;
 mod peer;
 mod query;
+mod service_level;
 mod settings;
 mod table;
 mod task;
@@ -33,6 +34,7 @@ pub use node::{
 pub use partition::{LargePartition, Partition};
 pub use peer::{PartRequest, PeerCall};
 pub use query::{QueryError, ReportQuery, Section};
+pub use service_level::ServiceLevelReport;
 pub use settings::SettingValues;
 pub use table::TableReport;
 pub use task::Task;

@@ -406,6 +406,16 @@ async fn admit<F: Frontend>(
             peer.traffic.set_limit_notice(UNAUTHENTICATED_GOAWAY);
             errors::status(&error)
         })?;
+        // A connection counts for the role of its first call.
+        let role_connection = match &login {
+            Some(login) if client.get().is_none() => {
+                Some(frontend.admit_connection(login).map_err(|error| {
+                    peer.traffic.set_limit_notice(UNAUTHENTICATED_GOAWAY);
+                    errors::status(&error)
+                })?)
+            }
+            _ => None,
+        };
         let is_new = !peer.permit.is_established();
         if !peer.permit.establish() {
             let message = "Too many clients are connected".to_owned();
@@ -421,7 +431,12 @@ async fn admit<F: Frontend>(
         }
         let connection = client.get_or_init(|| {
             let peer = call.extensions().get::<Peer<ConnectionState>>();
-            let connection = Arc::new(ClientConnection::of(&call, peer, login.clone()));
+            let connection = Arc::new(ClientConnection::of(
+                &call,
+                peer,
+                login.clone(),
+                role_connection,
+            ));
             let tracked: Weak<ClientConnection> = Arc::downgrade(&connection);
             frontend.track_connection(tracked);
             connection

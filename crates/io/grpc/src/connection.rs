@@ -2,7 +2,7 @@
 
 use http::Request;
 use quorate_net::Peer;
-use quorate_request::{ClientView, Connected, Login, SslView};
+use quorate_request::{ClientView, Connected, Login, RoleConnection, SslView};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,6 +21,7 @@ pub(crate) struct ClientConnection {
     /// For example, `quorate-client/0.1.0 tonic/0.14.9`.
     user_agent: Option<String>,
     login: Option<Login>,
+    _role_connection: Option<RoleConnection>,
     requests: AtomicU64,
 }
 
@@ -30,6 +31,7 @@ impl ClientConnection {
         call: &Request<T>,
         peer: Option<&Peer<S>>,
         login: Option<Login>,
+        role_connection: Option<RoleConnection>,
     ) -> Self {
         let address = peer.and_then(|peer| peer.address);
         let encryption = peer.and_then(|peer| peer.encryption.clone());
@@ -43,6 +45,7 @@ impl ClientConnection {
             }),
             user_agent: user_agent.and_then(|agent| Some(agent.to_str().ok()?.to_owned())),
             login,
+            _role_connection: role_connection,
             requests: AtomicU64::new(0),
         }
     }

@@ -55,6 +55,8 @@ pub struct MessageHeader {
     pub history: u64,
     /// The latest write timestamp that the sender has issued or observed.
     pub clock: WriteTimestamp,
+    /// The number of the service level of a client's read or write. Only requests on data connections carry it.
+    pub service_level: Option<u8>,
 }
 
 /// A request to a peer. Mutations, commands and rows are passed in their encoded form.

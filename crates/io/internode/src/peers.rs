@@ -520,6 +520,7 @@ fn deliver(sent_calls: &SentCalls, batch: proto::ReplyBatch) {
                     epoch: Epoch(reply.epoch),
                     history: reply.history,
                     clock: WriteTimestamp::saturating(reply.clock),
+                    service_level: None,
                 },
                 body,
             )),

@@ -351,6 +351,7 @@ async fn answer<H: Handler>(
         epoch: Epoch(request.epoch),
         history: request.history,
         clock: WriteTimestamp::saturating(request.clock),
+        service_level: None,
     };
     let answer = match codec::request_from_proto(request.body) {
         Ok(body) => handler.handle(from, header, timeout, body).await,
@@ -369,6 +370,7 @@ async fn answer<H: Handler>(
         epoch,
         history,
         clock,
+        ..
     } = handler.header();
     let reply = |reply| proto::Reply {
         id,

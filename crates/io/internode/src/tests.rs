@@ -26,6 +26,7 @@ const HEADER: MessageHeader = MessageHeader {
     history: 7,
     epoch: Epoch(1),
     clock: WriteTimestamp::MIN,
+    service_level: None,
 };
 
 /// A mutation that never completes.

@@ -237,6 +237,8 @@ impl<F: Frontend> RequestContext<'_, F> {
             Request::AuthResponse(token) => {
                 let from = self.caller.session.address.ip();
                 let login = log_in(&self.caller.frontend, token.as_deref(), from).await?;
+                let counted = self.caller.frontend.admit_connection(&login)?;
+                self.caller.session.count_for_role(counted);
                 self.caller.session.log_in(login);
                 Ok(Answer::plain(stream, Response::AuthSuccess(None)))
             }

@@ -1,7 +1,7 @@
 //! Per-connection client state: STARTUP options, login and current keyspace.
 
 use quorate_frame::Version;
-use quorate_request::{ClientView, Connected, Login, SslView};
+use quorate_request::{ClientView, Connected, Login, RoleConnection, SslView};
 use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,6 +27,7 @@ pub(crate) struct Session {
     keyspace: OnceLock<Mutex<UsedKeyspace>>,
     /// The authenticated role.
     login: OnceLock<Login>,
+    role_connection: OnceLock<RoleConnection>,
     requests: AtomicU64,
 }
 
@@ -47,6 +48,7 @@ impl Session {
             startup: OnceLock::new(),
             keyspace: OnceLock::new(),
             login: OnceLock::new(),
+            role_connection: OnceLock::new(),
             requests: AtomicU64::new(0),
         }
     }
@@ -93,6 +95,11 @@ impl Session {
     pub(crate) fn log_in(&self, login: Login) {
         // The connection's phase ensures that this is called only once.
         self.login.get_or_init(|| login);
+    }
+
+    /// Counts the connection towards its role's limit until it closes.
+    pub(crate) fn count_for_role(&self, counted: RoleConnection) {
+        self.role_connection.get_or_init(|| counted);
     }
 
     /// Counts a request, and returns its number.

@@ -56,6 +56,7 @@ impl<W: World> MetricsReader<W> {
         let metadata = context.current_metadata();
         context.metrics.read_tables(&metadata, samples);
         context.metrics.read_peers(&metadata, samples);
+        context.service_levels.write_metrics(&metadata, samples);
         let is_full = context.health.is_full(context.me());
         samples.put(&catalogue::DISK_REFUSES, &[], f64::from(is_full));
         for condition in Condition::ALL {

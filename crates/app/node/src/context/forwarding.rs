@@ -178,7 +178,7 @@ fn send_copies<W: World>(
         // A silent recipient still gets its copy, because it may only be slow.
         if is_up {
             let (unreached, caller) = (unreached.clone(), Arc::clone(calls));
-            calls.ask_peer_then(host, copy.clone(), deadline, None, move |call| {
+            calls.ask_peer_then(host, copy.clone(), deadline, None, None, move |call| {
                 if call.check(&caller).0.is_err() {
                     unreached.add(host);
                 }

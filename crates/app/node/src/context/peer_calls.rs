@@ -11,7 +11,7 @@ use super::silence::Silence;
 use crate::World;
 use crate::metrics::{Dropped, Metrics};
 use bytes::Bytes;
-use quorate_cluster::{Ancestry, Metadata};
+use quorate_cluster::{Ancestry, Metadata, ServiceLevelId};
 use quorate_data::paxos_state::{Message, Reply};
 use quorate_data::{CorruptMutation, ReplyTrailer};
 use quorate_engine::{
@@ -28,6 +28,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 /// The message for a background write that got no place in a replica's queue.
 pub(crate) const BUSY: &str = "the replica is busy with other hints or repairs";
+/// The message for a read or write that found no room in its service level's share of a replica.
+pub(crate) const SHARE_EXCEEDED: &str = "the service level has exceeded its share of the replica";
 
 /// The causes of a failure that callers act on, and for which a reply has no code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +61,7 @@ impl FailureKind {
     fn of_reply(message: &str) -> Self {
         match message {
             BUSY | LOG_QUEUE_FULL => Self::Busy,
-            FLUSHES_BEHIND | COMPACTIONS_BEHIND | MEMORY_LOW => Self::Overloaded,
+            FLUSHES_BEHIND | COMPACTIONS_BEHIND | MEMORY_LOW | SHARE_EXCEEDED => Self::Overloaded,
             _ if message.contains("Corruption") => Self::CorruptFile,
             _ if message.contains(BECAME_TRANSACTIONAL) => Self::BecameTransactional,
             _ => Self::Other,
@@ -200,12 +202,14 @@ impl<W: World> PeerCalls<W> {
         }
     }
 
-    /// Like [`Self::ask_peer`], but calls `on_complete` once, on any thread. The callback must not block.
+    /// Like [`Self::ask_peer`], but calls `on_complete` once, on any thread. The callback must not block. The peer
+    /// schedules a request with a `service_level` in that level, and starts any other at once.
     pub(crate) fn ask_peer_then(
         &self,
         host: HostId,
         request: PeerRequest,
         deadline: Deadline,
+        service_level: Option<ServiceLevelId>,
         wanted: Option<RequestOwner>,
         on_complete: impl FnOnce(FinishedCall) + Send + 'static,
     ) {
@@ -223,14 +227,14 @@ impl<W: World> PeerCalls<W> {
                 return finish(None);
             };
             let remaining = deadline.remaining(self.world.monotonic());
-            self.world.call_then(
-                to,
-                self.message_header(),
-                remaining,
-                request,
-                wanted,
-                move |answered| finish(Some(answered)),
-            );
+            let header = MessageHeader {
+                service_level: service_level.map(|id| id.0),
+                ..self.message_header()
+            };
+            self.world
+                .call_then(to, header, remaining, request, wanted, move |answered| {
+                    finish(Some(answered))
+                });
         });
     }
 
@@ -303,6 +307,7 @@ impl<W: World> PeerCalls<W> {
             epoch: mark.epoch,
             history: mark.hash,
             clock: self.clock.latest(),
+            service_level: None,
         }
     }
 

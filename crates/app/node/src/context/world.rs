@@ -120,6 +120,11 @@ pub trait World: Clone + Send + Sync + 'static {
         self.sleep(duration)
     }
 
+    /// Completes after the thread has run its other tasks, including those for which input has arrived.
+    fn yield_now(&self) -> impl Future<Output = ()> + Send + 'static {
+        self.sleep(Duration::ZERO)
+    }
+
     /// Runs a task concurrently until it finishes or the node stops.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
 

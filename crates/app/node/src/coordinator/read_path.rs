@@ -22,7 +22,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use quorate_cluster::{
-    Keyspace, Metadata, Replica, ReplicaSet, SpeculativeRetryPolicy, TableSchema,
+    Keyspace, Metadata, Replica, ReplicaSet, ServiceLevelId, SpeculativeRetryPolicy, TableSchema,
 };
 use quorate_coordinator::read::{ReadPlan, Requirement};
 use quorate_coordinator::{ErrorBudget, Receipt, RingRead};
@@ -56,6 +56,8 @@ pub(crate) struct ReadRequest {
     pub(crate) origin: ReadOrigin,
     pub(crate) started: Monotonic,
     pub(crate) deadline: Deadline,
+    /// The level in which other replicas schedule the request. Internal work has none.
+    pub(crate) service_level: Option<ServiceLevelId>,
     pub(crate) wants_receipt: bool,
     /// Present for a vector search.
     pub(crate) nearest: Option<NearestRequest>,

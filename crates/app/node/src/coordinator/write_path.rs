@@ -27,7 +27,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use in_flight::WriteKind;
-use quorate_cluster::{Metadata, TableSchema};
+use quorate_cluster::{Metadata, ServiceLevelId, TableSchema};
 use quorate_coordinator::write::WritePlan;
 use quorate_coordinator::{Receipt, check_mode, is_past_gc_grace};
 use quorate_data::change::ChangeId;
@@ -53,6 +53,8 @@ pub(crate) struct WriteRequest {
     pub(crate) timestamp: WriteTimestamp,
     pub(crate) started: Monotonic,
     pub(crate) deadline: Deadline,
+    /// The level in which other replicas schedule the request. Internal work has none.
+    pub(crate) service_level: Option<ServiceLevelId>,
     pub(crate) wants_receipt: bool,
     pub(crate) recorder: Recorder,
     pub(crate) session: Session,
@@ -170,6 +172,7 @@ impl<W: World> Writer<W> {
             timestamp: WriteTimestamp::MIN,
             started,
             deadline: Deadline(started.after(self.context.config.write_timeout)),
+            service_level: None,
             wants_receipt: false,
             recorder: Recorder::default(),
             session: Session::default(),

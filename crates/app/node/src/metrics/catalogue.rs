@@ -149,6 +149,10 @@ catalogue! {
         TABLE_DURATION: Histogram "quorate_table_duration_seconds" ["keyspace", "table", "operation"] "Coordinator latency by table. Writes include LWTs and transactions. A batch or a transaction is attributed to its first table.";
         IN_FLIGHT: Gauge "quorate_requests_in_flight" [] "Client requests in progress on this node.";
         CONNECTIONS: Gauge "quorate_connections" ["protocol"] "Open CQL driver connections and gRPC client sessions.";
+        SERVICE_REQUESTS: Counter "quorate_service_level_requests_total" ["service_level", "stage"] "Finished requests. The stage is coordinator or replica.";
+        SERVICE_TIME: Counter "quorate_service_level_seconds_total" ["service_level", "stage", "state"] "Time that those requests spent running or waiting.";
+        SERVICE_REFUSALS: Counter "quorate_service_level_refusals_total" ["service_level", "cause"] "Refusals by cause: connections, rate or queue.";
+        SERVICE_WAITING: Gauge "quorate_service_level_waiting" ["service_level"] "Requests waiting for their share.";
     }
     LatencyCauses {
         REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "Sampled latency of reads and writes in this node's storage engine.";

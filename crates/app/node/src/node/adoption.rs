@@ -87,6 +87,7 @@ impl<W: World> Adoption<'_, W> {
             epoch: Epoch::NONE,
             history: 0,
             clock: WriteTimestamp::saturating(0),
+            service_level: None,
         };
         let call = |timeout, request| self.world.call(to.clone(), header, timeout, request);
         let Some(bytes) = fetch_snapshot(call).await else {
@@ -145,6 +146,7 @@ impl<W: World> Adoption<'_, W> {
             epoch: adopted.epoch,
             history: adopted.history.head(),
             clock: WriteTimestamp::saturating(0),
+            service_level: None,
         };
         self.world
             .call(to, header, REPLY_TIMEOUT, probe)

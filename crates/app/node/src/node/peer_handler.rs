@@ -4,7 +4,8 @@ use crate::World;
 use crate::admin::consistency::answer_samples;
 use crate::admin::reports::ReportService;
 use crate::context::history::History;
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{PeerFailure, SHARE_EXCEEDED};
+use crate::context::service_levels::Slot;
 use crate::context::{NodeContext, forwarding};
 use crate::coordinator::write_path::Writer;
 use crate::membership::gossip::Gossiper;
@@ -20,12 +21,13 @@ use crate::services::verify;
 use crate::statements::system_tables::SystemTables;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use quorate_cluster::{Access, Ancestry, Level, TableSchema};
+use quorate_cluster::{Access, Ancestry, Level, ServiceLevelId, TableSchema};
 use quorate_data::counter::operation::Attempt;
 use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget};
 use quorate_engine::ReadOrigin;
 use quorate_internode::{JournalQuery, MessageHeader, PeerReply, PeerRequest, RangeCommand};
 use quorate_lag::{LagRequest, Wire};
+use quorate_request::{Priority, Stage, start_within};
 use quorate_types::{Deadline, Epoch, FailureReason, HostId, NowInSeconds, TableId, TokenRange};
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -281,6 +283,17 @@ impl<W: World> PeerHandler<W> {
         }
     }
 
+    /// Waits until a client's read or write may start in its service level. Returns `None` if it is refused.
+    async fn wait_for_share(&self, level: u8, timeout: Duration) -> Option<Box<Slot<W>>> {
+        let context = &self.context;
+        let priority = Priority::of(&context.peek().service_levels, ServiceLevelId(level));
+        let last_start = Deadline(context.now().after(start_within(timeout)));
+        context
+            .service_levels
+            .enter(Stage::Replica, priority, last_start)
+            .await
+    }
+
     /// Throttles streaming and repair, so that client requests take priority.
     async fn wait_for_clients(&self, bytes: usize) {
         let wait = self.context.latencies.pace(self.context.now(), bytes);
@@ -344,6 +357,15 @@ fn refused(request: &PeerRequest, refusal: PeerFailure) -> PeerReply {
         PeerRequest::Increment { .. } => PeerReply::NotCounted,
         _ => failed(refusal),
     }
+}
+
+/// Returns the reply to a request that its service level has refused. The coordinator treats it as any overload.
+fn share_exceeded(request: &PeerRequest) -> PeerReply {
+    let reason = match request {
+        PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_) => FailureReason::Unknown,
+        _ => FailureReason::ReadSize,
+    };
+    failed(PeerFailure::new(reason, SHARE_EXCEEDED))
 }
 
 fn failed(failure: PeerFailure) -> PeerReply {
@@ -484,6 +506,14 @@ impl<W: World> PeerHandler<W> {
                 ControlFlow::Break(reply) => return reply,
             };
         }
+        // This precedes the checks, because the node may be fenced while the request waits.
+        let _slot = match header.service_level {
+            Some(level) => match Box::pin(self.wait_for_share(level, timeout)).await {
+                Some(slot) => Some(slot),
+                None => return share_exceeded(&request),
+            },
+            None => None,
+        };
         if self.context.calls.observe_header(from, header) != Ancestry::Included
             && let Err(refusal) =
                 Box::pin(self.metadata_service.check_ancestry(from, header, &request)).await

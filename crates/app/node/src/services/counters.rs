@@ -465,6 +465,7 @@ impl Counters {
             timestamp: context.clock.next_timestamp(),
             started: context.now(),
             deadline: Deadline(context.now().after(timeout)),
+            service_level: None,
             wants_receipt: wants_holders,
             recorder: Recorder::default(),
             session: Session::default(),

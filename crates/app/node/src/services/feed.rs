@@ -216,6 +216,7 @@ impl<W: World> FeedService<W> {
             origin: ReadOrigin::Node,
             started: self.context.now(),
             deadline: self.deadline(timeout),
+            service_level: None,
             wants_receipt: false,
             nearest: None,
             recorder: Recorder::default(),

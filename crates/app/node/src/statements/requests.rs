@@ -14,6 +14,7 @@
 //! is a type that holds only the services that it calls. So are the shared steps: `admission.rs`, `backlog.rs` and
 //! `write_room.rs` limit the requests in progress, `prepare.rs` plans statements, `guardrails.rs` and `row_limit.rs`
 //! check them, and `calls.rs` runs user-defined functions.
+//! `service_level.rs` applies service levels and `USING TIMEOUT`.
 //! `context.rs` provides the context for binding plans, and `load.rs` executes bulk loads.
 //! Replicas are chosen in the coordinator layer (`write_path.rs` and `read_path.rs`).
 
@@ -35,6 +36,7 @@ mod rerun;
 mod route;
 mod row_limit;
 mod select;
+mod service_level;
 mod snapshot_check;
 mod transaction;
 pub(crate) mod truncate;
@@ -73,14 +75,14 @@ use guardrails::Guardrails;
 use load::BulkLoader;
 use modify::WriteRunner;
 use prepare::StatementPlanner;
-use quorate_cluster::{Metadata, TableSchema};
+use quorate_cluster::{Metadata, ServiceLevelId, TableSchema};
 use quorate_data::counter::operation::named_at;
 use quorate_engine::ReadOrigin;
 use quorate_gossip::ApplicationState;
 use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits, prepare_load};
 use quorate_request::{
     Batch, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome, PreparedStatement,
-    Reservation, Response, ResultColumns, Statement, check_marker_digest,
+    Reservation, Response, ResultColumns, RoleConnection, Statement, check_marker_digest,
 };
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
@@ -102,6 +104,10 @@ struct Request<'a> {
     metadata: Arc<Metadata>,
     level: ConsistencyLevel,
     started: Monotonic,
+    /// The timeout of the client, the statement or the service level.
+    timeout: Option<Duration>,
+    /// `None` if the cluster has no service levels, or if they do not apply to the statement.
+    service_level: Option<ServiceLevelId>,
     now: NowInSeconds,
     now_millis: i64,
     timestamp: WriteTimestamp,
@@ -125,9 +131,9 @@ impl Request<'_> {
         }
     }
 
-    /// Returns the request's deadline: the client's timeout, but at most the node's `limit`.
+    /// Returns the request's deadline: its timeout, but at most the node's `limit`.
     fn deadline(&self, limit: Duration) -> Deadline {
-        let wanted = self.options.timeout.unwrap_or(limit);
+        let wanted = self.timeout.unwrap_or(limit);
         Deadline(self.started.after(wanted.min(limit)))
     }
 }
@@ -292,7 +298,17 @@ impl<W: World> Executor<W> {
             &mut summary.audit,
         )?;
         check_marker_digest(execute.options.marker_digest, [&cached.prepared])?;
+        if request.metadata.service_levels.is_used() || cached.prepared.has_timeout() {
+            let names = execute.names.as_deref();
+            request.assign_statement(&self.context, cached, &execute.values, names)?;
+        }
         let mut admitted = self.backlog.admit_statement(&request, cached)?;
+        let _slot = match &admitted {
+            Some(admitted) if request.service_level.is_some() => {
+                Box::pin(request.wait_for_share(&self.context, admitted.timeout())).await?
+            }
+            _ => None,
+        };
         let _computed = if cached.prepared.computes_values() {
             let (values, names) = (&mut execute.values, execute.names.take());
             Some(Box::pin(self.calls.compute_values(&request, cached, values, names)).await?)
@@ -334,10 +350,16 @@ impl<W: World> Executor<W> {
         let _guard = self.admission.admit(share)?;
         let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
         let mut request = self.begin(&batch.options, summary)?;
+        request.assign_level(&self.context)?;
         let mut admitted = self.backlog.admit_batch(&request)?;
+        let _slot = match request.service_level {
+            Some(_) => Box::pin(request.wait_for_share(&self.context, admitted.timeout())).await?,
+            None => None,
+        };
         let mut prepared: Vec<(Arc<CachedStatement>, _)> =
             Vec::with_capacity(batch.statements.len());
         let mut computed: Vec<Reservation> = Vec::new();
+        let mut shortest_timeout = Duration::MAX;
         for (statement, values) in &mut batch.statements {
             let cached = match (&*statement, prepared.last()) {
                 (Statement::Prepared(id), Some((last, _)))
@@ -358,6 +380,12 @@ impl<W: World> Executor<W> {
                 &cached,
                 &mut summary.audit,
             )?;
+            if cached.prepared.has_timeout()
+                && let Some(timeout) = cached.prepared.timeout(values, None)?
+            {
+                shortest_timeout = shortest_timeout.min(timeout);
+                request.set_timeout(shortest_timeout);
+            }
             if cached.prepared.computes_values() {
                 computed.push(
                     Box::pin(self.calls.compute_values(&request, &cached, values, None)).await?,
@@ -439,7 +467,12 @@ impl<W: World> Executor<W> {
         let mut request = self.begin(&load.options, summary)?;
         request.wants_receipt = false;
         let table = self.authorize_load(&request, load, summary)?;
+        request.assign_level(&self.context)?;
         let mut admitted = self.backlog.admit_load(&request)?;
+        let _slot = match request.service_level {
+            Some(_) => Box::pin(request.wait_for_share(&self.context, admitted.timeout())).await?,
+            None => None,
+        };
         let loaded = self.loader.load(request, table, load).await?;
         admitted.succeed_load();
         Ok(loaded)
@@ -563,6 +596,13 @@ impl<W: World> Executor<W> {
         self.access.log_in(name, password, from, is_repeated).await
     }
 
+    pub(crate) fn admit_connection(&self, login: &Login) -> Result<RoleConnection, RequestError> {
+        let metadata = self.context.current_metadata();
+        self.context
+            .service_levels
+            .admit_connection(&metadata, login)
+    }
+
     pub(crate) fn track_connection(&self, connection: Weak<dyn Connected>) {
         self.system_tables.clients().note(connection);
     }
@@ -644,6 +684,8 @@ impl<W: World> Executor<W> {
             metadata,
             level: summary.level,
             started: summary.started,
+            timeout: options.timeout,
+            service_level: None,
             now: options.now.unwrap_or_else(|| {
                 NowInSeconds(u32::try_from(wall.max(0) / 1_000_000).unwrap_or(u32::MAX))
             }),

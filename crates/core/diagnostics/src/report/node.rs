@@ -1,6 +1,6 @@
 //! The state of one node.
 
-use super::Latency;
+use super::{Latency, ServiceLevelReport};
 use crate::logs::{LogEntry, LogFilter};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -100,6 +100,8 @@ pub struct NodeStats {
     pub last_minute: Activity,
     /// The activity since the start.
     pub total: Activity,
+    /// The activity of each service level. It is empty if the cluster has none.
+    pub service_levels: Vec<ServiceLevelReport>,
 }
 
 /// The hints that a node stores for one target.

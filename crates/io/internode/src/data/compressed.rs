@@ -184,6 +184,7 @@ mod tests {
         history: 0,
         epoch: Epoch(1),
         clock: WriteTimestamp::MIN,
+        service_level: None,
     };
 
     /// Returns requests with these payloads. Their kinds and the numbers in their headers vary.
@@ -195,6 +196,7 @@ mod tests {
                 history: number,
                 epoch: Epoch(!number),
                 clock: WriteTimestamp::saturating(number as i64),
+                service_level: None,
             };
             let step = ForwardStep::Distribute(WriteMode::Plain, Vec::new());
             let request = match payload.len() % 2 {
@@ -250,6 +252,25 @@ mod tests {
                 decode(&encode(&plain), 1 + bytes / 10) == Ok(plain),
                 "{bytes}"
             );
+        }
+    }
+
+    #[test]
+    fn service_level_survives_the_rounding_of_the_time_left() {
+        let request = PeerRequest::Read("command".into());
+        for service_level in [None, Some(0), Some(32)] {
+            for timeout in [Duration::from_micros(1), Duration::MAX] {
+                let header = MessageHeader {
+                    service_level,
+                    ..HEADER
+                };
+                let mut plain = BytesMut::new();
+                put_request(1, header, timeout, &request, &mut plain);
+                let frame = decode(&encode(&plain), 100).unwrap().freeze().slice(4..);
+                let decoded = crate::data::frame::read_request(frame).unwrap();
+                assert_eq!(decoded.header, header);
+                assert!(!decoded.timeout.is_zero());
+            }
         }
     }
 

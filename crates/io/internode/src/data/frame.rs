@@ -43,6 +43,10 @@ const TRAILER_BYTES: usize = 12;
 /// The bit of a frame's kind that announces the hash of the sender's metadata history.
 const HAS_HISTORY: u8 = 0x40;
 const HISTORY_BYTES: usize = 8;
+/// The bits of the time left. The byte above them holds the service level.
+const TIME_LEFT_BITS: u32 = 56;
+/// The longest time left, in microseconds. Compression rounds it up, which must not carry into the service level.
+const TIME_LEFT_MAX: u64 = 72_000_000_000_000_000;
 
 const NOT_DATA: &str = "internal error: this reply cannot be sent on a data connection";
 
@@ -158,7 +162,9 @@ pub(crate) fn put_request(
         };
         let more_bytes = 8 + fields.as_ref().map_or(0, Vec::len) + payload.len();
         put_head(kind, id, header, more_bytes, out);
-        out.put_u64(u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX));
+        let micros = timeout.as_micros().min(TIME_LEFT_MAX.into()) as u64;
+        let level = header.service_level.map_or(0, |id| u64::from(id) + 1);
+        out.put_u64((level << TIME_LEFT_BITS) | micros);
         if let Some(fields) = fields {
             out.put_slice(&fields);
         }
@@ -355,17 +361,24 @@ fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
                     .try_get_u64()
                     .map_err(|_| Malformed("a history hash"))?,
             },
+            service_level: None,
         },
     })
 }
 
 /// Decodes a frame written by [`put_request`].
 pub(crate) fn read_request(mut frame: Bytes) -> Result<RequestFrame, Malformed> {
-    let Head { kind, id, header } = read_head(&mut frame)?;
+    let Head {
+        kind,
+        id,
+        mut header,
+    } = read_head(&mut frame)?;
     if frame.len() < 8 {
         return Err(Malformed("a timeout"));
     }
-    let timeout = Duration::from_micros(frame.get_u64());
+    let level_and_time = frame.get_u64();
+    header.service_level = ((level_and_time >> TIME_LEFT_BITS) as u8).checked_sub(1);
+    let timeout = Duration::from_micros(level_and_time & ((1 << TIME_LEFT_BITS) - 1));
     let request = match kind {
         MUTATE => PeerRequest::Mutate(frame),
         FORWARD | CLAIM => Forward::decode(frame).ok_or(Malformed("a forwarded write"))?,
@@ -467,6 +480,7 @@ mod tests {
         history: 0,
         epoch: Epoch(5),
         clock: WriteTimestamp::MIN,
+        service_level: None,
     };
     const TIMEOUT: Duration = Duration::from_millis(2);
 

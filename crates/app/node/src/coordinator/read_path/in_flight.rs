@@ -8,7 +8,7 @@ use crate::{Condition, World};
 
 use futures_util::FutureExt;
 use futures_util::future::{OptionFuture, try_join_all};
-use quorate_cluster::ReplicaSet;
+use quorate_cluster::{ReplicaSet, ServiceLevelId};
 use quorate_coordinator::read::{Effect, Input, Read};
 use quorate_coordinator::{Answer, DigestVerdict, Guarantees};
 use quorate_data::read::Charge;
@@ -34,6 +34,7 @@ pub(super) struct InFlightRead<W: World> {
     origin: ReadOrigin,
     started: Monotonic,
     deadline: Deadline,
+    service_level: Option<ServiceLevelId>,
     freshness: Freshness,
     delayed_from: Monotonic,
     /// Whether the read must report its times to the recorder.
@@ -94,6 +95,7 @@ impl<W: World> InFlightRead<W> {
             origin: request.origin,
             started: request.started,
             deadline: request.deadline,
+            service_level: request.service_level,
             freshness: request.freshness.clone(),
             delayed_from: request.recorder.delayed_from(request.started),
             is_delayed: AtomicBool::new(false),
@@ -497,6 +499,7 @@ impl<W: World> InFlightRead<W> {
             host,
             request,
             self.deadline,
+            self.service_level,
             Some(owner),
             on_reply,
         );

@@ -9,7 +9,7 @@ use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::hints::PendingHint;
 use crate::coordinator::sampling;
 use crate::metrics::SampleTicket;
-use quorate_cluster::{Access, Level};
+use quorate_cluster::{Access, Level, ServiceLevelId};
 use quorate_coordinator::ReplicaReceipt;
 use quorate_coordinator::write::{Effect, Input, Write};
 use quorate_data::{EncodedMutation, Mutation, ReplyTrailer};
@@ -60,6 +60,7 @@ pub(crate) struct InFlightWrite<W: World> {
     epoch: Epoch,
     started: Monotonic,
     deadline: Deadline,
+    service_level: Option<ServiceLevelId>,
     wants_receipt: bool,
     /// Whether remote replicas are asked to check that the write is not superseded.
     is_checked: bool,
@@ -115,6 +116,7 @@ impl<W: World> InFlightWrite<W> {
             epoch: request.metadata.epoch,
             started: request.started,
             deadline: request.deadline,
+            service_level: request.service_level,
             wants_receipt: request.wants_receipt,
             is_checked: request.wants_receipt && request.metadata.level >= Level::CONSISTENCY,
             delayed_from: request.recorder.delayed_from(request.started),
@@ -369,10 +371,14 @@ impl<W: World> InFlightWrite<W> {
             running.on_peer_reply(host, answered, trailer);
         };
         let request = self.mode().request(self.hint.mutation.joined().clone());
-        self.writer
-            .context
-            .calls
-            .ask_peer_then(host, request, self.deadline, None, on_reply);
+        self.writer.context.calls.ask_peer_then(
+            host,
+            request,
+            self.deadline,
+            self.service_level,
+            None,
+            on_reply,
+        );
     }
 
     fn write_hint(self: &Arc<Self>, host: HostId) {

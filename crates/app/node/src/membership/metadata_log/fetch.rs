@@ -218,6 +218,7 @@ mod tests {
                 epoch: Epoch(1),
                 history: 0,
                 clock: WriteTimestamp::saturating(0),
+                service_level: None,
             };
             let is_in_time = secs < timeout.as_secs();
             ready(

@@ -139,7 +139,7 @@ impl<W: World> ForgetBatches<W> {
         let request = PeerRequest::Lwt(Message::ProposeAll(proposals).encode());
         self.context
             .calls
-            .ask_peer_then(host, request, until, None, on_reply);
+            .ask_peer_then(host, request, until, None, None, on_reply);
     }
 }
 

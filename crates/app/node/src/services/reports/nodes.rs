@@ -130,6 +130,7 @@ impl<W: World> LocalReporter<W> {
                     .into()
             }),
             hints: hints.collect(),
+            service_levels: context.service_levels.reports(metadata),
             ..self.counted_stats()
         };
         stats.process.open_files = self.process.get().map_or(0, |process| process.open_files());

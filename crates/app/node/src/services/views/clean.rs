@@ -203,6 +203,7 @@ impl<W: World> ViewService<W> {
             origin: ReadOrigin::Node,
             started,
             deadline: Deadline(started.after(self.context.config.range_timeout)),
+            service_level: None,
             wants_receipt: false,
             nearest: None,
             recorder: Recorder::default(),

@@ -8,7 +8,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::metrics::{Answered, Operation};
 use crate::services::prepared::CachedStatement;
-use quorate_cluster::{Setting, is_system_keyspace};
+use quorate_cluster::{SERVICE_LEVELS_MAX, Setting, is_system_keyspace};
 use quorate_query::RowPlan;
 use quorate_request::{
     Backlog, BacklogEntry, Backlogged, Bounds, Outcome, RequestKind, Response, Share, StatementId,
@@ -21,6 +21,8 @@ use std::time::Duration;
 pub(super) struct RequestBacklog<W: World> {
     context: Arc<NodeContext<W>>,
     all: Backlog,
+    /// These replace `all` for requests with a service level, so that one level's queue causes no refusals in another.
+    by_level: [Backlog; SERVICE_LEVELS_MAX as usize + 1],
 }
 
 /// An admitted request. Its duration is measured when this value is dropped.
@@ -33,11 +35,24 @@ pub(super) struct Admitted<'a, W: World> {
     has_more_pages: bool,
 }
 
+/// Returns the kind of a statement, or `None` if it is exempt.
+#[inline]
+pub(super) fn kind_of(cached: &CachedStatement) -> Option<RequestKind> {
+    Some(match cached.prepared.plan.rows()? {
+        RowPlan::Select(select) if is_system_keyspace(&select.table().keyspace) => return None,
+        RowPlan::Select(select) if select.names_partitions() => RequestKind::Read,
+        RowPlan::Select(_) => RequestKind::Scan,
+        plan if Route::of([plan]) == Route::Plain => RequestKind::Write,
+        _ => RequestKind::Serial,
+    })
+}
+
 impl<W: World> RequestBacklog<W> {
     pub(super) fn new(context: &Arc<NodeContext<W>>) -> Self {
         Self {
             context: context.clone(),
             all: Backlog::default(),
+            by_level: std::array::from_fn(|_| Backlog::default()),
         }
     }
 
@@ -48,20 +63,8 @@ impl<W: World> RequestBacklog<W> {
         request: &Request<'a>,
         cached: &CachedStatement,
     ) -> Result<Option<Admitted<'a, W>>, RequestError> {
-        let kind = match cached.prepared.plan.rows() {
-            None => return Ok(None),
-            Some(RowPlan::Select(select)) => {
-                if is_system_keyspace(&select.table().keyspace) {
-                    return Ok(None);
-                }
-                if select.names_partitions() {
-                    RequestKind::Read
-                } else {
-                    RequestKind::Scan
-                }
-            }
-            Some(plan) if Route::of([plan]) == Route::Plain => RequestKind::Write,
-            Some(_) => RequestKind::Serial,
+        let Some(kind) = kind_of(cached) else {
+            return Ok(None);
         };
         self.admit(request, kind, Some(&cached.prepared.id))
             .map(Some)
@@ -100,7 +103,7 @@ impl<W: World> RequestBacklog<W> {
         };
         let (options, started) = (request.options, request.started);
         let node_timeout = self.context.live.duration(setting);
-        let timeout = options.timeout.unwrap_or(node_timeout).min(node_timeout);
+        let timeout = request.timeout.unwrap_or(node_timeout).min(node_timeout);
         let mut own = None;
         if let Some(backlog) = options.share.as_ref().map(Share::backlog) {
             for _ in 0..backlog.take_unreported(kind) {
@@ -109,7 +112,12 @@ impl<W: World> RequestBacklog<W> {
             own = Some(backlog.enter(kind, statement, started, Bounds::of_connection(timeout))?);
         }
         let bounds = Bounds::of_node(node_timeout);
-        let shared = self.all.enter(kind, statement, started, bounds)?;
+        let of_level = request
+            .service_level
+            .and_then(|id| self.by_level.get(usize::from(id.0)));
+        let shared = of_level
+            .unwrap_or(&self.all)
+            .enter(kind, statement, started, bounds)?;
         Ok(Admitted {
             context: &self.context,
             started,
@@ -135,6 +143,11 @@ impl<W: World> RequestBacklog<W> {
 }
 
 impl<W: World> Admitted<'_, W> {
+    /// Returns the time that the request may take.
+    pub(super) const fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     /// Notes that the request has succeeded.
     #[inline]
     pub(super) fn succeed(&mut self, response: &Response) {

@@ -55,6 +55,8 @@ impl<W: World> FunctionCalls<W> {
             timestamps,
             wants_receipt,
             sample_weight,
+            timeout: request_timeout,
+            service_level,
             ..
         } = *request;
         let (recorder, session) = (request.recorder.clone(), request.session.clone());
@@ -71,6 +73,8 @@ impl<W: World> FunctionCalls<W> {
                 timestamps,
                 wants_receipt,
                 sample_weight,
+                timeout: request_timeout,
+                service_level,
                 recorder,
                 session,
                 accounts: Mutex::default(),

@@ -559,6 +559,7 @@ fn read_request(
         origin: request.origin(),
         started: request.started,
         deadline: request.deadline(timeout),
+        service_level: request.service_level,
         wants_receipt: request.wants_receipt,
         recorder: request.recorder.clone(),
         freshness: Freshness::default(),
@@ -595,7 +596,7 @@ fn freshness(
 /// Returns the time limit for the reads of a page that can end early. A client stops waiting at its own timeout, so a
 /// fifth of that is left for queueing and the network.
 fn page_timeout(request: &Request<'_>, node_timeout: Duration) -> Duration {
-    match request.options.timeout {
+    match request.timeout {
         Some(client_timeout) => node_timeout.min(client_timeout / 5 * 4),
         None => node_timeout,
     }

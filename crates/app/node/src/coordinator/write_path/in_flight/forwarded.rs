@@ -89,11 +89,14 @@ impl<W: World> ForwardedWrite<W> {
             let (reply, trailer) = call.check(&forwarded.write.writer.context.calls);
             forwarded.on_reply(host, reply, trailer);
         };
-        write
-            .writer
-            .context
-            .calls
-            .ask_peer_then(host, request, write.deadline, None, on_reply);
+        write.writer.context.calls.ask_peer_then(
+            host,
+            request,
+            write.deadline,
+            write.service_level,
+            None,
+            on_reply,
+        );
     }
 
     fn on_reply(

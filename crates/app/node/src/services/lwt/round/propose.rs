@@ -280,7 +280,7 @@ impl<W: World> Rounds<W> {
             self.lwt
                 .context
                 .calls
-                .ask_peer_then(host, request, until, None, on_reply);
+                .ask_peer_then(host, request, until, None, None, on_reply);
         }
         votes
     }
