@@ -525,7 +525,10 @@ mod tests {
         assert_eq!(at("SERIAL |"), ["CONSISTENCY"]);
         assert_eq!(at("RECEIPT |"), ["LOG", "OFF", "ON"]);
         assert_eq!(at("SESSION T|"), ["TOKEN"]);
-        assert_eq!(at("SELECT * FROM carts USING |"), ["MAX_STALENESS"]);
+        assert_eq!(
+            at("SELECT * FROM carts USING |"),
+            ["MAX_STALENESS", "TIMEOUT"]
+        );
         assert_eq!(at("tracing o|"), ["off", "on"]);
         assert_eq!(at("FORMAT j|"), ["json"]);
         assert_eq!(at("COPY carts (user) |"), ["FROM", "TO"]);

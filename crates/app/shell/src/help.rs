@@ -259,6 +259,17 @@ const TOPICS: [(&str, &str); 57] = [
          [PER PARTITION LIMIT n] [LIMIT n] [ALLOW FILTERING] [USING MAX_STALENESS duration];",
     ),
     (
+        "SERVICE_LEVEL",
+        "CREATE SERVICE LEVEL [IF NOT EXISTS] name [WITH option = value AND …];\n\
+         ALTER SERVICE LEVEL name WITH option = value AND …;    DROP SERVICE LEVEL [IF EXISTS] name;\n\
+         ATTACH SERVICE LEVEL name TO role;    DETACH SERVICE LEVEL FROM role;\n\
+         LIST SERVICE LEVEL name;    LIST ALL [ATTACHED] SERVICE LEVELS;\n\
+         LIST ATTACHED | EFFECTIVE SERVICE LEVEL OF role;\n\
+         The options are shares (1 to 1000), workload_type ('interactive' or 'batch'), timeout,\n\
+         max_connections and max_requests_per_second. USING TIMEOUT in a statement replaces the\n\
+         timeout of the level.",
+    ),
+    (
         "SETTLE",
         "SETTLE [ticket];\n\
          Determines whether a lightweight transaction (LWT) with an unknown outcome was applied.\n\
@@ -371,6 +382,9 @@ fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
         "DESC" => "DESCRIBE",
         "ALTER_ROLE" | "DROP_ROLE" | "ROLE" | "ROLES" | "USER" | "CREATE_USER" => "CREATE_ROLE",
         "REVOKE" | "PERMISSIONS" => "GRANT",
+        "ATTACH" | "DETACH" | "SERVICE" | "SERVICE_LEVELS" | "CREATE_SERVICE_LEVEL" | "TIMEOUT" => {
+            "SERVICE_LEVEL"
+        }
         "INDEX" | "DROP_INDEX" => "CREATE_INDEX",
         "TYPE" | "DROP_TYPE" => "CREATE_TYPE",
         "LIST_ROLES" | "LIST_PERMISSIONS" => "LIST",

@@ -74,7 +74,7 @@ impl Parser<'_> {
         let mut using = SelectUsing::default();
         let mut keyword = "USING";
         loop {
-            if self.at(keyword) && self.at_ahead(1, "STALENESS") {
+            if using.max_staleness.is_none() && self.at(keyword) && self.at_ahead(1, "STALENESS") {
                 return Err(
                     self.reject("USING STALENESS is not a clause; write USING MAX_STALENESS")
                 );

@@ -1,6 +1,6 @@
 //! Grammar rules for service levels. ScyllaDB accepts both `SERVICE LEVEL` and `SERVICE_LEVEL`.
 
-use super::{Expected, Parsed, Parser};
+use super::{Parsed, Parser};
 use crate::ast::{
     Literal, MetadataQuery, RoleStatement, ServiceLevelOptions, ServiceLevelQuery,
     ServiceLevelStatement, Statement,
@@ -111,7 +111,6 @@ impl ServiceLevelRules<'_, '_> {
     /// `option = value AND …`. The planner checks the names and the values.
     fn options(&mut self) -> Parsed<ServiceLevelOptions> {
         self.0.conjunction(|parser| {
-            parser.note(0, || Expected::Property);
             let name = parser.identifier()?;
             parser.expect("=")?;
             let value: Option<Literal> = if parser.accept("NULL") {
