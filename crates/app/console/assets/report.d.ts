@@ -114,6 +114,16 @@ export interface NodeStats {
   };
   recent: Activity;
   last_minute: Activity;
+  service_levels?: ServiceLevel[];
+}
+
+export interface ServiceLevel {
+  name: string;
+  shares: number;
+  requests_per_second: number;
+  refusals_per_second: number;
+  running: number;
+  waiting: number;
 }
 
 interface Activity {

@@ -9,6 +9,7 @@ import { table } from "../table.js";
 import { badge, card, command, facts, nodeLink, notice, stats } from "../widgets.js";
 import { useRecentEvents } from "./events.js";
 import { REQUEST_PANELS } from "./overview.js";
+import { serviceLevelTable } from "./service-levels.js";
 
 /** @import { Panel } from "../chart.js" */
 /** @import { Content } from "../dom.js" */
@@ -192,7 +193,7 @@ function OneNode({ address }) {
 
 function AllNodes() {
   const charts = useHistoryCharts({ title: "Resources", panels: RESOURCE_PANELS, startsByNode: true });
-  return liveReport("nodes,findings", (report) => [nodeTable(report), charts]);
+  return liveReport("nodes,findings", (report) => [nodeTable(report), serviceLevelTable(report.nodes), charts]);
 }
 
 /** @param {{ query: URLSearchParams }} properties */
