@@ -10,5 +10,6 @@ mod model;
 mod permissions;
 mod queries;
 mod random_statements;
+mod service_levels;
 mod statements;
 mod values;

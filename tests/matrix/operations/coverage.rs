@@ -74,6 +74,8 @@ fn every_kind_of_statement_has_an_operation() -> anyhow::Result<()> {
             Statement::Roles(RoleStatement::Revoke(_)),
             Statement::Roles(RoleStatement::GrantRole(_)),
             Statement::Roles(RoleStatement::RevokeRole(_)),
+            Statement::Roles(RoleStatement::ServiceLevel(_)),
+            Statement::MetadataQuery(MetadataQuery::ListServiceLevels(_)),
             Statement::MetadataQuery(MetadataQuery::ListPermissions(_)),
             Statement::MetadataQuery(MetadataQuery::ListRoles(_)),
             Statement::MetadataQuery(MetadataQuery::ListUsers),

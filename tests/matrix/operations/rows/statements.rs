@@ -60,6 +60,11 @@ pub(super) const STATEMENTS: &[Statement] = &[
         ..IDEMPOTENT
     },
     Statement {
+        name: "update_using_timeout",
+        cql: "UPDATE $t USING TIMEOUT 1h SET v = 1 WHERE $a AND c = 0",
+        ..IDEMPOTENT
+    },
+    Statement {
         name: "append",
         cql: "UPDATE $t SET l = l + [1] WHERE $a AND c = 0",
         effect: Effect::Element,

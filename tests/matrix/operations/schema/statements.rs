@@ -19,10 +19,15 @@ const AGGREGATE: &str =
     "CREATE AGGREGATE IF NOT EXISTS m.$o_all (int) SFUNC $o STYPE int INITCOND 0";
 const ROLE: &str = "CREATE ROLE IF NOT EXISTS $o";
 const GROUP: &str = "CREATE ROLE IF NOT EXISTS team";
+const LEVEL: &str = "CREATE SERVICE LEVEL IF NOT EXISTS $o";
+/// A cluster can have only 32 service levels, so cells share this one.
+const SHARED_LEVEL: &str = "CREATE SERVICE LEVEL IF NOT EXISTS common";
 
 const COLUMNS: &str = "DESCRIBE TABLE m.columns_$s";
 const PERMISSIONS: &str = "LIST ALL PERMISSIONS OF $o";
 const ROLES: &str = "LIST ROLES";
+const LEVELS: &str = "LIST ALL SERVICE LEVELS";
+const ATTACHED: &str = "LIST ATTACHED SERVICE LEVEL OF $o";
 
 const fn change(
     name: &'static str,
@@ -316,6 +321,37 @@ pub(super) const CHANGES: &[Change] = &[
         "LIST ALL PERMISSIONS OF team",
         Effect::None,
     ),
+    change(
+        "create_service_level",
+        &[],
+        "CREATE SERVICE LEVEL $o WITH shares = 100",
+        Appears(LEVELS, "$o"),
+    ),
+    change(
+        "alter_service_level",
+        &[LEVEL],
+        "ALTER SERVICE LEVEL $o WITH workload_type = 'batch'",
+        Appears("LIST SERVICE LEVEL $o", "batch"),
+    ),
+    change(
+        "drop_service_level",
+        &[LEVEL],
+        "DROP SERVICE LEVEL $o",
+        Disappears(LEVELS, "$o"),
+    ),
+    change(
+        "attach_service_level",
+        &[ROLE, SHARED_LEVEL],
+        "ATTACH SERVICE LEVEL common TO $o",
+        Appears(ATTACHED, "common"),
+    ),
+    change(
+        "detach_service_level",
+        &[ROLE, SHARED_LEVEL, "ATTACH SERVICE LEVEL common TO $o"],
+        "DETACH SERVICE LEVEL FROM $o",
+        Disappears(ATTACHED, "common"),
+    ),
+    change("list_service_levels", &[], LEVELS, Effect::None),
     change("list_roles", &[], ROLES, Effect::None),
     change("list_users", &[], "LIST USERS", Effect::None),
     change("describe", &[BASE], "DESCRIBE TABLE m.base", Effect::None),

@@ -7,5 +7,6 @@ mod monitor;
 mod overload;
 mod prepared;
 mod receipts;
+mod service_levels;
 mod slow_scans;
 mod system_keyspaces;
