@@ -1,12 +1,14 @@
 //! Benchmarks real nodes over the CQL native protocol with latte, a load generator for Cassandra.
 //! Reports server CPU time per prepared point write and read, client-side latency, and the cost of idle
-//! native and gRPC connections. The section `overload` reports the goodput at three times the capacity.
+//! native and gRPC connections. The section `overload` reports the goodput at three times the capacity,
+//! and `service levels` the latency of another role at that load.
 //!
 //! Latte's rows and statements (`benches/latte/points.rn`) are those of the benchmark `cluster`, so
 //! the two protocols can be compared.
 
 mod connections;
 mod overload;
+mod service_levels;
 
 use anyhow::Context;
 use quorate_benches::latte::{Job, Latte, Length};
@@ -57,6 +59,9 @@ fn main() -> anyhow::Result<()> {
         }
         if run.wants("overload") {
             overload::measure(&run).await?.print();
+        }
+        if run.wants("service levels") {
+            service_levels::measure(&run).await?.print();
         }
         Ok(())
     })

@@ -77,6 +77,18 @@ impl Connection {
     /// # Errors
     /// The socket fails, or the server returns an error.
     pub fn open(address: &str, level: ConsistencyLevel) -> anyhow::Result<Self> {
+        Self::open_as(address, level, None)
+    }
+
+    /// Like [`Self::open`], and logs in with this role and password if the server requires it.
+    ///
+    /// # Errors
+    /// The socket or the login fails.
+    pub fn open_as(
+        address: &str,
+        level: ConsistencyLevel,
+        login: Option<(&str, &str)>,
+    ) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
@@ -88,8 +100,13 @@ impl Connection {
         };
         let options = [("CQL_VERSION", "3.0.0"), ("THROW_ON_OVERLOAD", "1")];
         let options = options.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        match connection.round_trip(Request::Startup(BTreeMap::from(options)))? {
-            Response::Ready => Ok(connection),
+        let mut response = connection.round_trip(Request::Startup(BTreeMap::from(options)))?;
+        if let (Response::Authenticate(_), Some((role, password))) = (&response, login) {
+            let token = Bytes::from(format!("\0{role}\0{password}"));
+            response = connection.round_trip(Request::AuthResponse(Some(token)))?;
+        }
+        match response {
+            Response::Ready | Response::AuthSuccess(_) => Ok(connection),
             other => bail!("no READY: {other:?}"),
         }
     }

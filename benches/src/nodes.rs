@@ -3,10 +3,10 @@
 
 use crate::cpu;
 use anyhow::{Context, bail, ensure};
-use quorate_client::Client;
+use quorate_client::{Access, Client};
 use quorate_harness::{
     CLIENT_PORT, Delay, DelayProxy, HTTP_PORT, INTERNODE_PORT, Limits, NATIVE_PORT, Network,
-    Process, until,
+    Process, SUPERUSER, SUPERUSER_PASSWORD, until,
 };
 use std::io::Write;
 use std::net::TcpStream;
@@ -231,7 +231,15 @@ impl Cluster {
     }
 
     async fn sees_all(&self, number: u8) -> anyhow::Result<Client> {
-        let client = Client::connect(&self.address(number)).await?;
+        let mut access = Access::default();
+        if self
+            .settings
+            .contains(&format!("initial_superuser={SUPERUSER}"))
+        {
+            access = access.credentials(SUPERUSER, SUPERUSER_PASSWORD)?;
+        }
+        let builder = Client::builder().contact_points([self.address(number)]);
+        let client = builder.access(access).build().await?;
         let view = client.cluster();
         let up = view.nodes.iter().filter(|node| node.up).count();
         ensure!(
