@@ -36,7 +36,7 @@ use quorate_internode::{
 };
 use quorate_request::{
     Batch, ChangePage, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options,
-    PreparedStatement, Response, Subscription,
+    PreparedStatement, Response, RoleConnection, Subscription,
 };
 use quorate_system::IndexView;
 use quorate_types::{ClusterId, Endpoint, HostId, RequestError};
@@ -401,6 +401,10 @@ impl<W: World> Frontend for Node<W> {
 
     fn login_time_left(&self, login: &Login) -> Option<Duration> {
         self.0.access.logins.time_left(login)
+    }
+
+    fn admit_connection(&self, login: &Login) -> Result<RoleConnection, RequestError> {
+        self.0.executor.admit_connection(login)
     }
 
     fn track_connection(&self, connection: Weak<dyn Connected>) {

@@ -36,6 +36,7 @@ mod restore_steps;
 mod roles;
 mod routines;
 mod schema_rules;
+mod service_levels;
 mod snapshots;
 mod timelines;
 mod transactions;
@@ -125,6 +126,7 @@ impl Metadata {
             next.restart_restore();
         }
         next.queue.follow_queue(&next.keyspaces);
+        next.service_levels.follow_roles(&next.roles);
         next.absences
             .follow_absences(&next.keyspaces, next.movement.as_ref());
         next.catch_up
@@ -205,6 +207,7 @@ impl Metadata {
                 self.epoch,
                 &self.keyspaces,
                 &self.routines,
+                &mut self.service_levels,
                 change,
             ),
             Transformation::Login(change) => LoginParts {

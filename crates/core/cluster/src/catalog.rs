@@ -121,6 +121,7 @@ impl Metadata {
             && (versions(self) != versions(before)
                 || self.roles != before.roles
                 || self.logins != before.logins
+                || self.service_levels != before.service_levels
                 || jobs.any(|job| *job > before.epoch))
     }
 
@@ -141,6 +142,7 @@ impl Metadata {
         if !options.adds_roles {
             catalog.roles.keep_only_grants(&catalog.keyspaces);
             catalog.logins = crate::LoginDirectory::default();
+            catalog.service_levels = crate::ServiceLevels::default();
         }
         catalog.keep_protection_of(self, options.adds_roles, place, warnings)?;
         if catalog.logins.is_used(&catalog.roles) {

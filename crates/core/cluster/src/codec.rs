@@ -23,6 +23,7 @@ mod roles;
 mod routines;
 mod schema;
 mod sections;
+mod service_levels;
 mod tagged;
 mod timelines;
 mod transactions;
@@ -215,6 +216,7 @@ impl Transformation {
             }
             Self::Login(_) => Level::LOGIN_RULES,
             Self::View(_) => Level::VIEWS,
+            Self::Role(RoleChange::ServiceLevel(_)) => Level::SERVICE_LEVELS,
             Self::Backup(BackupChange::BeginTimeline { .. } | BackupChange::CloseGap { .. }) => {
                 Level::TIMELINES
             }

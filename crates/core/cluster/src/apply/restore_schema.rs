@@ -88,6 +88,8 @@ impl Metadata {
         if plan.adds_roles {
             self.logins
                 .add_restored(&catalog.logins, &catalog.roles, &before.roles);
+            self.service_levels
+                .add_missing(&catalog.service_levels, &self.roles);
             self.roles.add_missing(self.epoch, &catalog.roles);
         }
         let is_own = catalog.cluster_id == self.cluster_id;

@@ -25,6 +25,7 @@ tagged_fields!(Metadata, "section" {
     9 => absences,
     10 => protection,
     11 => logins,
+    31 => service_levels,
 });
 
 /// Writes the optional sections.

@@ -5,6 +5,7 @@
 //! or generates one, and passes its hash back.
 
 use super::routines::full_name;
+use super::service_levels;
 use crate::error::{invalid, unsupported};
 use crate::names::Names;
 use crate::spec::ColumnSpec;
@@ -111,6 +112,9 @@ pub(crate) fn compile(
                 name: drop.name.clone(),
                 if_exists: drop.if_exists,
             })
+        }
+        RoleStatement::ServiceLevel(change) => {
+            RolePlan::of(RoleChange::ServiceLevel(service_levels::compile(change)?))
         }
         RoleStatement::GrantRole(grant) => RolePlan::of(RoleChange::GrantRole {
             role: grant.role.clone(),
@@ -385,6 +389,7 @@ impl RolePlan {
                 salted_hash.is_some()
             }
             RoleChange::Drop { .. }
+            | RoleChange::ServiceLevel(_)
             | RoleChange::GrantRole { .. }
             | RoleChange::RevokeRole { .. }
             | RoleChange::GrantPermissions { .. }
@@ -475,6 +480,7 @@ impl RolePlan {
             RoleChange::Create { .. }
             | RoleChange::Alter { .. }
             | RoleChange::Drop { .. }
+            | RoleChange::ServiceLevel(_)
             | RoleChange::GrantRole { .. }
             | RoleChange::RevokeRole { .. } => return None,
         };
