@@ -60,7 +60,9 @@ pub fn run(args: &CheckArgs) -> anyhow::Result<ExitCode> {
     let directory = check_data_directory(&settings, &mut findings.warnings);
     findings.add(directory);
     findings.add(check_logs(&settings));
-    findings.warnings.extend(absent_syslog(&settings));
+    findings
+        .warnings
+        .extend(absent_syslog(&settings.audit_syslog));
     check_repositories(&settings, &mut findings)?;
     findings.warnings.extend(settings.security_warnings());
     findings.warnings.extend(settings.budget().warning());
@@ -208,8 +210,7 @@ fn check_logs(settings: &Settings) -> anyhow::Result<()> {
 }
 
 /// Returns a warning if no syslog daemon listens at `audit_syslog`. It may still start before the node does.
-fn absent_syslog(settings: &Settings) -> Option<String> {
-    let path = &settings.audit_syslog;
+fn absent_syslog(path: &Path) -> Option<String> {
     if path.as_os_str().is_empty() {
         return None;
     }

@@ -10,7 +10,7 @@ pub(crate) use rotating_file::{check_regular_file, is_file_of_log};
 
 pub(crate) use writer::LineWriter;
 
-use crate::settings::Settings;
+use crate::settings::{AuditDestination, Settings};
 use crate::telemetry::ProcessLog;
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
@@ -42,7 +42,9 @@ impl Logs {
         process: ProcessLog,
     ) -> anyhow::Result<(Self, Vec<LineWriter>)> {
         check_settings(settings)?;
-        let audit_writer = start_audit_writer(settings)?;
+        let audit_writer = AuditDestination::of(settings)
+            .map(start_audit_writer)
+            .transpose()?;
         let audit_queue = audit_writer
             .as_ref()
             .map(|writer| Arc::clone(&writer.queue));
@@ -151,25 +153,20 @@ pub(crate) fn check_settings(settings: &Settings) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts the writer of the one destination that the settings name, if any.
-fn start_audit_writer(settings: &Settings) -> anyhow::Result<Option<LineWriter>> {
-    let writer = if settings.audit_stdout {
-        let output =
-            StandardOutput::take().context("cannot use standard output for audit_stdout")?;
-        LineWriter::start_with("audit_stdout", output)?
-    } else if !settings.audit_syslog.as_os_str().is_empty() {
-        let syslog = Syslog::new(&settings.audit_syslog)
-            .context("cannot create a socket for audit_syslog")?;
-        LineWriter::start_with("audit_syslog", syslog)?
-    } else if !settings.audit_log.as_os_str().is_empty() {
-        LineWriter::start(
-            "audit_log",
-            &settings.data_directory.join(&settings.audit_log),
-        )?
-    } else {
-        return Ok(None);
+fn start_audit_writer(destination: AuditDestination) -> anyhow::Result<LineWriter> {
+    let writer = match destination {
+        AuditDestination::StandardOutput => {
+            let output =
+                StandardOutput::take().context("cannot use standard output for audit_stdout")?;
+            LineWriter::start_with("audit_stdout", output)?
+        }
+        AuditDestination::Syslog(socket) => {
+            let syslog = Syslog::new(&socket).context("cannot create a socket for audit_syslog")?;
+            LineWriter::start_with("audit_syslog", syslog)?
+        }
+        AuditDestination::File(path) => LineWriter::start("audit_log", &path)?,
     };
-    Ok(Some(writer))
+    Ok(writer)
 }
 
 /// Encodes the records of the audit log, and queues them for its writer.

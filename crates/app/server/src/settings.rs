@@ -4,14 +4,15 @@
 //! All names and values are validated before anything starts. An unknown or contradictory setting
 //! prevents startup, with an error that names it.
 
-mod encryption;
 mod audit;
+mod encryption;
 mod input;
 mod logins;
 mod repositories;
 mod security;
 mod tls;
 
+pub(crate) use audit::AuditDestination;
 pub(crate) use encryption::KeySource;
 pub use input::DOCUMENTED;
 pub(crate) use logins::LoginSettings;
@@ -489,7 +490,7 @@ impl Settings {
             "audit_on_full is '{}', expected refuse or drop",
             self.audit_on_full
         );
-        self.check_audit()?;
+        audit::AuditSettings(self).check()?;
         self.sync_mode()?;
         self.corruption_policy()?;
         self.consistency()?;

@@ -5,7 +5,7 @@ mod examples;
 use crate::format::width;
 
 /// The topics and their texts. Shell commands come first, then CQL.
-const TOPICS: [(&str, &str); 57] = [
+const TOPICS: [(&str, &str); 58] = [
     (
         "CAPTURE",
         "CAPTURE 'file' | CAPTURE OFF | CAPTURE\n\

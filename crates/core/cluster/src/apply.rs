@@ -218,6 +218,7 @@ impl Metadata {
                 routines: &self.routines,
                 roles: &mut self.roles,
                 logins: &mut self.logins,
+                service_levels: &mut self.service_levels,
             }
             .apply(change),
             Transformation::Movement(change) => self.change_movement(change),

@@ -46,7 +46,6 @@ mod role;
 mod routine;
 mod schema;
 mod schema_diff;
-mod service_level;
 mod settings;
 mod snapshot_copy;
 mod staging;
@@ -105,6 +104,10 @@ pub use role::login::{
     Cidr, CidrGroups, LoginDirectory, LoginPlace, LoginRefusal, PasswordPolicy,
     TOKEN_IDENTITY_PREFIX,
 };
+pub use role::service_level::{
+    EffectiveLevel, SERVICE_LEVELS_MAX, ServiceLevel, ServiceLevelChange, ServiceLevelId,
+    ServiceLevelOption, ServiceLevels, WorkloadType,
+};
 pub use role::{
     Credential, Login, LoginRules, Objects, Resource, Role, Roles, SaltedHash, ShaCrypt,
 };
@@ -114,10 +117,6 @@ pub use schema::{
     TableDirectory, TableSchema, Truncations, is_replicated_system_keyspace, is_system_keyspace,
 };
 pub use schema_diff::changed_tables;
-pub use service_level::{
-    EffectiveLevel, SERVICE_LEVELS_MAX, ServiceLevel, ServiceLevelChange, ServiceLevelId,
-    ServiceLevelOption, ServiceLevels, WorkloadType,
-};
 pub use settings::{
     ClusterSettings, ClusterValue, Guardrail, Setting, Violation, level_bit, units,
 };

@@ -1,7 +1,9 @@
 //! Roles, resources and password hashes. These are plain data: `authorization` checks permissions, and `apply`
-//! changes roles. `login` has the conditions under which a login is valid.
+//! changes roles. `login` has the conditions under which a login is valid, and `service_level` the resources that a
+//! role may use.
 
 pub(crate) mod login;
+pub(crate) mod service_level;
 
 use crate::map_part::impl_map_part;
 use crate::{Keyspaces, RoutineName, Routines, is_system_keyspace};

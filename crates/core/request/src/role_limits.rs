@@ -164,6 +164,7 @@ mod tests {
         let login = Login {
             role: "ann".into(),
             created: metadata.epoch,
+            credential: None,
         };
         let level = ServiceLevel {
             id: ServiceLevelId(1),

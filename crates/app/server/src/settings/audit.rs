@@ -1,15 +1,46 @@
-//! Checks that the settings of the audit log name one destination, and select only what it can record.
+//! The settings of the audit log. They must name one destination, and select only what it can record.
 
 use super::Settings;
 use anyhow::ensure;
 use std::os::unix::net::SocketAddr;
+use std::path::PathBuf;
 
-impl Settings {
-    pub(super) fn check_audit(&self) -> anyhow::Result<()> {
-        let has_syslog = !self.audit_syslog.as_os_str().is_empty();
+/// The destination of the audit log.
+pub(crate) enum AuditDestination {
+    StandardOutput,
+    /// The socket of a syslog daemon.
+    Syslog(PathBuf),
+    File(PathBuf),
+}
+
+impl AuditDestination {
+    /// Returns the one destination that the settings name, if any.
+    pub(crate) fn of(settings: &Settings) -> Option<Self> {
+        if settings.audit_stdout {
+            Some(Self::StandardOutput)
+        } else if !settings.audit_syslog.as_os_str().is_empty() {
+            Some(Self::Syslog(settings.audit_syslog.clone()))
+        } else if !settings.audit_log.as_os_str().is_empty() {
+            Some(Self::File(
+                settings.data_directory.join(&settings.audit_log),
+            ))
+        } else {
+            None
+        }
+    }
+}
+
+/// The part of the settings that concerns the audit log.
+#[derive(Clone, Copy)]
+pub(super) struct AuditSettings<'a>(pub(super) &'a Settings);
+
+impl AuditSettings<'_> {
+    pub(super) fn check(self) -> anyhow::Result<()> {
+        let settings = self.0;
+        let has_syslog = !settings.audit_syslog.as_os_str().is_empty();
         let destinations: Vec<&str> = [
-            ("audit_log", !self.audit_log.as_os_str().is_empty()),
-            ("audit_stdout", self.audit_stdout),
+            ("audit_log", !settings.audit_log.as_os_str().is_empty()),
+            ("audit_stdout", settings.audit_stdout),
             ("audit_syslog", has_syslog),
         ]
         .into_iter()
@@ -21,8 +52,8 @@ impl Settings {
             destinations.join(" and ")
         );
         for (name, selection) in [
-            ("audit_tables", &self.audit_tables),
-            ("audit_roles", &self.audit_roles),
+            ("audit_tables", &settings.audit_tables),
+            ("audit_roles", &settings.audit_roles),
         ] {
             ensure!(
                 selection.is_empty() || !destinations.is_empty(),
@@ -30,10 +61,10 @@ impl Settings {
             );
         }
         ensure!(
-            self.audit_roles.is_empty() || self.authentication,
+            settings.audit_roles.is_empty() || settings.authentication,
             "audit_roles requires authentication = true"
         );
-        let socket = &self.audit_syslog;
+        let socket = &settings.audit_syslog;
         ensure!(
             !has_syslog || (socket.is_absolute() && SocketAddr::from_pathname(socket).is_ok()),
             "audit_syslog is '{}', expected the absolute path of a local socket, such as /dev/log, of at most 107 bytes",

@@ -4,6 +4,7 @@ use super::invalid;
 use crate::{
     Change, Cidr, CidrGroups, Keyspaces, Level, LoginChange, LoginDirectory, LoginRules,
     LoginRulesUpdate, Nodes, Refused, Role, RoleChange, Roles, Rotation, Routines, SaltedHash,
+    ServiceLevels,
 };
 use quorate_types::Epoch;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ pub(super) struct LoginParts<'a> {
     pub(super) routines: &'a Routines,
     pub(super) roles: &'a mut Roles,
     pub(super) logins: &'a mut LoginDirectory,
+    pub(super) service_levels: &'a mut ServiceLevels,
 }
 
 impl LoginParts<'_> {
@@ -77,6 +79,7 @@ impl LoginParts<'_> {
             self.epoch,
             self.keyspaces,
             self.routines,
+            self.service_levels,
             change,
         )?;
         // IF NOT EXISTS must not give a role that may only create roles a way to change an existing one.
