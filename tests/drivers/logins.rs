@@ -5,11 +5,15 @@ mod passwords;
 mod restrictions;
 mod tokens;
 
+use crate::ordinary_role::ROLE;
 use anyhow::{bail, ensure};
 use quorate_client::Access;
 use quorate_tests::native::{Native, query};
 use quorate_tests::proto::Consistency;
-use quorate_tests::{Cluster, Direct, program};
+use quorate_tests::{Cluster, Direct, program, until};
+use std::time::Duration;
+
+const WITHIN: Duration = Duration::from_secs(30);
 
 /// A query that every role may run.
 const QUERY: &str = "SELECT rack FROM system.local";
@@ -56,9 +60,28 @@ async fn roles_in_shell(cluster: &Cluster, options: &[String]) -> anyhow::Result
 
 /// Checks that the log of node 1 comes to contain a text.
 async fn expect_logged(cluster: &Cluster, text: &str) -> anyhow::Result<()> {
-    let within = std::time::Duration::from_secs(20);
-    quorate_tests::until("the cause is logged", within, async || {
+    until("the cause is logged", WITHIN, async || {
         ensure!(cluster.log(1)?.contains(text), "the log lacks {text:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Checks that the audit log of node 1, in the file `audit`, comes to have a success of [`ROLE`] in a category.
+async fn expect_audited(cluster: &Cluster, category: &str) -> anyhow::Result<()> {
+    let path = cluster.data_directory(1)?.join("audit");
+    let fields = [
+        format!(r#""category":"{category}""#),
+        format!(r#""role":"{ROLE}""#),
+        r#""outcome":"ok""#.to_owned(),
+    ];
+    until("the record is written", WITHIN, async || {
+        let records = std::fs::read_to_string(&path)?;
+        let has_fields = |record: &str| fields.iter().all(|field| record.contains(field.as_str()));
+        ensure!(
+            records.lines().any(has_fields),
+            "no {category} in {records}"
+        );
         Ok(())
     })
     .await

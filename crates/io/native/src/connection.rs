@@ -683,6 +683,7 @@ impl<F: Frontend> Connection<F> {
             .frontend
             .authenticate_certificate(&session.certificate_names, session.address.ip())?;
         if let Some(login) = login {
+            session.count_for_role(self.shared.frontend.admit_connection(&login)?);
             session.log_in(login);
         }
         Ok(())
