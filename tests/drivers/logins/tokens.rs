@@ -1,13 +1,14 @@
 //! Logins with tokens, which PyJWT signs.
 
-use super::{QUERY, administer, expect_logged, over_grpc, roles_in_shell};
+use super::{QUERY, WITHIN, administer, expect_audited, expect_logged, over_grpc, roles_in_shell};
 use crate::clients::{host, run_client, wait_for_native_port};
 use crate::native_python;
 use crate::ordinary_role::{ROLE, with_ordinary_role};
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::Access;
 use quorate_harness::tools::run;
-use quorate_tests::{Cluster, SUPERUSER, Setup, fails_with};
+use quorate_tests::{Cluster, SUPERUSER, Setup, fails_with, http};
+use serde_json::json;
 use std::path::Path;
 
 /// Returns a token that maps to [`ROLE`]. The first call creates the keys in `directory`.
@@ -33,7 +34,10 @@ fn with_issuer(
         .set(&format!("jwt_keys={}", keys.display()))
         .set("jwt_issuer=https://id.example")
         .set("jwt_audience=quorate")
-        .set("jwt_claim=groups");
+        .set("jwt_claim=groups")
+        .set(&format!("monitor_role={ROLE}"))
+        .set("audit_log=audit")
+        .set(&format!("audit_roles={ROLE}"));
     with_ordinary_role(setup, async |cluster| {
         administer(
             cluster,
@@ -42,6 +46,56 @@ fn with_issuer(
         .await?;
         wait_for_native_port(cluster, 1).await?;
         test(cluster, directory.path()).await
+    })
+}
+
+/// Sends the console's login form for [`ROLE`], with a token as the password.
+async fn post_login(cluster: &Cluster, token: &str) -> anyhow::Result<http::Response> {
+    let address = cluster.http_address(1)?;
+    let origin = format!("origin: http://{address}");
+    let body = json!({"role": ROLE, "password": token}).to_string();
+    http::request(&address, "POST", "/api/v1/login", &[&origin], &body).await
+}
+
+/// Begins a session of the console, and returns the header line that resumes it.
+async fn begin_session(cluster: &Cluster, token: &str) -> anyhow::Result<String> {
+    let login = post_login(cluster, token).await?;
+    let cookie = login
+        .header("set-cookie")
+        .and_then(|value| value.split_once(';'));
+    let (pair, _) = cookie.with_context(|| format!("{login:?}"))?;
+    Ok(format!("cookie: {pair}"))
+}
+
+/// Checks the status with which the console answers a request that has this header line.
+async fn expect_status(cluster: &Cluster, header: &str, expected: u16) -> anyhow::Result<()> {
+    let answer = http::get(&cluster.http_address(1)?, "/api/v1/nodes", &[header]).await?;
+    ensure!(answer.status == expected, "{answer:?}");
+    Ok(())
+}
+
+#[test]
+fn console_accepts_a_token_until_its_identity_is_dropped() -> anyhow::Result<()> {
+    with_issuer(async |cluster, directory| {
+        let token = issue(directory, 600)?;
+        let bearer = format!("authorization: Bearer {token}");
+        let session = begin_session(cluster, &token).await?;
+        expect_status(cluster, &bearer, 200).await?;
+        expect_status(cluster, &session, 200).await?;
+
+        // The form has room for the longest token, so this one is refused for its contents.
+        let longest = format!("a.b.{}", "c".repeat(4_996));
+        let refusal = post_login(cluster, &longest).await?;
+        ensure!(refusal.status == 401, "{refusal:?}");
+
+        // The session does not depend on the role's password.
+        let change = format!("ALTER ROLE {ROLE} WITH PASSWORD = 'canary-other'");
+        administer(cluster, &change).await?;
+        expect_status(cluster, &session, 200).await?;
+
+        administer(cluster, "DROP IDENTITY 'jwt:team'").await?;
+        expect_status(cluster, &bearer, 401).await?;
+        expect_status(cluster, &session, 401).await
     })
 }
 
@@ -70,6 +124,8 @@ fn token_allows_only_the_roles_of_its_claim() -> anyhow::Result<()> {
         let token = issue(directory, 600)?;
         let bearer = with_token(None, &token)?;
         over_grpc(cluster, 1, &bearer, QUERY).await?;
+        expect_audited(cluster, "login").await?;
+        expect_audited(cluster, "data").await?;
         let superuser = with_token(Some(SUPERUSER), &token)?;
         fails_with(over_grpc(cluster, 1, &superuser, QUERY).await, "incorrect")?;
 
@@ -96,9 +152,18 @@ mod real_time {
     use quorate_client::Client;
     use quorate_tests::native::Native;
     use quorate_tests::until;
-    use std::time::Duration;
 
-    const WITHIN: Duration = Duration::from_secs(30);
+    #[test]
+    fn expiry_ends_a_session_of_the_console() -> anyhow::Result<()> {
+        with_issuer(async |cluster, directory| {
+            let session = begin_session(cluster, &issue(directory, 6)?).await?;
+            expect_status(cluster, &session, 200).await?;
+            until("the session ends", WITHIN, async || {
+                expect_status(cluster, &session, 401).await
+            })
+            .await
+        })
+    }
 
     #[test]
     fn expiry_ends_a_connection_unless_its_driver_has_a_newer_token() -> anyhow::Result<()> {

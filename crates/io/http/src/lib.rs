@@ -32,7 +32,7 @@ const CONNECTIONS_MAX: usize = 256;
 /// Size limit of the read buffer for a request.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// Size limit of a request body.
-const BODY_BYTES_MAX: usize = 4 << 10;
+const BODY_BYTES_MAX: usize = 8 << 10;
 /// The response to a plaintext client on a port that requires TLS.
 const TLS_REQUIRED: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\n\r\nTLS is required on this port\n";
@@ -94,7 +94,7 @@ pub struct HttpRequest {
     pub query: String,
     /// The headers.
     pub headers: HeaderMap,
-    /// The body of a `POST`, at most 4 KiB. Empty for other methods.
+    /// The body of a `POST`, at most 8 KiB. Empty for other methods.
     pub body: Bytes,
     /// The client's address.
     pub from: IpAddr,
