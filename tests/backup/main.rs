@@ -13,6 +13,7 @@ mod model;
 mod point_in_time;
 mod purged_tombstones;
 mod repository;
+mod restored_logins;
 mod restored_schema;
 mod s3;
 mod shop;

@@ -108,7 +108,7 @@ impl ServiceLevels {
 
     /// Adds the missing levels of a restore, as far as there is room, and attaches them to the roles that it creates.
     /// `existing` are the roles before the restore, which keep their present levels.
-    pub(super) fn add_missing(&mut self, saved: &Self, existing: &Roles) {
+    pub(crate) fn add_missing(&mut self, saved: &Self, existing: &Roles) {
         for (name, level) in &saved.levels {
             if !self.levels.contains_key(name)
                 && let Some(id) = self.unused_id()
@@ -161,8 +161,9 @@ fn check_role(role: &str, roles: &Roles) -> Result<(), Refused> {
 mod tests {
     use super::*;
     use crate::testing::{cluster_of, node};
-    use crate::{Metadata, Node, RoleChange, Transformation};
+    use crate::{Metadata, Node, RoleChange, Selection, Transformation};
     use ServiceLevelOption::{Shares, Timeout, WorkloadType};
+    use std::collections::BTreeSet;
 
     fn apply(metadata: &mut Metadata, change: RoleChange) -> Result<Change, Refused> {
         let entry = Transformation::Role(change);
@@ -290,6 +291,21 @@ mod tests {
         let mut old = cluster_of("c", vec![node(1, "dc1", "r1")]);
         let error = apply(&mut old, create("web", &[])).unwrap_err();
         assert!(error.to_string().contains("requires format level 6"));
+    }
+
+    #[test]
+    fn role_from_an_older_backup_keeps_its_level() {
+        let mut newer = two_teams();
+        let older = newer.catalog(&Selection::default(), |_| false);
+        let drop_bob = RoleChange::Drop {
+            name: "bob".to_owned(),
+            if_exists: false,
+        };
+        for change in [drop_bob, drop_level("jobs")] {
+            apply(&mut newer, change).unwrap();
+        }
+        let merged = newer.with_older(&older, &BTreeSet::new(), true).unwrap();
+        assert_eq!(merged.service_levels, older.service_levels);
     }
 
     #[test]

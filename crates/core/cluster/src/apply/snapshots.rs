@@ -229,6 +229,7 @@ impl BackupState {
 fn snapshot_of(epoch: Epoch, mut catalog: Metadata, cause: SnapshotCause) -> Snapshot {
     catalog.roles.keep_only_grants(&catalog.keyspaces);
     catalog.logins = crate::LoginDirectory::default();
+    catalog.service_levels = crate::ServiceLevels::default();
     Snapshot {
         name: format!("{AUTOMATIC_PREFIX}{epoch}"),
         cause,

@@ -54,6 +54,8 @@ impl Metadata {
 
         if adds_roles {
             self.logins.add_older(&older.logins, &self.roles);
+            self.service_levels
+                .add_missing(&older.service_levels, &self.roles);
         }
         let mut roles = std::mem::take(&mut self.roles);
         for (name, saved) in &older.roles {
