@@ -64,10 +64,20 @@ impl Rows {
         }
     }
 
-    /// Returns whether any text value contains `text`.
+    /// Returns whether any text value, also in a collection, contains `text`.
     pub(crate) fn mention(&self, text: &str) -> bool {
-        let mut values = self.rows.iter().flatten();
-        values.any(|value| matches!(&value.kind, Some(Kind::Text(value)) if value.contains(text)))
+        self.rows
+            .iter()
+            .flatten()
+            .any(|value| has_text(value, text))
+    }
+}
+
+fn has_text(value: &proto::Value, text: &str) -> bool {
+    match &value.kind {
+        Some(Kind::Text(value)) => value.contains(text),
+        Some(Kind::Parts(parts)) => parts.parts.iter().any(|part| has_text(part, text)),
+        _ => false,
     }
 }
 

@@ -158,9 +158,11 @@ impl Operation for SchemaOperation {
     }
 
     fn demand(&self, _cell: &Cell) -> Option<Demand> {
-        // Every role may read the schema and list its own roles, but not list those of another.
-        let is_public =
-            matches!(self.change.effect, Effect::None) && !self.change.cql.contains(" OF ");
+        // Every role may read the schema and list its own roles. Any other statement, also a new one, needs more.
+        let cql = self.change.cql;
+        let is_public = cql.starts_with("DESCRIBE ")
+            || cql.starts_with("USE ")
+            || matches!(cql, "LIST ROLES" | "LIST USERS");
         Some(Demand {
             subject: None,
             permissions: if is_public { &[] } else { Demand::PRIVILEGED },
@@ -170,7 +172,11 @@ impl Operation for SchemaOperation {
     fn set_up<'a>(&'a self, site: &'a Site, cell: &'a Cell) -> Step<'a> {
         Box::pin(async move {
             for statement in self.change.set_up {
-                execute_once(site, &self.expand(statement, site, cell)?).await?;
+                match execute_once(site, &self.expand(statement, site, cell)?).await {
+                    // The start of a rotation has no idempotent form, and a set-up is repeated after a timeout.
+                    Err(error) if format!("{error:#}").contains("already has two passwords") => {}
+                    result => result?,
+                }
             }
             Ok(())
         })

@@ -19,6 +19,11 @@ const AGGREGATE: &str =
     "CREATE AGGREGATE IF NOT EXISTS m.$o_all (int) SFUNC $o STYPE int INITCOND 0";
 const ROLE: &str = "CREATE ROLE IF NOT EXISTS $o";
 const GROUP: &str = "CREATE ROLE IF NOT EXISTS team";
+/// These have hashes at bcrypt's lowest cost, because many cells run at once.
+const WITH_PASSWORD: &str = "CREATE ROLE IF NOT EXISTS $o WITH HASHED PASSWORD = \
+                             '$2a$04$Ei7n5AQmBghuGF1fRMFjguu90Oc7OMvH0xMh2ZQ/DHoalVOJwUfeu'";
+const ROTATION: &str = "ALTER ROLE $o WITH RETAIN CURRENT PASSWORD AND HASHED PASSWORD = \
+                        '$2a$04$Fi7n5AQmBghuGF1fRMFjguu90Oc7OMvH0xMh2ZQ/DHoalVOJwUfeu'";
 const IDENTITY: &str = "ADD IDENTITY IF NOT EXISTS '$o' TO ROLE '$o'";
 const CIDR_GROUP: &str = "CREATE CIDR GROUP IF NOT EXISTS $o WITH CIDRS {'192.0.2.0/24'}";
 const LEVEL: &str = "CREATE SERVICE LEVEL IF NOT EXISTS $o";
@@ -287,6 +292,18 @@ pub(super) const CHANGES: &[Change] = &[
         &[ROLE],
         "DROP USER $o",
         Disappears(ROLES, "$o"),
+    ),
+    change(
+        "retain_password",
+        &[WITH_PASSWORD],
+        ROTATION,
+        Appears("LIST ROLES OF $o", "old_password"),
+    ),
+    change(
+        "discard_password",
+        &[WITH_PASSWORD, ROTATION],
+        "ALTER ROLE $o WITH DISCARD OLD PASSWORD",
+        Disappears("LIST ROLES OF $o", "old_password"),
     ),
     change(
         "add_identity",
