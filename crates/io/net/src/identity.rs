@@ -237,9 +237,14 @@ impl Identity {
         }
     }
 
+    /// Returns the earliest time at which a CA has promised a newer revocation list, if there are lists.
+    pub fn next_revocation_update(&self) -> Option<UnixTime> {
+        self.0.current.load().next_update
+    }
+
     /// Returns the path of the revocation lists if one of them is past the time of its next update.
     pub fn outdated_revocation_list(&self) -> Option<&Path> {
-        let next_update = self.0.current.load().next_update?;
+        let next_update = self.next_revocation_update()?;
         if next_update.as_secs() > UnixTime::now().as_secs() {
             return None;
         }

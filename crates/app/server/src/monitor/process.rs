@@ -115,9 +115,13 @@ impl Monitor {
                 .into_iter()
                 .flatten()
                 .filter_map(|(used_for, identity)| {
+                    let identity = identity.as_ref()?;
                     Some(CertificateExpiry {
                         used_for: (*used_for).to_owned(),
-                        expires_millis: identity.as_ref()?.ends()?.as_secs() * 1_000,
+                        expires_millis: identity.ends()?.as_secs() * 1_000,
+                        revocation_list_expires_millis: identity
+                            .next_revocation_update()
+                            .map(|time| time.as_secs() * 1_000),
                     })
                 });
         let workers = self

@@ -49,6 +49,7 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         disk_speed(report, node, stats, findings);
         process(node, stats, findings);
         certificates(report, node, stats, findings);
+        revocation_lists(report, node, stats, findings);
     }
     unencrypted_nodes(report, findings);
 }
@@ -267,6 +268,28 @@ fn process(node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
                 "Report the bug, and attach a bundle.",
                 "quorate admin bundle",
             );
+    }
+}
+
+/// An expired list stays in use, so nothing else shows that later revocations are missing.
+fn revocation_lists(
+    report: &Report,
+    node: &NodeReport,
+    stats: &NodeStats,
+    findings: &mut Findings,
+) {
+    for certificate in &stats.process.certificates {
+        let expiry = certificate.revocation_list_expires_millis;
+        if expiry.is_some_and(|millis| millis <= report.collected_millis) {
+            let message = format!(
+                "A revocation list for {} has expired, and lacks any later revocations.",
+                certificate.used_for
+            );
+            findings.warning("revocation_list", &node.address, message).fix(
+                "Install the CA's current list on that machine. No restart is needed. To reload it at once:",
+                "sudo systemctl reload quorate",
+            );
+        }
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) fn path(check: &str) -> Option<String> {
         "slow_disk" | "cpu_starved" | "hot_partition" | "large_partition" | "filtering_scan"
         | "tombstone_scan" => "slow-queries",
         "failing_requests" | "low_memory" => "failing-requests",
-        "open_files" | "certificate" => "cannot-connect",
+        "open_files" | "certificate" | "revocation_list" => "cannot-connect",
         "lock_stuck" => "stuck-lock",
         "feed_stalled" | "feed_backlog" | "feed_outbox_full" | "feed_consumer_lagging" => {
             "stalled-feed"

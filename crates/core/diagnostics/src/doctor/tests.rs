@@ -86,6 +86,7 @@ open_files         /nodes/0/stats/process/open_files=950
 internal_error     /nodes/0/stats/panic_secs_ago=5
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":0}]
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":86400000}]
+revocation_list    /nodes/0/stats/process/certificates=[{"expires_millis":4000000000000,"revocation_list_expires_millis":0}]
 unencrypted_node   /nodes/0/stats/process/encryption="on" /nodes/1/stats/process/encryption="on"
 unencrypted_node   /nodes/0/stats/process/encryption="pending" /nodes/1/stats=null /nodes/2/stats=null
 failing_requests   /nodes/0/stats/last_minute/errors=700
@@ -131,6 +132,7 @@ few_slow_syncs     /nodes/0/stats/recent/log_syncs={"count":3,"p50_micros":90000
 brief_slow_syncs   /nodes/0/stats/recent/log_syncs/p50_micros=50000
 equally_slow_disks /nodes/0/stats/recent/log_syncs/p50_micros=200000 /nodes/1/stats/recent/log_syncs/p50_micros=90000 /nodes/2/stats=null
 unknown_limits     /nodes/0/stats/process={"open_files":50}
+current_list       /nodes/0/stats/process/certificates=[{"expires_millis":4000000000000,"revocation_list_expires_millis":4000000000000}]
 all_encrypted      /nodes/0/stats/process/encryption="on" /nodes/1/stats/process/encryption="on" /nodes/2/stats=null
 backpressure       /nodes/0/stats/process/low_memory_secs=2
 few_errors         /nodes/0/stats/last_minute={"requests":5,"errors":2}

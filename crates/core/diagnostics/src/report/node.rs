@@ -194,6 +194,9 @@ pub struct CertificateExpiry {
     pub used_for: String,
     /// The end of its validity, in milliseconds since 1970.
     pub expires_millis: u64,
+    /// The time at which the first revocation list for the same peers expires, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revocation_list_expires_millis: Option<u64>,
 }
 
 /// The state of a worker thread.
