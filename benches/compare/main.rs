@@ -31,7 +31,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
-use workloads::{Client, WORKLOADS};
+use workloads::{Client, QUEUE_ROW_PERIOD, WORKLOADS};
 
 /// The measurement time for each kind of request in each round. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 4;
@@ -306,7 +306,9 @@ fn requests(
 fn queue(servers: &mut [Server], interval: Duration, charts: &Path) -> anyhow::Result<()> {
     let mut table = Table::new("Queues", &["Elapsed", "Read p99, ms"]);
     let all = thread::scope(|scope| {
-        let work = |server: &mut Server| {
+        let work = |server: &mut Server, turn: u32| {
+            // The servers take turns. Otherwise the slower one would hold the cores while the other reads.
+            thread::sleep(QUEUE_ROW_PERIOD / 2 * turn);
             let queue = server
                 .client
                 .queue(&mut server.connection, INTERVALS, interval);
@@ -314,7 +316,8 @@ fn queue(servers: &mut [Server], interval: Duration, charts: &Path) -> anyhow::R
         };
         let working = servers
             .iter_mut()
-            .map(|server| scope.spawn(move || work(server)));
+            .zip(0..)
+            .map(|(server, turn)| scope.spawn(move || work(server, turn)));
         let working: Vec<_> = working.collect();
         let ended = working.into_iter().map(joined);
         ended.collect::<anyhow::Result<Vec<_>>>()

@@ -303,4 +303,4 @@ impl Client {
 /// The number of concurrent queues.
 const QUEUES: usize = 16;
 /// The interval between two rows of a queue.
-const QUEUE_ROW_PERIOD: Duration = Duration::from_millis(200);
+pub(crate) const QUEUE_ROW_PERIOD: Duration = Duration::from_millis(200);
