@@ -177,6 +177,7 @@ fn skip_indexes_of_all_tables_share_one_limit() {
         let mut read = partition(false);
         read.table = table_id(number);
         assert_eq!(measure(&engine, &read).0, 0);
+        expect_rows(&engine, &read, 0, 10);
         // Each row splits the span of the deleted partition.
         apply_all(&engine, (0..2_000).map(|c| insert(number, KEY, c, b"v", 2)));
         let tables = state.all_tables();
