@@ -45,6 +45,8 @@ constexpr int LOW_LEVELS = 3;
 constexpr int BITS_MIN = 5, BITS_STEP = 3, BITS_MAX = 14;
 // A directory is built when it would have this many tokens for each bucket. It then takes 16 bytes for each token.
 constexpr size_t TOKENS_PER_BUCKET = 2;
+// A memtable with this many entries remembers the last node of each of these many tokens, in 64 KiB.
+constexpr size_t RECENT_FROM_ENTRIES = 16384, RECENT_TOKENS = 4096;
 // An internal key is a user key, followed by a sequence number and a type.
 constexpr size_t TRAILER_BYTES = 8;
 
@@ -183,6 +185,26 @@ struct Directory {
     }
 };
 
+// The node that was last inserted with a token.
+struct Recent {
+    uint64_t token = 0;
+    Node* node = nullptr;
+
+    // Returns the last node before `key`, if `key` is next to this node and the result is in the same bucket.
+    Node* predecessor_of(Slice key, const Directory& directory) const {
+        if (!node || token != token_of(key)) {
+            return nullptr;
+        }
+        if (is_less(node->key(), key)) {
+            Node* next = node->next.load(relaxed);
+            return next && is_less(next->key(), key) ? nullptr : node;
+        }
+        Node* previous = node->previous.load(relaxed);
+        const bool is_near = previous && directory.index_of(previous->key()) == directory.index_of(key);
+        return is_near && is_less(previous->key(), key) ? previous : nullptr;
+    }
+};
+
 class TokenMemtable final : public MemTableRep {
 public:
     explicit TokenMemtable(Allocator* allocator) : MemTableRep(allocator) {}
@@ -211,26 +233,33 @@ public:
         Bucket& bucket = directory.buckets[index];
         const bool was_empty = !bucket.low[0].load(relaxed);
 
-        move_path(bucket, key);
-        Node* next = was_empty ? directory.first_from(index + 1) : bucket.link(path_[0], 0).load(relaxed);
+        // Many partitions may each get rows at one end, in turn. A node of one level then needs no search.
+        Recent* recent = recent_for(bucket, key);
+        const bool may_be_near = recent && height == 1 && &bucket != path_bucket_;
+        Node* near = may_be_near ? recent->predecessor_of(key, directory) : nullptr;
+        Node** path = near ? &near : move_path(bucket, key);
+        if (recent) {
+            *recent = {token_of(key), node};
+        }
+        Node* next = was_empty ? directory.first_from(index + 1) : bucket.link(path[0], 0).load(relaxed);
         Link& backward = next ? next->previous : last_;
-        Node* previous = path_[0] ? path_[0] : backward.load(relaxed);
+        Node* previous = path[0] ? path[0] : backward.load(relaxed);
         node->next.store(next, relaxed);
         node->previous.store(previous, relaxed);
         if (height > LOW_LEVELS) {
             add_high_links(bucket);
         }
         for (int level = 1; level < height; level++) {
-            node->link(level).store(bucket.link(path_[level], level).load(relaxed), relaxed);
+            node->link(level).store(bucket.link(path[level], level).load(relaxed), relaxed);
         }
 
         // The node is complete, and each of these stores may make it reachable.
-        if (previous && !path_[0]) {
+        if (previous && !path[0]) {
             previous->next.store(node, release);
         }
         for (int level = 0; level < height; level++) {
-            bucket.link(path_[level], level).store(node, release);
-            path_[level] = node;
+            bucket.link(path[level], level).store(node, release);
+            path[level] = node;
         }
         backward.store(node, release);
         if (was_empty) {
@@ -329,19 +358,28 @@ private:
         }
     }
 
-    // Makes `path_` the path to `key`. The rows of a batch are often neighbors, so it tries to keep the upper levels.
-    void move_path(Bucket& bucket, Slice key) {
+    // Counts an insert. Returns the slot for the key's token, if a search of the bucket can take long.
+    Recent* recent_for(const Bucket& bucket, Slice key) {
+        if (!recent_ && ++entries_ == RECENT_FROM_ENTRIES) {
+            recent_ = allocate<Recent>(RECENT_TOKENS);
+        }
+        return recent_ && bucket.high.load(relaxed) ? &recent_[token_of(key) % RECENT_TOKENS] : nullptr;
+    }
+
+    // Moves `path_` to `key`, and returns it. The rows of a batch are often neighbors, so it tries to keep the upper levels.
+    Node** move_path(Bucket& bucket, Slice key) {
         for (int level = 0; &bucket == path_bucket_ && level < LOW_LEVELS; level++) {
             Node* node = path_[level];
             Node* next = bucket.link(node, level).load(relaxed);
             if ((!node || is_less(node->key(), key)) && !(next && is_less(next->key(), key))) {
                 bucket.search(key, node, level, path_);
-                return;
+                return path_;
             }
         }
         std::fill_n(path_, LEVELS, nullptr);
         bucket.search(key, nullptr, bucket.levels(), path_);
         path_bucket_ = &bucket;
+        return path_;
     }
 
     // Replaces the directory. It takes one search for each new bucket, however many rows the partitions have.
@@ -389,6 +427,9 @@ private:
     // The path to the position after the last inserted node, if `path_bucket_` is not null.
     alignas(64) Path path_ = {};
     Bucket* path_bucket_ = nullptr;
+    Recent* recent_ = nullptr;
+    // The number of entries, until `recent_` exists.
+    size_t entries_ = 0;
     // The number of distinct tokens, until the directory has its final size.
     size_t tokens_ = 0;
     uint64_t random_ = 0x9E3779B97F4A7C15;

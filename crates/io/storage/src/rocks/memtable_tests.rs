@@ -231,3 +231,24 @@ fn token_memtable_is_counted_and_small_in_small_tables() {
     let directory = pair.memory()[1] - before;
     assert!((512 << 10..640 << 10).contains(&directory), "{directory}");
 }
+
+#[test]
+fn partitions_that_get_rows_in_turn_read_like_the_skip_list() {
+    let pair = Pair::new();
+    let mut random = Random::new(Random::seed());
+    for row in 0..600_u32 {
+        let keys = (0..100).map(|partition| {
+            let clustering = match partition % 5 {
+                0 => row,
+                1 => u32::MAX - row,
+                2 => 0,
+                3 => row ^ 3,
+                _ => random.below(1_000) as u32,
+            };
+            [token(partition), clustering.to_be_bytes().to_vec()].concat()
+        });
+        let keys: Vec<_> = keys.collect();
+        pair.write(keys, &mut random);
+    }
+    pair.compare_all(&pair.db.snapshot());
+}
