@@ -13,6 +13,9 @@
 //! Only successes start the watch, and one fast success ends it. A stall, a replica that does not answer and a few slow
 //! requests among fast ones therefore cause no limit. Nor does a slow or distant replica: only the time beyond that of
 //! the fastest request is a sign of a queue.
+//!
+//! A long queue absorbs a burst, but does nothing for an overload that lasts: its requests only time out when the rate
+//! dips. The limit therefore shrinks to a quarter while refusals continue.
 
 use quorate_types::Monotonic;
 use std::time::Duration;
@@ -22,6 +25,11 @@ use std::time::Duration;
 const HOLD_WAITS: u32 = 8;
 /// The number of [`Bounds::wait`]s after which a limit that has not made requests faster is relaxed.
 const UNMET_WAITS: u32 = 4;
+/// The number of [`Bounds::wait`]s of refusals after which the queue begins to shrink. It then shrinks for as long.
+const LASTING_WAITS: u32 = 2;
+/// The number of [`Bounds::wait`]s after which a shrunken queue gets its full length again. A client with a fixed
+/// number of requests in flight may fit into that, and would otherwise be refused forever.
+const RETRY_WAITS: u32 = 32;
 /// A shorter timeout counts as this one, so that no period is empty.
 const TIMEOUT_MILLIS_MIN: u32 = 16;
 
@@ -76,40 +84,50 @@ impl Bounds {
         self.len_min.into()
     }
 
-    /// Returns the time from which a request is slow. It is also the least length of a period.
+    /// Returns the time from which a request is slow.
     #[inline]
     pub(crate) fn slow(self) -> Duration {
         self.wait() / 8
     }
+
+    /// Returns the least length of a period. A flood must be recognized before it has filled the queue.
+    fn period(self) -> Duration {
+        self.wait() / 16
+    }
 }
 
-/// The successes of one period of measurement.
+/// The requests that ended in one period of measurement.
 #[derive(Debug, Clone, Copy)]
 struct Period {
     began: Monotonic,
+    /// The time from which the period's least length is counted.
+    counts_from: Monotonic,
     served: u32,
     fastest: Duration,
     slowest: Duration,
     len_max: usize,
     has_refused: bool,
+    has_timed_out: bool,
 }
 
 impl Period {
     const fn new(began: Monotonic, has_refused: bool) -> Self {
         Self {
             began,
+            counts_from: began,
             served: 0,
             fastest: Duration::MAX,
             slowest: Duration::ZERO,
             len_max: 0,
             has_refused,
+            has_timed_out: false,
         }
     }
 
     fn rate(&self, now: Monotonic, bounds: Bounds) -> Rate {
         Rate {
             served: f64::from(self.served),
-            seconds: now.since(self.began).max(bounds.slow()).as_secs_f64(),
+            seconds: now.since(self.began).max(bounds.period()).as_secs_f64(),
         }
     }
 }
@@ -146,6 +164,8 @@ struct Watch {
     limits_until: Option<Monotonic>,
     last_ended: Monotonic,
     is_refusing: bool,
+    /// The ends of the first and last periods of the present series of refusals.
+    refusals: Option<(Monotonic, Monotonic)>,
     /// The time that a request takes without a queue, as far as it is known.
     floor: Duration,
     /// The last time at which nothing suggested that `floor` is too low.
@@ -157,7 +177,21 @@ impl Watch {
     /// the limit with every period.
     fn aim(&self, bounds: Bounds) -> Duration {
         let above_floor = (self.floor / 2 * 3).min((self.floor + bounds.timeout()) / 2);
-        above_floor.max(bounds.wait())
+        let wait = bounds.wait();
+        let lasting = wait.saturating_mul(LASTING_WAITS);
+        let refused_for = self.refusals.map(|(first, last)| last.since(first));
+        let shrunk_for = refused_for.unwrap_or_default().saturating_sub(lasting);
+        above_floor.max(wait.saturating_sub(shrunk_for.min(lasting) / LASTING_WAITS / 4 * 3))
+    }
+
+    /// Follows the series of refusals. A pause of one [`Bounds::wait`] ends it.
+    fn note_refusals(&mut self, now: Monotonic, has_refused: bool, wait: Duration) {
+        self.refusals.take_if(|(first, last)| {
+            now.since(*last) >= wait || now.since(*first) >= wait.saturating_mul(RETRY_WAITS)
+        });
+        if has_refused {
+            self.refusals = Some((self.refusals.map_or(now, |(first, _)| first), now));
+        }
     }
 
     /// Returns whether a queue of this length admits no request. Once it refuses, it continues until an eighth of it is
@@ -181,10 +215,10 @@ impl Watch {
         let (latest, wait) = (ended.rate(now, bounds), bounds.wait());
         let Some(rate) = self.rate.filter(|_| self.limits_until.is_some()) else {
             let is_long = ended.len_max >= bounds.len_min()
-                && ended.len_max as f64 > latest.served_in(wait / 2);
+                && ended.len_max as f64 > latest.served_in(wait / 4);
             let is_growing = self
                 .fastest_before
-                .is_some_and(|before| ended.fastest >= before + bounds.slow() / 4);
+                .is_some_and(|before| ended.fastest >= before + bounds.period() / 4);
             let has_waited = ended.slowest >= self.floor + bounds.slow().max(self.floor / 4);
             let mut rate = latest;
             if is_long && has_waited && (is_growing || ended.slowest >= wait / 4 * 3) {
@@ -201,20 +235,29 @@ impl Watch {
             self.fastest_before = is_long.then_some(ended.fastest);
             return true;
         };
-        if ended.fastest <= self.aim(bounds) {
+        let aim = self.aim(bounds);
+        if ended.fastest <= aim || ended.has_timed_out {
             self.floor_confirmed = now;
         } else if now.since(self.floor_confirmed) >= wait.saturating_mul(UNMET_WAITS) {
             self.floor = ended.fastest;
         }
-        let is_backed_up = ended.fastest >= bounds.slow() && ended.slowest >= wait / 2;
+        let full = aim.min(wait);
+        let is_backed_up =
+            ended.fastest >= self.floor.saturating_add(full / 16) && ended.slowest >= full / 2;
         if is_backed_up {
             self.limit(now, bounds);
         }
-        // A low rate shows the capacity only if requests were waiting.
-        if is_backed_up || latest.served_in(wait) > rate.served_in(wait) {
-            self.rate = Some(rate.followed_by(latest, wait.saturating_mul(2)));
+        if ended.has_timed_out {
+            // Requests that have timed out have left the queue, but their work has not. A rate that fell only gradually
+            // would keep admitting more than the server can do, so that all requests would time out.
+            let is_lower = latest.served_in(wait) < rate.served_in(wait);
+            self.rate = Some(if is_lower { latest } else { rate });
+        } else if is_backed_up || latest.served_in(wait) > rate.served_in(wait) {
+            // A low rate shows the capacity only if requests were waiting.
+            self.rate = Some(rate.followed_by(latest, full.saturating_mul(2)));
         }
-        ended.slowest >= bounds.slow() || ended.has_refused
+        self.note_refusals(now, ended.has_refused, wait);
+        ended.slowest >= bounds.slow() || ended.has_refused || ended.has_timed_out
     }
 }
 
@@ -292,7 +335,10 @@ impl WaitLimit {
             watch.limit(now, bounds);
             // The floor may have included the wait in a queue.
             watch.floor = watch.floor / 8 * 7;
-            watch.floor_confirmed = now;
+            watch.period.has_timed_out = true;
+            if now.since(watch.period.began) >= bounds.period() {
+                watch.end_period(now, bounds);
+            }
         }
     }
 
@@ -306,6 +352,7 @@ impl WaitLimit {
                 limits_until: None,
                 last_ended: now,
                 is_refusing: false,
+                refusals: None,
                 floor: took,
                 floor_confirmed: now,
             });
@@ -318,7 +365,12 @@ impl WaitLimit {
         period.fastest = period.fastest.min(took);
         period.slowest = period.slowest.max(took);
         period.len_max = period.len_max.max(self.len);
-        let is_due = now.since(period.began) >= bounds.slow();
+        // A stall must be measured together with the requests that end after it.
+        let may_end_stall = watch.limits_until.is_some() && period.served == 1;
+        if may_end_stall {
+            period.counts_from = now;
+        }
+        let is_due = now.since(period.counts_from) >= bounds.period();
         let continues =
             (is_slow || watch.limits_until.is_some()) && (!is_due || watch.end_period(now, bounds));
         if !continues {
@@ -411,7 +463,7 @@ mod tests {
 
     #[test]
     fn overload_keeps_the_goodput_and_causes_no_timeout() {
-        for (times, group_max) in [(2, 1), (2, 400), (3, 1), (3, 100), (5, 1)] {
+        for (times, group_max) in [(2, 1), (2, 400), (3, 1), (3, 100), (5, 1), (6, 1)] {
             let totals = simulate(Server { group_max, ..PLAIN }, |_| times);
             assert!(totals.served > RUN_MS * 95 / 100, "{times}: {totals:?}");
             assert_eq!(totals.late, 0, "{times}, {group_max}");
@@ -425,6 +477,92 @@ mod tests {
         assert!(totals.served > RUN_MS * 80 / 100, "{totals:?}");
         let totals = simulate(PLAIN, |ms| if ms == 0 { 5_003 } else { 3 });
         assert!(totals.late < 5_000, "{totals:?}");
+    }
+
+    /// Offers three requests per millisecond to a server whose requests fail at the timeout, but still do their work.
+    /// `cost_ms` is the duration of the work that starts at a given time. Returns the totals from `counted_from` on.
+    fn flood(cost_ms: fn(u64) -> u64, counted_from: u64) -> Totals {
+        let bounds = Bounds::of_connection(Duration::from_millis(TIMEOUT_MS));
+        let (mut limit, mut totals) = (WaitLimit::default(), Totals::default());
+        let mut waiting: VecDeque<(u64, bool)> = VecDeque::new();
+        let (mut abandoned, mut busy_until) = (0, 0);
+        for ms in 0..RUN_MS {
+            let now = Monotonic(ms * 1_000);
+            if ms == counted_from {
+                totals = Totals::default();
+            }
+            for _ in 0..3 {
+                let enters = !limit.is_idle();
+                if enters && !limit.enter(now, bounds) {
+                    totals.refused += 1;
+                } else {
+                    waiting.push_back((ms, enters));
+                }
+            }
+            let mut ended = Vec::new();
+            while let Some(late) = waiting.pop_front_if(|(arrived, _)| ms - *arrived > TIMEOUT_MS) {
+                abandoned += 1;
+                totals.late += 1;
+                ended.push((late, false));
+            }
+            if ms >= busy_until {
+                busy_until = ms + cost_ms(ms);
+                if abandoned > 0 {
+                    abandoned -= 1;
+                } else if let Some(request) = waiting.pop_front() {
+                    totals.served += 1;
+                    ended.push((request, true));
+                }
+            }
+            for ((arrived, has_entered), has_succeeded) in ended {
+                let took = Duration::from_millis(ms - arrived);
+                limit.note_end(now, took, has_succeeded, bounds);
+                if has_entered {
+                    limit.leave(bounds);
+                }
+            }
+        }
+        totals
+    }
+
+    #[test]
+    fn lasting_overload_survives_a_fall_of_the_capacity_to_a_fifth() {
+        let totals = flood(|ms| if ms < 8_000 { 1 } else { 5 }, 0);
+        assert_eq!(totals.late, 0);
+        assert!(totals.served > 10_000, "{totals:?}");
+    }
+
+    #[test]
+    fn abandoned_work_does_not_keep_requests_timing_out() {
+        let totals = flood(|ms| if ms < 2_000 { 1 } else { 5 }, 12_000);
+        assert_eq!(totals.late, 0);
+        assert!(totals.served > 8_000 / 5 * 9 / 10, "{totals:?}");
+    }
+
+    #[test]
+    fn client_that_fits_into_the_full_queue_is_not_refused_forever() {
+        let bounds = Bounds::of_connection(Duration::from_millis(TIMEOUT_MS));
+        let mut limit = WaitLimit::default();
+        let mut waiting: VecDeque<(u64, bool)> = VecDeque::new();
+        let mut last_refusal = 0;
+        for ms in 0..60_000 {
+            let now = Monotonic(ms * 1_000);
+            let in_flight = if ms < 8_000 { 1_800 } else { 600 };
+            while waiting.len() < in_flight {
+                let enters = !limit.is_idle();
+                if enters && !limit.enter(now, bounds) {
+                    last_refusal = ms;
+                    break;
+                }
+                waiting.push_back((ms, enters));
+            }
+            let (arrived, has_entered) = waiting.pop_front().unwrap();
+            limit.note_end(now, Duration::from_millis(ms - arrived), true, bounds);
+            if has_entered {
+                limit.leave(bounds);
+            }
+        }
+        assert!((8_000..40_000).contains(&last_refusal), "{last_refusal}");
     }
 
     #[test]
@@ -476,12 +614,15 @@ mod tests {
 
     #[test]
     fn stall_of_a_distant_replica_causes_no_refusal() {
-        let server = Server {
-            delay_ms: 150,
-            is_stalled: |ms| (1_000..1_800).contains(&(ms % 5_000)),
-            ..PLAIN
-        };
-        assert_eq!(simulate(server, light_load).refused, 0);
+        // The delay determines where in a period the stall begins.
+        for delay_ms in (130..=180).step_by(5) {
+            let server = Server {
+                delay_ms,
+                is_stalled: |ms| (1_000..1_800).contains(&(ms % 5_000)),
+                ..PLAIN
+            };
+            assert_eq!(simulate(server, light_load).refused, 0, "{delay_ms}");
+        }
     }
 
     #[test]
