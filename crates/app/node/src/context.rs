@@ -10,6 +10,7 @@ pub(crate) mod condition;
 pub(crate) mod conditions;
 pub(crate) mod config;
 pub(crate) mod detach_on_drop;
+pub(crate) mod digests;
 mod evaluation;
 pub(crate) mod events;
 pub(crate) mod fence;

@@ -27,6 +27,7 @@ mod ring_pieces;
 mod ring_read;
 pub mod row_limit;
 mod silence;
+mod speculation;
 mod table_mode;
 mod throttle;
 pub mod write;
@@ -50,6 +51,7 @@ pub use recovery::{Source, sources_cover_quorums, sources_suffice};
 pub use ring_pieces::{RingPieces, ring_pieces};
 pub use ring_read::RingRead;
 pub use silence::{ProbeRound, SilenceDetector};
+pub use speculation::RetryBudget;
 pub use table_mode::{check_mode, may_plan_again, mode_has_changed};
 
 use quorate_cluster::Replica;

@@ -56,6 +56,8 @@ pub type Hosts = SmallVec<[HostId; 4]>;
 pub enum Input {
     /// A replica sent rows.
     Data(HostId, DataReply),
+    /// A replica sent rows, and the caller has computed their digest.
+    DigestedData(HostId, Box<(DataReply, RowDigest)>),
     /// A replica sent a digest.
     Digest(HostId, RowDigest),
     /// A replica refused, or could not be reached.
@@ -103,6 +105,8 @@ enum Reply {
 struct Contact {
     replica: Arc<Replica>,
     reply: Reply,
+    /// The digest of the rows in `reply`, if it is known.
+    data_digest: Option<Box<RowDigest>>,
     /// Whether the latest request to it was for a digest.
     is_asked_for_digest: bool,
     took: Duration,
@@ -237,10 +241,14 @@ impl Read {
         let mut effects = Vec::new();
         match input {
             Input::Data(host, reply) => {
-                self.replied(elapsed, host, Reply::Data(reply), &mut effects);
+                self.replied(elapsed, host, Reply::Data(reply), None, &mut effects);
+            }
+            Input::DigestedData(host, both) => {
+                let (reply, digest) = (Reply::Data(both.0), Some(Box::new(both.1)));
+                self.replied(elapsed, host, reply, digest, &mut effects);
             }
             Input::Digest(host, digest) => {
-                self.replied(elapsed, host, Reply::Digest(digest), &mut effects);
+                self.replied(elapsed, host, Reply::Digest(digest), None, &mut effects);
             }
             Input::Failed(host, reason) => {
                 let limit = self.command.limits.tombstones;
@@ -282,6 +290,7 @@ impl Read {
         elapsed: Duration,
         host: HostId,
         reply: Reply,
+        data_digest: Option<Box<RowDigest>>,
         effects: &mut Vec<Effect>,
     ) {
         let reconciling = self.needs_data();
@@ -311,6 +320,7 @@ impl Read {
             contact.trailer.scanned = contact.trailer.scanned.larger(data.scanned_or_estimate());
         }
         contact.reply = reply;
+        contact.data_digest = data_digest;
         contact.took = elapsed;
         self.advance(effects);
     }
@@ -400,22 +410,21 @@ impl Read {
 
     /// Returns whether every reply so far matches `data`. A single reply agrees with itself.
     fn digests_agree(&self, data: &DataReply) -> bool {
-        let mut others = self
-            .contacts
-            .iter()
-            .filter_map(|contact| match &contact.reply {
-                Reply::Digest(digest) => Some(*digest),
-                Reply::Data(reply) if !std::ptr::eq(reply, data) => {
-                    Some(reply.digest(&self.command))
-                }
-                Reply::Data(_) | Reply::Pending | Reply::Failed(_) => None,
-            })
-            .peekable();
+        let is_source =
+            |one: &&Contact| matches!(&one.reply, Reply::Data(reply) if std::ptr::eq(reply, data));
+        let digest_of = |contact: &Contact| match (&contact.reply, &contact.data_digest) {
+            (Reply::Digest(digest), _) => Some(*digest),
+            (Reply::Data(_), Some(digest)) => Some(**digest),
+            (Reply::Data(reply), None) => Some(reply.digest(&self.command)),
+            (Reply::Pending | Reply::Failed(_), _) => None,
+        };
+        let others = self.contacts.iter().filter(|contact| !is_source(contact));
+        let mut others = others.filter_map(digest_of).peekable();
         if others.peek().is_none() {
             return true;
         }
-        let expected = data.digest(&self.command);
-        others.all(|digest| digest == expected)
+        let expected = self.contacts.iter().find(is_source).and_then(digest_of);
+        others.all(|digest| Some(digest) == expected)
     }
 
     /// Requests data from every replica that sent a digest. Data already received is kept, unless it was filtered or
@@ -603,6 +612,7 @@ impl Contact {
         Self {
             replica,
             reply: Reply::Pending,
+            data_digest: None,
             is_asked_for_digest: false,
             took: Duration::ZERO,
             trailer: ReplyTrailer::NONE,

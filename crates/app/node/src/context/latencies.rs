@@ -3,7 +3,7 @@
 //! A thread orders replicas and times speculative retries by its own reads. It passes its samples in batches to the
 //! node's tracker, which throttles streaming.
 
-use quorate_coordinator::LatencyTracker;
+use quorate_coordinator::{LatencyTracker, RetryBudget};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic};
 use std::sync::{Mutex, MutexGuard, OnceLock};
@@ -24,6 +24,7 @@ pub(crate) struct Latencies {
 #[derive(Default)]
 pub(crate) struct Shard {
     pub(crate) tracker: LatencyTracker,
+    pub(crate) retries: RetryBudget,
     unreported: Vec<Sample>,
 }
 

@@ -3,6 +3,7 @@
 use crate::World;
 use crate::admin::consistency::answer_samples;
 use crate::admin::reports::ReportService;
+use crate::context::digests::{digest_long, is_long_reply};
 use crate::context::history::History;
 use crate::context::peer_calls::{PeerFailure, SHARE_EXCEEDED};
 use crate::context::service_levels::Slot;
@@ -546,6 +547,13 @@ impl<W: World> PeerHandler<W> {
                 PeerReply::Done
             }
             PeerRequest::ReadDigest(command) => match self.read_for(from, command, timeout).await {
+                Ok((command, reply)) if is_long_reply(&reply) => {
+                    let (world, origin) = (&self.context.world, ReadOrigin::peer(from));
+                    match Box::pin(digest_long(world, origin, reply, command.now)).await {
+                        Ok(both) => self.replica.with_counts(&both.0, PeerReply::Digest(both.1)),
+                        Err(error) => failed(error.into()),
+                    }
+                }
                 Ok((command, reply)) => self
                     .replica
                     .with_counts(&reply, PeerReply::Digest(reply.digest(&command))),

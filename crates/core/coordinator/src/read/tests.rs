@@ -135,6 +135,10 @@ fn input(word: &str) -> Input {
     };
     match word.chars().nth(1) {
         Some('=') => Input::Data(who, rows(number())),
+        Some('+') => {
+            let digest = rows(number()).digest(&command());
+            Input::DigestedData(who, Box::new((rows(number()), digest)))
+        }
         Some('*') => Input::Stale(who),
         Some('#') => Input::Digest(who, rows(number()).digest(&command())),
         Some('!') => Input::Failed(who, FailureReason::Unknown),
@@ -166,6 +170,16 @@ fn agreeing_quorum_answers_once() {
         play(ConsistencyLevel::Quorum, "a=7 b#7 c#7"),
         "data? a; digest? b; rows 7"
     );
+}
+
+#[test]
+fn rows_with_a_known_digest_are_compared_like_others() {
+    for script in ["a=7 b#7", "b#8 a=7 b=8 a~", "? c=7 a=7", "? c=8 a=7 a~"] {
+        assert_eq!(
+            play(ConsistencyLevel::Quorum, &script.replace('=', "+")),
+            play(ConsistencyLevel::Quorum, script)
+        );
+    }
 }
 
 #[test]

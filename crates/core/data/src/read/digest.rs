@@ -24,10 +24,16 @@ const WITH_PATH: u8 = 0x80;
 
 impl DataReply {
     /// Returns the digest of the reply. Replies to `command` with the same content have the same digest.
+    #[inline]
     pub fn digest(&self, command: &ReadCommand) -> RowDigest {
+        self.digest_at(command.now)
+    }
+
+    /// Like [`Self::digest`], for a command with this time.
+    pub fn digest_at(&self, now: NowInSeconds) -> RowDigest {
         let capacity = self.capacity_hint();
         if capacity > LARGE_BYTES && self.chosen.is_none() && large::has_large_row(self) {
-            return large::digest(self, command.now);
+            return large::digest(self, now);
         }
         let mut content = Vec::with_capacity(if self.chosen.is_some() { 64 } else { capacity });
         if let Some(chosen) = &self.chosen {
@@ -45,7 +51,7 @@ impl DataReply {
             put_varint(partition.entries.len() as u64, &mut content);
             for entry in &partition.entries {
                 put_sized(&entry.suffix, &mut content);
-                put_content(&entry.fragment, command.now, &mut content);
+                put_content(&entry.fragment, now, &mut content);
             }
         }
         if let Some(position) = &self.stopped_at {

@@ -1,6 +1,7 @@
 //! One read of one replica set: executes the effects of its state machine, and passes the replies to it.
 
 use super::{Freshness, ReadAnswer, ReadAttemptError, ReadRequest, Reader, StaleRead, receipt};
+use crate::context::digests::{digest_long, is_long_reply};
 use crate::context::in_progress::{AttemptError, InProgress};
 use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::sampling;
@@ -46,7 +47,8 @@ struct Progress {
     machine: Read,
     /// Whether the replica is fenced, so that the read guarantees nothing.
     uses_fenced: bool,
-
+    /// Whether the latest request to a replica was for a digest.
+    compares_digests: bool,
     /// The target of the speculative retry.
     speculated: Option<HostId>,
     /// The result, until the caller takes it.
@@ -102,7 +104,7 @@ impl<W: World> InFlightRead<W> {
             progress: Mutex::new(Progress {
                 machine,
                 uses_fenced,
-
+                compares_digests: false,
                 speculated: None,
                 answer: None,
                 waker: None,
@@ -138,7 +140,7 @@ impl<W: World> InFlightRead<W> {
                 if self.freshness.is_required() {
                     self.on_planned_local_read(input);
                 } else {
-                    self.on_input(input);
+                    self.on_rows(input, None);
                 }
             }
             let mut progress = self.lock();
@@ -149,7 +151,7 @@ impl<W: World> InFlightRead<W> {
             drop(progress);
             // A read that the local replica answers at once registers no timer.
             if let Poll::Ready(Some(())) = slow.as_mut().poll(context) {
-                self.on_input(Input::SpeculationDue);
+                self.speculate(timeout == Some(Duration::ZERO));
             }
             if std::mem::take(&mut is_first_wait)
                 && let Some(target) = self.freshness.target_latency()
@@ -159,6 +161,30 @@ impl<W: World> InFlightRead<W> {
             Poll::Pending
         })
         .await
+    }
+
+    /// Sends the speculative retry. If recent ones have not helped, it waits for half of the remaining time.
+    #[cold]
+    fn speculate(self: &Arc<Self>, is_unconditional: bool) {
+        let context = &self.reader.context;
+        let now = context.now();
+        if is_unconditional || context.latencies.of(thread_number()).retries.try_retry(now) {
+            self.on_input(Input::SpeculationDue);
+        } else {
+            self.send_later(self.deadline.remaining(now) / 2, Input::SpeculationDue);
+        }
+    }
+
+    /// Passes an input to the state machine after a delay, unless the read has ended.
+    fn send_later(self: &Arc<Self>, delay: Duration, input: Input) {
+        let world = &self.reader.context.world;
+        let (timer, running) = (world.sleep(delay), Arc::downgrade(self));
+        world.spawn(async move {
+            timer.await;
+            if let Some(running) = running.upgrade() {
+                running.on_input(input);
+            }
+        });
     }
 
     /// Handles the first local read of a bounded or session read. The status in its plan was taken before the rows,
@@ -189,18 +215,9 @@ impl<W: World> InFlightRead<W> {
 
     /// Notifies the state machine when the target latency of an adaptive read has passed.
     fn start_target_timer(self: &Arc<Self>, target: Duration) {
-        let (world, due) = (&self.reader.context.world, self.started.after(target));
+        let due = self.started.after(target);
         if due < self.deadline.0 {
-            let (timer, running) = (
-                world.sleep(due.since(self.reader.context.now())),
-                Arc::downgrade(self),
-            );
-            world.spawn(async move {
-                timer.await;
-                if let Some(running) = running.upgrade() {
-                    running.on_input(Input::TargetPassed);
-                }
-            });
+            self.send_later(due.since(self.reader.context.now()), Input::TargetPassed);
         }
     }
 
@@ -306,6 +323,35 @@ impl<W: World> InFlightRead<W> {
         self.on_reply(input, None);
     }
 
+    /// Like [`Self::on_reply`], but first has the digest of a long reply computed, if it will be compared.
+    #[inline]
+    fn on_rows(self: &Arc<Self>, input: Input, lag: Option<(HostId, ReplicaLag)>) {
+        match input {
+            Input::Data(host, reply) if is_long_reply(&reply) && self.lock().compares_digests => {
+                self.digest_first(host, reply, lag);
+            }
+            other => self.on_reply(other, lag),
+        }
+    }
+
+    #[cold]
+    fn digest_first(
+        self: &Arc<Self>,
+        host: HostId,
+        reply: DataReply,
+        lag: Option<(HostId, ReplicaLag)>,
+    ) {
+        let (running, now) = (Arc::clone(self), self.lock().machine.command().now);
+        self.reader.context.world.spawn(async move {
+            let world = &running.reader.context.world;
+            let input = match digest_long(world, running.origin, reply, now).await {
+                Ok(both) => Input::DigestedData(host, both),
+                Err(error) => failed(host, &error.into()),
+            };
+            running.on_reply(input, lag);
+        });
+    }
+
     /// Passes an input to the state machine, together with the lag that its sender reported.
     fn on_reply(self: &Arc<Self>, input: Input, lag: Option<(HostId, ReplicaLag)>) {
         let now = self.reader.context.now();
@@ -366,6 +412,9 @@ impl<W: World> InFlightRead<W> {
         let mut waker = None;
         for effect in effects {
             let is_digest = matches!(effect, Effect::AskDigest(_));
+            if is_digest || matches!(effect, Effect::AskData(_)) {
+                progress.compares_digests = is_digest;
+            }
             match effect {
                 Effect::AskData(host) | Effect::AskDigest(host) if host == me => {
                     let command = progress.machine.command().clone();
@@ -390,10 +439,13 @@ impl<W: World> InFlightRead<W> {
                         );
                     }
                     if let Some(host) = progress.speculated {
-                        self.reader
-                            .context
-                            .metrics
-                            .speculated(outcome.is_ok() && progress.has_reply_of(host));
+                        let context = &self.reader.context;
+                        let is_useful = outcome.is_ok() && progress.has_reply_of(host);
+                        context.metrics.speculated(is_useful);
+                        if is_useful {
+                            let mut shard = context.latencies.of(thread_number());
+                            shard.retries.note_useful_retry();
+                        }
                     }
                     progress.answer = Some(outcome.map_err(AttemptError::Failed));
                     waker = progress.waker.take();
@@ -440,12 +492,11 @@ impl<W: World> InFlightRead<W> {
         let owner: RequestOwner = running.clone();
         let reader = self.reader.clone();
         let thread = thread_number();
-        reader
-            .context
-            .latencies
-            .of(thread)
-            .tracker
-            .sent(asked, host);
+        {
+            let mut shard = reader.context.latencies.of(thread);
+            shard.tracker.sent(asked, host);
+            shard.retries.note_read();
+        }
         let on_reply = move |call: FinishedCall| {
             let (answered, trailer) = call.check(&reader.context.calls);
             let (now, running) = (reader.context.now(), running.upgrade());
@@ -493,7 +544,7 @@ impl<W: World> InFlightRead<W> {
                 Ok(_) => Input::Failed(host, FailureReason::Unknown),
                 Err(failure) => failed(host, &failure),
             };
-            running.on_reply(input, lag);
+            running.on_rows(input, lag);
         };
         self.reader.context.calls.ask_peer_then(
             host,
