@@ -9,11 +9,13 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
 use quorate_coordinator::RequestOutcome;
+use quorate_net::poll_in_turn;
 use quorate_proto::{LOGIN_TIME_LEFT_HEADER, decode_request};
 use quorate_request::{
     FREE_BYTES, Failure, Frontend, Options, Reservation, ResponseThrottle, Share,
 };
 use quorate_types::{ConsistencyLevel, RequestError};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -591,7 +593,8 @@ fn answer<F: Frontend>(
 ) -> impl Future<Output = SessionAnswer> {
     let space = Box::new_uninit();
     let state = Box::write(space, run_in_session(frontend, caller, request));
-    Box::into_pin(state)
+    let mut state = Box::into_pin(state);
+    poll_fn(move |context| poll_in_turn(state.as_mut(), context))
 }
 
 async fn run_in_session<F: Frontend>(

@@ -15,10 +15,10 @@ use futures_util::{FutureExt, StreamExt};
 use prost::Message;
 use quorate_net::{
     AcceptedConnection, Certificate, ConnectionLimiter, Cores, Identity, Peer, RESET_STREAMS_MAX,
-    incoming,
+    incoming, poll_in_turn,
 };
 use quorate_types::{Epoch, FailureReason, HostId, WriteTimestamp};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
@@ -310,7 +310,8 @@ async fn answer_stream<H: Handler>(
                     }
                 }
                 for request in received.requests {
-                    in_flight.push(answer(&handler, caller.introduction.from, request));
+                    let mut reply = Box::pin(answer(&handler, caller.introduction.from, request));
+                    in_flight.push(poll_fn(move |context| poll_in_turn(reply.as_mut(), context)));
                 }
             }
             Some(reply) = in_flight.next() => bytes += add(&mut batch, reply),

@@ -17,7 +17,9 @@
 //!   output, the socket is not read and buffered requests wait.
 //! * **NC4** Until a client is ready, its time and bytes are limited.
 
+use crate::convert;
 use crate::decompression::{Decompressor, PlainFrame};
+use crate::early_refusal::{LastRefusal, Refusal, is_backlogged, memory_error};
 use crate::executor::Executor;
 use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
@@ -26,7 +28,6 @@ use crate::outgoing::Outgoing;
 use crate::requests::{Answer, Arrival, Caller, Completed};
 use crate::session::Session;
 use crate::shared::Shared;
-use crate::{convert, early_refusal};
 use bytes::Bytes;
 use futures_util::stream::unfold;
 use futures_util::{FutureExt, StreamExt};
@@ -55,6 +56,8 @@ use tokio::time::Instant;
 /// Maximum number of socket reads before requests are started, for a `THROW_ON_OVERLOAD` client.
 /// Requests left in the socket would be late by the time they are read.
 const READS_MAX: usize = 16;
+/// Maximum number of attempts to send between two slices of requests.
+const SENDS_MAX: usize = 16;
 /// Time limit for receiving the rest of a frame after its first byte.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// A connection that is still busy this long after shutdown began is no longer read.
@@ -117,22 +120,32 @@ pub(crate) async fn run<F: Frontend>(
             executor.begin(&mut arrived, sleeping, |done| {
                 connection.finish(done, &mut deadline);
             })?;
+            if !arrived.is_empty() {
+                // Other tasks, and the requests that have started, go before the next slice.
+                tokio::task::yield_now().await;
+                connection.send_at_once(&mut writer, &mut sending)?;
+                while let Some(Some(done)) = executor.next().now_or_never() {
+                    connection.finish(done?, &mut deadline);
+                }
+            }
+            let in_flight = executor.len() + arrived.len();
             if !was_ready {
                 // If STARTUP has completed the handshake, the idle timeout replaces its deadline.
                 connection.reset_deadline(&mut deadline);
             }
-            connection.update_frame_deadline(executor.len(), &mut deadline);
+            connection.update_frame_deadline(in_flight, &mut deadline);
             connection.outgoing.seal();
             let owes = sending.owes(connection.outgoing.ready.front());
             let is_decompressing = connection.decompressor.is_busy();
-            let is_idle = executor.is_empty() && !is_decompressing;
+            let is_idle = in_flight == 0 && !is_decompressing;
             if (connection.phase == Phase::Closing && is_idle && !owes) || connection.is_slow_consumer() {
                 break;
             }
             let has_large_backlog = owes && !connection.pace.share().is_within_free_allowance();
-            connection.incoming.reserve(executor.is_empty() && !owes);
-            let may_begin = connection.may_begin(executor.len());
+            connection.incoming.reserve(in_flight == 0 && !owes);
+            let may_begin = connection.may_begin(in_flight);
             tokio::select! {
+                () = std::future::ready(()), if !arrived.is_empty() => {}
                 () = tokio::task::yield_now(), if may_begin && was_throttled => {}
                 sent = send(&mut writer, connection.outgoing.ready.front(), &mut sending), if owes => {
                     let sent = sent?;
@@ -168,7 +181,7 @@ pub(crate) async fn run<F: Frontend>(
                     }
                 }
                 Some(event) = events.next(), if connection.phase == Phase::Ready => connection.send_event(event),
-                () = &mut deadline, if executor.is_empty() && connection.may_time_out(owes) => break,
+                () = &mut deadline, if in_flight == 0 && connection.may_time_out(owes) => break,
                 () = tokio::time::sleep(SLOW_AFTER), if has_large_backlog => {}
                 () = &mut shutdown,
                     if is_idle && !owes && !connection.incoming.is_within_frame() => break,
@@ -182,8 +195,12 @@ pub(crate) async fn run<F: Frontend>(
         ended.unwrap_or(Ok(()))
     }
     .await;
-    // Finish started requests even if the client has disconnected, so that hints are stored for
-    // slow replicas.
+    // Finish the requests even if the client has disconnected, so that hints are stored for slow
+    // replicas.
+    while !arrived.is_empty() && executor.begin(&mut arrived, std::iter::empty, drop).is_ok() {
+        tokio::task::yield_now().await;
+        while let Some(Some(_)) = executor.next().now_or_never() {}
+    }
     while executor.next().await.is_some() {}
     outcome
 }
@@ -240,6 +257,7 @@ struct Connection<F> {
     /// Whether the client asked for errors instead of backpressure (`THROW_ON_OVERLOAD`).
     throws_on_overload: bool,
     shedder: LoadShedder,
+    last_refusal: LastRefusal,
     caller: Arc<Caller<F>>,
     opened_at: Instant,
     registered: Vec<EventKind>,
@@ -274,6 +292,7 @@ impl<F: Frontend> Connection<F> {
             compression: None,
             throws_on_overload: false,
             shedder: LoadShedder::default(),
+            last_refusal: LastRefusal::default(),
             opened_at: Instant::now(),
             registered: Vec::new(),
             incoming: Incoming::new(share.clone()),
@@ -297,7 +316,7 @@ impl<F: Frontend> Connection<F> {
         running: usize,
         arrived: &mut VecDeque<Arrival<F>>,
     ) -> io::Result<()> {
-        if self.has_due(running) {
+        if self.has_due(running + arrived.len()) {
             arrived.extend(self.take_next(running));
         }
         for _ in 0..READS_MAX {
@@ -316,6 +335,25 @@ impl<F: Frontend> Connection<F> {
                 // End of file is detected again by the read below.
                 None | Some(Ok(0)) => break,
                 Some(received) => self.note_received(received?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends what the socket takes without waiting.
+    fn send_at_once(
+        &mut self,
+        writer: &mut (impl AsyncWrite + Unpin),
+        sending: &mut SendProgress,
+    ) -> io::Result<()> {
+        self.outgoing.seal();
+        for _ in 0..SENDS_MAX {
+            let ready = self.outgoing.ready.front();
+            // The first attempt for each buffer only yields.
+            if sending.owes(ready)
+                && let Some(sent) = send(writer, ready, sending).now_or_never()
+            {
+                self.sent_bytes = self.sent_bytes.wrapping_add(sent?);
             }
         }
         Ok(())
@@ -390,8 +428,10 @@ impl<F: Frontend> Connection<F> {
         self.pace.note(held.bytes());
         let share = self.pace.share();
         let has_capacity = share.used() <= share.bytes_max();
+        // Other results may fill the share for a moment. Discarding this one helps only if the client is behind.
+        let is_client_behind = self.outgoing.waiting() > share.bytes_max() / 2;
         // Only reads hold memory for their results, and a read is safe to run again.
-        if held.bytes() > 0 && !has_capacity && self.outgoing.waiting() > 0 {
+        if held.bytes() > 0 && !has_capacity && is_client_behind {
             let (header, body) = frame;
             // The body is already allocated, as a slice of the receive buffer.
             let mut held = share.nothing();
@@ -456,8 +496,7 @@ impl<F: Frontend> Connection<F> {
                     if self.shedder.rejects(in_flight, || self.opened_at.elapsed())
                         && is_statement(&header) =>
                 {
-                    let message = "Too many requests are in progress on this connection".to_owned();
-                    self.refuse(header.stream, &RequestError::Overloaded(message));
+                    self.refuse_undecoded(header.stream, Refusal::TooMany);
                 }
                 Ok(Some(Received::Frame(header, body, held))) => {
                     let bytes_max = self.incoming.body_bytes_max() as usize;
@@ -500,9 +539,9 @@ impl<F: Frontend> Connection<F> {
             }
         };
         if let Ok(body) = &body
-            && let Some(refusal) = early_refusal::of(self.pace.share().backlog(), &header, body)
+            && is_backlogged(self.pace.share().backlog(), &header, body)
         {
-            self.answer(header.stream, refusal);
+            self.refuse_undecoded(header.stream, Refusal::Backlogged);
             return None;
         }
         match body {
@@ -606,10 +645,12 @@ impl<F: Frontend> Connection<F> {
     /// Refuses a request of a `THROW_ON_OVERLOAD` client. Its custom payload determines the form of the error.
     #[cold]
     fn refuse_for_memory(&mut self, version: Version, (header, body): (Header, Bytes)) {
-        let message = "Request breached limit on bytes in flight. Server is currently in an overloaded state and cannot accept more requests.";
-        let error = RequestError::Overloaded(message.to_owned());
+        if !header.has_custom_payload() && header.opcode == Opcode::Batch as u8 {
+            return self.refuse_undecoded(header.stream, Refusal::Memory);
+        }
+        let failure = memory_error().into();
         match decode_request(version, &header, body) {
-            Ok(frame) => self.answer(header.stream, ErrorForm::of(&frame).response(&error.into())),
+            Ok(frame) => self.answer(header.stream, ErrorForm::of(&frame).response(&failure)),
             Err(violation) => self.refuse(header.stream, &violation.into()),
         }
     }
@@ -728,6 +769,11 @@ impl<F: Frontend> Connection<F> {
 
     fn refuse(&mut self, stream: i16, error: &RequestError) {
         self.answer(stream, convert::error(error));
+    }
+
+    fn refuse_undecoded(&mut self, stream: i16, refusal: Refusal) {
+        let answer = self.last_refusal.answer(refusal, stream);
+        self.outgoing.push(answer, Reservation::default());
     }
 
     /// Sends an error and closes the connection, for errors after which it cannot continue.

@@ -1,15 +1,63 @@
 //! Refuses a request of an overloaded connection before it is decoded.
 
+use crate::convert;
 use crate::outcome::ErrorForm;
+use crate::requests::Answer;
 use quorate_frame::{Header, Opcode, Response};
 use quorate_request::{Backlog, Backlogged, StatementId};
 use quorate_types::RequestError;
 
-/// Returns the error for a frame that is refused. `body` is not compressed. A custom payload can change the form of the
-/// error, so such a request is left to the frontend.
+/// The reason for a refusal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// The connection has too many requests in progress.
+    TooMany,
+    /// The request would wait too long.
+    Backlogged,
+    /// The connection's requests and responses take too much memory.
+    Memory,
+}
+
+/// Returns the error for [`Refusal::Memory`], in Cassandra's words.
+pub(crate) fn memory_error() -> RequestError {
+    let message = "Request breached limit on bytes in flight. Server is currently in an overloaded state and cannot accept more requests.";
+    RequestError::Overloaded(message.to_owned())
+}
+
+impl Refusal {
+    fn response(self) -> Response {
+        match self {
+            Self::TooMany => {
+                let message = "Too many requests are in progress on this connection".to_owned();
+                convert::error(&RequestError::Overloaded(message))
+            }
+            Self::Backlogged => ErrorForm::PLAIN.response(&RequestError::from(Backlogged).into()),
+            Self::Memory => ErrorForm::PLAIN.response(&memory_error().into()),
+        }
+    }
+}
+
+/// A connection's last refusal. Building one for each request would cost a good part of a point read.
+#[derive(Default)]
+pub(crate) struct LastRefusal(Option<(Refusal, Answer)>);
+
+impl LastRefusal {
+    pub(crate) fn answer(&mut self, refusal: Refusal, stream: i16) -> &Answer {
+        self.0.take_if(|(last, _)| *last != refusal);
+        let build = || (refusal, Answer::plain(stream, refusal.response()));
+        let (_, answer) = self.0.get_or_insert_with(build);
+        if let Answer::Frame(frame) = answer {
+            frame.stream = stream;
+        }
+        answer
+    }
+}
+
+/// Returns whether a frame is refused as [`Refusal::Backlogged`]. `body` is not compressed. A custom payload can change
+/// the form of the error, so such a request is left to the frontend.
 #[inline]
-pub(crate) fn of(backlog: &Backlog, header: &Header, body: &[u8]) -> Option<Response> {
-    let is_refused = if header.has_custom_payload() {
+pub(crate) fn is_backlogged(backlog: &Backlog, header: &Header, body: &[u8]) -> bool {
+    if header.has_custom_payload() {
         false
     } else if header.opcode == Opcode::Execute as u8 {
         // The body begins with the length of the id, in two bytes.
@@ -17,8 +65,7 @@ pub(crate) fn of(backlog: &Backlog, header: &Header, body: &[u8]) -> Option<Resp
         id.is_some_and(|id| backlog.refuses_prepared(id))
     } else {
         header.opcode == Opcode::Batch as u8 && backlog.refuses_batch()
-    };
-    is_refused.then(|| ErrorForm::PLAIN.response(&RequestError::from(Backlogged).into()))
+    }
 }
 
 #[cfg(test)]
@@ -31,7 +78,7 @@ mod tests {
     const ID: StatementId = [7; 16];
 
     #[test]
-    fn a_full_backlog_refuses_frames_of_its_kind_with_the_outcome_code() {
+    fn a_full_backlog_refuses_frames_of_its_kind() {
         let body = [&[0_u8, 16][..], &ID[..]].concat();
         for (kind, statement, refused) in [
             (RequestKind::Write, Some(&ID), Opcode::Execute),
@@ -44,9 +91,9 @@ mod tests {
             let queued: Vec<_> = (0..20).map(|_| enter().unwrap()).collect();
             queued[0].note_end(now, Duration::from_secs(3), false);
             assert!(enter().is_err());
-            let refusal = |flags: u8, opcode: Opcode| {
+            let is_refused = |flags: u8, opcode: Opcode| {
                 let header = Header::decode(&[4, flags, 0, 1, opcode as u8, 0, 0, 0, 18]);
-                of(&backlog, &header, &body)
+                is_backlogged(&backlog, &header, &body)
             };
             for opcode in [
                 Opcode::Execute,
@@ -54,13 +101,27 @@ mod tests {
                 Opcode::Query,
                 Opcode::Options,
             ] {
-                assert_eq!(refusal(0, opcode).is_some(), opcode == refused);
-                assert!(refusal(0x04, opcode).is_none(), "with a custom payload");
+                assert_eq!(is_refused(0, opcode), opcode == refused);
+                assert!(!is_refused(0x04, opcode), "with a custom payload");
             }
-            let Some(Response::Error(error)) = refusal(0, refused) else {
+        }
+    }
+
+    #[test]
+    fn each_refusal_has_its_own_stream_and_reason() {
+        let mut last = LastRefusal::default();
+        for (stream, refusal, ending) in [
+            (1, Refusal::Backlogged, "[outcome=failed]"),
+            (2, Refusal::Backlogged, "[outcome=failed]"),
+            (3, Refusal::TooMany, "on this connection"),
+        ] {
+            let Answer::Frame(frame) = last.answer(refusal, stream) else {
+                panic!("no frame")
+            };
+            let Response::Error(error) = &frame.response else {
                 panic!("no error")
             };
-            assert!(error.message.ends_with("[outcome=failed]"));
+            assert!(frame.stream == stream && error.message.ends_with(ending));
         }
     }
 }

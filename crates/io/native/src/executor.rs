@@ -12,9 +12,11 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use load::{WorkerLoad, thread_time};
 use pending::Pending;
+use quorate_net::poll_in_turn;
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::io;
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -24,6 +26,11 @@ use tokio::task::yield_now;
 /// Time spent on a burst before requests are offloaded. Waking another worker costs a good part of
 /// it.
 const OFFLOAD_AFTER: Duration = Duration::from_micros(200);
+/// The time for which a connection starts requests before it lets other work run. Without it, a burst of thousands
+/// would pass through each stage as a whole, while the others idle, and its state would not fit into the caches.
+const SLICE: Duration = Duration::from_millis(1);
+/// The most work that another worker is given at once, for the same reason.
+const OFFLOADED_MAX: Duration = Duration::from_millis(2);
 /// The most requests that start between two readings of the clock.
 const CLOCK_INTERVAL: u32 = 8;
 /// Offloaded requests that finish within this window wake the connection only once.
@@ -62,9 +69,9 @@ where
         self.len() == 0
     }
 
-    /// Starts all requests in `arrived`. Calls `finish` as soon as one completes, because responses
-    /// can be large. If the burst takes long and this worker is saturated, idle workers get a share
-    /// of the rest.
+    /// Starts the requests in `arrived`, for at most a [`SLICE`]. Calls `finish` as soon as one
+    /// completes, because responses can be large. If the burst takes long and this worker is saturated,
+    /// idle workers get a share of the rest.
     pub(crate) fn begin<'c, C: Iterator<Item = &'c Handle>>(
         &mut self,
         arrived: &mut VecDeque<R>,
@@ -72,11 +79,16 @@ where
         mut finish: impl FnMut(R::Output),
     ) -> io::Result<()> {
         // A single request needs no clock.
-        let (mut burst_start, mut count) = ((arrived.len() > 1).then(Instant::now), 0_u32);
+        let slice_start = (arrived.len() > 1).then(Instant::now);
+        let (mut burst_start, mut count) = (slice_start, 0_u32);
         while let Some(request) = arrived.pop_front() {
             let local: Local<R::IntoFuture, R::Output> = IntoFuture::into_future(request).map(Ok);
             if let Some(done) = self.pending.start(Either::Left(local)) {
                 finish(done?);
+            }
+            if self.pending.has_due() {
+                // The worker cannot keep up with the requests that it has started.
+                break;
             }
             count += 1;
             // The first checks are closer together, so that a few long requests are shared too.
@@ -94,9 +106,14 @@ where
                 if let Some(core) = helpers.next() {
                     // Divide the rest among that worker, the other idle ones and this one.
                     let share = arrived.len().div_ceil(helpers.count() + 2);
-                    self.load.note_offloaded(elapsed / count * share as u32);
-                    self.offload(core, arrived.split_off(arrived.len() - share));
+                    let each = elapsed / count;
+                    let share = share.min(OFFLOADED_MAX.div_duration_f32(each) as usize + 1);
+                    self.load.note_offloaded(each * share as u32);
+                    self.offload(core, arrived.drain(..share));
                 }
+            }
+            if slice_start.is_some_and(|start| now.saturating_duration_since(start) >= SLICE) {
+                break;
             }
             (burst_start, count) = (Some(Instant::now()), 0);
         }
@@ -113,11 +130,15 @@ where
         self.pending.next_due()
     }
 
-    fn offload(&mut self, core: &Handle, requests: VecDeque<R>) {
+    fn offload(&mut self, core: &Handle, requests: impl Iterator<Item = R>) {
         let offloaded = FuturesUnordered::new();
         for request in requests {
             let (answer, answered) = oneshot::channel();
-            offloaded.push(async move { (request.await, answer) });
+            offloaded.push(async move {
+                let mut request = request.into_future();
+                let done = poll_fn(|context| poll_in_turn(Pin::new(&mut request), context));
+                (done.await, answer)
+            });
             let answered: Offloaded<_> = answered.map(|done| done.map_err(io::Error::other));
             // This has no output yet, because the request has not been spawned.
             self.pending.start(Either::Right(answered));
@@ -180,9 +201,11 @@ mod tests {
     {
         let (mut executor, mut done) = (Executor::<R>::new(), Vec::new());
         executor.load = WorkerLoad::fixed(is_saturated);
-        let mut arrived = requests.collect();
-        let finish = |answer| done.push(answer);
-        executor.begin(&mut arrived, || idle_workers.iter(), finish)?;
+        let mut arrived: VecDeque<R> = requests.collect();
+        while !arrived.is_empty() {
+            let finish = |answer| done.push(answer);
+            executor.begin(&mut arrived, || idle_workers.iter(), finish)?;
+        }
         while let Some(next) = executor.next().await {
             done.push(next?);
         }
@@ -208,6 +231,14 @@ mod tests {
         assert_eq!(worked(&[], 20, 200).await, here, "nobody sleeps");
         assert_eq!(worked(&cores, 1, 1_000).await, here, "nothing to share");
         other.shutdown_background();
+    }
+
+    #[test]
+    fn long_burst_is_started_in_slices() {
+        let mut arrived: VecDeque<_> = (0..20).map(|_| busy(200)).collect();
+        let begun = Executor::new().begin(&mut arrived, std::iter::empty, drop);
+        begun.unwrap();
+        assert!((15..20).contains(&arrived.len()), "{}", arrived.len());
     }
 
     #[tokio::test]
@@ -273,10 +304,12 @@ mod tests {
     #[test]
     fn request_that_completes_at_once_ends_before_the_next_future_is_built() {
         let futures = Arc::new(AtomicUsize::new(0));
-        let mut arrived = (0..20).map(|_| Counted(Arc::clone(&futures))).collect();
+        let mut arrived: VecDeque<_> = (0..20).map(|_| Counted(Arc::clone(&futures))).collect();
         let (mut executor, mut others) = (Executor::<Counted>::new(), Vec::new());
-        let begun = executor.begin(&mut arrived, std::iter::empty, |count| others.push(count));
-        begun.unwrap();
+        while !arrived.is_empty() {
+            let begun = executor.begin(&mut arrived, std::iter::empty, |count| others.push(count));
+            begun.unwrap();
+        }
         assert_eq!(others, [0; 20]);
     }
 

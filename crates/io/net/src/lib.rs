@@ -19,6 +19,7 @@ mod error;
 mod file;
 mod http2;
 mod identity;
+mod in_turn;
 mod incoming;
 mod limiter;
 mod policy;
@@ -38,6 +39,7 @@ pub use error::{HandshakeError, TlsError, refusal_of};
 pub use file::read_config_file;
 pub use http2::RESET_STREAMS_MAX;
 pub use identity::{Identity, TlsFiles};
+pub use in_turn::poll_in_turn;
 pub use incoming::{incoming, refuse_calls};
 pub use limiter::{
     ConnectionLimiter, ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck,

@@ -267,7 +267,7 @@ mod tests {
                 let mut plain = BytesMut::new();
                 put_request(1, header, timeout, &request, &mut plain);
                 let frame = decode(&encode(&plain), 100).unwrap().freeze().slice(4..);
-                let decoded = crate::data::frame::read_request(frame).unwrap();
+                let decoded = read_request(frame).unwrap();
                 assert_eq!(decoded.header, header);
                 assert!(!decoded.timeout.is_zero());
             }

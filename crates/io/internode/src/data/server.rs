@@ -14,7 +14,8 @@ use crate::shutdown::Shutdown;
 use bytes::BytesMut;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorate_net::{AcceptedConnection, SendProgress, send, when_woken};
+use quorate_net::{AcceptedConnection, SendProgress, poll_in_turn, send, when_woken};
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::time::Instant;
@@ -144,7 +145,8 @@ async fn serve<H: Handler>(
                     let decoded = frame::read_request(frame).map_err(io::Error::other)?;
                     in_flight.push(async move {
                         let (header, timeout) = (decoded.header, decoded.timeout);
-                        let reply = handler.handle(from, header, timeout, decoded.request);
+                        let mut reply = pin!(handler.handle(from, header, timeout, decoded.request));
+                        let reply = poll_fn(|context| poll_in_turn(reply.as_mut(), context));
                         (decoded.id, arrived, reply.await)
                     });
                 }

@@ -8,6 +8,7 @@ use quorate_types::sync::lock;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
+use tokio::task::coop::has_budget_remaining;
 
 /// The number of slots that an idle connection keeps.
 const IDLE_SLOTS_MAX: usize = 32;
@@ -58,6 +59,11 @@ impl<F: Future + Unpin> Pending<F> {
         self.slots.len() - self.free.len()
     }
 
+    /// Returns whether woken futures are waiting for their turn.
+    pub(super) fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
     /// Polls a future. Returns its output, or else keeps it.
     pub(super) fn start(&mut self, future: F) -> Option<F::Output> {
         let slot = self.free.pop().unwrap_or(self.slots.len());
@@ -76,6 +82,22 @@ impl<F: Future + Unpin> Pending<F> {
         if self.len() == 0 {
             return Poll::Ready(None);
         }
+        if let Some(output) = self.next_due() {
+            return Poll::Ready(Some(output));
+        }
+        if self.due.is_empty() {
+            self.take_woken(context);
+            if let Some(output) = self.next_due() {
+                return Poll::Ready(Some(output));
+            }
+        }
+        if !self.due.is_empty() {
+            context.waker().wake_by_ref();
+        }
+        Poll::Pending
+    }
+
+    fn take_woken(&mut self, context: &Context<'_>) {
         let mut woken = lock(&self.woken);
         // A future that wakes itself twice must not be polled twice.
         woken.slots.sort_unstable();
@@ -85,19 +107,20 @@ impl<F: Future + Unpin> Pending<F> {
             .task
             .get_or_insert_with(|| context.waker().clone())
             .clone_from(context.waker());
-        drop(woken);
-        self.next_due()
-            .map_or(Poll::Pending, |output| Poll::Ready(Some(output)))
     }
 
     /// Returns the output of a future that was woken before the last call of [`Self::poll_next`].
+    ///
+    /// When the task has used tokio's budget, no future could make progress. The rest then keep their turn, because
+    /// the same few would otherwise come first every time.
     pub(super) fn next_due(&mut self) -> Option<F::Output> {
-        loop {
+        while has_budget_remaining() {
             let slot = self.due.pop_front()?;
             if let Some(output) = self.poll_slot(slot) {
                 return Some(output);
             }
         }
+        None
     }
 
     fn poll_slot(&mut self, slot: usize) -> Option<F::Output> {
@@ -119,6 +142,7 @@ impl<F: Future + Unpin> Pending<F> {
         if self.slots.len() > IDLE_SLOTS_MAX {
             *self = Self::new();
         } else {
+            self.due.clear();
             lock(&self.woken).slots.clear();
         }
     }
@@ -153,6 +177,29 @@ mod tests {
             assert!(numbers.into_iter().eq(0..count));
             assert!(pending.slots.len() <= IDLE_SLOTS_MAX);
         }
+    }
+
+    #[tokio::test]
+    async fn futures_are_not_polled_beyond_the_budget_of_the_task() {
+        let polls = std::cell::Cell::new(0);
+        let mut pending = Pending::new();
+        let mut senders = Vec::new();
+        for _ in 0..2_000 {
+            let ((sender, mut receiver), polls) = (oneshot::channel(), &polls);
+            pending.start(poll_fn(move |context| {
+                polls.set(polls.get() + 1);
+                receiver.poll_unpin(context)
+            }));
+            senders.push(sender);
+        }
+        for sender in senders {
+            sender.send(()).unwrap();
+        }
+        while poll_fn(|context| pending.poll_next(context))
+            .await
+            .is_some()
+        {}
+        assert_eq!(polls.get(), 4_000);
     }
 
     #[test]
