@@ -58,7 +58,7 @@ fn main() -> anyhow::Result<()> {
             connections::measure().await?.print();
         }
         if run.wants("overload") {
-            overload::measure(&run).await?.print();
+            overload::measure(&run).await?;
         }
         if run.wants("service levels") {
             service_levels::measure(&run).await?.print();

@@ -1,7 +1,7 @@
 //! Measures the goodput of each kind of request at three times its peak rate.
 
 use anyhow::Context;
-use quorate_benches::native::{Connection, Statement, number, until, up_to, value};
+use quorate_benches::native::{Connection, Encoded, Statement, number, up_to, value};
 use quorate_benches::nodes::Cluster;
 use quorate_benches::{Run, Table};
 use quorate_frame::{BatchKind, Request};
@@ -11,12 +11,15 @@ use std::time::Duration;
 /// The length of the overload. It must be far longer than the timeouts. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 15;
 const LOAD_FACTOR: f64 = 3.0;
-/// The peak is the best result with these numbers of requests in flight.
-const IN_FLIGHT: [usize; 2] = [16, 128];
+/// The peak is measured with the best of these numbers of requests in flight.
+const IN_FLIGHT: [usize; 4] = [16, 64, 256, 1_024];
 /// The client waits three seconds for its last responses, so no timeout may be longer.
 const SETTINGS: [&str; 2] = ["read_timeout_ms=2000", "range_timeout_ms=2000"];
 const KEYS: u64 = 10_000;
 const LARGE_BYTES: usize = 1 << 20;
+const LARGE_KEYS: u64 = 100;
+/// No key may be offered again while it is locked, because contention is not what is measured.
+const SERIAL_KEYS: u64 = 200_000;
 
 const SCHEMA: [&str; 7] = [
     "CREATE TABLE o.points (k bigint PRIMARY KEY, g bigint, v blob)",
@@ -68,14 +71,14 @@ const KINDS: [(&str, &str, Build); 10] = [
         "transaction",
         "BEGIN TRANSACTION UPDATE o.accounts SET n = 1 WHERE k = ?; \
          UPDATE o.accounts SET n = 2 WHERE k = ?; COMMIT TRANSACTION",
-        |statement, key| statement.execute(vec![number(key), number(KEYS + key)]),
+        |statement, key| statement.execute(vec![number(key), number(SERIAL_KEYS + key)]),
     ),
     ("batch", APPEND, |statement, key| {
         let row = |c| vec![number(1 + key), number(c), value(&[7; 20])];
         statement.batch(BatchKind::Unlogged, (0..100).map(row))
     }),
     ("large write", PUT, |statement, key| {
-        statement.execute(vec![number(key % 100), value(&vec![7; LARGE_BYTES])])
+        statement.execute(vec![number(key), value(&vec![7; LARGE_BYTES])])
     }),
 ];
 
@@ -83,7 +86,8 @@ fn by_key(statement: &Statement, key: u64) -> Request {
     statement.execute(vec![number(key)])
 }
 
-pub(crate) async fn measure(run: &Run) -> anyhow::Result<Table> {
+/// Prints the goodputs. Fails if any request got an error other than `Overloaded`.
+pub(crate) async fn measure(run: &Run) -> anyhow::Result<()> {
     let mut table = Table::new(
         "Goodput at three times the peak rate; the target is 80% of the peak",
         &[
@@ -93,24 +97,38 @@ pub(crate) async fn measure(run: &Run) -> anyhow::Result<Table> {
             "offered/s",
             "answered/s",
             "rejected/s",
+            "other errors",
+            "p99 ms",
             "of the peak",
             "of the peak, per server CPU-s",
         ],
     );
     let time = run.seconds(SECONDS)?;
+    let mut failures = Vec::new();
     for nodes in [1, 3] {
         let cluster = Cluster::start(nodes, &SETTINGS)?;
         cluster.wait_until_ready().await?;
         fill(&cluster, nodes)?;
         for (name, text, build) in KINDS {
-            if run.wants(&format!("overload {name}")) {
-                let figures = overload(&cluster, text, build, time).context(name)?;
+            if run.wants(&format!("overload {name} {nodes}")) {
+                let keys = match name {
+                    "large write" => LARGE_KEYS,
+                    "LWT" | "transaction" => SERIAL_KEYS,
+                    _ => KEYS,
+                };
+                let figures =
+                    overload(&cluster, text, build, keys, time, &mut failures).context(name)?;
                 let labels = [name.to_owned(), nodes.to_string()];
                 table.row(labels.into_iter().chain(figures));
             }
         }
     }
-    Ok(table)
+    table.print();
+    anyhow::ensure!(
+        failures.is_empty(),
+        "errors other than `Overloaded`: {failures:?}"
+    );
+    Ok(())
 }
 
 fn connect(cluster: &Cluster) -> anyhow::Result<Connection> {
@@ -141,51 +159,67 @@ fn fill(cluster: &Cluster, replicas: u8) -> anyhow::Result<()> {
     cluster.flush()
 }
 
-/// Measures the peak and then the overload of one kind. Fails on any error other than `Overloaded`.
+/// Measures the peak and the overload of one kind.
+///
+/// The peak is measured for as long as the overload, half before it and half after it. Both then include flushes and
+/// compactions, and tables of the same average size.
 fn overload(
     cluster: &Cluster,
     text: &str,
     build: Build,
+    keys: u64,
     time: Duration,
-) -> anyhow::Result<[String; 6]> {
+    failures: &mut Vec<anyhow::Error>,
+) -> anyhow::Result<[String; 8]> {
     let mut connection = connect(cluster)?;
     let statement = connection.prepare(text)?;
-    let mut key = 0;
-    let mut next = || {
-        key = (key + 1) % KEYS;
-        build(&statement, key)
-    };
-    let (mut peak, mut peak_per_cpu) = (0.0_f64, 0.0_f64);
+    let requests = (0..keys).map(|key| Encoded::new(build(&statement, key)));
+    let requests: Vec<Encoded> = requests.collect::<anyhow::Result<_>>()?;
+    let first = requests.first().context("no requests")?;
+    let mut cycle = requests.iter().cycle();
+    let mut next = || cycle.next().unwrap_or(first);
+
+    let (mut burst_rate, mut best_in_flight) = (0.0, 0);
     for in_flight in IN_FLIGHT {
-        let cpu_before = cluster.cpu()?;
-        let Ok(driven) = connection.drive(in_flight, until(time / 5), &mut next) else {
-            // This many large requests already exceed the capacity. The connection still has responses to read.
-            anyhow::ensure!(peak > 0.0, "requests failed with {in_flight} in flight");
-            connection = connect(cluster)?;
+        let trial = time / 15;
+        let rate = connection.saturate(in_flight, trial, &mut next)? as f64 / trial.as_secs_f64();
+        if rate > burst_rate {
+            (burst_rate, best_in_flight) = (rate, in_flight);
+        } else if rate < burst_rate / 2.0 {
             break;
-        };
-        let (count, cpu) = (
-            driven.latencies.len() as f64,
-            cluster.cpu()?.saturating_sub(cpu_before),
-        );
-        peak = peak.max(count / driven.elapsed.as_secs_f64());
-        peak_per_cpu = peak_per_cpu.max(count / cpu.as_secs_f64());
+        }
     }
+    anyhow::ensure!(burst_rate > 0.0, "all requests were rejected");
+
+    let cpu_at_start = cluster.cpu()?;
+    let before = connection.saturate(best_in_flight, time / 2, &mut next)?;
     let cpu_before = cluster.cpu()?;
-    let loaded = connection.drive_open_loop(LOAD_FACTOR * peak, time, &mut next)?;
+    let offered = LOAD_FACTOR * burst_rate.max(2.0 * before as f64 / time.as_secs_f64());
+    let mut loaded = connection.offer(offered, time, &mut next)?;
     let cpu = cluster.cpu()?.saturating_sub(cpu_before);
-    let answered = (loaded.in_time + loaded.late) as f64;
+    let after = connect(cluster)?.saturate(best_in_flight, time / 2, &mut next)?;
+    let peak_cpu = cluster.cpu()?.saturating_sub(cpu_at_start + cpu);
+    failures.extend(loaded.failure.take());
+
+    let (at_peak, answered) = (
+        (before + after) as f64,
+        (loaded.in_time + loaded.late) as f64,
+    );
+    let peak = at_peak / time.as_secs_f64();
     let goodput = answered / (time + loaded.recovery_time).as_secs_f64();
+    let per_cpu = answered / cpu.as_secs_f64() / (at_peak / peak_cpu.as_secs_f64());
     let rate = |count: u64| format!("{:.0}", count as f64 / time.as_secs_f64());
     Ok([
         format!("{peak:.0}"),
         rate(loaded.due),
         format!("{goodput:.0}"),
         rate(loaded.refused),
-        format!("{:.0}%", 100.0 * goodput / peak),
+        loaded.failed.to_string(),
         format!(
-            "{:.0}%",
-            100.0 * answered / cpu.as_secs_f64() / peak_per_cpu
+            "{:.0}",
+            loaded.latencies.value_at_quantile(0.99) as f64 / 1e3
         ),
+        format!("{:.0}%", 100.0 * goodput / peak),
+        format!("{:.0}%", 100.0 * per_cpu),
     ])
 }

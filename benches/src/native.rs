@@ -6,9 +6,8 @@ use anyhow::{Context, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use hdrhistogram::Histogram;
 use quorate_frame::{
-    Batch, BatchKind, BatchQuery, BatchStatement, ErrorDetail, Header, Opcode, QueryParameters,
-    Request, RequestFrame, Response, Version, WireValue, decode_response, encode_request,
-    split_envelope,
+    Batch, BatchKind, BatchQuery, BatchStatement, Header, Opcode, QueryParameters, Request,
+    RequestFrame, Response, Version, WireValue, decode_response, encode_request, split_envelope,
 };
 use quorate_types::ConsistencyLevel;
 use std::collections::BTreeMap;
@@ -26,6 +25,8 @@ const STREAMS: usize = 1 << 15;
 const DEADLINE: Duration = Duration::from_millis(100);
 /// How long an open-loop run waits for responses after its last request.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
+/// The shortest pause of an open loop. Waking for each request of a flood would take a core from the server.
+const PAUSE_MIN: Duration = Duration::from_micros(250);
 /// The longest wait for a server that neither reads nor answers. It is far above the request timeouts of servers.
 const SOCKET_TIMEOUT: Duration = Duration::from_mins(5);
 
@@ -42,6 +43,52 @@ pub struct Connection {
 pub struct Statement {
     id: Bytes,
     level: ConsistencyLevel,
+}
+
+/// A request that a [`Connection`] can send.
+pub trait Encode {
+    /// Appends the request's frame.
+    ///
+    /// # Errors
+    /// The request cannot be encoded.
+    fn encode(self, stream: i16, out: &mut BytesMut) -> anyhow::Result<()>;
+}
+
+impl Encode for Request {
+    fn encode(self, stream: i16, out: &mut BytesMut) -> anyhow::Result<()> {
+        let frame = RequestFrame {
+            tracing: false,
+            custom_payload: BTreeMap::new(),
+            request: self,
+        };
+        Ok(encode_request(VERSION, stream, &frame, None, out)?)
+    }
+}
+
+/// A request that is encoded once, so that a flood takes little of the CPU time that it shares with the server.
+#[derive(Debug)]
+pub struct Encoded(BytesMut);
+
+impl Encoded {
+    /// Encodes a request.
+    ///
+    /// # Errors
+    /// The request cannot be encoded.
+    pub fn new(request: Request) -> anyhow::Result<Self> {
+        let mut frame = BytesMut::new();
+        request.encode(0, &mut frame)?;
+        Ok(Self(frame))
+    }
+}
+
+impl Encode for &Encoded {
+    fn encode(self, stream: i16, out: &mut BytesMut) -> anyhow::Result<()> {
+        let ([version, flags, _, _], rest) = self.0.split_first_chunk().context("no header")?;
+        let [high, low] = stream.to_be_bytes();
+        out.extend_from_slice(&[*version, *flags, high, low]);
+        out.extend_from_slice(rest);
+        Ok(())
+    }
 }
 
 /// The result of a closed-loop run, in which each response triggers the next request.
@@ -66,8 +113,23 @@ pub struct OpenLoopResult {
     pub late: u64,
     /// Requests rejected as overloaded.
     pub refused: u64,
+    /// Requests that got another error.
+    pub failed: u64,
+    /// The first of those errors.
+    pub failure: Option<anyhow::Error>,
     /// The recovery time: from the last scheduled request to the last response.
     pub recovery_time: Duration,
+}
+
+impl OpenLoopResult {
+    fn count_answer(&mut self, micros: u64) {
+        self.latencies.saturating_record(micros);
+        if micros <= DEADLINE.as_micros() as u64 {
+            self.in_time += 1;
+        } else {
+            self.late += 1;
+        }
+    }
 }
 
 impl Connection {
@@ -159,7 +221,7 @@ impl Connection {
     /// The socket fails.
     pub fn send(&mut self, request: Request) -> anyhow::Result<()> {
         let mut out = BytesMut::new();
-        encode(0, request, &mut out)?;
+        request.encode(0, &mut out)?;
         Ok(self.stream.write_all(&out)?)
     }
 
@@ -182,11 +244,11 @@ impl Connection {
     ///
     /// # Errors
     /// The socket or a request fails.
-    pub fn drive(
+    pub fn drive<R: Encode>(
         &mut self,
         in_flight: usize,
         mut may_begin: impl FnMut(Instant) -> bool,
-        mut next: impl FnMut() -> Request,
+        mut next: impl FnMut() -> R,
     ) -> anyhow::Result<ClosedLoopResult> {
         let mut latencies = histogram()?;
         let begun = Instant::now();
@@ -200,7 +262,7 @@ impl Connection {
                 && may_begin(now)
                 && let Some(stream) = free.pop()
             {
-                encode(i16::try_from(stream)?, next(), &mut out)?;
+                next().encode(i16::try_from(stream)?, &mut out)?;
                 new.push(stream);
             }
             // Start the clock after encoding, so that client time is not counted as latency.
@@ -230,15 +292,62 @@ impl Connection {
         }
     }
 
+    /// Keeps `in_flight` requests in progress for `time`, and returns the number that succeeded in that time. Unlike
+    /// [`Self::drive`], it replaces a request that is rejected as overloaded.
+    ///
+    /// # Errors
+    /// The socket fails, or a request fails with an error other than `Overloaded`.
+    pub fn saturate<R: Encode>(
+        &mut self,
+        in_flight: usize,
+        time: Duration,
+        mut next: impl FnMut() -> R,
+    ) -> anyhow::Result<u64> {
+        let ends = Instant::now() + time;
+        let mut free: Vec<i16> = (0..i16::try_from(in_flight)?).collect();
+        let (mut out, mut succeeded) = (BytesMut::new(), 0);
+        loop {
+            let is_running = Instant::now() < ends;
+            if is_running {
+                for stream in free.drain(..) {
+                    next().encode(stream, &mut out)?;
+                }
+                self.stream.write_all(&out)?;
+                out.clear();
+            } else if free.len() == in_flight {
+                return Ok(succeeded);
+            }
+            receive(&mut self.stream, &mut self.received, |header, body| {
+                succeeded += u64::from(!is_overloaded(header, body)? && is_running);
+                free.push(header.stream);
+                Ok(())
+            })?;
+        }
+    }
+
     /// Runs an open loop: sends `per_second` requests per second without waiting for responses.
     ///
     /// # Errors
     /// The socket fails, or a request fails with an error other than `Overloaded`.
-    pub fn drive_open_loop(
+    pub fn drive_open_loop<R: Encode>(
         &mut self,
         per_second: f64,
         time: Duration,
-        mut next: impl FnMut() -> Request,
+        next: impl FnMut() -> R,
+    ) -> anyhow::Result<OpenLoopResult> {
+        let mut result = self.offer(per_second, time, next)?;
+        result.failure.take().map_or(Ok(result), Err)
+    }
+
+    /// Like [`Self::drive_open_loop`], but counts the requests that fail.
+    ///
+    /// # Errors
+    /// The socket fails.
+    pub fn offer<R: Encode>(
+        &mut self,
+        per_second: f64,
+        time: Duration,
+        mut next: impl FnMut() -> R,
     ) -> anyhow::Result<OpenLoopResult> {
         // Each stream's scheduled send time, in microseconds from the start. Zero marks a free stream.
         let streams: Vec<AtomicU64> = (0..STREAMS).map(|_| AtomicU64::new(0)).collect();
@@ -256,6 +365,8 @@ impl Connection {
                     in_time: 0,
                     late: 0,
                     refused: 0,
+                    failed: 0,
+                    failure: None,
                     recovery_time: Duration::ZERO,
                 };
                 let is_over = || {
@@ -268,16 +379,15 @@ impl Connection {
                         let due = due
                             .context("an answer to nothing")?
                             .swap(0, Ordering::Relaxed);
-                        if is_overloaded(header, body)? {
-                            seen.refused += 1;
-                            return Ok(());
-                        }
-                        let took = (begun.elapsed().as_micros() as u64).saturating_sub(due);
-                        seen.latencies.saturating_record(took);
-                        if took <= DEADLINE.as_micros() as u64 {
-                            seen.in_time += 1;
-                        } else {
-                            seen.late += 1;
+                        match is_overloaded(header, body) {
+                            Ok(true) => seen.refused += 1,
+                            Ok(false) => seen.count_answer(
+                                (begun.elapsed().as_micros() as u64).saturating_sub(due),
+                            ),
+                            Err(failure) => {
+                                seen.failed += 1;
+                                seen.failure.get_or_insert(failure);
+                            }
                         }
                         Ok(())
                     });
@@ -292,7 +402,8 @@ impl Connection {
             let (mut sent, mut out) = (0_u64, BytesMut::new());
             while begun.elapsed() < time {
                 let next_at = Duration::from_secs_f64(sent as f64 / per_second);
-                thread::sleep(next_at.saturating_sub(begun.elapsed()));
+                let pause = next_at.saturating_sub(begun.elapsed());
+                thread::sleep(pause.max(PAUSE_MIN));
                 let due = (begun.elapsed().as_secs_f64() * per_second) as u64 + 1;
                 for number in sent..due {
                     let at = (number as f64 * 1e6 / per_second) as u64;
@@ -302,7 +413,7 @@ impl Connection {
                     // be reused.
                     if free.load(Ordering::Relaxed) == 0 {
                         free.store(at.max(1), Ordering::Relaxed);
-                        encode(i16::try_from(stream)?, next(), &mut out)?;
+                        next().encode(i16::try_from(stream)?, &mut out)?;
                     }
                 }
                 sent = due;
@@ -321,7 +432,7 @@ impl Connection {
 }
 
 /// The error code for `Overloaded`.
-const OVERLOADED: ErrorDetail = ErrorDetail::Plain(0x1001);
+const OVERLOADED: u32 = 0x1001;
 
 impl Statement {
     /// Returns a request that executes the statement with these values.
@@ -390,19 +501,10 @@ fn is_overloaded(header: &Header, body: Bytes) -> anyhow::Result<bool> {
     if header.opcode()? != Opcode::Error {
         return Ok(false);
     }
-    match decode_response(VERSION, header, body)?.response {
-        Response::Error(error) if error.detail == OVERLOADED => Ok(true),
-        other => bail!("{other:?}"),
+    if body.starts_with(&OVERLOADED.to_be_bytes()) {
+        return Ok(true);
     }
-}
-
-fn encode(stream: i16, request: Request, out: &mut BytesMut) -> anyhow::Result<()> {
-    let frame = RequestFrame {
-        tracing: false,
-        custom_payload: BTreeMap::new(),
-        request,
-    };
-    Ok(encode_request(VERSION, stream, &frame, None, out)?)
+    bail!("{:?}", decode_response(VERSION, header, body)?.response)
 }
 
 /// Reads from the socket once, and calls `on_response` for each complete response.
