@@ -28,6 +28,7 @@ def main():
         with connected(host, **login(signer.token())) as session:
             expect(session.execute("SELECT rack FROM system.local").one().rack, "rack1", "the rack")
         say(f"connected: {signer.algorithm}")
+    expect(refusal(host, **login(old.token(), name="")), None, "the refusal of a token without a user name")
 
     for what, token in [
         ("another issuer", old.token(iss="https://other.example")),

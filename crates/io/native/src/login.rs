@@ -6,6 +6,8 @@ use std::net::IpAddr;
 
 /// The authenticator class that is announced to drivers.
 pub(crate) const AUTHENTICATOR: &str = "org.apache.cassandra.auth.PasswordAuthenticator";
+/// The longest password of a role. A longer one can only be a JWT.
+const PASSWORD_BYTES_MAX: usize = 72;
 
 /// Authenticates the user name and password in the token of an AUTH_RESPONSE.
 pub(crate) async fn log_in(
@@ -26,12 +28,14 @@ pub(crate) async fn log_in(
 fn credentials(token: &[u8]) -> Option<(String, String)> {
     let mut parts = token.split(|byte| *byte == 0);
     let _acts_as = parts.next()?;
-    let mut text = || {
-        let part = parts.next().filter(|part| !part.is_empty())?;
-        String::from_utf8(part.to_vec()).ok()
-    };
-    let both = (text()?, text()?);
-    parts.next().is_none().then_some(both)
+    let name = String::from_utf8(parts.next()?.to_vec()).ok()?;
+    let password = String::from_utf8(parts.next()?.to_vec()).ok()?;
+    // A JWT with one role needs no name. With a password, an empty name gets Cassandra's error.
+    let lacks_name = name.is_empty() && password.len() <= PASSWORD_BYTES_MAX;
+    if lacks_name || password.is_empty() || parts.next().is_some() {
+        return None;
+    }
+    Some((name, password))
 }
 
 #[cfg(test)]
@@ -54,5 +58,15 @@ mod tests {
         ] {
             assert_eq!(credentials(wrong), None, "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn name_may_be_empty_only_with_a_jwt() {
+        let jwt = format!("a.b.{}", "c".repeat(69));
+        let message = format!("\0\0{jwt}");
+        assert_eq!(credentials(message.as_bytes()), Some((String::new(), jwt)));
+
+        let message = format!("\0\0{}", "p".repeat(72));
+        assert_eq!(credentials(message.as_bytes()), None);
     }
 }
