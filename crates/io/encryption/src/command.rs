@@ -21,6 +21,11 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The reason why a key command gave no keys. The text continues a sentence that begins with the command.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyCommandError {
+    /// The program does not exist. The text omits its name, which may be a whole command line with a secret.
+    #[error(
+        "begins with a program that was not found; list the program and each argument separately, as in [\"vault\", \"kv\", \"get\"]"
+    )]
+    NotFound,
     /// The program could not be started, or its output could not be read.
     #[error("cannot be run: {0}")]
     Io(io::Error),
@@ -58,7 +63,10 @@ pub fn run_key_command(
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .map_err(KeyCommandError::Io)?;
+        .map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => KeyCommandError::NotFound,
+            _ => KeyCommandError::Io(error),
+        })?;
     let output = collect_output(&mut child, timeout);
     // Both calls do nothing if the command has exited.
     drop(child.kill());
@@ -181,8 +189,18 @@ mod tests {
                 "{script}: {error}"
             );
         }
-        let missing = run_key_command("/no/such/program", &[], Duration::from_mins(1));
-        assert!(matches!(missing, Err(KeyCommandError::Io(_))));
+        let directory = run_key_command("/", &[], Duration::from_mins(1));
+        assert!(matches!(directory, Err(KeyCommandError::Io(_))));
+    }
+
+    #[test]
+    fn command_line_in_one_word_gets_advice_and_is_not_quoted() {
+        let outcome = run_key_command(&format!("/bin/echo {KEY}"), &[], Duration::from_mins(1));
+        let error = outcome.unwrap_err().to_string();
+        assert!(
+            error.contains("each argument separately") && !error.contains(KEY),
+            "{error}"
+        );
     }
 
     #[test]
