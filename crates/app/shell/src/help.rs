@@ -5,7 +5,7 @@ mod examples;
 use crate::format::width;
 
 /// The topics and their texts. Shell commands come first, then CQL.
-const TOPICS: [(&str, &str); 58] = [
+const TOPICS: [(&str, &str); 60] = [
     (
         "CAPTURE",
         "CAPTURE 'file' | CAPTURE OFF | CAPTURE\n\
@@ -177,6 +177,13 @@ const TOPICS: [(&str, &str); 58] = [
         "BEGIN [UNLOGGED | COUNTER] BATCH [USING TIMESTAMP n] statement; … APPLY BATCH;",
     ),
     (
+        "CIDR_GROUP",
+        "CREATE CIDR GROUP [IF NOT EXISTS] name WITH CIDRS {'10.1.0.0/16', …};\n\
+         ALTER CIDR GROUP name WITH CIDRS {…};    DROP CIDR GROUP [IF EXISTS] name;\n\
+         ALTER ROLE name WITH ACCESS FROM CIDRS {'group', …} | ALL CIDRS;\n\
+         The tables cidr_groups and cidr_permissions of system_auth list the groups and their roles.",
+    ),
+    (
         "CREATE_AGGREGATE",
         "CREATE [OR REPLACE] AGGREGATE [IF NOT EXISTS] name (type, …)\n  \
          SFUNC function STYPE type [FINALFUNC function] [INITCOND value];\n\
@@ -206,7 +213,9 @@ const TOPICS: [(&str, &str); 58] = [
     (
         "CREATE_ROLE",
         "CREATE ROLE [IF NOT EXISTS] name WITH PASSWORD = '…' AND LOGIN = true [AND SUPERUSER = true];\n\
-         ALTER ROLE name WITH option = value [AND …];    DROP ROLE [IF EXISTS] name;",
+         ALTER ROLE name WITH option = value [AND …];    DROP ROLE [IF EXISTS] name;\n\
+         Other options: GENERATED PASSWORD, RETAIN CURRENT PASSWORD, DISCARD OLD PASSWORD,\n\
+         ACCESS TO DATACENTERS {'name', …} | ALL DATACENTERS, ACCESS FROM CIDRS {'group', …} | ALL CIDRS.",
     ),
     (
         "CREATE_TABLE",
@@ -243,6 +252,12 @@ const TOPICS: [(&str, &str); 58] = [
          ON ALL KEYSPACES | KEYSPACE name | TABLE name | ALL ROLES | ROLE name |\n  \
          ALL FUNCTIONS [IN KEYSPACE name] | FUNCTION name(type, …) TO role;\n\
          GRANT role TO role;    REVOKE … FROM role;",
+    ),
+    (
+        "IDENTITY",
+        "ADD IDENTITY [IF NOT EXISTS] 'identity' TO ROLE 'name';    DROP IDENTITY [IF EXISTS] 'identity';\n\
+         An identity is a URI or lower-case DNS name of a client certificate, or 'jwt:' and a value of\n\
+         a token's claim. The table system_auth.identity_to_role lists them.",
     ),
     (
         "INSERT",
@@ -381,6 +396,10 @@ fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
         "BEGIN_BATCH" => "BATCH",
         "DESC" => "DESCRIBE",
         "ALTER_ROLE" | "DROP_ROLE" | "ROLE" | "ROLES" | "USER" | "CREATE_USER" => "CREATE_ROLE",
+        "ADD_IDENTITY" | "DROP_IDENTITY" | "IDENTITIES" => "IDENTITY",
+        "CIDR" | "CIDRS" | "CREATE_CIDR_GROUP" | "ALTER_CIDR_GROUP" | "DROP_CIDR_GROUP" => {
+            "CIDR_GROUP"
+        }
         "REVOKE" | "PERMISSIONS" => "GRANT",
         "ATTACH" | "DETACH" | "SERVICE" | "SERVICE_LEVELS" | "CREATE_SERVICE_LEVEL" | "TIMEOUT" => {
             "SERVICE_LEVEL"
@@ -441,6 +460,19 @@ mod tests {
             ("DROP_AGGREGATE", "DROP AGGREGATE"),
         ] {
             let page = help(&[topic.to_owned()]).unwrap();
+            assert!(page.contains(syntax), "{page}");
+        }
+    }
+
+    #[test]
+    fn identities_restrictions_and_password_rotation_have_help() {
+        for (topic, syntax) in [
+            ("ADD IDENTITY", "DROP IDENTITY"),
+            ("CREATE CIDR GROUP", "ACCESS FROM CIDRS"),
+            ("ROLE", "RETAIN CURRENT PASSWORD"),
+        ] {
+            let words: Vec<String> = topic.split(' ').map(str::to_owned).collect();
+            let page = help(&words).unwrap();
             assert!(page.contains(syntax), "{page}");
         }
     }
