@@ -69,7 +69,7 @@ tls:
   # A secret with certificate revocation lists in PEM format. The nodes reload it when it changes.
   revocation:
     secretName: ""
-    clientKey: "" # the key with the lists for client certificates, if clients present them
+    clientKey: "" # the key with the lists for client certificates; needs logins.certificates
     internodeKey: "" # the key with the lists for node certificates
 
 # See docs/operate/security.md#audit-log.

@@ -26,6 +26,11 @@
   {{- fail "logins.tokens needs keysConfigMapName, issuer and audience together" -}}
 {{- end -}}
 
+{{- $clientAuthority := dig "certificates" "authoritySecretName" "" (.Values.logins | default dict) -}}
+{{- if and (.Values.tls.revocation | default dict).clientKey (not $clientAuthority) -}}
+  {{- fail "tls.revocation.clientKey needs logins.certificates.authoritySecretName, or the nodes would refuse to start" -}}
+{{- end -}}
+
 {{- if hasKey .Values.podLabels "app.kubernetes.io/name" -}}
   {{- fail "podLabels must not change app.kubernetes.io/name, which selects the pods" -}}
 {{- end -}}

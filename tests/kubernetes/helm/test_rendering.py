@@ -62,6 +62,7 @@ class Rendering(unittest.TestCase):
             ("tls.clientVersionMin=TLSv1.1", "clientVersionMin"),
             ("tls.revocation.internodeKey=a", "both secretName and a key"),
             ("tls.revocation.secretName=a", "both secretName and a key"),
+            ("tls.revocation.secretName=a,tls.revocation.clientKey=a", "needs logins.certificates"),
             ("audit.roles={a}", "need audit.destination"),
             ("audit.destination=stdout,audit.tables={shop.*}", "tables"),
             ("audit.destination=syslog", "need each other"),
