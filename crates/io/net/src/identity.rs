@@ -485,7 +485,7 @@ impl Loaded {
         }
         let roots = Arc::new(roots);
         let revocations = match (&files.policy.revocation_list, &pem.revocation_list) {
-            (Some(path), Some(pem)) => RevocationLists::parse(path, pem)?,
+            (Some(path), Some(pem)) => RevocationLists::parse(path, pem, &roots.roots)?,
             _ => RevocationLists::default(),
         };
         let verifiers = match &files.authority {

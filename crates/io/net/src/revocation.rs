@@ -1,18 +1,20 @@
 //! Reads a file of certificate revocation lists (RFC 5280, section 5).
 //!
 //! rustls checks certificates against the lists, but reports neither their issuers nor their dates. This module reads
-//! those two fields.
+//! those two fields, and detects a file with which rustls would reject every certificate.
 
 use crate::TlsError;
 use crate::error::SECONDS_OF_DAY;
+use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateRevocationListDer, UnixTime};
+use rustls::pki_types::{CertificateRevocationListDer, TrustAnchor, UnixTime};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-/// The DER tags that begin a list.
+/// The DER tags of the fields that are read.
 const INTEGER: u8 = 0x02;
+const BIT_STRING: u8 = 0x03;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 const SEQUENCE: u8 = 0x30;
@@ -27,8 +29,12 @@ pub(crate) struct RevocationLists {
 
 impl RevocationLists {
     /// Parses the contents of the file at `path`. Fails if it has no list, so that a truncated file cannot turn the
-    /// checks off.
-    pub(crate) fn parse(path: &Path, pem: &[u8]) -> Result<Self, TlsError> {
+    /// checks off, or if there are trusted CAs in `roots` and none of them has signed a list.
+    pub(crate) fn parse(
+        path: &Path,
+        pem: &[u8],
+        roots: &[TrustAnchor<'_>],
+    ) -> Result<Self, TlsError> {
         let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
         let lists = lists
             .ok()
@@ -43,6 +49,7 @@ impl RevocationLists {
         };
         let mut issuers = BTreeSet::new();
         let mut next_updates = Vec::new();
+        let mut has_list_of_root = false;
         for list in &lists {
             let header = Header::read(list).ok_or_else(|| {
                 refused("expected lists of X.509 version 2, each with the time of its next update")
@@ -54,6 +61,15 @@ impl RevocationLists {
                 ));
             }
             next_updates.push(header.next_update);
+            has_list_of_root |= roots
+                .iter()
+                .any(|root| root.subject.as_ref() == header.issuer && is_signed_by(list, root));
+        }
+        // Every chain ends at a trusted CA, and needs its list. Other lists may be those of intermediate CAs.
+        if !has_list_of_root && !roots.is_empty() {
+            return Err(refused(
+                "no list is signed by a trusted CA, so every certificate would be rejected; add the list of each CA in the CA file",
+            ));
         }
         let next_update = next_updates.into_iter().min();
         Ok(Self {
@@ -85,6 +101,37 @@ impl<'a> Header<'a> {
             next_update,
         })
     }
+}
+
+/// Returns whether the key of `root` has signed a list. The issuer's name does not show that, because CAs can share one.
+fn is_signed_by(list: &[u8], root: &TrustAnchor<'_>) -> bool {
+    let mut key_info: &[u8] = root.subject_public_key_info.as_ref();
+    let (Some(key), Some((message, signature))) = (
+        take_algorithm_and_bits(&mut key_info),
+        split_signature(list),
+    ) else {
+        return false;
+    };
+    let algorithms = default_provider().signature_verification_algorithms.all;
+    algorithms
+        .iter()
+        .any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
+}
+
+/// Returns the signed part of a list, and its signature.
+fn split_signature(mut list: &[u8]) -> Option<(&[u8], &[u8])> {
+    let contents = take(&mut list, SEQUENCE)?;
+    let mut rest = contents;
+    take(&mut rest, SEQUENCE)?;
+    let message = contents.get(..contents.len() - rest.len())?;
+    Some((message, take_algorithm_and_bits(&mut rest)?))
+}
+
+/// Removes the identifier of an algorithm and the key or signature that follows it, and returns the latter.
+fn take_algorithm_and_bits<'a>(der: &mut &'a [u8]) -> Option<&'a [u8]> {
+    take(der, SEQUENCE)?;
+    // The first byte is the number of unused bits.
+    take(der, BIT_STRING)?.strip_prefix(b"\0")
 }
 
 /// Removes the first element from `der` and returns its contents, if it has the tag `expected_tag`.

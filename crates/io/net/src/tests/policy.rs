@@ -129,9 +129,18 @@ async fn revoked_certificate_is_rejected_by_servers_and_clients() {
 async fn certificate_without_a_genuine_list_is_rejected() {
     let ours = authority("ours");
     let (_a, client) = identity(&ours, "127.0.0.1", false);
-    // The second CA has the name of the trusted one, but another key.
+    // The file is loaded because it has the list of another trusted CA.
+    let other = authority("other");
+    // The second CA has the name of the client's, but another key.
     for (issuer, expected) in [("theirs", "has no list"), ("ours", "no valid signature")] {
-        let (_b, server) = node(&ours, 1, &list(&authority(issuer), &[], 2100)).unwrap();
+        let lists = [list(&authority(issuer), &[], 2100), list(&other, &[], 2100)].concat();
+        let (directory, _) = node(&other, 1, &lists).unwrap();
+        issue(directory.path(), &ours, "127.0.0.1", false);
+        let mut files = files(directory.path());
+        let authorities = [ours.pem(), other.pem()].concat();
+        fs::write(files.authority.as_ref().unwrap(), authorities).unwrap();
+        files.policy.revocation_list = Some(directory.path().join(LIST));
+        let server = Identity::load(files, &[]).unwrap();
         let refusal = handshake(&server, &client).await.0.unwrap_err();
         assert!(refusal.contains(expected), "{refusal}");
     }
@@ -161,6 +170,20 @@ fn file_that_would_miss_revocations_is_not_loaded() {
     ] {
         let error = node(&ours, 1, lists).unwrap_err().to_string();
         assert!(error.contains(LIST) && error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn file_that_would_reject_every_certificate_is_not_loaded() {
+    let ours = authority("ours");
+    // The second CA has the name of the trusted one, but another key.
+    for issuer in ["theirs", "ours"] {
+        let lists = list(&authority(issuer), &[], 2100);
+        let error = node(&ours, 1, &lists).unwrap_err().to_string();
+        assert!(
+            error.contains(LIST) && error.contains("no list is signed by a trusted CA"),
+            "{error}"
+        );
     }
 }
 
