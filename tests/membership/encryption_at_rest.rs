@@ -130,7 +130,9 @@ fn wrong_or_missing_key_stops_the_start_and_changes_no_file() -> anyhow::Result<
             cluster.kill(1)?;
             // With the wrong key, this setting would discard the commit log if the key were checked late.
             cluster.set(1, "commit_log_damage=skip")?;
+            keys.write("both", &["old", "new"])?;
             for (setting, reason) in [
+                (keys.setting(&["both"]), "has several lines"),
                 (keys.setting(&[]), "is encrypted, but no key is configured"),
                 (keys.setting(&["new"]), "is encrypted with another key"),
                 (

@@ -1,7 +1,7 @@
 //! The settings of encryption at rest, which name the sources of the operator's keys.
 
 use super::{Secret, Settings};
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use quorate_encryption::{OperatorKey, run_key_command};
 use quorate_net::read_config_file;
 use std::path::{Path, PathBuf};
@@ -50,6 +50,15 @@ impl KeySource {
 fn read_key_file(path: &Path) -> anyhow::Result<OperatorKey> {
     let text = read_config_file(path)
         .with_context(|| format!("cannot read {} in encryption_key_files", path.display()))?;
+    // As one key, the lines would stop opening the directory when a rotation removes one of them. A binary key may
+    // contain a newline by chance.
+    let has_several_lines =
+        str::from_utf8(&text).is_ok_and(|text| text.trim_ascii().contains('\n'));
+    ensure!(
+        !has_several_lines,
+        "{} in encryption_key_files has several lines; put each key on one line, in a file of its own",
+        path.display()
+    );
     OperatorKey::new(&text).with_context(|| {
         format!(
             "{} in encryption_key_files has fewer than {} bytes; generate a key with `openssl rand -hex 32`",
@@ -89,11 +98,25 @@ mod tests {
     }
 
     #[test]
+    fn binary_key_and_key_between_blank_lines_are_one_key() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("key");
+        for contents in [b"\xff\n".repeat(20), format!("\n{KEY}\r\n\n").into_bytes()] {
+            fs::write(&path, &contents).unwrap();
+            assert_eq!(
+                read_key_file(&path).ok(),
+                Some(OperatorKey::new(&contents).unwrap())
+            );
+        }
+    }
+
+    #[test]
     fn one_unusable_source_fails_the_list_and_names_its_setting() {
         let directory = tempfile::tempdir().unwrap();
         let top = directory.path().display();
         fs::write(directory.path().join("good"), KEY).unwrap();
         fs::write(directory.path().join("short"), "sesame").unwrap();
+        fs::write(directory.path().join("two"), format!("{KEY}1\n{KEY}2\n")).unwrap();
         for (flag, expected) in [
             (
                 format!("encryption_key_files={top}/good,{top}/absent"),
@@ -102,6 +125,10 @@ mod tests {
             (
                 format!("encryption_key_files={top}/good,{top}/short"),
                 "short in encryption_key_files has fewer than 32",
+            ),
+            (
+                format!("encryption_key_files={top}/two"),
+                "two in encryption_key_files has several lines",
             ),
             (
                 "encryption_key_command=false,sesame".to_owned(),
