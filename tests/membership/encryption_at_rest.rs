@@ -166,6 +166,7 @@ fn wrong_or_missing_key_stops_the_start_and_changes_no_file() -> anyhow::Result<
 #[test]
 fn first_start_resumes_after_a_crash_between_the_node_key_and_the_host_id() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).encrypted_at_rest(), async |cluster| {
+        ensure!(cluster.log(1)?.contains("encryption at rest is on"));
         cluster.kill(1)?;
         let data = cluster.data_directory(1)?;
         let stored = fs::read(data.join("blobs/node-key"))?;

@@ -365,6 +365,9 @@ async fn open(
         .rotate_on_hangup()
         .context("cannot install the SIGHUP handler")?;
     monitor.watch_encryption(keyring.encryption());
+    if keyring.node_key().is_some() {
+        tracing::info!("encryption at rest is on");
+    }
     for warning in keyring.warnings() {
         tracing::warn!("{warning}");
     }

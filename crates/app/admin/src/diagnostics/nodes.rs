@@ -4,7 +4,7 @@ use super::format::{lines, number, or_dash, p99};
 use quorate_cli::table::Alignment::{Left, Right};
 use quorate_cli::terminal::table;
 use quorate_cli::units::{Percent, Seconds, Size};
-use quorate_diagnostics::{NodeReport, NodeStats, Report, ratio};
+use quorate_diagnostics::{Encryption, NodeReport, NodeStats, Report, ratio};
 use std::cmp::Reverse;
 
 const NO_STATS: &str = "The node did not report its statistics";
@@ -96,6 +96,11 @@ pub(super) fn info(report: &Report) -> String {
         .not_ready
         .as_ref()
         .map(|reason| format!("no: {reason}"));
+    let encryption = match process.encryption {
+        Encryption::On => "on",
+        Encryption::Pending => "off: the data directory was created without a key",
+        Encryption::Off => "off",
+    };
     fields([
         ("Host ID", node.host_id.clone()),
         ("Address", node.address.clone()),
@@ -111,6 +116,7 @@ pub(super) fn info(report: &Report) -> String {
             format!("{} ({} of the ring)", node.tokens, Percent(node.owns)),
         ),
         ("Load", or_dash(node.data_bytes.map(Size))),
+        ("Encryption at rest", encryption.to_owned()),
         ("Commit log", Size(storage.commit_log_bytes).to_string()),
         (
             "Disk free",

@@ -97,6 +97,19 @@ fn every_view_escapes_names_keys_and_statements() {
 }
 
 #[test]
+fn info_shows_whether_the_node_is_encrypted() {
+    for (state, ending) in [("on", " on"), ("off", " off"), ("pending", "without a key")] {
+        let node = json!({"address": "a", "stats": {"process": {"encryption": state}}});
+        let report = json!({"node": "a", "nodes": [node]});
+        let text = nodes::info(&serde_json::from_value(report).unwrap());
+        let line = text
+            .lines()
+            .find(|line| line.contains("Encryption at rest"));
+        assert!(line.unwrap().trim_end().ends_with(ending), "{text}");
+    }
+}
+
+#[test]
 fn slow_query_shows_its_steps_rows_and_replicas() {
     assert_eq!(
         requests::slow_queries(&report("SELECT * FROM orders"), 1),
