@@ -2,6 +2,7 @@
 
 use crate::audit::{expect, json_lines};
 use anyhow::{Context, ensure};
+use quorate_diagnostics::Report;
 use quorate_tests::proto::Consistency;
 use quorate_tests::{
     Cluster, Direct, Refusal, Setup, binary, fails_with, signal, until, with_cluster,
@@ -68,6 +69,22 @@ async fn read_until_refused(cluster: &Cluster, setting: &str) -> anyhow::Result<
 async fn read_again(node: &Direct) -> anyhow::Result<()> {
     until("the read is accepted", WITHIN, async || {
         Ok(run(node, AUDITED).await?)
+    })
+    .await
+}
+
+/// Waits until `doctor` names the syslog socket as failing, or no longer does.
+async fn expect_finding(cluster: &Cluster, is_expected: bool) -> anyhow::Result<()> {
+    until("doctor shows the socket's state", WITHIN, async || {
+        let (status, json) = cluster.page(1, "/api/v1/doctor").await?;
+        ensure!(status == 200, "{json}");
+        let report = Report::from_json(json.as_bytes())?;
+        let is_named = report
+            .findings
+            .iter()
+            .any(|finding| finding.check == "audit_failing" && finding.message.contains("/socket"));
+        ensure!(is_named == is_expected, "{json}");
+        Ok(())
     })
     .await
 }
@@ -169,12 +186,16 @@ fn rsyslog_gets_every_record_although_it_starts_late_hangs_and_restarts() -> any
 
         rsyslog.signal("STOP")?;
         reads += read_until_refused(cluster, "audit_syslog").await?;
+        expect_finding(cluster, true).await?;
         rsyslog.signal("CONT")?;
         read_again(&node).await?;
         reads += 1;
         expect_reads(reads).await?;
 
+        expect_finding(cluster, false).await?;
         rsyslog.stop().await?;
+        // No write has failed yet.
+        expect_finding(cluster, true).await?;
         reads += read_until_refused(cluster, "audit_syslog").await?;
         let _rsyslog = Rsyslog::start(directory).await?;
         read_again(&node).await?;

@@ -16,7 +16,6 @@ use quorate_storage::BlobStore;
 use std::io::{self, ErrorKind, Write};
 use std::net::{ToSocketAddrs, UdpSocket};
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
@@ -211,16 +210,7 @@ fn check_logs(settings: &Settings) -> anyhow::Result<()> {
 
 /// Returns a warning if no syslog daemon listens at `audit_syslog`. It may still start before the node does.
 fn absent_syslog(path: &Path) -> Option<String> {
-    if path.as_os_str().is_empty() {
-        return None;
-    }
-    let error = UnixDatagram::unbound()
-        .and_then(|socket| socket.connect(path))
-        .err()?;
-    Some(format!(
-        "cannot reach audit_syslog {}: {error}",
-        path.display()
-    ))
+    logs::syslog_failure(path).map(|failure| format!("cannot reach audit_syslog {failure}"))
 }
 
 /// Reads the keys and credentials of the backup repositories. Object stores are not contacted.

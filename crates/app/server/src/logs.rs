@@ -8,6 +8,7 @@ mod writer;
 
 pub(crate) use rotating_file::{check_regular_file, is_file_of_log};
 
+pub(crate) use syslog::syslog_failure;
 pub(crate) use writer::LineWriter;
 
 use crate::settings::{AuditDestination, Settings};
@@ -21,6 +22,7 @@ use quorate_node::metrics::{Samples, catalogue};
 use quorate_types::sync::lock;
 use serde::Serialize;
 use standard_output::StandardOutput;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -33,6 +35,7 @@ pub(crate) struct Logs {
     pub(crate) audit: Option<AuditLog>,
     pub(crate) spans: Option<SpanFile>,
     audit_queue: Option<Arc<LineQueue>>,
+    audit_syslog: PathBuf,
 }
 
 impl Logs {
@@ -80,6 +83,7 @@ impl Logs {
                 audit,
                 spans,
                 audit_queue,
+                audit_syslog: settings.audit_syslog.clone(),
             },
             writers,
         ))
@@ -113,6 +117,13 @@ impl Logs {
                 );
             }
         }
+    }
+
+    /// Returns the destination of the audit log and its error, if it cannot be written.
+    pub(crate) fn audit_failure(&self) -> Option<String> {
+        let failed_write = self.audit_queue.as_ref()?.failure();
+        // An idle node writes nothing, so it would not notice that the daemon is gone.
+        failed_write.or_else(|| syslog_failure(&self.audit_syslog))
     }
 
     pub(crate) fn read_metrics(&self, samples: &mut Samples) {

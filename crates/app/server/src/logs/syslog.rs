@@ -57,6 +57,17 @@ impl fmt::Display for Syslog {
     }
 }
 
+/// Returns the path and the error if a socket is configured, but no daemon listens there. Sends nothing.
+pub(crate) fn syslog_failure(path: &Path) -> Option<String> {
+    if path.as_os_str().is_empty() {
+        return None;
+    }
+    let error = UnixDatagram::unbound()
+        .and_then(|socket| socket.connect(path))
+        .err()?;
+    Some(format!("{}: {error}", path.display()))
+}
+
 /// Returns whether a record fits in one message.
 pub(super) fn fits(record: &AuditRecord) -> bool {
     encoded_bytes(record) <= RECORD_BYTES_MAX

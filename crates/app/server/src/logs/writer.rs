@@ -36,7 +36,8 @@ struct QueueState {
     /// The bytes that are reserved, queued or being written.
     used: usize,
     written: u64,
-    has_failed: bool,
+    /// The error of the last write, if it failed.
+    failure: Option<String>,
     closed_at: Option<Instant>,
 }
 
@@ -44,8 +45,9 @@ impl LineQueue {
     /// Reserves space for a line. Fails at once while the destination cannot be written.
     pub(super) fn reserve(&self, bytes: usize) -> bool {
         let mut state = lock(&self.state);
-        let fits =
-            !state.has_failed && state.closed_at.is_none() && state.used + bytes <= QUEUE_BYTES_MAX;
+        let fits = state.failure.is_none()
+            && state.closed_at.is_none()
+            && state.used + bytes <= QUEUE_BYTES_MAX;
         if fits {
             state.used += bytes;
         }
@@ -74,6 +76,11 @@ impl LineQueue {
     /// Returns the number of lines that have been written to the destination.
     pub(super) fn written(&self) -> u64 {
         lock(&self.state).written
+    }
+
+    /// Returns the destination and the error, while writes fail.
+    pub(super) fn failure(&self) -> Option<String> {
+        lock(&self.state).failure.clone()
     }
 
     fn append(&self, state: &mut QueueState, line: &str) {
@@ -152,8 +159,9 @@ impl LineQueue {
                     return;
                 }
                 Err(error) => {
-                    let had_failed = std::mem::replace(&mut lock(&self.state).has_failed, true);
-                    if !had_failed {
+                    let failure = format!("{destination}: {error}");
+                    let previous_failure = lock(&self.state).failure.replace(failure);
+                    if previous_failure.is_none() {
                         tracing::error!(path = %destination, %error, "failed to write {setting}; will retry");
                     }
                     thread::sleep(RETRY_PAUSE);
@@ -168,7 +176,7 @@ impl LineQueue {
         let mut state = lock(&self.state);
         state.used -= written.len();
         state.written += count;
-        std::mem::take(&mut state.has_failed)
+        state.failure.take().is_some()
     }
 
     /// Discards the queued lines, and returns their number together with that of `unwritten`.
@@ -303,10 +311,12 @@ mod tests {
             instruct.send(instruction).unwrap();
         }
         assert!(!queue.reserve(1));
+        assert_eq!(queue.failure().as_deref(), Some("scripted: broken pipe"));
         for instruction in [Some(1), Some(4)] {
             instruct.send(instruction).unwrap();
         }
         assert!(queue.reserve(1));
+        assert_eq!(queue.failure(), None);
 
         // From now on each write fails, which must not hold up the shutdown.
         drop(instruct);

@@ -149,6 +149,10 @@ impl Monitor {
             workers: workers.collect(),
             supervisor: self.supervisor,
             encryption: self.encryption.get().copied().unwrap_or_default(),
+            audit_failure: self
+                .node()
+                .ok()
+                .and_then(|node| node.world().logs().audit_failure()),
         }
     }
 

@@ -48,6 +48,7 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         disk_space(node, stats, findings);
         disk_speed(report, node, stats, findings);
         process(node, stats, findings);
+        audit_log(node, stats, findings);
         certificates(report, node, stats, findings);
         revocation_lists(report, node, stats, findings);
     }
@@ -213,6 +214,16 @@ fn disk_speed(report: &Report, node: &NodeReport, stats: &NodeStats, findings: &
         findings
             .warning("slow_disk", &node.address, message)
             .fix(advice, SHOW_DISKS);
+    }
+}
+
+fn audit_log(node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
+    if let Some(failure) = &stats.process.audit_failure {
+        let message = format!("The audit log cannot be written to {failure}.");
+        let advice = "Restore that destination. Until then, the node refuses audited requests or may drop their records, as audit_on_full selects. To read its log with systemd:";
+        findings
+            .critical("audit_failing", &node.address, message)
+            .fix(advice, SHOW_LOG);
     }
 }
 

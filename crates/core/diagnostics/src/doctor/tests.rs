@@ -82,6 +82,7 @@ slow_disk          /nodes/0/stats/recent/log_syncs/p50_micros=200000
 slow_disk          /nodes/0/stats/last_minute/log_syncs/p50_micros=30000
 slow_disk          /nodes/0/stats/last_minute/log_syncs/p50_micros=600000 /nodes/0/datacenter="alone"
 low_memory         /nodes/0/stats/process/low_memory_secs=30
+audit_failing      /nodes/0/stats/process/audit_failure="refused"
 open_files         /nodes/0/stats/process/open_files=950
 internal_error     /nodes/0/stats/panic_secs_ago=5
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":0}]

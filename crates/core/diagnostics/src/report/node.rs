@@ -154,6 +154,8 @@ pub struct ProcessStats {
     pub supervisor: Supervisor,
     /// The state of encryption at rest.
     pub encryption: Encryption,
+    /// The destination of the audit log and its error, while it cannot be written.
+    pub audit_failure: Option<String>,
 }
 
 /// The state of a node's encryption at rest.
