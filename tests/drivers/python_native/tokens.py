@@ -39,6 +39,8 @@ def main():
         ("a shared secret", jwt.encode(claims(600), "s" * 32, "HS256")),
     ]:
         refused(host, what, WRONG, **login(token))
+    for token in [old.token(aud="other"), old.token(groups=["staff"])]:
+        refused(host, "a token without a user name", "Provided token is incorrect", **login(token, name=""))
     refused(host, "another role", WRONG, **login(old.token(), name="other"))
     refused(host, "an expired token", "The token has expired", **login(old.token(seconds=-1)))
 

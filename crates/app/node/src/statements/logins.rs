@@ -25,6 +25,11 @@ const TIME_LEFT_MAX: Duration = Duration::from_hours(365 * 24);
 
 /// Returns the error for credentials that are not valid. It does not reveal which part of them is wrong.
 pub(crate) fn wrong_credentials(name: &str) -> RequestError {
+    // One text for both causes, so that it does not reveal whether the node accepts tokens.
+    if name.is_empty() {
+        let message = "Provided token is incorrect, or a password was given without a username";
+        return RequestError::Authentication(message.to_owned());
+    }
     RequestError::Authentication(format!(
         "Provided username {name} and/or password are incorrect"
     ))
