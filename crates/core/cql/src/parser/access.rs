@@ -61,6 +61,17 @@ impl Parser<'_> {
             let message = "Options for passwords are mutually exclusive";
             return Err(Self::reject_at(start, message));
         }
+        let has_all_datacenters = options.contains(&RoleOption::AccessToAllDatacenters);
+        let has_all_cidrs = options.contains(&RoleOption::AccessFromAllCidrs);
+        let contradicts_all = options.iter().any(|option| match option {
+            RoleOption::AccessToDatacenters(_) => has_all_datacenters,
+            RoleOption::AccessFromCidrs(_) => has_all_cidrs,
+            _ => false,
+        });
+        if contradicts_all {
+            let message = "ACCESS with ALL cannot be combined with a list of the same kind";
+            return Err(Self::reject_at(start, message));
+        }
         Ok(options)
     }
 

@@ -38,10 +38,10 @@ pub(super) fn rules(options: &[RoleOption]) -> Result<LoginRulesUpdate, RequestE
     let mut sets_password = false;
     for option in options {
         match option {
-            RoleOption::AccessToAllDatacenters => allow(&mut update.datacenters, &[])?,
-            RoleOption::AccessToDatacenters(names) => allow(&mut update.datacenters, names)?,
-            RoleOption::AccessFromAllCidrs => allow(&mut update.cidr_groups, &[])?,
-            RoleOption::AccessFromCidrs(names) => allow(&mut update.cidr_groups, names)?,
+            RoleOption::AccessToAllDatacenters => allow(&mut update.datacenters, &[]),
+            RoleOption::AccessToDatacenters(names) => allow(&mut update.datacenters, names),
+            RoleOption::AccessFromAllCidrs => allow(&mut update.cidr_groups, &[]),
+            RoleOption::AccessFromCidrs(names) => allow(&mut update.cidr_groups, names),
             RoleOption::RetainCurrentPassword | RoleOption::DiscardOldPassword
                 if update.rotation.is_some() =>
             {
@@ -65,16 +65,8 @@ pub(super) fn rules(options: &[RoleOption]) -> Result<LoginRulesUpdate, RequestE
     Ok(update)
 }
 
-/// Adds the names of a clause to a rule. As in Cassandra, repeated clauses add up. No names mean ALL.
-fn allow(rule: &mut Option<BTreeSet<String>>, names: &[String]) -> Result<(), RequestError> {
-    if rule
-        .as_ref()
-        .is_some_and(|allowed| allowed.is_empty() != names.is_empty())
-    {
-        return Err(invalid(
-            "ACCESS with ALL cannot be combined with a list of the same kind",
-        ));
-    }
+/// Adds the names of a clause to a rule. As in Cassandra, repeated clauses add up. No names mean ALL, which the parser
+/// does not accept together with a list.
+fn allow(rule: &mut Option<BTreeSet<String>>, names: &[String]) {
     rule.get_or_insert_default().extend(names.iter().cloned());
-    Ok(())
 }
