@@ -76,7 +76,8 @@ impl CertifiedNative {
 fn certificate_login_counts_for_its_role_and_is_audited() -> anyhow::Result<()> {
     with_ordinary_role(Setup::nodes(1).secured(), async |cluster| {
         for statement in [
-            format!("ADD IDENTITY 'client.example' TO ROLE '{ROLE}'"),
+            // The case of a DNS name does not matter.
+            format!("ADD IDENTITY 'Client.Example' TO ROLE '{ROLE}'"),
             "CREATE SERVICE LEVEL team WITH max_connections = 1".to_owned(),
             format!("ATTACH SERVICE LEVEL team TO {ROLE}"),
         ] {

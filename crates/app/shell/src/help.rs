@@ -256,7 +256,7 @@ const TOPICS: [(&str, &str); 60] = [
     (
         "IDENTITY",
         "ADD IDENTITY [IF NOT EXISTS] 'identity' TO ROLE 'name';    DROP IDENTITY [IF EXISTS] 'identity';\n\
-         An identity is a URI or lower-case DNS name of a client certificate, or 'jwt:' and a value of\n\
+         An identity is a URI or DNS name of a client certificate, or 'jwt:' and a value of\n\
          a token's claim. The table system_auth.identity_to_role lists them.",
     ),
     (

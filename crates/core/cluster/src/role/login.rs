@@ -55,6 +55,16 @@ pub enum LoginRefusal {
 }
 
 impl LoginDirectory {
+    /// Returns the form in which an identity is stored. A DNS name is converted to lower case, like those of
+    /// certificates. URIs and the identities of tokens, which have a colon, are case-sensitive.
+    pub fn canonical_identity(identity: &str) -> String {
+        if identity.contains(':') {
+            identity.to_owned()
+        } else {
+            identity.to_ascii_lowercase()
+        }
+    }
+
     /// Checks a login as `role`. Superusers are exempt from restrictions, as in Cassandra, so that a mistake cannot lock
     /// every administrator out.
     pub fn check(

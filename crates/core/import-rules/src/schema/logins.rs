@@ -292,8 +292,9 @@ impl<'a> LoginPlanner<'a> {
         for row in &self.source.identities {
             let identity = row.text("identity");
             let role = row.text("role");
+            let stored_identity = LoginDirectory::canonical_identity(identity);
             let reason = match (
-                plan.metadata.logins.identities.get(identity),
+                plan.metadata.logins.identities.get(&stored_identity),
                 &self.level_problem,
             ) {
                 (Some(owner), _) if owner == role => continue,

@@ -12,8 +12,8 @@ use crate::spec::ColumnSpec;
 use crate::{EncodedRows, ResultSet};
 use bytes::Bytes;
 use quorate_cluster::{
-    Level, LoginChange, LoginRulesUpdate, Metadata, PasswordPolicy, Resource, RoleChange,
-    SaltedHash, Transformation,
+    Level, LoginChange, LoginDirectory, LoginRulesUpdate, Metadata, PasswordPolicy, Resource,
+    RoleChange, SaltedHash, Transformation,
 };
 use quorate_cql::ast;
 use quorate_cql::ast::{RoleOption, RoleStatement, UserPassword};
@@ -143,12 +143,12 @@ pub(crate) fn compile(
             RolePlan::of_permissions(template, &grant.permissions)
         }
         RoleStatement::AddIdentity(add) => RolePlan::of_login(LoginChange::AddIdentity {
-            identity: add.identity.clone(),
+            identity: LoginDirectory::canonical_identity(&add.identity),
             role: add.role.clone(),
             if_not_exists: add.if_not_exists,
         }),
         RoleStatement::DropIdentity(drop) => RolePlan::of_login(LoginChange::DropIdentity {
-            identity: drop.identity.clone(),
+            identity: LoginDirectory::canonical_identity(&drop.identity),
             if_exists: drop.if_exists,
         }),
         RoleStatement::CidrGroup(group) => RolePlan::of_login(logins::cidr_group(group)?),

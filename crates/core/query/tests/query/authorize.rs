@@ -462,6 +462,25 @@ fn identities_need_control_of_their_role_and_restrictions_need_a_superuser() {
 }
 
 #[test]
+fn only_dns_names_among_identities_ignore_case() {
+    let mut db = staff();
+    run_script(
+        &mut db,
+        "root: ADD IDENTITY 'Upper.example' TO ROLE 'ann' => yes
+         root: ADD IDENTITY 'UPPER.example' TO ROLE 'maker' => upper.example already exists
+         root: ADD IDENTITY 'Dropped.example' TO ROLE 'ann' => yes
+         root: DROP IDENTITY 'DROPPED.example' => yes
+         root: ADD IDENTITY 'spiffe://example/App' TO ROLE 'ann' => yes
+         root: ADD IDENTITY 'jwt:Team' TO ROLE 'ann' => yes",
+    );
+    let stored: Vec<&String> = db.metadata.logins.identities.keys().collect();
+    assert_eq!(
+        stored,
+        ["jwt:Team", "spiffe://example/App", "upper.example"]
+    );
+}
+
+#[test]
 fn clause_that_allows_all_needs_no_new_format_level() {
     let statement = "ALTER ROLE ann WITH ACCESS TO ALL DATACENTERS";
     let Plan::Roles(plan) = staff().prepare(statement).unwrap().plan else {
