@@ -347,7 +347,7 @@ pub(super) const CHANGES: &[Change] = &[
     change(
         "restrict_to_datacenter",
         &[ROLE],
-        "ALTER ROLE $o WITH ACCESS TO DATACENTERS {'dc1'}",
+        "ALTER ROLE $o WITH LOGIN = true AND ACCESS TO DATACENTERS {'dc1'}",
         Appears("LIST ROLES OF $o", "dc1"),
     ),
     change(

@@ -282,6 +282,10 @@ fn role_row(metadata: &Metadata, role: &Role) -> Vec<Option<Bytes>> {
 /// Returns the datacenters that serve a role. A restriction does not apply to a superuser.
 fn datacenters(metadata: &Metadata, role: &Role) -> Bytes {
     let allowed = &role.login_rules.datacenters;
+    // Cassandra shows `n/a` only if it has a network authorizer. By default it shows `ALL`, as unrestricted roles do here.
+    if !allowed.is_empty() && !role.can_login {
+        return text("n/a");
+    }
     if allowed.is_empty() || metadata.roles.is_superuser(&role.name) {
         return text("ALL");
     }

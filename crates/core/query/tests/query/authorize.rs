@@ -534,6 +534,18 @@ fn role_creator_is_granted_permissions_on_the_role() {
 }
 
 #[test]
+fn list_roles_shows_a_restriction_only_for_a_role_that_can_log_in() {
+    run_script(
+        &mut staff(),
+        "root: LIST ROLES OF clerk => clerk false false {} ALL
+         root: ALTER ROLE clerk WITH ACCESS TO DATACENTERS {'dc1'} => yes
+         root: LIST ROLES OF clerk => clerk false false {} n/a
+         root: ALTER ROLE clerk WITH LOGIN = true => yes
+         root: LIST ROLES OF clerk => clerk false true {} dc1",
+    );
+}
+
+#[test]
 fn list_roles_requires_membership_or_describe() {
     let ann = "ann false true {} ALL";
     let clerk = "clerk false false {} ALL";
