@@ -130,7 +130,9 @@ fn wrong_or_missing_key_stops_the_start_and_changes_no_file() -> anyhow::Result<
             cluster.kill(1)?;
             // With the wrong key, this setting would discard the commit log if the key were checked late.
             cluster.set(1, "commit_log_damage=skip")?;
+            keys.write("both", &["old", "new"])?;
             for (setting, reason) in [
+                (keys.setting(&["both"]), "has several lines"),
                 (keys.setting(&[]), "is encrypted, but no key is configured"),
                 (keys.setting(&["new"]), "is encrypted with another key"),
                 (
@@ -164,6 +166,7 @@ fn wrong_or_missing_key_stops_the_start_and_changes_no_file() -> anyhow::Result<
 #[test]
 fn first_start_resumes_after_a_crash_between_the_node_key_and_the_host_id() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).encrypted_at_rest(), async |cluster| {
+        ensure!(cluster.log(1)?.contains("encryption at rest is on"));
         cluster.kill(1)?;
         let data = cluster.data_directory(1)?;
         let stored = fs::read(data.join("blobs/node-key"))?;

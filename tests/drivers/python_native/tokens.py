@@ -28,6 +28,7 @@ def main():
         with connected(host, **login(signer.token())) as session:
             expect(session.execute("SELECT rack FROM system.local").one().rack, "rack1", "the rack")
         say(f"connected: {signer.algorithm}")
+    expect(refusal(host, **login(old.token(), name="")), None, "the refusal of a token without a user name")
 
     for what, token in [
         ("another issuer", old.token(iss="https://other.example")),
@@ -38,6 +39,8 @@ def main():
         ("a shared secret", jwt.encode(claims(600), "s" * 32, "HS256")),
     ]:
         refused(host, what, WRONG, **login(token))
+    for token in [old.token(aud="other"), old.token(groups=["staff"])]:
+        refused(host, "a token without a user name", "Provided token is incorrect", **login(token, name=""))
     refused(host, "another role", WRONG, **login(old.token(), name="other"))
     refused(host, "an expired token", "The token has expired", **login(old.token(seconds=-1)))
 

@@ -462,6 +462,25 @@ fn identities_need_control_of_their_role_and_restrictions_need_a_superuser() {
 }
 
 #[test]
+fn only_dns_names_among_identities_ignore_case() {
+    let mut db = staff();
+    run_script(
+        &mut db,
+        "root: ADD IDENTITY 'Upper.example' TO ROLE 'ann' => yes
+         root: ADD IDENTITY 'UPPER.example' TO ROLE 'maker' => upper.example already exists
+         root: ADD IDENTITY 'Dropped.example' TO ROLE 'ann' => yes
+         root: DROP IDENTITY 'DROPPED.example' => yes
+         root: ADD IDENTITY 'spiffe://example/App' TO ROLE 'ann' => yes
+         root: ADD IDENTITY 'jwt:Team' TO ROLE 'ann' => yes",
+    );
+    let stored: Vec<&String> = db.metadata.logins.identities.keys().collect();
+    assert_eq!(
+        stored,
+        ["jwt:Team", "spiffe://example/App", "upper.example"]
+    );
+}
+
+#[test]
 fn clause_that_allows_all_needs_no_new_format_level() {
     let statement = "ALTER ROLE ann WITH ACCESS TO ALL DATACENTERS";
     let Plan::Roles(plan) = staff().prepare(statement).unwrap().plan else {
@@ -511,6 +530,18 @@ fn role_creator_is_granted_permissions_on_the_role() {
          ann: ALTER ROLE bob WITH LOGIN = true => yes
          ann: DROP ROLE bob => no
          maker: DROP ROLE bob => yes",
+    );
+}
+
+#[test]
+fn list_roles_shows_a_restriction_only_for_a_role_that_can_log_in() {
+    run_script(
+        &mut staff(),
+        "root: LIST ROLES OF clerk => clerk false false {} ALL
+         root: ALTER ROLE clerk WITH ACCESS TO DATACENTERS {'dc1'} => yes
+         root: LIST ROLES OF clerk => clerk false false {} n/a
+         root: ALTER ROLE clerk WITH LOGIN = true => yes
+         root: LIST ROLES OF clerk => clerk false true {} dc1",
     );
 }
 
