@@ -147,6 +147,21 @@ fn token_allows_only_the_roles_of_its_claim() -> anyhow::Result<()> {
     })
 }
 
+#[test]
+fn token_cannot_set_a_password_that_would_outlive_it() -> anyhow::Result<()> {
+    with_issuer(async |cluster, directory| {
+        let bearer = with_token(None, &issue(directory, 600)?)?;
+        let change = format!("ALTER ROLE {ROLE} WITH PASSWORD = 'canary-other'");
+        let generation = format!("ALTER ROLE {ROLE} WITH GENERATED PASSWORD");
+        for statement in [&change, &generation] {
+            let result = over_grpc(cluster, 1, &bearer, statement).await;
+            fails_with(result, "needs ALTER on role")?;
+        }
+        administer(cluster, &format!("GRANT ALTER ON ROLE {ROLE} TO {ROLE}")).await?;
+        over_grpc(cluster, 1, &bearer, &change).await
+    })
+}
+
 mod real_time {
     use super::*;
     use quorate_client::Client;

@@ -216,6 +216,9 @@ impl<W: World> AccessControl<W> {
         recorder: &Recorder,
         plan: &RolePlan,
     ) -> Result<Response, RequestError> {
+        if let Some(login) = &options.login {
+            plan.authorize_own_password(&self.context.current_metadata(), login)?;
+        }
         let policy = PasswordPolicy {
             length_min: self.context.live.get(Setting::PasswordLengthMin) as usize,
             classes_min: self.context.live.get(Setting::PasswordClassesMin) as usize,

@@ -3,10 +3,35 @@
 use super::{RolePlan, Template};
 use crate::authorize::require;
 use crate::error::invalid;
-use quorate_cluster::{LoginChange, Metadata, Resource, RoleChange};
+use quorate_cluster::{Login, LoginChange, Metadata, Resource, RoleChange};
 use quorate_types::{Permission, RequestError};
 
 impl RolePlan {
+    /// Checks that a login with a token or a certificate does not set its own role's password, unless the role has
+    /// `ALTER` on itself. The password would stay valid after the token's expiry or the certificate's revocation.
+    pub fn authorize_own_password(
+        &self,
+        metadata: &Metadata,
+        login: &Login,
+    ) -> Result<(), RequestError> {
+        let Template::Role(RoleChange::Alter {
+            name, salted_hash, ..
+        }) = &self.template
+        else {
+            return Ok(());
+        };
+        let sets_password = self.password.is_some() || salted_hash.is_some();
+        if !sets_password || login.credential.is_none() || name.as_str() != &*login.role {
+            return Ok(());
+        }
+        let role = Resource::Role(name.clone());
+        require(metadata, name, Permission::Alter, &role).map_err(|_| {
+            RequestError::Unauthorized(format!(
+                "A login with a token or a certificate needs ALTER on role {name} to set its password"
+            ))
+        })
+    }
+
     /// Checks that `actor` may make the change. A role cannot grant privileges that it lacks, so only
     /// superusers manage roles with superuser status.
     pub(crate) fn authorize(&self, metadata: &Metadata, actor: &str) -> Result<(), RequestError> {
