@@ -717,6 +717,11 @@ async fn count<W: World>(
             );
             Ok(None)
         }
+        IncrementResult::Failed(IncrementError::TimedOut) => {
+            // Nothing was stored. An unfinished change would be reported as a lost write until the next repair.
+            pending.finish();
+            Err(unknown(request, planned.plan.block_for.total()))
+        }
         IncrementResult::Failed(error) => {
             if matches!(
                 error,

@@ -133,10 +133,14 @@ impl BatchQueues {
             return Vec::new();
         };
         // Drop requests that have timed out or been abandoned, without applying them.
-        let is_late = |one: &QueuedRequest| one.deadline.remaining(now).is_zero();
-        queue
-            .waiting
-            .retain(|one| !is_late(one) && !one.reply_tx.is_closed());
+        let is_obsolete = |request: &mut QueuedRequest| {
+            request.deadline.remaining(now).is_zero() || request.reply_tx.is_closed()
+        };
+        for request in queue.waiting.extract_if(.., is_obsolete) {
+            let timed_out = IncrementResult::Failed(IncrementError::TimedOut);
+            // The caller may have been dropped.
+            let _ = request.reply_tx.send(timed_out);
+        }
         let (mut rows, mut names) = (0, BTreeSet::new());
         let fits = |one: &&QueuedRequest| {
             // The second attempt of an operation must see the record of the first.
@@ -665,6 +669,11 @@ mod tests {
         let next = || queues.next(&partition, Monotonic(10)).len();
         assert_eq!([next(), next(), next()], [1, 2, 0]);
         assert!(queues.0.lock().unwrap().is_empty());
+        // Without a result, the caller would have to assume that the request was applied.
+        assert!(matches!(
+            receivers[0].try_recv(),
+            Ok(IncrementResult::Failed(IncrementError::TimedOut))
+        ));
     }
 
     #[test]

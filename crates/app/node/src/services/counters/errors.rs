@@ -23,7 +23,10 @@ pub(super) enum Refusal {
 /// The reason why a request failed. It may or may not have taken effect.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum IncrementError {
-    #[error("the counter update timed out in the queue, or the node is shutting down")]
+    /// The request was not executed.
+    #[error("the counter update timed out in the queue")]
+    TimedOut,
+    #[error("the counter update was abandoned, because the node is shutting down")]
     Abandoned,
     #[error("the table has been dropped")]
     TableDropped,
