@@ -7,11 +7,17 @@ use quorate_encryption::{KeyStream, NodeKey};
 use quorate_types::sync::lock;
 use rocksdb::Options;
 use rust_librocksdb_sys::encryption::{self, Cipher, Environment, HEADER_BYTES, Header};
+use std::cell::Cell;
 use std::ffi::CString;
 use std::sync::Mutex;
 
 /// The environments of this process. Only tests have more than one.
 static REGISTERED: Mutex<Vec<Registration>> = Mutex::new(Vec::new());
+
+thread_local! {
+    /// The bytes that RocksDB has encrypted or decrypted on this thread.
+    static THREAD_BYTES: Cell<u64> = const { Cell::new(0) };
+}
 
 #[derive(Clone)]
 struct Registration {
@@ -34,6 +40,7 @@ impl Cipher for FileCipher {
     }
 
     fn apply(stream: &KeyStream, offset: u64, bytes: &mut [u8]) {
+        THREAD_BYTES.set(THREAD_BYTES.get() + bytes.len() as u64);
         stream.apply(offset, bytes);
     }
 }
@@ -69,6 +76,11 @@ pub(crate) fn select(mut options: Options, key: Option<&NodeKey>) -> Options {
     options
         .get_options_from_string(setting)
         .expect("the environment has been registered")
+}
+
+/// Returns the number of bytes that RocksDB has read from or written to encrypted files on this thread.
+pub(crate) fn thread_bytes() -> u64 {
+    THREAD_BYTES.get()
 }
 
 /// Returns the size that RocksDB reports for a file with `bytes` on the disk.

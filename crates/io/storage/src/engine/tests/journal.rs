@@ -254,6 +254,11 @@ fn a_scan_replaces_the_changes_only_if_they_touch_most_blocks() {
 }
 
 #[test]
+fn encrypted_engine_measures_the_cost_of_changes_with_its_cipher() {
+    encrypted(a_scan_replaces_the_changes_only_if_they_touch_most_blocks);
+}
+
+#[test]
 fn changed_rows_need_no_header_lookup_in_a_table_of_only_rows() {
     let dir = temp_dir();
     let engine = reopen(dir.path());
