@@ -418,7 +418,7 @@ mod tests {
         assert_eq!(at("sel|"), ["select"]);
         assert_eq!(
             at("SELECT 1; de|"),
-            ["define", "delete", "desc", "describe"]
+            ["define", "delete", "desc", "describe", "detach"]
         );
         assert_eq!(at("TRACING ON\nUS|"), ["USE"]);
     }

@@ -428,10 +428,11 @@ impl<F: Frontend> Connection<F> {
         self.pace.note(held.bytes());
         let share = self.pace.share();
         let has_capacity = share.used() <= share.bytes_max();
-        // Other results may fill the share for a moment. Discarding this one helps only if the client is behind.
-        let is_client_behind = self.outgoing.waiting() > share.bytes_max() / 2;
+        // Other results may fill the share for a moment. Discarding this one helps only if the output is large.
+        let waiting = self.outgoing.waiting();
+        let is_output_large = waiting > 0 && waiting + held.bytes() > share.bytes_max() / 2;
         // Only reads hold memory for their results, and a read is safe to run again.
-        if held.bytes() > 0 && !has_capacity && is_client_behind {
+        if held.bytes() > 0 && !has_capacity && is_output_large {
             let (header, body) = frame;
             // The body is already allocated, as a slice of the receive buffer.
             let mut held = share.nothing();

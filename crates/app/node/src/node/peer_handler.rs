@@ -230,6 +230,16 @@ impl<W: World> PeerHandler<W> {
         Ok((command, reply))
     }
 
+    async fn long_digest_for(
+        &self,
+        from: HostId,
+        rows: DataReply,
+        now: NowInSeconds,
+    ) -> Result<PeerReply, PeerFailure> {
+        let both = digest_long(&self.context.world, ReadOrigin::peer(from), rows, now).await?;
+        Ok(self.replica.with_counts(&both.0, PeerReply::Digest(both.1)))
+    }
+
     /// Reads a page for a peer that compares replicas, and replies with its digest and its end.
     async fn compare_for(
         &self,
@@ -546,19 +556,20 @@ impl<W: World> PeerHandler<W> {
                 Box::pin(self.context.prober.wait_for_disk()).await;
                 PeerReply::Done
             }
-            PeerRequest::ReadDigest(command) => match self.read_for(from, command, timeout).await {
-                Ok((command, reply)) if is_long_reply(&reply) => {
-                    let (world, origin) = (&self.context.world, ReadOrigin::peer(from));
-                    match Box::pin(digest_long(world, origin, reply, command.now)).await {
-                        Ok(both) => self.replica.with_counts(&both.0, PeerReply::Digest(both.1)),
-                        Err(error) => failed(error.into()),
+            PeerRequest::ReadDigest(command) => 'reply: {
+                // The rows must have moved before the next wait, or they would enlarge this future.
+                let long = match self.read_for(from, command, timeout).await {
+                    Ok((command, rows)) if is_long_reply(&rows) => {
+                        Box::pin(self.long_digest_for(from, rows, command.now))
                     }
-                }
-                Ok((command, reply)) => self
-                    .replica
-                    .with_counts(&reply, PeerReply::Digest(reply.digest(&command))),
-                Err(failure) => failed(failure),
-            },
+                    Ok((command, rows)) => {
+                        let digest = PeerReply::Digest(rows.digest(&command));
+                        break 'reply self.replica.with_counts(&rows, digest);
+                    }
+                    Err(failure) => break 'reply failed(failure),
+                };
+                long.await.unwrap_or_else(failed)
+            }
             PeerRequest::Lwt(message) => {
                 let reply = self.lwt.handle_lwt_message(from, &message).await;
                 self.context.lag.account_for_write_from(from);

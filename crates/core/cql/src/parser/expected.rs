@@ -126,7 +126,7 @@ mod tests {
     /// Fails if a rule dispatches on a keyword without recording it.
     #[test]
     fn every_keyword_of_the_sample_statements_is_expected() {
-        const NOT_OFFERED: [&str; 3] = ["COLUMNFAMILY", "SCHEMA", "DESC"];
+        const NOT_OFFERED: [&str; 4] = ["COLUMNFAMILY", "SCHEMA", "DESC", "BYPASS"];
         // Only the words after these show whether a keyword in them is used as a name.
         const AMBIGUOUS: [&str; 5] = [
             "SELECT json ",

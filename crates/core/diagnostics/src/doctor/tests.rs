@@ -89,7 +89,7 @@ certificate        /nodes/0/stats/process/certificates=[{"expires_millis":0}]
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":86400000}]
 revocation_list    /nodes/0/stats/process/certificates=[{"expires_millis":4000000000000,"revocation_list_expires_millis":0}]
 unencrypted_node   /nodes/0/stats/process/encryption="on" /nodes/1/stats/process/encryption="on"
-unencrypted_node   /nodes/0/stats/process/encryption="pending" /nodes/1/stats=null /nodes/2/stats=null
+unencrypted_node   /nodes/0/stats/process/encryption="pending" /nodes/1/stats=null /nodes/2/stats=null /hot_partitions=[]
 failing_requests   /nodes/0/stats/last_minute/errors=700
 data_lost          /nodes/1/stats/tables_with_losses=1
 hints_expired      /nodes/0/stats/hints_lost_secs_ago=5

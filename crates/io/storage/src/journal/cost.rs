@@ -4,13 +4,13 @@
 //! their lookups read the filters too. A sample of dense changes is therefore read on trial. Its blocks stay in the
 //! cache, so the job does not read them from the disk again.
 
-use crate::encrypted_env;
 use crate::keys::ENTRIES_START;
 use crate::pairs::Tier;
 use crate::read::execute;
 use crate::rocks::BLOCK_BYTES;
 use crate::state::State;
 use crate::table::Table;
+use crate::{EngineConfig, encrypted_env};
 use quorate_data::ReadCommand;
 use quorate_data::key::token_bounds;
 use quorate_engine::journal::ChangePage;
@@ -76,7 +76,7 @@ fn read_on_trial(state: &State, table: &Table, page: &ChangePage) -> Option<u64>
         NowInSeconds(0),
         TRIAL_BYTES_MAX,
     );
-    let before = thread_bytes_read(state)?;
+    let before = thread_bytes_read(&state.config)?;
     // The job's own read reports any failure.
     drop(execute(
         state,
@@ -84,14 +84,14 @@ fn read_on_trial(state: &State, table: &Table, page: &ChangePage) -> Option<u64>
         &command,
         Tier::Disk { fill_cache: true },
     ));
-    thread_bytes_read(state)?.checked_sub(before)
+    thread_bytes_read(&state.config)?.checked_sub(before)
 }
 
 /// Returns the kernel's count, because the release build of RocksDB has no performance counters.
 ///
 /// An encrypted node has disabled core dumps, after which only root can read that count. It uses its cipher's instead.
-fn thread_bytes_read(state: &State) -> Option<u64> {
-    if state.config.key.is_some() {
+fn thread_bytes_read(config: &EngineConfig) -> Option<u64> {
+    if config.key.is_some() {
         return Some(encrypted_env::thread_bytes());
     }
     let counters = fs::read_to_string("/proc/thread-self/io").ok()?;
