@@ -169,7 +169,7 @@ fn rotate(directory: &Path, source: KeySource) -> anyhow::Result<()> {
 fn log_rotation(outcome: anyhow::Result<()>) {
     match outcome {
         Ok(()) => {
-            tracing::info!("applied the encryption keys; no other key opens the data directory")
+            tracing::info!("applied the encryption keys; no other key opens the data directory");
         }
         Err(error) => tracing::error!(
             error = format!("{error:#}"),

@@ -146,7 +146,7 @@ impl Current {
                     return Some(Ok(ReplayRecord { position, payload }));
                 }
                 Frame::Synced { next } | Frame::Group { next, .. } | Frame::Key { next, .. } => {
-                    self.at = next
+                    self.at = next;
                 }
                 Frame::Closed { .. } | Frame::End | Frame::Bad => {
                     let kind = CorruptionKind::Record;

@@ -245,7 +245,7 @@ impl Content {
                     break true;
                 }
                 Frame::Synced { next } | Frame::Group { next, .. } | Frame::Key { next, .. } => {
-                    at = next
+                    at = next;
                 }
                 Frame::Closed { successor } => {
                     content.end = at as u32;

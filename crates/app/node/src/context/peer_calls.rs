@@ -233,7 +233,7 @@ impl<W: World> PeerCalls<W> {
             };
             self.world
                 .call_then(to, header, remaining, request, wanted, move |answered| {
-                    finish(Some(answered))
+                    finish(Some(answered));
                 });
         });
     }

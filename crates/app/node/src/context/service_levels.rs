@@ -126,7 +126,7 @@ impl<W: World> ServiceLevelGate<W> {
             .scheduler
             .enter(stage, priority, arrived, waiter);
         let slot = match (admission, receiver) {
-            (Admission::Start(ticket), _) => Some(self.slot(ticket)),
+            (Admission::Start(ticket), _) => Some(Box::new(self.slot(ticket))),
             (Admission::Wait, Some(granted)) => self.wait(stage, granted, last_start).await,
             (Admission::Wait | Admission::Refuse, _) => None,
         };
@@ -160,12 +160,12 @@ impl<W: World> ServiceLevelGate<W> {
         }
     }
 
-    fn slot(self: &Arc<Self>, ticket: Ticket) -> Box<Slot<W>> {
-        Box::new(Slot {
+    fn slot(self: &Arc<Self>, ticket: Ticket) -> Slot<W> {
+        Slot {
             gate: Arc::clone(self),
             ticket,
             arrived: ticket.started,
-        })
+        }
     }
 
     /// Wakes the waiting requests that may start.
@@ -180,7 +180,7 @@ impl<W: World> ServiceLevelGate<W> {
         // Unlock first, because a slot that is not received is dropped here.
         drop(state);
         for (sender, ticket) in started {
-            drop(sender.send(self.slot(ticket)));
+            drop(sender.send(Box::new(self.slot(ticket))));
         }
     }
 
