@@ -65,14 +65,17 @@ fn restore_before_a_bad_delete(setup: fn(u8) -> Setup) -> anyhow::Result<()> {
         .collect();
     hosts.sort();
     hosts.dedup();
+    let [first, second, ..] = hosts.as_slice() else {
+        anyhow::bail!("fewer than two nodes have archived a log");
+    };
     with_cluster(setup(1).set(&repository.setting()), async |cluster| {
-        fs::remove_dir_all(&hosts[0])?;
+        fs::remove_dir_all(first)?;
         let command = format!(
             "{command} --replace --replication {{'class':'SimpleStrategy','replication_factor':1}}"
         );
         admin(cluster, &command).await?;
         ensure!(contents(cluster, "copy", Quorum).await? == before);
-        fs::remove_dir_all(&hosts[1])?;
+        fs::remove_dir_all(second)?;
         admin_fails(cluster, &command, "has a gap").await
     })
 }

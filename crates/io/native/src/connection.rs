@@ -120,7 +120,7 @@ pub(crate) async fn run<F: Frontend>(
             executor.begin(&mut arrived, sleeping, |done| {
                 connection.finish(done, &mut deadline);
             })?;
-            if !arrived.is_empty() {
+            if !arrived.is_empty() || executor.is_flooded() {
                 // Other tasks, and the requests that have started, go before the next slice.
                 tokio::task::yield_now().await;
                 connection.send_at_once(&mut writer, &mut sending)?;

@@ -29,6 +29,9 @@ const OFFLOAD_AFTER: Duration = Duration::from_micros(200);
 /// The time for which a connection starts requests before it lets other work run. Without it, a burst of thousands
 /// would pass through each stage as a whole, while the others idle, and its state would not fit into the caches.
 const SLICE: Duration = Duration::from_millis(1);
+/// With this many requests, a connection yields after [`OFFLOAD_AFTER`] already. Its batches are large in any case, and
+/// a request of another connection waits for several of its turns.
+const FLOOD_REQUESTS: usize = 1_024;
 /// The most work that another worker is given at once, for the same reason.
 const OFFLOADED_MAX: Duration = Duration::from_millis(2);
 /// The most requests that start between two readings of the clock.
@@ -67,6 +70,10 @@ where
 
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    pub(crate) fn is_flooded(&self) -> bool {
+        self.len() >= FLOOD_REQUESTS
     }
 
     /// Starts the requests in `arrived`, for at most a [`SLICE`]. Calls `finish` as soon as one
@@ -112,7 +119,10 @@ where
                     self.offload(core, arrived.drain(..share));
                 }
             }
-            if slice_start.is_some_and(|start| now.saturating_duration_since(start) >= SLICE) {
+            let is_flood = self.len() + arrived.len() >= FLOOD_REQUESTS;
+            if is_flood
+                || slice_start.is_some_and(|start| now.saturating_duration_since(start) >= SLICE)
+            {
                 break;
             }
             (burst_start, count) = (Some(Instant::now()), 0);
