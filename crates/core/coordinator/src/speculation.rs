@@ -10,7 +10,7 @@ use std::time::Duration;
 const READS_PER_RETRY: u32 = 10;
 /// The time that pays for one, because reads of the local replica are not counted.
 const TIME_PER_RETRY: Duration = Duration::from_millis(100);
-/// The number of retries that may be unpaid. It covers the reads in flight to a replica that stops.
+/// The number of unpaid retries from which further ones are delayed.
 const UNPAID_RETRIES_MAX: u32 = 128;
 
 /// The account of one thread's speculative retries.
@@ -29,8 +29,8 @@ impl RetryBudget {
         self.debt = self.debt.saturating_sub(1);
     }
 
-    /// Returns whether a retry may be sent now, and charges it if so.
-    pub fn try_retry(&mut self, now: Monotonic) -> bool {
+    /// Returns whether a retry may be sent now.
+    pub fn allows_retry(&mut self, now: Monotonic) -> bool {
         let paid = now.since(self.paid_until).as_micros() / TIME_PER_RETRY.as_micros();
         if paid > 0 {
             let paid = u32::try_from(paid).unwrap_or(u32::MAX);
@@ -39,14 +39,17 @@ impl RetryBudget {
                 .saturating_sub(paid.saturating_mul(READS_PER_RETRY));
             self.paid_until = now;
         }
-        let is_allowed = self.debt < UNPAID_RETRIES_MAX * READS_PER_RETRY;
-        self.debt += u32::from(is_allowed) * READS_PER_RETRY;
-        is_allowed
+        self.debt < UNPAID_RETRIES_MAX * READS_PER_RETRY
     }
 
-    /// Returns the charge for a retry whose reply was used.
-    pub const fn note_useful_retry(&mut self) {
-        self.debt = self.debt.saturating_sub(READS_PER_RETRY);
+    /// Notes whether the reply to a retry was used. A retry is charged only now, because any number of reads may be
+    /// waiting for a replica when it stops.
+    pub fn note_retry(&mut self, is_useful: bool) {
+        self.debt = if is_useful {
+            self.debt.saturating_sub(READS_PER_RETRY)
+        } else {
+            (self.debt + READS_PER_RETRY).min(2 * UNPAID_RETRIES_MAX * READS_PER_RETRY)
+        };
     }
 }
 
@@ -58,9 +61,9 @@ mod tests {
         let mut budget = RetryBudget::default();
         let retry = |_: &u32| {
             budget.note_read();
-            let is_allowed = budget.try_retry(Monotonic(0));
-            if is_allowed && is_useful {
-                budget.note_useful_retry();
+            let is_allowed = budget.allows_retry(Monotonic(0));
+            if is_allowed {
+                budget.note_retry(is_useful);
             }
             is_allowed
         };
@@ -74,10 +77,18 @@ mod tests {
     }
 
     #[test]
+    fn all_reads_of_a_replica_that_stops_are_retried_at_once() {
+        let mut budget = RetryBudget::default();
+        assert!((0..2_000).all(|_| budget.allows_retry(Monotonic(0))));
+    }
+
+    #[test]
     fn time_restores_the_budget() {
         let mut budget = RetryBudget::default();
-        while budget.try_retry(Monotonic(0)) {}
-        assert!(!budget.try_retry(Monotonic(99_000)));
-        assert!(budget.try_retry(Monotonic(100_000)));
+        while budget.allows_retry(Monotonic(0)) {
+            budget.note_retry(false);
+        }
+        assert!(!budget.allows_retry(Monotonic(99_000)));
+        assert!(budget.allows_retry(Monotonic(100_000)));
     }
 }

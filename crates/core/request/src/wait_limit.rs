@@ -166,6 +166,9 @@ struct Watch {
     is_refusing: bool,
     /// The ends of the first and last periods of the present series of refusals.
     refusals: Option<(Monotonic, Monotonic)>,
+    /// After a timeout, the length that fast successes have shown to be harmless. Requests that wait for a silent
+    /// replica would otherwise take all places of the lowered limit.
+    harmless_len: Option<usize>,
     /// The time that a request takes without a queue, as far as it is known.
     floor: Duration,
     /// The last time at which nothing suggested that `floor` is too low.
@@ -202,7 +205,7 @@ impl Watch {
         };
         let len_max = (rate.served_in(self.aim(bounds)) as usize).max(bounds.len_min());
         let margin = if self.is_refusing { len_max / 8 } else { 0 };
-        len >= len_max - margin
+        len >= (len_max - margin).max(self.harmless_len.unwrap_or(0))
     }
 
     fn limit(&mut self, now: Monotonic, bounds: Bounds) {
@@ -336,6 +339,7 @@ impl WaitLimit {
             // The floor may have included the wait in a queue.
             watch.floor = watch.floor / 8 * 7;
             watch.period.has_timed_out = true;
+            watch.harmless_len.get_or_insert(0);
             if now.since(watch.period.began) >= bounds.period() {
                 watch.end_period(now, bounds);
             }
@@ -353,6 +357,7 @@ impl WaitLimit {
                 last_ended: now,
                 is_refusing: false,
                 refusals: None,
+                harmless_len: None,
                 floor: took,
                 floor_confirmed: now,
             });
@@ -360,6 +365,9 @@ impl WaitLimit {
         };
         watch.last_ended = now;
         watch.floor = watch.floor.min(took);
+        let is_fast = took < watch.floor.max(bounds.slow()) + bounds.period();
+        let harmless = watch.harmless_len.filter(|_| is_fast);
+        watch.harmless_len = harmless.map(|len| len.max(self.len).saturating_add(2));
         let period = &mut watch.period;
         period.served = period.served.saturating_add(1);
         period.fastest = period.fastest.min(took);
@@ -634,6 +642,42 @@ mod tests {
         };
         let totals = simulate(server, light_load);
         assert!(totals.refused < 300, "{totals:?}");
+    }
+
+    #[test]
+    fn requests_for_a_silent_replica_do_not_lock_out_the_others() {
+        let bounds = Bounds::of_connection(Duration::from_millis(TIMEOUT_MS));
+        let mut limit = WaitLimit::default();
+        // The end, the arrival and whether the request has entered.
+        let mut running: Vec<(u64, u64, bool)> = Vec::new();
+        let mut refused_late = 0;
+        for ms in 0..RUN_MS {
+            let now = Monotonic(ms * 1_000);
+            let enters = !limit.is_idle();
+            if enters && !limit.enter(now, bounds) {
+                refused_late += u64::from(ms >= 8_000);
+            } else if ms.is_multiple_of(3) {
+                running.push((ms + TIMEOUT_MS + 1, ms, enters));
+            } else {
+                // Another replica stalls twice.
+                let stall = [3_000..3_500, 3_501..3_900]
+                    .into_iter()
+                    .find(|stall| stall.contains(&ms));
+                running.push((
+                    stall.map_or(ms + 2, |stall| stall.end + ms % 50),
+                    ms,
+                    enters,
+                ));
+            }
+            for (_, arrived, has_entered) in running.extract_if(.., |(end, ..)| *end <= ms) {
+                let took = ms - arrived;
+                limit.note_end(now, Duration::from_millis(took), took <= TIMEOUT_MS, bounds);
+                if has_entered {
+                    limit.leave(bounds);
+                }
+            }
+        }
+        assert_eq!(refused_late, 0);
     }
 
     #[test]

@@ -168,7 +168,13 @@ impl<W: World> InFlightRead<W> {
     fn speculate(self: &Arc<Self>, is_unconditional: bool) {
         let context = &self.reader.context;
         let now = context.now();
-        if is_unconditional || context.latencies.of(thread_number()).retries.try_retry(now) {
+        if is_unconditional
+            || context
+                .latencies
+                .of(thread_number())
+                .retries
+                .allows_retry(now)
+        {
             self.on_input(Input::SpeculationDue);
         } else {
             self.send_later(self.deadline.remaining(now) / 2, Input::SpeculationDue);
@@ -442,10 +448,8 @@ impl<W: World> InFlightRead<W> {
                         let context = &self.reader.context;
                         let is_useful = outcome.is_ok() && progress.has_reply_of(host);
                         context.metrics.speculated(is_useful);
-                        if is_useful {
-                            let mut shard = context.latencies.of(thread_number());
-                            shard.retries.note_useful_retry();
-                        }
+                        let mut shard = context.latencies.of(thread_number());
+                        shard.retries.note_retry(is_useful);
                     }
                     progress.answer = Some(outcome.map_err(AttemptError::Failed));
                     waker = progress.waker.take();
