@@ -659,15 +659,13 @@ mod tests {
             } else if ms.is_multiple_of(3) {
                 running.push((ms + TIMEOUT_MS + 1, ms, enters));
             } else {
-                // Another replica stalls twice.
-                let stall = [3_000..3_500, 3_501..3_900]
-                    .into_iter()
-                    .find(|stall| stall.contains(&ms));
-                running.push((
-                    stall.map_or(ms + 2, |stall| stall.end + ms % 50),
-                    ms,
-                    enters,
-                ));
+                // Another replica stalls, and then needs a while to catch up.
+                let end = if (3_000..3_900).contains(&ms) {
+                    3_500 + (ms - 3_000) / 2
+                } else {
+                    0
+                };
+                running.push((end.max(ms + 2), ms, enters));
             }
             for (_, arrived, has_entered) in running.extract_if(.., |(end, ..)| *end <= ms) {
                 let took = ms - arrived;
