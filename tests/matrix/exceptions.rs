@@ -12,7 +12,12 @@ const TRANSACTIONAL_READS: &[&str] = &[
 const TRANSACTIONAL_READ: &str = "A read that runs as a transaction needs a majority of all replicas at any level. \
     Each write to its table is on such a majority, so further replicas could not change the result.";
 
-const IDEMPOTENT_WRITES_WITH_FEED: &[&str] = &["insert.feed", "update.feed", "delete_*.feed"];
+const IDEMPOTENT_WRITES_WITH_FEED: &[&str] = &[
+    "insert.feed",
+    "update.feed",
+    "update_using_timeout.feed",
+    "delete_*.feed",
+];
 const REPEATED_CHANGE: &str = "Without a key, a coordinator cannot tell a retry from a new write, so each \
     attempt is a change in the feed. Both changes store the same cells.";
 
