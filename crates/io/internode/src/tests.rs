@@ -203,6 +203,28 @@ async fn many_large_replies_at_once_do_not_break_the_stream() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn other_tasks_run_between_long_replies() {
+    let _clock = hold_clock();
+    let (_, to, peers) = start().await;
+    let completed = Arc::new(AtomicUsize::new(0));
+    for _ in 0..200 {
+        let request = PeerRequest::Read(Bytes::copy_from_slice(&(128_u32 << 10).to_be_bytes()));
+        let completed = Arc::clone(&completed);
+        peers.call_then(&to, HEADER, TIMEOUT, request, None, move |outcome| {
+            assert!(outcome.is_ok());
+            completed.fetch_add(1, Ordering::Relaxed);
+        });
+    }
+    let mut seen = 0;
+    while seen < 200 {
+        tokio::task::yield_now().await;
+        let now = completed.load(Ordering::Relaxed);
+        assert!(now - seen <= 2, "{} replies in one turn", now - seen);
+        seen = now;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_reply_may_be_larger_than_any_request() {
     let _clock = hold_clock();
     let (_, to, peers) = start().await;

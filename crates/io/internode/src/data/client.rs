@@ -27,6 +27,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 /// Interval at which outstanding calls are checked for timeouts.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The bytes of replies after which the connection lets other tasks run. The callbacks decode and merge rows, so a
+/// backlog of long replies would otherwise keep the thread from reading and refusing the requests of its clients.
+const REPLY_BYTES_PER_TURN: usize = 128 << 10;
 /// Time limit for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -476,6 +479,7 @@ async fn exchange(
     let mut expiry_ticks = tokio::time::interval(EXPIRY_INTERVAL);
     expiry_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut sending, mut may_have_more) = (SendProgress::default(), true);
+    let mut bytes_in_turn = 0;
     loop {
         let owes = sending.owes(&ready);
         let has_calls = owes || !sent_calls.calls.is_empty();
@@ -509,9 +513,14 @@ async fn exchange(
                 }
                 buffers.watch(&received);
                 while let Some(frame) = frame::take(&mut received, frame::REPLY_BYTES_MAX).map_err(io::Error::other)? {
+                    bytes_in_turn += frame.len();
                     let (id, answered) = frame::read_reply(frame).map_err(io::Error::other)?;
                     if let Some(reply) = sent_calls.take(id) {
                         reply.complete(Ok(answered));
+                    }
+                    if bytes_in_turn >= REPLY_BYTES_PER_TURN {
+                        bytes_in_turn = 0;
+                        tokio::task::yield_now().await;
                     }
                 }
             }
