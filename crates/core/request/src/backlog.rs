@@ -162,6 +162,16 @@ pub struct BacklogEntry<'a> {
 }
 
 impl BacklogEntry<'_> {
+    /// Returns whether the request is a read that has timed out because of the queue. A burst is admitted before its cost
+    /// is known. Its last reads have had no effect, so they can still be refused.
+    pub fn is_crowded_out(&self, now: Monotonic, error: &RequestError) -> bool {
+        matches!(self.kind, RequestKind::Read | RequestKind::Scan)
+            && matches!(error, RequestError::ReadTimeout { .. })
+            && self.backlog.watched_lane(self.kind).is_some_and(|lane| {
+                lane.update(|state| state.limit.explains_timeout(now, self.bounds))
+            })
+    }
+
     /// Notes that the request has ended after `took`.
     #[inline]
     pub fn note_end(&self, now: Monotonic, took: Duration, has_succeeded: bool) {

@@ -169,6 +169,8 @@ struct Watch {
     /// After a timeout, the length that fast successes have shown to be harmless. Requests that wait for a silent
     /// replica would otherwise take all places of the lowered limit.
     harmless_len: Option<usize>,
+    /// The end of the last success that waited for a quarter of its timeout, unless a fast one has followed.
+    last_queued: Option<Monotonic>,
     /// The time that a request takes without a queue, as far as it is known.
     floor: Duration,
     /// The last time at which nothing suggested that `floor` is too low.
@@ -283,6 +285,12 @@ impl WaitLimit {
         self.watch.as_ref().is_some_and(|watch| watch.is_refusing)
     }
 
+    /// Returns whether the queue explains a timeout, because the requests that succeeded last had waited long too.
+    pub(crate) fn explains_timeout(&self, now: Monotonic, bounds: Bounds) -> bool {
+        let last_queued = self.watch.as_ref().and_then(|watch| watch.last_queued);
+        last_queued.is_some_and(|ended| now.since(ended) <= bounds.timeout())
+    }
+
     /// Returns whether a request is admitted. If so, it must [leave](Self::leave).
     pub(crate) fn enter(&mut self, now: Monotonic, bounds: Bounds) -> bool {
         self.expire(now);
@@ -358,6 +366,7 @@ impl WaitLimit {
                 is_refusing: false,
                 refusals: None,
                 harmless_len: None,
+                last_queued: None,
                 floor: took,
                 floor_confirmed: now,
             });
@@ -368,6 +377,11 @@ impl WaitLimit {
         let is_fast = took < watch.floor.max(bounds.slow()) + bounds.period();
         let harmless = watch.harmless_len.filter(|_| is_fast);
         watch.harmless_len = harmless.map(|len| len.max(self.len).saturating_add(2));
+        if is_fast {
+            watch.last_queued = None;
+        } else if took >= watch.floor + bounds.timeout() / 4 {
+            watch.last_queued = Some(now);
+        }
         let period = &mut watch.period;
         period.served = period.served.saturating_add(1);
         period.fastest = period.fastest.min(took);
@@ -476,6 +490,24 @@ mod tests {
             assert!(totals.served > RUN_MS * 95 / 100, "{times}: {totals:?}");
             assert_eq!(totals.late, 0, "{times}, {group_max}");
         }
+    }
+
+    #[test]
+    fn only_growing_waits_explain_a_timeout() {
+        let bounds = Bounds::of_connection(Duration::from_millis(TIMEOUT_MS));
+        let explains = |took_ms: fn(u64) -> u64, timeout_at_ms: u64| {
+            let mut limit = WaitLimit::default();
+            for ms in 1..TIMEOUT_MS {
+                let took = Duration::from_millis(took_ms(ms));
+                limit.note_end(Monotonic(ms * 1_000), took, true, bounds);
+            }
+            limit.explains_timeout(Monotonic(timeout_at_ms * 1_000), bounds)
+        };
+        assert!(explains(|ms| ms, TIMEOUT_MS), "a burst");
+        assert!(!explains(|ms| ms, 3 * TIMEOUT_MS), "an earlier burst");
+        assert!(!explains(|_| 1, TIMEOUT_MS), "a silent replica");
+        assert!(!explains(|_| 1_900, TIMEOUT_MS), "a distant replica");
+        assert!(!explains(|ms| ms % 1_990, TIMEOUT_MS), "a past stall");
     }
 
     #[test]

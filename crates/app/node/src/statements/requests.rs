@@ -321,8 +321,11 @@ impl<W: World> Executor<W> {
             let given = (values, names);
             let result = self.run_rows(&request, cached, rows, given, response).await;
             if let Err(error) = result {
-                *response =
-                    Box::pin(self.run_again(&mut request, cached, values, names, error)).await?;
+                let again = Box::pin(self.run_again(&mut request, cached, values, names, error));
+                *response = again.await.map_err(|error| match &admitted {
+                    Some(admitted) => admitted.explain(error),
+                    None => error,
+                })?;
             }
         } else {
             *response = Box::pin(self.run(&request, cached, values, names)).await?;

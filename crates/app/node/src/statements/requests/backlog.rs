@@ -156,6 +156,17 @@ impl<W: World> Admitted<'_, W> {
             matches!(&response.outcome, Outcome::Rows(rows) if rows.paging_state.is_some());
     }
 
+    /// Replaces the timeout of a read with `Overloaded`, if the read has waited for others.
+    #[cold]
+    pub(super) fn explain(&self, error: RequestError) -> RequestError {
+        let (now, mut entries) = (self.context.now(), self.entries.iter().flatten());
+        if entries.any(|entry| entry.is_crowded_out(now, &error)) {
+            Backlogged.into()
+        } else {
+            error
+        }
+    }
+
     /// Notes that a load has succeeded.
     pub(super) const fn succeed_load(&mut self) {
         self.has_succeeded = true;
