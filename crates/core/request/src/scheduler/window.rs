@@ -9,6 +9,9 @@ use std::time::Duration;
 
 pub(super) const SIZE_MIN: u32 = 8;
 const SIZE_MAX: u32 = 8_192;
+/// A lower floor counts as this one. A smaller window would shorten no other request, because these then wait for their
+/// thread's turn instead, and its requests would share fewer system calls.
+const FLOOR_MIN: Duration = Duration::from_micros(750);
 /// The least length of a period of measurement.
 const PERIOD: Duration = Duration::from_millis(10);
 /// The least time between probes.
@@ -115,13 +118,14 @@ impl Window {
             ..Period::default()
         };
         let ended = std::mem::replace(&mut self.period, next);
-        let mean = (ended.total / ended.count).max(Duration::from_micros(1));
+        let mean = ended.total / ended.count;
         let floor = match self.floor {
             None => mean,
             // The floor rises slowly, so that one slow sync of the commit log does not allow a long queue.
             Some(floor) if self.size == SIZE_MIN => mean.min(floor * 5 / 4),
             Some(floor) => mean.min(floor),
         };
+        let floor = floor.max(FLOOR_MIN);
         self.floor = Some(floor);
         if self.size == SIZE_MIN {
             self.last_probe = now;
