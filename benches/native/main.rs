@@ -1,13 +1,15 @@
 //! Benchmarks real nodes over the CQL native protocol with latte, a load generator for Cassandra.
 //! Reports server CPU time per prepared point write and read, client-side latency, and the cost of idle
-//! native and gRPC connections. The section `overload` reports the goodput at three times the capacity,
-//! and `service levels` the latency of another role at that load.
+//! native and gRPC connections. The section `pipelining` compares one busy connection with sixteen.
+//! `overload` reports the goodput at three times the capacity, and `service levels` the latency of another
+//! role at that load.
 //!
 //! Latte's rows and statements (`benches/latte/points.rn`) are those of the benchmark `cluster`, so
 //! the two protocols can be compared.
 
 mod connections;
 mod overload;
+mod pipelining;
 mod service_levels;
 
 use anyhow::Context;
@@ -56,6 +58,9 @@ fn main() -> anyhow::Result<()> {
         table.print();
         if run.wants("connections") {
             connections::measure().await?.print();
+        }
+        if run.wants("pipelining") {
+            pipelining::measure(&run).await?.print();
         }
         if run.wants("overload") {
             overload::measure(&run).await?;

@@ -175,9 +175,7 @@ fn overload(
     let statement = connection.prepare(text)?;
     let requests = (0..keys).map(|key| Encoded::new(build(&statement, key)));
     let requests: Vec<Encoded> = requests.collect::<anyhow::Result<_>>()?;
-    let first = requests.first().context("no requests")?;
-    let mut cycle = requests.iter().cycle();
-    let mut next = || cycle.next().unwrap_or(first);
+    let mut next = Encoded::in_turn(&requests)?;
 
     let (mut burst_rate, mut best_in_flight) = (0.0, 0);
     for in_flight in IN_FLIGHT {

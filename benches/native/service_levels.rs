@@ -1,10 +1,9 @@
 //! Measures an interactive role beside a batch role that offers three times the cluster's capacity.
 
 use anyhow::{Context, anyhow};
-use quorate_benches::native::{Connection, OpenLoopResult, Statement, number, until, up_to, value};
+use quorate_benches::native::{Connection, Encoded, OpenLoopResult, number, until, up_to, value};
 use quorate_benches::nodes::Cluster;
 use quorate_benches::{Run, Table};
-use quorate_frame::Request;
 use quorate_harness::{SUPERUSER, SUPERUSER_PASSWORD};
 use quorate_types::ConsistencyLevel;
 use std::thread;
@@ -31,42 +30,35 @@ const LEVELS: [&str; 4] = [
 /// A connection that repeats one statement.
 struct Client {
     connection: Connection,
-    statement: Statement,
-    is_write: bool,
+    /// One request for each key.
+    requests: Vec<Encoded>,
 }
 
 impl Client {
     fn open(cluster: &Cluster, node: u8, role: &str, text: &str) -> anyhow::Result<Self> {
         let mut connection = log_in(cluster, node, role, PASSWORD)?;
+        let statement = connection.prepare(text)?;
+        let requests = (0..KEYS).map(|key| {
+            let mut values = vec![number(key)];
+            if text == WRITE {
+                values.push(value(&[7; 300]));
+            }
+            Encoded::new(statement.execute(values))
+        });
         Ok(Self {
-            statement: connection.prepare(text)?,
             connection,
-            is_write: text == WRITE,
+            requests: requests.collect::<anyhow::Result<_>>()?,
         })
     }
 
-    fn requests(&self) -> impl FnMut() -> Request + use<> {
-        let statement = self.statement.clone();
-        let is_write = self.is_write;
-        let mut key = 0;
-        move || {
-            key = (key + 1) % KEYS;
-            let mut values = vec![number(key)];
-            if is_write {
-                values.push(value(&[7; 300]));
-            }
-            statement.execute(values)
-        }
-    }
-
     fn capacity(&mut self, time: Duration) -> anyhow::Result<f64> {
-        let requests = self.requests();
+        let requests = Encoded::in_turn(&self.requests)?;
         let driven = self.connection.drive(IN_FLIGHT, until(time), requests)?;
         Ok(driven.latencies.len() as f64 / driven.elapsed.as_secs_f64())
     }
 
     fn offer(&mut self, per_second: f64, time: Duration) -> anyhow::Result<OpenLoopResult> {
-        let requests = self.requests();
+        let requests = Encoded::in_turn(&self.requests)?;
         self.connection.drive_open_loop(per_second, time, requests)
     }
 }
@@ -132,7 +124,7 @@ fn fill(cluster: &Cluster, admin: &mut Connection) -> anyhow::Result<()> {
         admin.query(&format!("GRANT ALL ON KEYSPACE s TO {role}"))?;
     }
     let mut writer = Client::open(cluster, 1, "jobs", WRITE)?;
-    let requests = writer.requests();
+    let requests = Encoded::in_turn(&writer.requests)?;
     writer
         .connection
         .drive(IN_FLIGHT, up_to(usize::try_from(KEYS)?), requests)?;
@@ -147,7 +139,7 @@ fn compete(
 ) -> anyhow::Result<[String; 6]> {
     // A level stays active for five seconds, and the capacity must be that of a level on its own.
     thread::sleep(Duration::from_secs(6));
-    let capacity = batch.capacity(time / 3)?;
+    let capacity = batch.capacity(time)?;
     let alone = interactive.offer(INTERACTIVE_PER_SECOND, time)?;
     let (flood, beside) = thread::scope(|scope| {
         let flood = scope.spawn(|| batch.offer(LOAD_FACTOR * capacity, time));

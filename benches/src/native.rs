@@ -27,6 +27,9 @@ const DEADLINE: Duration = Duration::from_millis(100);
 const DRAIN_TIME: Duration = Duration::from_secs(3);
 /// The shortest pause of an open loop. Waking for each request of a flood would take a core from the server.
 const PAUSE_MIN: Duration = Duration::from_micros(250);
+/// The bytes from which a flood's requests are sent before more are encoded. A client that is behind would otherwise fill
+/// gigabytes, and take the CPU time for that from the server.
+const UNSENT_BYTES_MAX: usize = 256 << 10;
 /// The longest wait for a server that neither reads nor answers. It is far above the request timeouts of servers.
 const SOCKET_TIMEOUT: Duration = Duration::from_mins(5);
 
@@ -78,6 +81,16 @@ impl Encoded {
         let mut frame = BytesMut::new();
         request.encode(0, &mut frame)?;
         Ok(Self(frame))
+    }
+
+    /// Returns a function that yields the requests in turn, without end.
+    ///
+    /// # Errors
+    /// There are no requests.
+    pub fn in_turn<'a>(requests: &'a [Self]) -> anyhow::Result<impl FnMut() -> &'a Self> {
+        let first = requests.first().context("no requests")?;
+        let mut cycle = requests.iter().cycle();
+        Ok(move || cycle.next().unwrap_or(first))
     }
 }
 
@@ -311,6 +324,7 @@ impl Connection {
             if is_running {
                 for stream in free.drain(..) {
                     next().encode(stream, &mut out)?;
+                    send_if_full(&mut self.stream, &mut out)?;
                 }
                 self.stream.write_all(&out)?;
                 out.clear();
@@ -414,6 +428,7 @@ impl Connection {
                     if free.load(Ordering::Relaxed) == 0 {
                         free.store(at.max(1), Ordering::Relaxed);
                         next().encode(i16::try_from(stream)?, &mut out)?;
+                        send_if_full(&mut self.stream, &mut out)?;
                     }
                 }
                 sent = due;
@@ -505,6 +520,14 @@ fn is_overloaded(header: &Header, body: Bytes) -> anyhow::Result<bool> {
         return Ok(true);
     }
     bail!("{:?}", decode_response(VERSION, header, body)?.response)
+}
+
+fn send_if_full(stream: &mut TcpStream, out: &mut BytesMut) -> anyhow::Result<()> {
+    if out.len() >= UNSENT_BYTES_MAX {
+        stream.write_all(out)?;
+        out.clear();
+    }
+    Ok(())
 }
 
 /// Reads from the socket once, and calls `on_response` for each complete response.
