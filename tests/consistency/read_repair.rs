@@ -129,3 +129,51 @@ fn a_quorum_read_of_a_page_repairs_the_page_and_not_the_partition() -> anyhow::R
         },
     )
 }
+
+/// The digests of long replies are computed by other threads than those of short ones.
+#[test]
+fn long_replies_are_compared_and_repaired() -> anyhow::Result<()> {
+    with_cluster(
+        Setup::nodes(3).set("hinted_handoff=false"),
+        async |cluster| {
+            let client = cluster.client().await?;
+            client.execute(KEYSPACE, ()).await?;
+            let table =
+                "CREATE TABLE shop.carts (user int, item int, count int, PRIMARY KEY (user, item))";
+            client.execute(table, ()).await?;
+            let node = cluster.direct(1)?;
+            let items: Vec<_> = (0..1_000).map(|item| item.to_string()).collect();
+            for items in items.chunks(20) {
+                let items = items.join(", ");
+                let fill =
+                    format!("UPDATE shop.carts SET count = 1 WHERE user = 1 AND item IN ({items})");
+                node.execute(&fill, Vec::new(), Consistency::All).await?;
+            }
+            let compare = async || {
+                let options = Options {
+                    consistency: Consistency::All.into(),
+                    page_size: 5_000,
+                    receipt: true,
+                    ..Options::default()
+                };
+                let cql = "SELECT count FROM shop.carts WHERE user = 1";
+                let answer = node.execute_with(cql, Vec::new(), options).await?;
+                let verdict = answer.receipt.clone().unwrap_or_default().digests;
+                assert_eq!(rows_of(answer).len(), items.len());
+                anyhow::Ok(verdict)
+            };
+            assert_eq!(compare().await?, "agreed");
+
+            cluster.stop(3).await?;
+            cluster.wait_until_ready().await?;
+            let missed = "UPDATE shop.carts SET count = 2 WHERE user = 1 AND item = 999";
+            node.execute(missed, Vec::new(), Consistency::Quorum)
+                .await?;
+            cluster.start(3)?;
+            cluster.wait_until_ready().await?;
+            assert_eq!(compare().await?, "differed, 1 entries repaired");
+            assert_eq!(compare().await?, "agreed");
+            Ok(())
+        },
+    )
+}

@@ -312,6 +312,11 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
             cluster
                 .admin(1, &["backup", "schedule", "main", "--every", "1d"])
                 .await?;
+            // Levels have series only once one has been created.
+            cluster
+                .direct(1)?
+                .execute("CREATE SERVICE LEVEL team", Vec::new(), Consistency::One)
+                .await?;
             let load = Load::begin(cluster).await?;
             cluster.admin(1, &["repair"]).await?;
             exercise_consistency(cluster).await?;

@@ -29,11 +29,11 @@ const OFFLOAD_AFTER: Duration = Duration::from_micros(200);
 /// The time for which a connection starts requests before it lets other work run. Without it, a burst of thousands
 /// would pass through each stage as a whole, while the others idle, and its state would not fit into the caches.
 const SLICE: Duration = Duration::from_millis(1);
+/// The most work that another worker is given at once, for the same reason.
+const OFFLOADED_MAX: Duration = Duration::from_millis(2);
 /// With this many requests, a connection yields after [`OFFLOAD_AFTER`] already. Its batches are large in any case, and
 /// a request of another connection waits for several of its turns.
 const FLOOD_REQUESTS: usize = 1_024;
-/// The most work that another worker is given at once, for the same reason.
-const OFFLOADED_MAX: Duration = Duration::from_millis(2);
 /// The most requests that start between two readings of the clock.
 const CLOCK_INTERVAL: u32 = 8;
 /// Offloaded requests that finish within this window wake the connection only once.
@@ -249,6 +249,14 @@ mod tests {
         let begun = Executor::new().begin(&mut arrived, std::iter::empty, drop);
         begun.unwrap();
         assert!((15..20).contains(&arrived.len()), "{}", arrived.len());
+    }
+
+    #[test]
+    fn flood_is_started_in_shorter_slices() {
+        let mut arrived: VecDeque<_> = (0..=FLOOD_REQUESTS).map(|_| busy(200)).collect();
+        let begun = Executor::new().begin(&mut arrived, std::iter::empty, drop);
+        begun.unwrap();
+        assert_eq!(arrived.len(), FLOOD_REQUESTS);
     }
 
     #[tokio::test]

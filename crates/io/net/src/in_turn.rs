@@ -18,3 +18,31 @@ pub fn poll_in_turn<F: Future>(future: Pin<&mut F>, context: &mut Context<'_>) -
         Poll::Pending
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::StreamExt;
+    use futures_util::stream::FuturesUnordered;
+    use std::cell::Cell;
+    use std::future::poll_fn;
+    use tokio::sync::oneshot;
+
+    #[tokio::test]
+    async fn each_ready_future_is_polled_once() {
+        let polls = Cell::new(0);
+        let ready = |_| {
+            let (sender, mut receiver) = oneshot::channel();
+            sender.send(()).unwrap();
+            let polls = &polls;
+            let mut counted = poll_fn(move |context| {
+                polls.set(polls.get() + 1);
+                Pin::new(&mut receiver).poll(context)
+            });
+            poll_fn(move |context| poll_in_turn(Pin::new(&mut counted), context))
+        };
+        let futures: FuturesUnordered<_> = (0..2_000).map(ready).collect();
+        assert_eq!(futures.count().await, 2_000);
+        assert_eq!(polls.get(), 2_000);
+    }
+}
