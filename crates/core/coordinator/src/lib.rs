@@ -31,6 +31,7 @@ mod speculation;
 mod table_mode;
 mod throttle;
 pub mod write;
+mod write_pace;
 
 pub use batch::batch_log_replicas;
 pub use block_for::{BlockFor, Tally, one_partition_only};
@@ -53,6 +54,7 @@ pub use ring_read::RingRead;
 pub use silence::{ProbeRound, SilenceDetector};
 pub use speculation::RetryBudget;
 pub use table_mode::{check_mode, may_plan_again, mode_has_changed};
+pub use write_pace::WritePace;
 
 use quorate_cluster::Replica;
 use smallvec::SmallVec;

@@ -39,7 +39,9 @@ pub(crate) enum FailureKind {
     CorruptFile,
     /// The replica had no room in a queue. The write may be repeated after a pause.
     Busy,
-    /// The replica's flushes or compactions are behind, or it is low on memory.
+    /// The replica's flushes or compactions are behind.
+    Behind,
+    /// The replica is low on memory, or the service level has exceeded its share.
     Overloaded,
     /// The batch log has refused a batch, because one of its tables has become transactional.
     BecameTransactional,
@@ -50,6 +52,7 @@ impl FailureKind {
     pub(crate) fn of_engine(error: &EngineError) -> Self {
         match error {
             EngineError::LogQueueFull => Self::Busy,
+            EngineError::Overloaded(FLUSHES_BEHIND | COMPACTIONS_BEHIND) => Self::Behind,
             EngineError::Overloaded(_) => Self::Overloaded,
             EngineError::BecameTransactional => Self::BecameTransactional,
             _ if error.is_corrupt_file() => Self::CorruptFile,
@@ -61,7 +64,8 @@ impl FailureKind {
     fn of_reply(message: &str) -> Self {
         match message {
             BUSY | LOG_QUEUE_FULL => Self::Busy,
-            FLUSHES_BEHIND | COMPACTIONS_BEHIND | MEMORY_LOW | SHARE_EXCEEDED => Self::Overloaded,
+            FLUSHES_BEHIND | COMPACTIONS_BEHIND => Self::Behind,
+            MEMORY_LOW | SHARE_EXCEEDED => Self::Overloaded,
             _ if message.contains("Corruption") => Self::CorruptFile,
             _ if message.contains(BECAME_TRANSACTIONAL) => Self::BecameTransactional,
             _ => Self::Other,
@@ -360,9 +364,16 @@ impl PeerFailure {
         }
     }
 
+    /// Returns whether the replica's flushes or compactions are behind.
+    pub(crate) const fn is_behind(&self) -> bool {
+        matches!(self.kind, FailureKind::Behind)
+    }
+
     /// Returns whether the replica, or this node's queue for it, had no capacity for the request.
     pub(crate) const fn is_overload(&self) -> bool {
-        self.is_queue_full || matches!(self.kind, FailureKind::Busy | FailureKind::Overloaded)
+        self.is_queue_full
+            || self.is_behind()
+            || matches!(self.kind, FailureKind::Busy | FailureKind::Overloaded)
     }
 
     /// Returns whether the replica failed on a corrupt file.
@@ -434,6 +445,7 @@ mod tests {
             ),
             (corrupt("unknown version", false), FailureKind::Other),
             (EngineError::LogQueueFull, FailureKind::Busy),
+            (EngineError::Overloaded(FLUSHES_BEHIND), FailureKind::Behind),
             (EngineError::Overloaded(MEMORY_LOW), FailureKind::Overloaded),
             (
                 EngineError::BecameTransactional,

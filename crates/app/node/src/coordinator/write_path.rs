@@ -4,6 +4,7 @@
 //! reports the result. Steps W1 (`io/grpc`, `io/native`) and W2 (`core/query`) come earlier. W6 and W7 run on each
 //! replica (`io/commitlog`, `io/storage`).
 
+mod behind;
 mod in_flight;
 mod receipt;
 mod votes;
@@ -23,6 +24,7 @@ use crate::coordinator::row_limit::RowLimit;
 use crate::coordinator::session::Session;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
+use behind::BehindReplicas;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -33,7 +35,6 @@ use quorate_coordinator::{Receipt, check_mode, is_past_gc_grace};
 use quorate_data::change::ChangeId;
 use quorate_data::counter::may_delete;
 use quorate_data::{EncodedMutation, Mutation};
-use quorate_engine::prelude::*;
 use quorate_feed::change_entries;
 use quorate_lwt::accept::{has_no_local_replica, needs_quorum_too};
 use quorate_types::{
@@ -104,25 +105,6 @@ pub(crate) struct PlannedWrite {
     deletes_counters: bool,
 }
 
-/// Refuses a write whose level needs the local replica, which would refuse it after others may have applied it.
-#[cold]
-fn refuse_if_needed(plan: &WritePlan, me: HostId) -> Result<(), RequestError> {
-    let contacts = plan.contacts.iter();
-    let others = contacts.filter(|replica| replica.host_id != me);
-    if plan.block_for.level() == ConsistencyLevel::Any
-        || plan
-            .block_for
-            .check_available(others.map(AsRef::as_ref))
-            .is_ok()
-    {
-        return Ok(());
-    }
-    Err(RequestError::Overloaded(
-        "The node is overloaded: its flushes or compactions are too far behind; retry later"
-            .to_owned(),
-    ))
-}
-
 impl PlannedWrite {
     /// Marks a write whose only replica is this node as applied, so that it is acknowledged at once.
     pub(super) fn already_applied(self, superseded: Option<Superseded>) -> Self {
@@ -140,6 +122,7 @@ pub(crate) struct Writer<W: World> {
     pub(super) replica: Arc<LocalReplica<W>>,
     pub(super) hint_store: Arc<HintStore<W>>,
     pub(crate) row_limit: RowLimit<W>,
+    behind: BehindReplicas,
 }
 
 impl<W: World> Writer<W> {
@@ -155,6 +138,7 @@ impl<W: World> Writer<W> {
             replica: replica.clone(),
             hint_store: hint_store.clone(),
             row_limit: RowLimit::new(context, replica),
+            behind: BehindReplicas::default(),
         })
     }
 
@@ -475,8 +459,8 @@ impl<W: World> Writer<W> {
         };
         self.context.fencing.check_not_superseded()?;
         self.hint_store.refuse_when_hints_overflow(&plan)?;
-        if matches!(kind, WriteKind::New) && self.context.engine().is_behind_on_writes(table.id) {
-            refuse_if_needed(&plan, self.context.me())?;
+        if matches!(kind, WriteKind::New) {
+            self.behind.admit(&self.context, &plan, &mutation)?;
         }
         // Peers need the bytes in one piece. A write that waits for them must not hold the parts as well.
         let me = self.context.me();

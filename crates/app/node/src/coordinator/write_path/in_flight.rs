@@ -17,7 +17,9 @@ use quorate_engine::{DiskAdmission, EngineError};
 use quorate_internode::{PeerReply, WriteMode};
 use quorate_paxos::ProposeReply;
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, Epoch, HostId, Monotonic, ProtocolBug, RequestError, TokenRange};
+use quorate_types::{
+    Deadline, Epoch, HostId, Monotonic, ProtocolBug, RequestError, TableId, TokenRange,
+};
 use quorate_verify::Superseded;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,6 +58,7 @@ pub(crate) struct InFlightWrite<W: World> {
     writer: Arc<Writer<W>>,
     hint: PendingHint,
     kind: WriteKind,
+    table: TableId,
     /// The epoch of the plan.
     epoch: Epoch,
     started: Monotonic,
@@ -113,6 +116,7 @@ impl<W: World> InFlightWrite<W> {
             writer: writer.clone(),
             hint: planned.hint,
             kind: planned.kind,
+            table: planned.mutation.table,
             epoch: request.metadata.epoch,
             started: request.started,
             deadline: request.deadline,
@@ -356,6 +360,10 @@ impl<W: World> InFlightWrite<W> {
     ) {
         if trailer != ReplyTrailer::NONE {
             self.lock().machine.add_trailer(host, trailer);
+        }
+        if answered.as_ref().is_err_and(PeerFailure::is_behind) {
+            let now = self.writer.context.now();
+            self.writer.behind.note_refusal(self.table, host, now);
         }
         let reply = answered.map(|reply| match reply {
             PeerReply::Superseded { written, winner } => Some(Superseded { written, winner }),

@@ -119,6 +119,31 @@ fn a_write_that_needs_a_lagging_local_replica_is_refused_before_it_is_sent() {
 }
 
 #[test]
+fn writes_that_need_a_lagging_remote_replica_pause_after_its_refusal() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, 60);
+        cluster.node(2).engine().set_faults(Faults {
+            is_behind_on_writes: true,
+            ..Faults::default()
+        });
+        let write = async |level| cluster.execute(1, WRITE, level).await;
+        let first = write(ConsistencyLevel::All).await;
+        assert!(matches!(first, Err(RequestError::WriteFailure { .. })));
+        cluster.sleep(Duration::from_millis(10)).await;
+        let applied_before = cluster.node(3).engine().applied();
+        let second = write(ConsistencyLevel::All).await;
+        assert!(matches!(second, Err(RequestError::Overloaded(_))));
+        assert_eq!(cluster.node(3).engine().applied(), applied_before);
+        write(ConsistencyLevel::Quorum).await.unwrap();
+
+        cluster.sleep(Duration::from_millis(10)).await;
+        cluster.node(2).engine().set_faults(Faults::default());
+        cluster.sleep(Duration::from_millis(100)).await;
+        write(ConsistencyLevel::All).await.unwrap();
+    });
+}
+
+#[test]
 fn a_write_that_a_lagging_remote_replica_refuses_names_the_overload() {
     with_nodes(2, async |cluster| {
         cluster.create_table(2, 60);
