@@ -108,7 +108,8 @@ where
             if elapsed < OFFLOAD_AFTER {
                 continue;
             }
-            if self.load.is_saturated(now, thread_time) {
+            // A worker that syncs the commit log between its turns can fall behind with CPU time to spare.
+            if self.load.is_saturated(now, thread_time) || arrived.len() >= FLOOD_REQUESTS {
                 let mut helpers = idle_workers();
                 if let Some(core) = helpers.next() {
                     // Divide the rest among that worker, the other idle ones and this one.
@@ -265,6 +266,18 @@ mod tests {
         let cores = [other.handle().clone()];
         let threads = answers(false, &cores, (0..20).map(|_| busy(200))).await;
         assert_eq!(threads.unwrap(), [thread::current().id(); 20]);
+        other.shutdown_background();
+    }
+
+    #[test]
+    fn flood_is_offloaded_although_the_worker_has_spare_time() {
+        let other = one_core();
+        let cores = [other.handle().clone()];
+        let mut arrived: VecDeque<_> = (0..=FLOOD_REQUESTS).map(|_| busy(200)).collect();
+        let mut executor = Executor::new();
+        executor.load = WorkerLoad::fixed(false);
+        executor.begin(&mut arrived, || cores.iter(), drop).unwrap();
+        assert!(!executor.is_empty());
         other.shutdown_background();
     }
 
