@@ -253,6 +253,17 @@ impl Metrics {
         });
     }
 
+    /// Counts a request that a protocol server has refused, so that its kind and its duration are unknown.
+    pub(crate) fn refused(&self, level: ConsistencyLevel, error: &RequestError) {
+        let outcome = Outcome::of(error) as usize;
+        self.count(|tally| {
+            let mut keyed = tally.keyed();
+            if let Some(count) = keyed.requests(Operation::Unplanned as usize, level, outcome) {
+                *count += 1;
+            }
+        });
+    }
+
     /// Counts a successful read.
     pub fn read(&self, coverage: Coverage, verdict: DigestVerdict) {
         let verdict = match verdict {

@@ -36,7 +36,7 @@ use quorate_internode::{
 };
 use quorate_request::{
     Batch, ChangePage, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options,
-    PreparedStatement, Response, RoleConnection, Subscription,
+    PreparedStatement, Refusal, Response, RoleConnection, Subscription,
 };
 use quorate_system::IndexView;
 use quorate_types::{ClusterId, Endpoint, HostId, RequestError};
@@ -405,6 +405,10 @@ impl<W: World> Frontend for Node<W> {
 
     fn admit_connection(&self, login: &Login) -> Result<RoleConnection, RequestError> {
         self.0.executor.admit_connection(login)
+    }
+
+    fn count_refusal(&self, refusal: Refusal<'_>) {
+        self.0.executor.count_refusal(refusal);
     }
 
     fn track_connection(&self, connection: Weak<dyn Connected>) {

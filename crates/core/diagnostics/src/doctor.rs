@@ -5,6 +5,7 @@
 //! key if the report has it, so keys must be hidden before the checks run.
 
 mod cluster;
+mod errors;
 mod feeds;
 mod locks;
 mod maintenance;
@@ -21,13 +22,14 @@ pub use crate::finding::{CONSUMER_LAG_SHARE, Finding, Severity};
 use crate::{NodeReport, NodeStats, Report, Section};
 
 /// The sections that the checks examine. Any other section is empty in the report that they get.
-pub const SECTIONS: [Section; 10] = [
+pub const SECTIONS: [Section; 11] = [
     Section::Cluster,
     Section::Nodes,
     Section::Tables,
     Section::HotPartitions,
     Section::LargePartitions,
     Section::Statements,
+    Section::Errors,
     Section::Locks,
     Section::Feeds,
     Section::Tasks,
@@ -66,6 +68,7 @@ pub fn examine(report: &Report) -> Vec<Finding> {
     cluster::check(report, &mut findings);
     outages::check(report, &mut findings);
     nodes::check(report, &mut findings);
+    errors::check(report, &mut findings);
     workload::check(report, &mut findings);
     locks::check(report, &mut findings);
     feeds::check(report, &mut findings);

@@ -123,8 +123,11 @@ pub const SERIES: [SeriesDefinition; 19] = [
     series(
         "errors",
         "per_second",
-        r#"sum(rate(quorate_requests_total{result=~"overloaded|timeout|failed|unavailable"}[1m]))"#,
-        |now| Some(now.activity.per_second(now.activity.errors)),
+        r#"sum(rate(quorate_requests_total{result=~"overloaded|timeout|failed|unavailable|refused"}[1m]))"#,
+        |now| {
+            let activity = &now.activity;
+            Some(activity.per_second(activity.errors + activity.refusals))
+        },
     ),
     percentile!(
         "read_p50",

@@ -42,7 +42,7 @@ pub use task::Task;
 
 use crate::events::Event;
 use crate::finding::Finding;
-use crate::requests::{HotPartition, RunningQuery, SlowQuery, StatementStats};
+use crate::requests::{ErrorStats, HotPartition, RunningQuery, SlowQuery, StatementStats};
 use crate::settings::SettingReport;
 use serde::{Deserialize, Serialize};
 
@@ -74,6 +74,8 @@ pub struct Report {
     pub large_partitions: Vec<LargePartition>,
     /// The statistics of statements, most time-consuming first.
     pub statements: Vec<StatementStats>,
+    /// The errors that clients have received, beginning with those that continue.
+    pub errors: Vec<ErrorStats>,
     /// The slow-query log, newest first.
     pub slow_queries: Vec<SlowQuery>,
     /// The requests in progress, oldest first.

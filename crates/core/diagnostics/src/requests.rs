@@ -1,5 +1,6 @@
-//! Diagnostics of client requests: the slow-query log, statement statistics and hot partitions.
+//! Diagnostics of client requests: the slow-query log, statement statistics, error counts and hot partitions.
 
+mod errors;
 mod hot_partitions;
 mod sampler;
 mod slow_queries;
@@ -8,6 +9,7 @@ mod timeline;
 mod windows;
 mod work;
 
+pub use errors::{ErrorCounts, ErrorDetails, ErrorKey, ErrorStats};
 pub use hot_partitions::{HotKey, HotPartition, HotPartitions, PartitionSample};
 pub use sampler::RequestSampler;
 pub use slow_queries::{ReplicaTime, RunningQuery, SlowQuery, SlowQueryLog};

@@ -16,6 +16,8 @@ pub struct Failure {
     pub outcome: Option<RequestOutcome>,
     /// Whether the message states the outcome even if that is `failed`.
     pub states_failure: bool,
+    /// Whether the node has counted the error. If not, the protocol server must do so.
+    pub is_counted: bool,
     /// Further sentences on the cause, for an error whose own message is fixed.
     pub explanation: Option<Box<str>>,
     /// The consistency receipt, if the client requested one.
@@ -30,6 +32,7 @@ impl From<RequestError> for Failure {
             states_failure: !error.blames_request(),
             error,
             outcome: None,
+            is_counted: false,
             explanation: None,
             receipt: None,
             tracing_id: None,
@@ -38,6 +41,14 @@ impl From<RequestError> for Failure {
 }
 
 impl Failure {
+    /// Wraps an error that the node has counted.
+    pub fn counted(error: RequestError) -> Self {
+        Self {
+            is_counted: true,
+            ..error.into()
+        }
+    }
+
     /// Returns the message of the error, followed by the explanation.
     pub fn message(&self) -> String {
         match &self.explanation {

@@ -12,6 +12,7 @@ mod cursor_text;
 mod failure;
 mod markers;
 mod memory;
+mod refusal;
 mod role_limits;
 mod scheduler;
 mod schema_events;
@@ -31,6 +32,7 @@ pub use memory::{
 pub use quorate_cluster::Login;
 pub use quorate_diagnostics::trace_context::TraceParent;
 pub use quorate_system::{ClientView, SslView, keyspaces_in as system_keyspaces};
+pub use refusal::Refusal;
 pub use role_limits::{Assignment, LimitReached, RoleConnection, RoleLimits};
 pub use scheduler::{Admission, Priority, Scheduler, Stage, Ticket};
 pub use shedding::{IN_FLIGHT_MAX, LoadShedder};
@@ -443,6 +445,10 @@ pub trait Frontend: Clone + Send + Sync + 'static {
     fn admit_connection(&self, _login: &Login) -> Result<RoleConnection, RequestError> {
         Ok(RoleConnection::default())
     }
+
+    /// Counts an error that the protocol server returns by itself. The node counts the errors of
+    /// [`Self::execute_reported`], [`Self::prepare`], [`Self::batch_reported`] and [`Self::load_rows`].
+    fn count_refusal(&self, _refusal: Refusal<'_>) {}
 
     /// Adds a connection to the client list that operators see, until the connection is dropped.
     fn track_connection(&self, connection: Weak<dyn Connected>);

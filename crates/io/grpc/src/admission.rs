@@ -15,7 +15,7 @@
 
 use crate::connection::ClientConnection;
 use crate::framing::{PREFIX_BYTES, RawBody};
-use crate::{errors, identity, login};
+use crate::{errors, identity, login, refusals};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body::{Frame, SizeHint};
@@ -380,6 +380,7 @@ async fn admit<F: Frontend>(
         last_login,
         ..
     } = peer.kept;
+    let address = peer.address;
     let mut health_call = None;
     if call.uri().path().starts_with(HEALTH) {
         let allowed = health_calls.try_acquire_owned();
@@ -413,6 +414,7 @@ async fn admit<F: Frontend>(
         let login = login.map_err(|error| {
             // A large body can use up the connection's allowance. The client's next call would then never be read.
             peer.traffic.set_limit_notice(UNAUTHENTICATED_GOAWAY);
+            refusals::count(frontend, &error, None, address);
             errors::status(&error)
         })?;
         // A connection counts for the role of its first call.
@@ -420,6 +422,7 @@ async fn admit<F: Frontend>(
             Some(login) if client.get().is_none() => {
                 Some(frontend.admit_connection(login).map_err(|error| {
                     peer.traffic.set_limit_notice(UNAUTHENTICATED_GOAWAY);
+                    refusals::count(frontend, &error, Some(login), address);
                     errors::status(&error)
                 })?)
             }
@@ -427,8 +430,9 @@ async fn admit<F: Frontend>(
         };
         let is_new = !peer.permit.is_established();
         if !peer.permit.establish() {
-            let message = "Too many clients are connected".to_owned();
-            return Err(errors::status(&RequestError::Overloaded(message)));
+            let error = RequestError::Overloaded("Too many clients are connected".to_owned());
+            refusals::count(frontend, &error, login.as_ref(), address);
+            return Err(errors::status(&error));
         }
         if is_new {
             tokio::spawn(evict_slow_client(
@@ -461,7 +465,14 @@ async fn admit<F: Frontend>(
             unsent,
         });
     }
-    let call = call.map(|body| Body::new(MeteredBody::new(body, share.arriving(), waits)));
+    let frontend = frontend.clone();
+    let call = call.map(|body| {
+        let metered = MeteredBody::new(body, share.arriving(), waits);
+        Body::new(metered.map_err(move |status| {
+            refusals::count_unread(&frontend, &status, address);
+            status
+        }))
+    });
     Ok((call, health_call))
 }
 

@@ -18,6 +18,7 @@ mod login;
 mod packed_rows;
 mod page_limit;
 mod receipt;
+mod refusals;
 mod server;
 mod service;
 mod snapshot;

@@ -4,7 +4,7 @@ use crate::admission::{Caller, Outgoing, Unsent, UnsentResponses};
 use crate::framing::{MessageBody, MessageReader, Outbound, RawBody};
 use crate::proto::quorate_server::Quorate;
 use crate::values::{ValueFormat, decoded_bytes, parts_bytes};
-use crate::{changes, convert, early_refusal, errors, load, login, proto, snapshot};
+use crate::{changes, convert, early_refusal, errors, load, login, proto, refusals, snapshot};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
@@ -63,9 +63,25 @@ fn streaming_response<T: Outbound + Send + 'static, M>(
     response
 }
 
+/// Counts an error, unless the node has done so.
+#[cold]
+fn count_failure(frontend: &impl Frontend, caller: &Caller, failure: &Failure) {
+    if !failure.is_counted {
+        let client = Some(caller.connection.address);
+        refusals::count(frontend, &failure.error, caller.login.as_ref(), client);
+    }
+}
+
 /// Builds the response of a unary call.
-fn unary_response<T>(outcome: Outcome<T>, caller: &Caller) -> Result<Response<T>, Status> {
-    let (answer, held) = outcome.map_err(|failure| errors::status_with_receipt(&failure))?;
+fn unary_response<T>(
+    frontend: &impl Frontend,
+    outcome: Outcome<T>,
+    caller: &Caller,
+) -> Result<Response<T>, Status> {
+    let (answer, held) = outcome.map_err(|failure| {
+        count_failure(frontend, caller, &failure);
+        errors::status_with_receipt(&failure)
+    })?;
     let mut response = Response::new(answer);
     if held.bytes() > 0 {
         let reservations = UnsentResponses::default();
@@ -108,7 +124,7 @@ impl<F: Frontend> Quorate for Service<F> {
         let work = async move {
             let outcome = execute(&frontend, request.into_inner(), &caller, timeout).await;
             let outcome = check_response_memory(outcome, &caller.share, |answer| answer.applied);
-            unary_response(outcome, &caller)
+            unary_response(&frontend, outcome, &caller)
         };
         run_detached(work).await
     }
@@ -130,7 +146,7 @@ impl<F: Frontend> Quorate for Service<F> {
     ) -> Result<Response<proto::PrepareResponse>, Status> {
         let caller = Caller::of(&request)?;
         let outcome = prepare(&self.frontend, request.into_inner(), &caller).await;
-        unary_response(outcome, &caller)
+        unary_response(&self.frontend, outcome, &caller)
     }
 
     async fn execute_batch(
@@ -142,7 +158,7 @@ impl<F: Frontend> Quorate for Service<F> {
         let frontend = self.frontend.clone();
         let work = async move {
             let outcome = batch(&frontend, request.into_inner(), &caller, timeout).await;
-            unary_response(outcome, &caller)
+            unary_response(&frontend, outcome, &caller)
         };
         run_detached(work).await
     }
@@ -156,7 +172,7 @@ impl<F: Frontend> Quorate for Service<F> {
         let frontend = self.frontend.clone();
         let work = async move {
             let outcome = load_rows(&frontend, request.into_inner(), &caller, timeout).await;
-            unary_response(outcome, &caller)
+            unary_response(&frontend, outcome, &caller)
         };
         run_detached(work).await
     }
@@ -406,7 +422,10 @@ async fn prepare<F: Frontend>(
         ..Options::default()
     };
     caller.complete(&mut options, &held);
-    let prepared = frontend.prepare(request.cql, options).await?;
+    let prepared = frontend
+        .prepare(request.cql, options)
+        .await
+        .map_err(Failure::counted)?;
     Ok((convert::prepared(&prepared), held))
 }
 
@@ -445,7 +464,8 @@ async fn load_rows<F: Frontend>(
     let mut held = reserve(caller, &request, 0)?;
     let mut request = load::request(request, timeout)?;
     caller.complete(&mut request.options, &held);
-    let response = load::response(frontend.load_rows(request).await?);
+    let loaded = frontend.load_rows(request).await;
+    let response = load::response(loaded.map_err(Failure::counted)?);
     held.count(RESPONSE_OVERHEAD_BYTES + response.encoded_len());
     Ok((response, held))
 }
@@ -463,10 +483,13 @@ async fn send_pages<F: Frontend>(
         let outcome = execute(&frontend, request.clone(), &caller, None).await;
         let (page, held) = match outcome {
             Ok((page, held)) => (Ok(page), held),
-            Err(failure) => (
-                Err(errors::status_with_receipt(&failure)),
-                Reservation::default(),
-            ),
+            Err(failure) => {
+                count_failure(&frontend, &caller, &failure);
+                (
+                    Err(errors::status_with_receipt(&failure)),
+                    Reservation::default(),
+                )
+            }
         };
         let next = match &page {
             Ok(proto::ExecuteResponse {
@@ -535,8 +558,9 @@ async fn serve_session<F: Frontend>(
                 };
                 if let Some((id, failure)) = refusal {
                     caller.connection.count_request();
-                    Some(session_response(&caller, id, Err(failure)))
+                    Some(session_response(&frontend, &caller, id, Err(failure)))
                 } else {
+                    let is_received = received.is_ok();
                     match received.and_then(|message| message.map(decode_request).transpose()) {
                         Ok(Some(request)) => {
                             caller.connection.count_request();
@@ -544,6 +568,11 @@ async fn serve_session<F: Frontend>(
                         }
                         Ok(None) => open = false,
                         Err(status) => {
+                            // The admission layer counts the messages that it refuses.
+                            if is_received {
+                                let error = RequestError::Protocol(status.message().to_owned());
+                                count_failure(&frontend, &caller, &error.into());
+                            }
                             broken = Some(status);
                             open = false;
                         }
@@ -626,18 +655,20 @@ async fn run_in_session<F: Frontend>(
         Answer::Execute(response) => response.applied,
         _ => None,
     });
-    session_response(caller, request.id, outcome)
+    session_response(frontend, caller, request.id, outcome)
 }
 
 /// Builds the response to one request of a session, with the reservation for its memory.
 #[inline]
 fn session_response(
+    frontend: &impl Frontend,
     caller: &Caller,
     id: u64,
     outcome: Outcome<proto::session_response::Response>,
 ) -> SessionAnswer {
     use proto::session_response::Response as Answer;
     let (response, held) = outcome.unwrap_or_else(|failure| {
+        count_failure(frontend, caller, &failure);
         let error = Answer::Error(errors::detail_with_receipt(&failure));
         (error, Reservation::default())
     });

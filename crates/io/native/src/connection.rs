@@ -19,7 +19,7 @@
 
 use crate::convert;
 use crate::decompression::{Decompressor, PlainFrame};
-use crate::early_refusal::{LastRefusal, Refusal, is_backlogged, memory_error};
+use crate::early_refusal::{LastRefusal, Refusal, is_backlogged, memory_error, prepared_id};
 use crate::executor::Executor;
 use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
@@ -41,7 +41,8 @@ use quorate_net::{
     when_woken,
 };
 use quorate_request::{
-    Frontend, IN_FLIGHT_MAX, LoadShedder, Reservation, ResponseThrottle, SLOW_AFTER, SLOW_BYTES,
+    Backlogged, Frontend, IN_FLIGHT_MAX, LoadShedder, Reservation, ResponseThrottle, SLOW_AFTER,
+    SLOW_BYTES,
 };
 use quorate_types::RequestError;
 use std::collections::{BTreeMap, VecDeque};
@@ -534,14 +535,18 @@ impl<F: Frontend> Connection<F> {
     fn take(&mut self, (header, body, held): PlainFrame) -> Option<Arrival<F>> {
         let version = match self.version_of(&header) {
             Ok(version) => version,
+            // Drivers find a version by trial, so this is not counted as an error.
             Err(error) => {
-                self.refuse_and_close(header.stream, &error);
+                self.answer(header.stream, convert::error(&error));
+                self.phase = Phase::Closing;
                 return None;
             }
         };
         if let Ok(body) = &body
             && is_backlogged(self.pace.share().backlog(), &header, body)
         {
+            let prepared = prepared_id(&header, body);
+            self.caller.count_refusal(&Backlogged.into(), prepared);
             self.refuse_undecoded(header.stream, Refusal::Backlogged);
             return None;
         }
@@ -651,7 +656,10 @@ impl<F: Frontend> Connection<F> {
         }
         let failure = memory_error().into();
         match decode_request(version, &header, body) {
-            Ok(frame) => self.answer(header.stream, ErrorForm::of(&frame).response(&failure)),
+            Ok(frame) => {
+                self.caller.count_refusal(&memory_error(), None);
+                self.answer(header.stream, ErrorForm::of(&frame).response(&failure));
+            }
             Err(violation) => self.refuse(header.stream, &violation.into()),
         }
     }
@@ -769,6 +777,7 @@ impl<F: Frontend> Connection<F> {
     }
 
     fn refuse(&mut self, stream: i16, error: &RequestError) {
+        self.caller.count_refusal(error, None);
         self.answer(stream, convert::error(error));
     }
 

@@ -68,6 +68,14 @@ pub(crate) fn is_backlogged(backlog: &Backlog, header: &Header, body: &[u8]) -> 
     }
 }
 
+/// Returns the id of the prepared statement that a frame executes, if the frame has no custom payload.
+pub(crate) fn prepared_id<'a>(header: &Header, body: &'a [u8]) -> Option<&'a StatementId> {
+    if header.has_custom_payload() || header.opcode != Opcode::Execute as u8 {
+        return None;
+    }
+    body.get(2..)?.first_chunk()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -103,6 +111,9 @@ mod tests {
             ] {
                 assert_eq!(is_refused(0, opcode), opcode == refused);
                 assert!(!is_refused(0x04, opcode), "with a custom payload");
+                let header = Header::decode(&[4, 0, 0, 1, opcode as u8, 0, 0, 0, 18]);
+                let id = (opcode == Opcode::Execute).then_some(&ID);
+                assert_eq!(prepared_id(&header, &body), id);
             }
         }
     }

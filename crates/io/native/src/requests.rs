@@ -17,7 +17,8 @@ use quorate_frame::{
 };
 use quorate_query::ResultSet;
 use quorate_request::{
-    Execute, Failure, Frontend, Operation, Options, Outcome, Reservation, Share, Statement,
+    Execute, Failure, Frontend, Operation, Options, Outcome, Refusal, Reservation, Share,
+    Statement, StatementId,
 };
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use std::collections::BTreeMap;
@@ -79,6 +80,19 @@ pub(crate) struct Caller<F> {
     pub(crate) share: Share,
 }
 
+impl<F: Frontend> Caller<F> {
+    /// Counts an error that the executor has not seen.
+    #[cold]
+    pub(crate) fn count_refusal(&self, error: &RequestError, prepared: Option<&StatementId>) {
+        self.frontend.count_refusal(Refusal {
+            error,
+            login: self.session.login().as_ref(),
+            client: Some(self.session.address.ip()),
+            prepared,
+        });
+    }
+}
+
 /// A request that has been received, but not decoded.
 pub(crate) struct Arrival<F> {
     pub(crate) caller: Arc<Caller<F>>,
@@ -137,6 +151,7 @@ impl<F: Frontend> Arrival<F> {
             }
             Err(violation) => {
                 let error = RequestError::from(violation.clone());
+                self.caller.count_refusal(&error, None);
                 Answer::plain(stream, convert::error(&error))
             }
         };
@@ -174,7 +189,7 @@ impl<F: Frontend> RequestContext<'_, F> {
         if !frame.custom_payload.is_empty()
             && let Err(error) = self.read_payload(&frame.custom_payload)
         {
-            return Answer::of_failure(stream, form, &Failure::from(error));
+            return self.failed(stream, form, &Failure::from(error));
         }
         let (statement, known_metadata, parameters) = match &mut frame.request {
             Request::Query { text, parameters } => {
@@ -191,17 +206,26 @@ impl<F: Frontend> RequestContext<'_, F> {
             other => {
                 let request = replace(other, Request::Options);
                 let answer = Box::pin(self.execute_other(stream, request)).await;
-                return answer.unwrap_or_else(|failure| Answer::of_failure(stream, form, &failure));
+                return answer.unwrap_or_else(|failure| self.failed(stream, form, &failure));
             }
         };
         let request = match self.execute_of(statement, parameters) {
             Ok(request) => request,
-            Err(error) => return Answer::of_failure(stream, form, &Failure::from(error)),
+            Err(error) => return self.failed(stream, form, &Failure::from(error)),
         };
         match self.caller.frontend.execute_reported(request).await {
             Ok(response) => self.result(stream, response, parameters.skip_metadata, known_metadata),
-            Err(failure) => Answer::of_failure(stream, form, &failure),
+            Err(failure) => self.failed(stream, form, &failure),
         }
+    }
+
+    /// Returns the response to a failed request, and counts its error if the node has not.
+    #[cold]
+    fn failed(&self, stream: i16, form: ErrorForm, failure: &Failure) -> Answer {
+        if !failure.is_counted {
+            self.caller.count_refusal(&failure.error, None);
+        }
+        Answer::of_failure(stream, form, failure)
     }
 
     fn read_payload(&mut self, entries: &BTreeMap<String, Bytes>) -> Result<(), RequestError> {
@@ -223,7 +247,12 @@ impl<F: Frontend> RequestContext<'_, F> {
                     client: Some(self.caller.session.address.ip()),
                     ..Options::default()
                 };
-                let prepared = self.caller.frontend.prepare(text, options).await?;
+                let prepared = self
+                    .caller
+                    .frontend
+                    .prepare(text, options)
+                    .await
+                    .map_err(Failure::counted)?;
                 let response = Response::Prepared(prepared_of(&prepared, self.version));
                 let mut frame = ResponseFrame::new(stream, response);
                 frame.tracing_id = prepared.tracing_id;

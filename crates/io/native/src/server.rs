@@ -11,7 +11,7 @@ use quorate_net::{
     ConnectionLimiter, ConnectionPermit, Cores, HandshakeError, Identity, LOGIN_TIMEOUT, part,
     refuse_calls,
 };
-use quorate_request::{Frontend, Memory, Reservation, SslView};
+use quorate_request::{Frontend, Memory, Refusal, Reservation, SslView};
 use quorate_types::RequestError;
 use std::future::Future;
 use std::net::SocketAddr;
@@ -170,6 +170,12 @@ async fn serve_encrypted<F: Frontend>(
     };
     if !matches!(error, HandshakeError::Gone) {
         permit.log_rejection(&error);
+        shared.frontend.count_refusal(Refusal {
+            error: &RequestError::Protocol(error.to_string()),
+            login: None,
+            client: Some(peer.ip()),
+            prepared: None,
+        });
     }
     if let HandshakeError::Plaintext(socket) = error {
         refuse_plaintext(socket).await;

@@ -20,7 +20,7 @@ const OMISSIONS_BYTES_MAX: usize = 1 << 20;
 const TAR_END: [u8; 1024] = [0; 1024];
 
 /// The sections, in the order in which they get space. Clients are left out because they choose their own descriptions.
-const SECTIONS: [Section; 20] = [
+const SECTIONS: [Section; 21] = [
     Section::Findings,
     Section::Events,
     Section::Cluster,
@@ -30,6 +30,7 @@ const SECTIONS: [Section; 20] = [
     Section::Schema,
     Section::Tables,
     Section::Tasks,
+    Section::Errors,
     Section::SlowQueries,
     Section::RunningQueries,
     Section::Locks,

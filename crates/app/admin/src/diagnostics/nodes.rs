@@ -39,7 +39,13 @@ pub(super) fn list(report: &Report, limit: usize) -> String {
             node.address.clone(),
             state(node),
             cell(|stats| number(stats.recent.per_second(stats.recent.requests))),
-            cell(|stats| number(stats.recent.per_second(stats.recent.errors))),
+            cell(|stats| {
+                number(
+                    stats
+                        .recent
+                        .per_second(stats.recent.errors + stats.recent.refusals),
+                )
+            }),
             cell(|stats| p99(&stats.recent.reads)),
             cell(|stats| p99(&stats.recent.writes)),
             cell(|stats| p99(&stats.recent.log_syncs)),

@@ -27,6 +27,7 @@ pub(crate) struct RequestLatencies {
 pub(crate) struct Totals {
     pub(crate) requests: u64,
     pub(crate) errors: u64,
+    pub(crate) refusals: u64,
     pub(crate) latencies: RequestLatencies,
     pub(crate) hints_lost: u64,
     /// By reason.
@@ -44,6 +45,7 @@ impl Metrics {
                     .iter()
                     .filter_map(|error| outcomes.get(*error as usize))
                     .sum::<u64>();
+                totals.refusals += outcomes.get(Outcome::Refused as usize).unwrap_or(&0);
             }
         }
         let durations = |operation: Operation| {

@@ -177,6 +177,7 @@ impl<W: World> LocalReporter<W> {
                 Section::HotPartitions => report.hot_partitions = self.hot_partitions(query),
                 Section::LargePartitions => report.large_partitions = self.large_partitions(query),
                 Section::Statements => report.statements = monitor.statements(),
+                Section::Errors => report.errors = monitor.errors(&report.node),
                 Section::SlowQueries => report.slow_queries = monitor.slow_queries(),
                 Section::RunningQueries => report.running_queries = monitor.running_queries(),
                 Section::Locks => report.locks = locks::held_partitions(self, query),

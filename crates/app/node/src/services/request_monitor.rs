@@ -1,15 +1,18 @@
-//! Keeps the slow-query log, statement statistics, hot partitions and running queries of this coordinator.
+//! Keeps the slow-query log, statement statistics, error counts, hot partitions and running queries of this coordinator.
 //!
-//! The executor feeds it (`statements/requests/report/observe.rs`), and reports read it. Only slow and sampled requests take
-//! its locks.
+//! The executor feeds it (`statements/requests/report/observe.rs`), and reports read it. Only slow, sampled and failed requests
+//! take its locks.
 
+mod errors;
 mod slots;
 
+pub(crate) use errors::{FailedRequest, FailedStatement};
 pub(crate) use slots::SlotGuard;
 
 use crate::World;
 use crate::context::NodeContext;
 use crate::services::prepared::{CachedStatement, PreparedStatements};
+use errors::ErrorShards;
 use quorate_cluster::{Setting, TableSchema};
 use quorate_diagnostics::requests::{
     HotKey, HotPartitions, PartitionSample, RequestSampler, RunningQuery, SlowQuery, SlowQueryLog,
@@ -38,6 +41,7 @@ pub(crate) struct RequestMonitor<W: World> {
     slots: Slots,
     sampler: RequestSampler,
     statements: Mutex<Statements>,
+    errors: ErrorShards,
     hot_partitions: Mutex<HotPartitions>,
     slow_queries: Mutex<SlowQueryLog>,
     kept: RateLimit<KEPT_PER_SECOND>,
@@ -55,6 +59,7 @@ impl<W: World> RequestMonitor<W> {
             slots: Slots::new(),
             sampler: RequestSampler::default(),
             statements: Mutex::default(),
+            errors: ErrorShards::default(),
             hot_partitions: Mutex::default(),
             slow_queries: Mutex::default(),
             kept: RateLimit::default(),

@@ -57,7 +57,7 @@ use crate::services::feed::log_table::{self, LogTables, is_log_table};
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
 use crate::services::prepared::{CachedStatement, PreparedStatements};
-use crate::services::request_monitor::RequestMonitor;
+use crate::services::request_monitor::{FailedRequest, FailedStatement, RequestMonitor};
 use crate::services::transactions::TransactionService;
 use crate::services::views::ViewService;
 use crate::statements::access::AccessControl;
@@ -82,7 +82,7 @@ use quorate_gossip::ApplicationState;
 use quorate_query::{Account, BoundValue, Plan, RowPlan, TimestampLimits, prepare_load};
 use quorate_request::{
     Batch, Connected, Execute, Failure, Load, Loaded, Login, Options, Outcome, PreparedStatement,
-    Reservation, Response, ResultColumns, RoleConnection, Statement, check_marker_digest,
+    Refusal, Reservation, Response, ResultColumns, RoleConnection, Statement, check_marker_digest,
 };
 use quorate_types::{
     ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, WriteTimestamp,
@@ -536,15 +536,15 @@ impl<W: World> Executor<W> {
 
     pub(crate) fn prepare(
         &self,
-        text: String,
-        options: Options,
+        mut text: String,
+        mut options: Options,
     ) -> Result<PreparedStatement, RequestError> {
         let context = &self.context;
         let level = options
             .consistency
             .unwrap_or(context.config.default_consistency);
         let started = context.now();
-        let answer = self.planner.prepare_planned(text, options);
+        let answer = self.planner.prepare_planned(&mut text, &mut options);
         let answered = Answered {
             table: None,
             operation: Operation::Prepare,
@@ -552,13 +552,33 @@ impl<W: World> Executor<W> {
             took: context.now().since(started),
         };
         context.metrics.answered(answered, answer.as_ref().err());
+        if let Err(error) = &answer {
+            let request = FailedRequest::new(error, FailedStatement::Text(&text), &options);
+            self.reporter.monitor().record_error(&request);
+        }
         answer
+    }
+
+    pub(crate) fn count_refusal(&self, refusal: Refusal<'_>) {
+        let level = self.context.config.default_consistency;
+        self.context.metrics.refused(level, refusal.error);
+        self.reporter.monitor().record_error(&FailedRequest {
+            error: refusal.error,
+            explanation: None,
+            statement: refusal
+                .prepared
+                .map_or(FailedStatement::Unknown, FailedStatement::Prepared),
+            is_batch: false,
+            keyspace: None,
+            login: refusal.login,
+            client: refusal.client,
+        });
     }
 
     pub(crate) async fn batch_reported(&self, mut batch: Batch) -> Result<Response, Failure> {
         let mut summary = self.reporter.summarize(&batch.options, true);
         let mut answer = self.run_batch(&mut batch, &mut summary).await;
-        let (options, subject) = (&batch.options, Subject::Batch(batch.statements.len()));
+        let (options, subject) = (&batch.options, Subject::Batch(&batch.statements));
         if let Ok(response) = &mut answer {
             self.reporter
                 .succeeded(&mut summary, options, subject, response);
@@ -574,6 +594,12 @@ impl<W: World> Executor<W> {
             &load.options,
             answer.as_ref().and(Ok(&Outcome::Void)),
         );
+        if let Err(error) = &answer {
+            let explanation = summary.recorder.take().explanation;
+            let explanation = explanation.as_deref();
+            self.reporter
+                .count_error(&summary, &load.options, None, error, explanation);
+        }
         answer
     }
 

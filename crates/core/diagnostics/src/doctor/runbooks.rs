@@ -16,7 +16,9 @@ pub(super) fn path(check: &str) -> Option<String> {
         "clock_skew" => "wrong-clock",
         "slow_disk" | "cpu_starved" | "hot_partition" | "large_partition" | "filtering_scan"
         | "tombstone_scan" => "slow-queries",
-        "failing_requests" | "low_memory" | "audit_failing" => "failing-requests",
+        "failing_requests" | "failing_statement" | "low_memory" | "audit_failing" => {
+            "failing-requests"
+        }
         "open_files" | "certificate" | "revocation_list" => "cannot-connect",
         "lock_stuck" => "stuck-lock",
         "feed_stalled" | "feed_backlog" | "feed_outbox_full" | "feed_consumer_lagging" => {

@@ -41,6 +41,10 @@ fn healthy() -> Value {
             "consumer_lag_secs": 750, "consumer_node": "a",
         }],
         "statements": [{"filtering": true, "calls": {"count": 10}, "rows_scanned": 50_000}],
+        "errors": [{
+            "kind": "InvalidRequest", "keyspace": "shop", "table": "orders", "statement": "INSERT", "role": "app",
+            "ongoing": 60, "ongoing_secs": 60, "per_second": 1.0,
+        }],
         "settings": [{"name": "tombstone_warn_threshold", "value": "1000"}],
         "tasks": [{"kind": "movement", "state": "running", "stalled_secs": 60}],
     })
@@ -91,6 +95,12 @@ revocation_list    /nodes/0/stats/process/certificates=[{"expires_millis":400000
 unencrypted_node   /nodes/0/stats/process/encryption="on" /nodes/1/stats/process/encryption="on"
 unencrypted_node   /nodes/0/stats/process/encryption="pending" /nodes/1/stats=null /nodes/2/stats=null /hot_partitions=[]
 failing_requests   /nodes/0/stats/last_minute/errors=700
+failing_statement  /errors/0/per_second=31
+failing_statement  /errors/0/unplanned=true
+failing_statement  /errors/0/unplanned=true /errors/0/table="" /errors/0/kind="AuthenticationFailed"
+failing_statement  /statements/0/statement="INSERT" /statements/0/keyspace="shop" /statements/0/table="orders" /statements/0/errors=5
+failing_statement  /errors/0/per_second=900 /errors/0/kind="Unprepared"
+failing_statement  /errors=[{"table":"a","ongoing":10,"ongoing_secs":20,"per_second":20},{"table":"b","ongoing":10,"per_second":20}]
 data_lost          /nodes/1/stats/tables_with_losses=1
 hints_expired      /nodes/0/stats/hints_lost_secs_ago=5
 archive_lagging    /nodes/0/stats/archive_lag_secs=400
@@ -137,6 +147,12 @@ current_list       /nodes/0/stats/process/certificates=[{"expires_millis":400000
 all_encrypted      /nodes/0/stats/process/encryption="on" /nodes/1/stats/process/encryption="on" /nodes/2/stats=null
 backpressure       /nodes/0/stats/process/low_memory_secs=2
 few_errors         /nodes/0/stats/last_minute={"requests":5,"errors":2}
+burst_of_errors    /errors/0/per_second=900 /errors/0/ongoing_secs=9
+ended_errors       /errors/0/unplanned=true /errors/0/ongoing=0
+typing_mistakes    /errors/0/unplanned=true /errors/0/ongoing=19
+driver_probes      /errors/0/unplanned=true /errors/0/keyspace="system"
+prepared_again     /errors/0/unplanned=true /errors/0/per_second=100 /errors/0/kind="Unprepared"
+rare_bad_literal   /errors/0/unplanned=true /statements/0/statement="INSERT" /statements/0/keyspace="shop" /statements/0/table="orders" /statements/0/errors=1
 one_replica        /cluster/keyspaces/0/quorum={"spare_nodes":0,"spare_nodes_when_healthy":0}
 one_rack           /cluster/keyspaces/0/datacenters/0/racks=1
 five_replicas      /cluster/keyspaces/0/datacenters/0/replication_factor=5
@@ -192,6 +208,22 @@ fn findings_are_bounded_and_the_critical_ones_come_first() {
     assert_eq!(findings.len(), 12);
     assert_eq!(findings[0].check, "quorum_lost");
     assert_eq!(findings[11].message, "The check node_down found 90 more.");
+}
+
+#[test]
+fn application_that_fails_completely_is_critical_on_a_busy_cluster() {
+    let findings = examine_with(
+        r#"/errors/0/unplanned=true /errors/0/client="10.0.0.9" /errors/0/cause="Undefined\n""#,
+    );
+    assert_eq!(findings[0].severity, Severity::Critical);
+    assert_eq!(findings[0].subject, "shop.orders");
+    assert_eq!(
+        findings[0].message,
+        "60 requests have failed in 60 s, most calls of one statement. \
+         Role app at 10.0.0.9 gets InvalidRequest for INSERT. Cause: Undefined\\n."
+    );
+    let logins = examine_with(r#"/errors/0/per_second=9000 /errors/0/table="""#);
+    assert_eq!(logins[0].severity, Severity::Warning);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::events;
 use crate::history::MILLISECONDS;
-use crate::requests::{HotPartition, StatementStats};
+use crate::requests::{ErrorStats, HotPartition, StatementStats};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
@@ -32,6 +32,7 @@ impl Report {
         self.hot_partitions.extend(other.hot_partitions);
         self.large_partitions.extend(other.large_partitions);
         self.statements.extend(other.statements);
+        self.errors.extend(other.errors);
         self.slow_queries.extend(other.slow_queries);
         self.running_queries.extend(other.running_queries);
         self.locks.extend(other.locks);
@@ -104,6 +105,7 @@ impl Report {
             },
             StatementStats::merge,
         );
+        ErrorStats::consolidate(&mut self.errors);
         combine(
             &mut self.differing_settings,
             |a, b| a.name.cmp(&b.name),
@@ -184,6 +186,8 @@ impl Report {
         // Statements that have only waited must not displace the one that they waited for.
         self.statements
             .sort_by_key(|one| Reverse(one.work_micros()));
+        self.errors
+            .sort_by_key(|stats| (Reverse(stats.ongoing), stats.last_secs_ago));
         self.slow_queries
             .sort_by_key(|one| Reverse(one.started_millis));
         self.running_queries
@@ -200,6 +204,7 @@ impl Report {
                 cut(&mut self.large_partitions, limit),
             ),
             (Section::Statements, cut(&mut self.statements, limit)),
+            (Section::Errors, cut(&mut self.errors, limit)),
             (Section::SlowQueries, cut(&mut self.slow_queries, limit)),
             (
                 Section::RunningQueries,

@@ -243,6 +243,8 @@ pub struct Activity {
     pub requests: u64,
     /// Those that timed out, failed, or were refused as unavailable or overloaded.
     pub errors: u64,
+    /// Those that were refused as wrong: invalid, unauthorized or unprepared requests, and failed logins.
+    pub refusals: u64,
     /// The coordinated reads.
     pub reads: Latency,
     /// The coordinated writes, including LWTs.

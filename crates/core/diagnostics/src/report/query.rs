@@ -39,6 +39,7 @@ sections! {
     HotPartitions "hot_partitions"
     LargePartitions "large_partitions"
     Statements "statements"
+    Errors "errors"
     SlowQueries "slow_queries"
     RunningQueries "running_queries"
     Clients "clients"

@@ -19,6 +19,8 @@ pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The level of the first build that has events, locks, the history of tables, and copies of its peers' history.
 const NEW_SECTIONS: Level = Level(5);
+/// The level of the first build that counts errors.
+const ERRORS_SECTION: Level = Level(6);
 
 /// The reply of one node.
 pub(super) struct NodeReply {
@@ -72,12 +74,16 @@ impl<W: World> ReportService<W> {
 
     /// Returns whether a node's build has reached [`NEW_SECTIONS`].
     pub(super) fn has_new_sections(&self, host: HostId) -> bool {
+        self.has_build_level(host, NEW_SECTIONS)
+    }
+
+    fn has_build_level(&self, host: HostId, level: Level) -> bool {
         let metadata = self.context.peek();
         let build = metadata
             .nodes
             .get(&host)
             .map(|node| Level::of_build(&node.build));
-        host == self.context.me() || metadata.level >= NEW_SECTIONS || build >= Some(NEW_SECTIONS)
+        host == self.context.me() || metadata.level >= level || build >= Some(level)
     }
 
     /// Collects the one section of a query from `hosts`.
@@ -98,6 +104,10 @@ impl<W: World> ReportService<W> {
                 (hosts, outdated) = hosts
                     .into_iter()
                     .partition(|host| self.has_new_sections(*host));
+            }
+            // Listing an older node as missing would make the health checks report it as silent.
+            Some(Section::Errors) => {
+                hosts.retain(|host| self.has_build_level(*host, ERRORS_SECTION));
             }
             // A feed can exist only when no node runs a release that lacks this section.
             Some(Section::Feeds) if self.context.peek().feeds.by_table.is_empty() => hosts.clear(),

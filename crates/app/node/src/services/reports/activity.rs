@@ -38,6 +38,7 @@ impl CounterSnapshot {
             secs,
             requests: count(|one| one.totals.requests),
             errors: count(|one| one.totals.errors),
+            refusals: count(|one| one.totals.refusals),
             reads: latency(|one| &one.totals.latencies.reads),
             writes: latency(|one| &one.totals.latencies.writes),
             replica_reads: latency(|one| &one.sample.reads),

@@ -47,25 +47,26 @@ impl<W: World> StatementPlanner<W> {
         })
     }
 
+    /// Prepares a statement. Its text and keyspace are taken only once it is valid, so that an error can name them.
     pub(super) fn prepare_planned(
         &self,
-        text: String,
-        options: Options,
+        text: &mut String,
+        options: &mut Options,
     ) -> Result<PreparedStatement, RequestError> {
         let share = options.share.as_ref();
         let _guard = self.admission.admit(share)?;
-        let _planned = hold_plan(share, &text)?;
+        let _planned = hold_plan(share, text)?;
         let started = self.context.now();
         let metadata = self.context.current_metadata();
         let open = || self.planning_account(share, started);
         let prepared = prepare_within(
-            &text,
+            text,
             &metadata,
             options.keyspace.as_deref(),
             &Budget::new(&open),
         )?;
         self.access
-            .authorize_prepare(&metadata, &options, &text, &prepared)?;
+            .authorize_prepare(&metadata, options, text, &prepared)?;
         let schema_epoch = metadata.schema_epoch;
         let before = self.prepared.get(&prepared.id);
         let cached = CachedStatement {
@@ -74,8 +75,8 @@ impl<W: World> StatementPlanner<W> {
             is_outdated: false,
             is_kept: true,
             prepared,
-            text,
-            keyspace: options.keyspace,
+            text: std::mem::take(text),
+            keyspace: options.keyspace.take(),
             schema_epoch,
         };
         let cached = self.prepared.insert(cached)?;
@@ -85,7 +86,7 @@ impl<W: World> StatementPlanner<W> {
             let traced = TracedRequest {
                 request: "Preparing CQL3 query",
                 parameters: BTreeMap::from([("query".to_owned(), query)]),
-                login: options.login,
+                login: options.login.clone(),
                 client: options.client,
                 duration: self.context.now().since(started),
             };
@@ -119,7 +120,7 @@ impl<W: World> StatementPlanner<W> {
         )
     }
 
-    /// Returns the plan of a statement, and takes its text.
+    /// Returns the plan of a statement, and takes its text unless that is invalid.
     pub(super) fn plan_of(
         &self,
         statement: &mut Statement,
@@ -139,8 +140,15 @@ impl<W: World> StatementPlanner<W> {
                 .recorder
                 .end_step("plan", self.context.now().since(request.started));
         }
+        let prepared = match prepared {
+            Ok(prepared) => prepared,
+            Err(error) => {
+                *statement = Statement::Text(text);
+                return Err(error);
+            }
+        };
         Ok(Arc::new(CachedStatement {
-            prepared: prepared?,
+            prepared,
             text,
             schema_epoch: request.metadata.schema_epoch,
             keyspace: request.options.keyspace.clone(),

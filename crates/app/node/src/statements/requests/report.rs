@@ -9,14 +9,16 @@ use crate::context::NodeContext;
 use crate::coordinator::recorder::{Effect, Recorder};
 use crate::metrics::{Answered, Operation};
 use crate::services::prepared::CachedStatement;
-use crate::services::request_monitor::{RequestMonitor, SlotGuard, redacted_text};
+use crate::services::request_monitor::{
+    FailedRequest, FailedStatement, RequestMonitor, SlotGuard, redacted_text,
+};
 use crate::statements::access::shown_text;
 use crate::statements::audit::RequestAudit;
 use crate::statements::spans;
 use crate::statements::traces::{TracedRequest, Tracer};
 use quorate_cluster::Setting;
 use quorate_coordinator::{Guarantees, Receipt, RequestOutcome};
-use quorate_query::Plan;
+use quorate_query::{BoundValue, Plan};
 use quorate_request::{Failure, Options, Outcome, Response, Statement};
 use quorate_types::{ConsistencyLevel, Epoch, Monotonic, ProtocolBug, RequestError, TableId};
 use std::collections::BTreeMap;
@@ -57,12 +59,20 @@ struct Report {
     has_spans: bool,
 }
 
-/// The content of a request, for its trace.
+/// The content of a request, for its trace and its error.
 #[derive(Clone, Copy)]
 pub(super) enum Subject<'a> {
     Statement(&'a Statement),
-    /// A batch with this number of statements.
-    Batch(usize),
+    Batch(&'a [(Statement, Vec<BoundValue>)]),
+}
+
+impl<'a> Subject<'a> {
+    fn first_statement(self) -> Option<&'a Statement> {
+        match self {
+            Self::Statement(statement) => Some(statement),
+            Self::Batch(statements) => statements.first().map(|(statement, _)| statement),
+        }
+    }
 }
 
 impl RequestSummary<'_> {
@@ -123,7 +133,6 @@ impl<W: World> RequestReporter<W> {
         })
     }
 
-    #[cfg(test)]
     pub(super) fn monitor(&self) -> &Arc<RequestMonitor<W>> {
         &self.monitor
     }
@@ -253,6 +262,9 @@ impl<W: World> RequestReporter<W> {
         self.finish(summary, options, Err(&error));
         let recording = summary.recorder.take();
         let outcome = self.outcome(summary, options, &error);
+        let explanation = recording.explanation;
+        let statement = subject.first_statement();
+        self.count_error(summary, options, statement, &error, explanation.as_deref());
         let failure = Failure {
             outcome: Some(outcome),
             // Programs compare the messages of invalid statements with Cassandra's, which has no keys.
@@ -261,8 +273,8 @@ impl<W: World> RequestReporter<W> {
                     || !error.blames_request()
                     || options.operation.is_some()
                     || summary.has_own_messages()),
-            explanation: recording.explanation,
-            ..error.into()
+            explanation,
+            ..Failure::counted(error)
         };
         let Some(report) = summary.report else {
             return failure;
@@ -294,6 +306,27 @@ impl<W: World> RequestReporter<W> {
             tracing_id,
             ..failure
         }
+    }
+
+    /// Adds a failed request to the error counts. `statement` is used if the request has no plan.
+    #[cold]
+    pub(super) fn count_error(
+        &self,
+        summary: &RequestSummary<'_>,
+        options: &Options,
+        statement: Option<&Statement>,
+        error: &RequestError,
+        explanation: Option<&str>,
+    ) {
+        let statement = match summary.statement.as_deref() {
+            Some(cached) => FailedStatement::Planned(cached),
+            None => statement.map_or(FailedStatement::Unknown, FailedStatement::from),
+        };
+        self.monitor.record_error(&FailedRequest {
+            explanation,
+            is_batch: summary.is_batch,
+            ..FailedRequest::new(error, statement, options)
+        });
     }
 
     /// Decides what effect a request that returned `error` has had (**OC1**).
@@ -358,9 +391,9 @@ impl<W: World> RequestReporter<W> {
             Subject::Statement(Statement::Prepared(_)) => {
                 ("Execute CQL3 prepared query", text.to_owned())
             }
-            Subject::Batch(count) => (
+            Subject::Batch(statements) => (
                 "Execute batch of CQL3 queries",
-                format!("a batch of {count} statements"),
+                format!("a batch of {} statements", statements.len()),
             ),
         };
         let mut parameters = BTreeMap::from([

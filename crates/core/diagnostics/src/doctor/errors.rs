@@ -1,0 +1,188 @@
+//! The check for sustained errors. It starts from the errors that clients receive, so it needs no model of their cause.
+
+use super::text::{period, shortened};
+use super::{ERROR_SHARE, Findings, measured};
+use crate::Report;
+use crate::logs::escape;
+use crate::requests::ErrorStats;
+use std::collections::BTreeMap;
+
+/// Errors are sustained from this number and this duration.
+const ERRORS_MIN: u64 = 20;
+const SECS_MIN: u64 = 10;
+/// The share of its calls from which a statement is reported, however rare it is among all requests.
+const STATEMENT_SHARE: f64 = 0.5;
+/// The share of all requests from which errors on a table are critical.
+const CRITICAL_SHARE: f64 = 0.5;
+/// The errors that drivers handle by themselves after each restart, and the share from which they are reported.
+const RETRIED_KINDS: [&str; 2] = ["Unprepared", "IsBootstrappingErrorMessage"];
+const RETRIED_SHARE: f64 = 0.25;
+/// Drivers detect the kind of server by reading tables of these keyspaces that may not exist.
+const PROBED_KEYSPACES: [&str; 3] = ["system", "system_schema", "system_virtual_schema"];
+
+/// The errors that one finding covers.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Scope<'a> {
+    Table(&'a str, &'a str),
+    /// The errors of one kind that do not concern a table.
+    Kind(&'a str),
+    /// The errors that are spread too thinly for any other scope.
+    Rest,
+}
+
+pub(super) fn check(report: &Report, findings: &mut Findings) {
+    let mut groups = BTreeMap::<Scope<'_>, Vec<&ErrorStats>>::new();
+    for stats in &report.errors {
+        let is_probe =
+            stats.kind == "InvalidRequest" && PROBED_KEYSPACES.contains(&stats.keyspace.as_str());
+        if stats.ongoing == 0 || is_probe {
+            continue;
+        }
+        let scope = if stats.table.is_empty() || is_retried(stats) {
+            Scope::Kind(&stats.kind)
+        } else {
+            Scope::Table(&stats.keyspace, &stats.table)
+        };
+        groups.entry(scope).or_default().push(stats);
+    }
+    let mut rest = Vec::new();
+    for (scope, group) in groups {
+        if !report_group(report, &scope, &group, findings) {
+            rest.extend(group.into_iter().filter(|stats| !is_retried(stats)));
+        }
+    }
+    report_group(report, &Scope::Rest, &rest, findings);
+}
+
+fn is_retried(stats: &ErrorStats) -> bool {
+    RETRIED_KINDS.contains(&stats.kind.as_str())
+}
+
+/// Adds a finding if the errors are sustained and frequent, and returns whether it did.
+fn report_group(
+    report: &Report,
+    scope: &Scope<'_>,
+    group: &[&ErrorStats],
+    findings: &mut Findings,
+) -> bool {
+    let count: u64 = group.iter().map(|stats| stats.ongoing).sum();
+    let secs = group.iter().map(|stats| stats.ongoing_secs).max();
+    let secs = secs.unwrap_or(0);
+    if count < ERRORS_MIN || secs < SECS_MIN {
+        return false;
+    }
+    let share = share_of_requests(report, group);
+    let broken = group
+        .iter()
+        .filter(|stats| is_broken_statement(report, stats))
+        .max_by_key(|stats| stats.ongoing);
+    let commonest = group.iter().max_by_key(|stats| stats.ongoing);
+    let share_min = if group.iter().all(|stats| is_retried(stats)) {
+        RETRIED_SHARE
+    } else {
+        ERROR_SHARE
+    };
+    let example = if share > share_min { commonest } else { broken };
+    let Some(example) = example else {
+        return false;
+    };
+    let amount = if share > ERROR_SHARE {
+        format!("about {:.0}% of all requests", 100.0 * share)
+    } else {
+        "most calls of one statement".to_owned()
+    };
+    let message = format!(
+        "{count} requests have failed in {}, {amount}. {}",
+        period(secs),
+        describe(example)
+    );
+    let message = escape(&message).into_owned();
+    let subject = match scope {
+        Scope::Table(keyspace, table) => escape(&format!("{keyspace}.{table}")).into_owned(),
+        Scope::Kind(_) | Scope::Rest => "cluster".to_owned(),
+    };
+    // Anyone who can reach a port can fail to log in, which must not make the cluster critical.
+    let is_critical =
+        matches!(scope, Scope::Table(..)) && (broken.is_some() || share >= CRITICAL_SHARE);
+    let fault = if is_critical {
+        findings.critical("failing_statement", &subject, message)
+    } else {
+        findings.warning("failing_statement", &subject, message)
+    };
+    let (advice, command) = remedy(example);
+    fault.fix(advice, command);
+    true
+}
+
+fn share_of_requests(report: &Report, group: &[&ErrorStats]) -> f64 {
+    let errors: f64 = group.iter().map(|stats| stats.per_second).sum();
+    let requests: f64 = measured(report)
+        .map(|(_, stats)| stats.last_minute.per_second(stats.last_minute.requests))
+        .sum();
+    // The errors' rate can cover a shorter period, and so exceed that of the requests.
+    crate::ratio(errors, requests).min(1.0)
+}
+
+/// Returns whether most calls of a statement have failed for some time. An application can fail completely while others
+/// send nearly all requests.
+fn is_broken_statement(report: &Report, errors: &ErrorStats) -> bool {
+    if errors.ongoing < ERRORS_MIN || errors.ongoing_secs < SECS_MIN || is_retried(errors) {
+        return false;
+    }
+    let statistics = report.statements.iter().find(|stats| {
+        stats.statement == errors.statement
+            && stats.keyspace == errors.keyspace
+            && stats.table == errors.table
+    });
+    statistics.map_or(errors.unplanned, |stats| {
+        stats.errors > 0 && stats.errors as f64 >= stats.calls.count as f64 * STATEMENT_SHARE
+    })
+}
+
+/// Returns sentences on who gets which error for which statement, and why.
+fn describe(stats: &ErrorStats) -> String {
+    let sender = match (&stats.role, &stats.client) {
+        (Some(role), Some(client)) => format!("Role {} at {client}", shortened(role)),
+        (Some(role), None) => format!("Role {}", shortened(role)),
+        (None, Some(client)) => format!("The client at {client}"),
+        (None, None) => "A client".to_owned(),
+    };
+    let cause = match stats.cause.trim_end_matches('.') {
+        "" => String::new(),
+        cause => format!(" Cause: {cause}."),
+    };
+    format!(
+        "{sender} gets {} for {}.{cause}",
+        stats.kind,
+        shortened(&stats.statement)
+    )
+}
+
+fn remedy(stats: &ErrorStats) -> (&'static str, &'static str) {
+    match stats.kind.as_str() {
+        "Unauthorized" => (
+            "Grant the permission, or correct the application's role. To see recent changes:",
+            "quorate admin events",
+        ),
+        "AuthenticationFailed" | "ProtocolException" => (
+            "Correct the client's credentials, certificate or port. To see recent changes:",
+            "quorate admin events",
+        ),
+        "InvalidRequest"
+        | "SyntaxException"
+        | "ConfigurationException"
+        | "AlreadyExists"
+        | "FunctionFailure" => (
+            "Correct the application or the schema; the client's error has the details. To see recent changes:",
+            "quorate admin events",
+        ),
+        "Unavailable" | "IsBootstrappingErrorMessage" => (
+            "Start the nodes that are down or drained, or check the consistency level. To list the nodes:",
+            "quorate admin status",
+        ),
+        _ => (
+            "Fix any other fault first. If there is none, reduce the load. To watch the statement:",
+            "quorate admin top statements --once",
+        ),
+    }
+}

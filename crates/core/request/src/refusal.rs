@@ -1,0 +1,19 @@
+//! The errors that a protocol server returns by itself, without the executor.
+
+use crate::StatementId;
+use quorate_cluster::Login;
+use quorate_types::RequestError;
+use std::net::IpAddr;
+
+/// A login or a request that a protocol server has refused, for example before it decoded the request.
+#[derive(Debug, Clone, Copy)]
+pub struct Refusal<'a> {
+    /// The error that the client receives.
+    pub error: &'a RequestError,
+    /// The client's login, if it has one.
+    pub login: Option<&'a Login>,
+    /// The client's address.
+    pub client: Option<IpAddr>,
+    /// The prepared statement, if the server has read its id.
+    pub prepared: Option<&'a StatementId>,
+}
