@@ -6,6 +6,7 @@ pub(crate) mod hints;
 mod late_writes;
 pub(crate) mod read_path;
 pub(crate) mod recorder;
+pub(crate) mod replica_faults;
 pub(crate) mod row_limit;
 mod sampling;
 pub(crate) mod session;

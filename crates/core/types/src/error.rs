@@ -164,7 +164,7 @@ pub enum RequestError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u16)]
 pub enum FailureReason {
-    /// Any other reason.
+    /// A reason without a code. The explanation of the error names it.
     Unknown = 0,
     /// The read exceeded the tombstone limit.
     ReadTooManyTombstones = 1,
@@ -357,7 +357,11 @@ fn already_exists(keyspace: &str, table: Option<&String>) -> String {
 fn failure_message(received: u32, failures: &[(String, FailureReason)]) -> String {
     let reasons: Vec<String> = failures
         .iter()
-        .map(|(from, reason)| format!("{} from /{from}", reason.name()))
+        .map(|(from, reason)| match reason {
+            // The node's explanation follows the message, and names the causes that have no code.
+            FailureReason::Unknown => format!("/{from}"),
+            reason => format!("{} from /{from}", reason.name()),
+        })
         .collect();
     let list = if reasons.is_empty() {
         String::new()

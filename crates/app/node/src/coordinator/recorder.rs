@@ -42,6 +42,10 @@ struct State {
     recording: Mutex<Recording>,
 }
 
+/// The explanation of a `ReadTimeout` behind a lock.
+pub(crate) const WAITED_FOR_LOCK: &str =
+    "The request waited for a partition that a transaction has locked.";
+
 /// What is known about the effect of a request. A later variant overrides an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
@@ -311,7 +315,7 @@ impl Recorder {
             .unwrap_or(Effect::None)
     }
 
-    /// Adds sentences to the message of the request's error.
+    /// Adds sentences to the message of the request's error. Reports show them too, so they must not quote a key or value.
     pub(crate) fn explain(&self, explanation: &str) {
         self.update(|recording| recording.explanation = Some(explanation.into()));
     }

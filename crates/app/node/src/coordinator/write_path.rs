@@ -345,8 +345,8 @@ impl<W: World> Writer<W> {
         async move {
             let outcome = running.answered().await;
             running.record_times(request, outcome.is_ok());
-            if let Err(AttemptError::Failed(RequestError::WriteFailure { .. })) = &outcome {
-                running.explain_failure(request);
+            if let Err(AttemptError::Failed(error)) = &outcome {
+                running.explain_failure(request, error);
             }
             let result = match &details {
                 Some(details) => self.report(request, &running, details, outcome),

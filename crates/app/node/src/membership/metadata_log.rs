@@ -85,9 +85,8 @@ pub enum CommitError {
     /// Too few metadata replicas are up, or have replied in time.
     #[error(
         "the metadata log has no majority: {answered} of the {needed} required metadata replicas \
-         responded; start the metadata replicas that are down{}, or see `quorate admin recover \
-         --help` if they are permanently lost; {}",
-        in_parentheses(missing),
+         responded; {}; {}",
+        majority_advice(missing),
         if *is_proposed { "the change may still be applied" } else { "the change was not made" }
     )]
     NoMajority {
@@ -137,12 +136,17 @@ pub enum CommitError {
     },
 }
 
-fn in_parentheses(names: &str) -> String {
-    if names.is_empty() {
-        String::new()
-    } else {
-        format!(" ({names})")
+/// Returns the cause of [`CommitError::NoMajority`] and its remedy, given the names of the missing replicas.
+fn majority_advice(missing: &str) -> String {
+    if missing.is_empty() {
+        return "none is known to be down, so the change waited for replicas that have a slow disk or link, or are \
+                still applying an earlier change, such as the snapshot of a dropped or truncated table; retry later"
+            .to_owned();
     }
+    format!(
+        "start the metadata replicas that are down ({missing}), or see `quorate admin recover --help` if they are \
+         permanently lost"
+    )
 }
 
 impl From<CommitError> for RequestError {

@@ -37,6 +37,7 @@ use crate::context::peer_calls::PeerFailure;
 use crate::context::world::{BlobError, random_bytes};
 use crate::context::{NodeContext, state_files};
 use crate::coordinator::recorder::Recorder;
+use crate::coordinator::replica_faults;
 use crate::coordinator::session::Session;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::membership::metadata_log::MetadataService;
@@ -396,6 +397,8 @@ impl Counters {
             request
                 .recorder
                 .failed(|| service.remote_receipt(request, &planned, &[leader.host_id], answer));
+            let explanation = replica_faults::describe(&leader.address, &failure);
+            request.recorder.explain(&explanation);
             // CO1: it is unknown whether the increment was applied.
             return Err(leader_failure(request, required, leader, failure.reason).into());
         }
@@ -734,6 +737,9 @@ async fn count<W: World>(
                 error = error.to_string(),
                 "a counter update failed and may or may not have been applied"
             );
+            let failure = PeerFailure::new(FailureReason::Unknown, &error.to_string());
+            let explanation = replica_faults::describe(&context.identity().internode, &failure);
+            request.recorder.explain(&explanation);
             Err(RequestError::WriteFailure {
                 level: request.level,
                 received: 0,

@@ -12,7 +12,7 @@ use super::lwt::{
 };
 use crate::World;
 use crate::context::NodeContext;
-use crate::coordinator::recorder::Recorder;
+use crate::coordinator::recorder::{Recorder, WAITED_FOR_LOCK};
 use crate::coordinator::session::Session;
 use crate::coordinator::write_path::Writer;
 use crate::metrics::{MetricSource, Samples, catalogue};
@@ -583,12 +583,18 @@ impl<W: World> Run<'_, W> {
                 Some((level, received, block_for)) if self.statements.is_some() => {
                     timeout(level, received, block_for, false)
                 }
-                Some((level, received, block_for)) => RequestError::ReadTimeout {
-                    level,
-                    received,
-                    block_for: block_for.max(1),
-                    data_present: false,
-                },
+                Some((level, received, block_for)) => {
+                    // A step reports a timeout behind a lock with these counts.
+                    if received == 0 && block_for == 0 {
+                        self.serial.recorder.explain(WAITED_FOR_LOCK);
+                    }
+                    RequestError::ReadTimeout {
+                        level,
+                        received,
+                        block_for: block_for.max(1),
+                        data_present: false,
+                    }
+                }
                 None => error,
             },
             Outcome::Unknown(error) => {

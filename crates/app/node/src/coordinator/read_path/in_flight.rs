@@ -4,6 +4,7 @@ use super::{Freshness, ReadAnswer, ReadAttemptError, ReadRequest, Reader, StaleR
 use crate::context::digests::{digest_long, is_long_reply};
 use crate::context::in_progress::{AttemptError, InProgress};
 use crate::context::peer_calls::{FinishedCall, PeerFailure};
+use crate::coordinator::replica_faults::ReplicaFaults;
 use crate::coordinator::sampling;
 use crate::{Condition, World};
 
@@ -19,7 +20,7 @@ use quorate_internode::{PeerReply, PeerRequest, RequestOwner, thread_number};
 use quorate_lag::ReplicaLag;
 use quorate_types::session::Tag;
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, FailureReason, HostId, Monotonic, ProtocolBug};
+use quorate_types::{Deadline, FailureReason, HostId, Monotonic, ProtocolBug, RequestError};
 use smallvec::SmallVec;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -57,6 +58,7 @@ struct Progress {
     waker: Option<Waker>,
     /// The memory of the large replies of other nodes.
     charges: Vec<Charge>,
+    faults: ReplicaFaults,
 }
 
 impl Progress {
@@ -109,6 +111,7 @@ impl<W: World> InFlightRead<W> {
                 answer: None,
                 waker: None,
                 charges: Vec::new(),
+                faults: ReplicaFaults::default(),
             }),
         });
         let weak: Weak<Self> = Arc::downgrade(&running);
@@ -126,7 +129,7 @@ impl<W: World> InFlightRead<W> {
     /// Waits for the result. After `timeout`, a speculative retry is sent to another replica.
     pub(super) async fn answered(
         self: &Arc<Self>,
-        mut local: Option<impl Future<Output = Input> + Unpin>,
+        mut local: Option<impl Future<Output = LocalInput> + Unpin>,
         timeout: Option<Duration>,
     ) -> Result<DataReply, AttemptError> {
         let slow = timeout.map(|timeout| self.reader.context.world.request_timer(timeout));
@@ -137,6 +140,7 @@ impl<W: World> InFlightRead<W> {
                 && let Poll::Ready(input) = read.poll_unpin(context)
             {
                 local = None;
+                let input = self.local_input(input);
                 if self.freshness.is_required() {
                     self.on_planned_local_read(input);
                 } else {
@@ -275,6 +279,7 @@ impl<W: World> InFlightRead<W> {
                 Ok((reply, Some(receipt)))
             }
             Err(AttemptError::Failed(error)) => {
+                self.explain_failure(request, &error);
                 request.recorder.failed(describe);
                 Err(error.into())
             }
@@ -385,7 +390,8 @@ impl<W: World> InFlightRead<W> {
                 if running.freshness.is_required() {
                     running.read_local_with_lag(local).await;
                 } else {
-                    running.on_input(local.execute(&running.reader, running.origin).await);
+                    let read = local.execute(&running.reader, running.origin).await;
+                    running.on_input(running.local_input(read));
                 }
             });
         }
@@ -401,7 +407,7 @@ impl<W: World> InFlightRead<W> {
             .await;
         let lag = read.as_ref().ok().map(|(_, lag)| (host, *lag));
         let input = LocalRead::input(host, read.map(|(reply, _)| reply), digested.as_ref());
-        self.on_reply(input, lag);
+        self.on_reply(self.local_input(input), lag);
     }
 
     // R5 Send the commands.
@@ -484,7 +490,7 @@ impl<W: World> InFlightRead<W> {
                 let repaired = running.repair(host, mutations).await;
                 running.on_input(match repaired {
                     Ok(()) => Input::Repaired(host),
-                    Err(failure) => failed(host, &failure),
+                    Err(failure) => running.failed(host, &failure),
                 });
             });
         }
@@ -546,7 +552,7 @@ impl<W: World> InFlightRead<W> {
                 },
                 Ok(PeerReply::Digest(digest)) => Input::Digest(host, digest),
                 Ok(_) => Input::Failed(host, FailureReason::Unknown),
-                Err(failure) => failed(host, &failure),
+                Err(failure) => running.failed(host, &failure),
             };
             running.on_rows(input, lag);
         };
@@ -588,15 +594,38 @@ impl<W: World> InFlightRead<W> {
         let sends = mutations.into_iter().map(send);
         try_join_all(sends).await.map(drop)
     }
-}
 
-fn failed(host: HostId, failure: &PeerFailure) -> Input {
-    if failure.is_stale {
-        Input::Stale(host)
-    } else {
+    /// Returns the input for the result of the local read.
+    #[inline]
+    pub(super) fn local_input(&self, read: LocalInput) -> Input {
+        read.unwrap_or_else(|failure| self.failed(self.reader.context.me(), &failure))
+    }
+
+    /// Notes the failure of a replica, and returns it as an input.
+    #[cold]
+    fn failed(&self, host: HostId, failure: &PeerFailure) -> Input {
+        if failure.is_stale {
+            return Input::Stale(host);
+        }
+        self.lock().faults.note(host, failure);
         Input::Failed(host, failure.reason)
     }
+
+    /// Tells the client which replicas have failed the read and why, or have not replied.
+    #[cold]
+    fn explain_failure(&self, request: &ReadRequest, error: &RequestError) {
+        let progress = self.lock();
+        let replicas = progress.machine.replica_receipts();
+        let explanation = progress.faults.explain(error, &replicas);
+        drop(progress);
+        if let Some(explanation) = explanation {
+            request.recorder.explain(&explanation);
+        }
+    }
 }
+
+/// The reply of the local replica as an input of the state machine, or its failure.
+pub(super) type LocalInput = Result<Input, PeerFailure>;
 
 /// A read of the local replica.
 pub(super) struct LocalRead {
@@ -610,7 +639,7 @@ impl LocalRead {
         self,
         reader: &Reader<W>,
         origin: ReadOrigin,
-    ) -> impl Future<Output = Input> {
+    ) -> impl Future<Output = LocalInput> {
         let digested = self.is_digest.then(|| Box::new(self.command.clone()));
         let read = reader.replica.read_for(origin, self.command);
         read.map(move |read| Self::input(reader.context.me(), read, digested.as_deref()))
@@ -622,10 +651,10 @@ impl LocalRead {
         host: HostId,
         read: Result<DataReply, PeerFailure>,
         digested: Option<&ReadCommand>,
-    ) -> Input {
+    ) -> LocalInput {
         match (read, digested) {
-            (Ok(reply), Some(command)) => Input::Digest(host, reply.digest(command)),
-            (Ok(reply), None) => Input::Data(host, reply),
+            (Ok(reply), Some(command)) => Ok(Input::Digest(host, reply.digest(command))),
+            (Ok(reply), None) => Ok(Input::Data(host, reply)),
             (Err(failure), _) => {
                 if !failure.is_stale {
                     tracing::warn!(
@@ -633,7 +662,7 @@ impl LocalRead {
                         "a read failed on the local replica"
                     );
                 }
-                failed(host, &failure)
+                Err(failure)
             }
         }
     }

@@ -4,6 +4,7 @@
 use super::{ReadAnswer, ReadAttemptError, ReadRequest, Reader, StaleRead};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::replica_faults;
 use futures_util::future::{Either, join_all, select};
 use futures_util::{StreamExt, stream};
 use quorate_cluster::{Keyspace, ReplicaSet};
@@ -228,7 +229,13 @@ impl<W: World> Search<'_, W> {
                             command: command.clone(),
                         })));
                     }
-                    Err(failure) => drop(failures.insert(host, failure.reason)),
+                    Err(failure) => {
+                        if let Some(node) = self.request.metadata.nodes.get(&host) {
+                            let explanation = replica_faults::describe(&node.internode, &failure);
+                            self.request.recorder.explain(&explanation);
+                        }
+                        failures.insert(host, failure.reason);
+                    }
                 }
             }
             // Another plan could choose other replicas merely because their load has changed.

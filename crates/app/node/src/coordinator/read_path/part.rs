@@ -110,7 +110,7 @@ impl<W: World> Reader<W> {
             let me = self.context.me();
             let unfinished = match early {
                 Poll::Ready(read) => {
-                    running.on_input(LocalRead::input(me, read, None));
+                    running.on_input(running.local_input(LocalRead::input(me, read, None)));
                     None
                 }
                 Poll::Pending => Some(local.map(move |read| LocalRead::input(me, read, None))),

@@ -7,6 +7,7 @@ use crate::World;
 use crate::context::in_progress::{AttemptError, InProgress};
 use crate::context::peer_calls::{FinishedCall, PeerFailure};
 use crate::coordinator::hints::PendingHint;
+use crate::coordinator::replica_faults::ReplicaFaults;
 use crate::coordinator::sampling;
 use crate::metrics::SampleTicket;
 use quorate_cluster::{Access, Level, ServiceLevelId};
@@ -88,8 +89,7 @@ struct Progress {
     sample: Option<SampleTicket>,
     /// Whether a replica has rejected the plan, so that the caller sends the mutation again.
     is_planned_again: bool,
-    /// Whether a replica had no capacity for the write.
-    has_met_overload: bool,
+    faults: ReplicaFaults,
 }
 
 impl<W: World> InFlightWrite<W> {
@@ -133,7 +133,7 @@ impl<W: World> InFlightWrite<W> {
                 superseded: None,
                 sample,
                 is_planned_again: false,
-                has_met_overload: false,
+                faults: ReplicaFaults::default(),
             }),
         });
         // Barriers look for pending writes in this table, so the write must be in it before it is sent.
@@ -242,13 +242,15 @@ impl<W: World> InFlightWrite<W> {
         }
     }
 
-    /// Tells the client if overload has caused a `WriteFailure`. The error cannot be `Overloaded`, because other
-    /// replicas or the hints may still apply the write.
+    /// Tells the client which replicas have refused the write and why, or have not replied.
     #[cold]
-    pub(super) fn explain_failure(&self, request: &WriteRequest) {
-        if self.lock().has_met_overload {
-            let explanation = "The replicas are overloaded; send fewer writes.";
-            request.recorder.explain(explanation);
+    pub(super) fn explain_failure(&self, request: &WriteRequest, error: &RequestError) {
+        let progress = self.lock();
+        let replicas = progress.machine.replica_receipts();
+        let explanation = progress.faults.explain(error, &replicas);
+        drop(progress);
+        if let Some(explanation) = explanation {
+            request.recorder.explain(&explanation);
         }
     }
 
@@ -259,8 +261,8 @@ impl<W: World> InFlightWrite<W> {
             let mut progress = self.lock();
             let reports = progress.superseded.into_iter().chain([*superseded]);
             progress.superseded = reports.max_by_key(|one| one.winner);
-        } else if reply.as_ref().is_err_and(PeerFailure::is_overload) {
-            self.lock().has_met_overload = true;
+        } else if let Err(failure) = &reply {
+            self.lock().faults.note(host, failure);
         }
         self.on_input(input_for(host, reply.map(drop)));
     }
@@ -301,7 +303,7 @@ impl<W: World> InFlightWrite<W> {
                             Ok(()) | Err(EngineError::Stale(_)) => Ok(()),
                             Err(failure) => Err(failure.into()),
                         };
-                        running.on_input(input_for(host, outcome));
+                        running.on_reply(host, outcome.map(|()| None));
                     });
             }
             (WriteKind::Counted, Some(own)) => {
@@ -335,7 +337,7 @@ impl<W: World> InFlightWrite<W> {
                 // routed to the current replicas.
                 failure.is_stale = false;
             }
-            running.on_input(input_for(host, outcome));
+            running.on_reply(host, outcome.map(|()| None));
         });
     }
 

@@ -9,6 +9,7 @@ use super::{
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
+use crate::coordinator::recorder::WAITED_FOR_LOCK;
 use crate::replica::acceptor::unix_micros;
 use bytes::Bytes;
 use quorate_cluster::Level;
@@ -721,12 +722,15 @@ impl<'a, W: World> LwtCall<'a, W> {
             ))),
             // `try_leaders` follows redirects.
             Answer::Step(..) | Answer::NotLeader(_) => Err(unexpected_answer()),
-            Answer::LockTimeout if self.is_read => Err(RequestError::ReadTimeout {
-                level: serial_level,
-                received: 0,
-                block_for: needed(&RoundReport::default()),
-                data_present: false,
-            }),
+            Answer::LockTimeout if self.is_read => {
+                self.request.recorder.explain(WAITED_FOR_LOCK);
+                Err(RequestError::ReadTimeout {
+                    level: serial_level,
+                    received: 0,
+                    block_for: needed(&RoundReport::default()),
+                    data_present: false,
+                })
+            }
             Answer::LockTimeout => Err(RequestError::ConditionalTimeout {
                 level: serial_level,
                 received: 0,

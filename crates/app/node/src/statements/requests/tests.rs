@@ -1,5 +1,6 @@
 //! Tests of client requests on in-process nodes.
 
+mod errors;
 mod large_loads;
 mod large_pages;
 mod large_rows;

@@ -163,6 +163,6 @@ fn a_write_that_a_lagging_remote_replica_refuses_names_the_overload() {
         let failure = cluster.node(1).execute_reported(request).await.unwrap_err();
         assert!(matches!(failure.error, RequestError::WriteFailure { .. }));
         assert_eq!(failure.outcome, Some(RequestOutcome::Indeterminate));
-        assert!(failure.message().contains("The replicas are overloaded"));
+        assert!(failure.message().contains("OVERLOADED from /"));
     });
 }

@@ -1,0 +1,120 @@
+//! Explains a failed read or write: why replicas refused it, and which ones it waited for.
+//!
+//! The protocol has a code for only a few causes, and [`FailureReason`] cannot gain variants. The other causes get a
+//! name in the explanation of the error.
+
+use crate::context::peer_calls::PeerFailure;
+use quorate_coordinator::{Answer, ReplicaReceipt};
+use quorate_types::{FailureReason, HostId, RequestError};
+use std::fmt::Display;
+
+/// The number of bytes that are quoted of a replica's message. A gRPC status has room for only 1,000.
+const MESSAGE_BYTES_MAX: usize = 160;
+
+/// The failures of the replicas of one read or write.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaFaults(Vec<(HostId, PeerFailure)>);
+
+impl ReplicaFaults {
+    /// Keeps the first failure of a replica, unless its code says everything.
+    #[cold]
+    pub(crate) fn note(&mut self, host: HostId, failure: &PeerFailure) {
+        let needs_words = matches!(
+            failure.reason,
+            FailureReason::Unknown | FailureReason::NodeDown
+        );
+        if needs_words && self.of(host).is_none() {
+            self.0.push((host, failure.clone()));
+        }
+    }
+
+    fn of(&self, host: HostId) -> Option<&PeerFailure> {
+        let (_, failure) = self.0.iter().find(|(other, _)| *other == host)?;
+        Some(failure)
+    }
+
+    /// Returns the explanation of a timeout or failure, or `None` if there is nothing to add.
+    #[cold]
+    pub(crate) fn explain(
+        &self,
+        error: &RequestError,
+        replicas: &[ReplicaReceipt],
+    ) -> Option<String> {
+        let is_timeout = match error {
+            RequestError::ReadTimeout { .. } | RequestError::WriteTimeout { .. } => true,
+            RequestError::ReadFailure { .. } | RequestError::WriteFailure { .. } => false,
+            _ => return None,
+        };
+        let mut silent = Vec::new();
+        let mut sentences = Vec::new();
+        for receipt in replicas.iter().filter(|receipt| receipt.asked) {
+            let address = &receipt.replica.address;
+            match (receipt.answer, self.of(receipt.replica.host_id)) {
+                (None | Some(Answer::Failed(FailureReason::Timeout)), _) => {
+                    silent.push(address.to_string());
+                }
+                (Some(Answer::Failed(_)), Some(failure)) => {
+                    sentences.push(describe(address, failure));
+                }
+                (Some(Answer::Failed(FailureReason::Unknown)), None) => {
+                    let unusable = PeerFailure::corrupt("the coordinator could not use the reply");
+                    sentences.push(describe(address, &unusable));
+                }
+                _ => {}
+            }
+        }
+        if is_timeout && !silent.is_empty() {
+            let waited = format!("The request waited for a reply from {}.", silent.join(", "));
+            sentences.insert(0, waited);
+        }
+        (!sentences.is_empty()).then(|| sentences.join(" "))
+    }
+}
+
+/// Returns a sentence with the name and the details of a replica's failure.
+pub(crate) fn describe(address: impl Display, failure: &PeerFailure) -> String {
+    let message = failure.message.as_str();
+    let (message, _) = message.split_at(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+    if failure.is_overload() {
+        // The error cannot be `Overloaded`, because other replicas or the hints may still apply a write.
+        format!("OVERLOADED from /{address}: {message}; a retry can succeed.")
+    } else if failure.is_corruption() || message.contains("corrupt") {
+        // The description of corrupt data can quote it.
+        format!("CORRUPT_DATA from /{address}: see that node's log.")
+    } else if failure.reason == FailureReason::Unknown {
+        format!("REPLICA_ERROR from /{address}: {message}.")
+    } else {
+        format!("{} from /{address}: {message}.", failure.reason.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use quorate_engine::{EngineError, MEMORY_LOW};
+    use quorate_types::TableId;
+
+    #[test]
+    fn failures_without_a_code_get_a_name() {
+        let of = |error: EngineError| describe("a", &error.into());
+        assert_eq!(
+            of(EngineError::Overloaded(MEMORY_LOW)),
+            "OVERLOADED from /a: the node is low on memory; a retry can succeed."
+        );
+        assert_eq!(
+            of(EngineError::DiskFault("input/output error".to_owned())),
+            "REPLICA_ERROR from /a: input/output error."
+        );
+        for is_file in [false, true] {
+            let corrupt = EngineError::Corrupt {
+                table: TableId(uuid::Uuid::nil()),
+                key: Bytes::new(),
+                what: "4711".to_owned(),
+                is_file,
+            };
+            assert_eq!(of(corrupt), "CORRUPT_DATA from /a: see that node's log.");
+        }
+        assert!(of(EngineError::Io("é".repeat(9_000))).len() < 2 * MESSAGE_BYTES_MAX);
+    }
+}

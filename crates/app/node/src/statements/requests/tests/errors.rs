@@ -1,0 +1,117 @@
+//! Tests of the error counts, and of the causes that errors name.
+
+use crate::testing::{Faults, TestCluster, with_nodes};
+use quorate_diagnostics::requests::ErrorStats;
+use quorate_request::{Execute, Failure, Frontend, Options, Refusal, Statement};
+use quorate_types::ConsistencyLevel::All;
+use quorate_types::RequestError;
+
+const WRITE: &str = "INSERT INTO ks.t (k, v) VALUES (4711, 4711)";
+const THIRD: &str = "10.0.0.3:7000";
+
+async fn failure_of(cluster: &TestCluster, statement: Statement) -> Failure {
+    let request = Execute {
+        statement,
+        values: Vec::new(),
+        names: None,
+        options: Options {
+            consistency: Some(All),
+            ..Options::default()
+        },
+    };
+    let result = cluster.node(1).execute_reported(request).await;
+    result.map(drop).unwrap_err()
+}
+
+fn text(text: &str) -> Statement {
+    Statement::Text(text.to_owned())
+}
+
+/// Returns the only entry of a kind, after checking that no entry has a literal.
+#[track_caller]
+fn entry(cluster: &TestCluster, kind: &str) -> ErrorStats {
+    let mut errors = cluster.node(1).request_monitor().errors("a");
+    assert!(!format!("{errors:?}").contains("4711"), "{errors:?}");
+    errors.retain(|stats| stats.kind == kind);
+    assert_eq!(errors.len(), 1, "{errors:?}");
+    errors.remove(0)
+}
+
+#[test]
+fn statement_that_lost_its_column_is_counted_however_it_is_sent() {
+    with_nodes(1, async |cluster| {
+        cluster.create_table(1, 86_400);
+        let node = cluster.node(1);
+        let prepare = || node.prepare(WRITE.to_owned(), Options::default());
+        let id = prepare().await.unwrap().id;
+        cluster.publish(&cluster.changed("ALTER TABLE ks.t DROP v"));
+
+        for statement in [text(WRITE), Statement::Prepared(id)] {
+            assert!(failure_of(cluster, statement).await.is_counted);
+        }
+        assert!(matches!(prepare().await, Err(RequestError::Invalid(_))));
+        let stats = entry(cluster, "InvalidRequest");
+        assert_eq!(stats.statement, "INSERT INTO ks.t (k, v) VALUES (?, ?)");
+        assert_eq!((stats.count, stats.unplanned), (3, true));
+        assert_eq!(stats.cause, "Undefined column name v in table ks.t");
+        let statements = node.request_monitor().statements();
+        let errors: u64 = statements.iter().map(|stats| stats.errors).sum();
+        assert_eq!(errors, 3);
+    });
+}
+
+#[test]
+fn requests_that_were_not_parsed_or_decoded_are_counted() {
+    with_nodes(1, async |cluster| {
+        cluster.create_table(1, 86_400);
+        failure_of(cluster, text("SELECT 'a FROM x4711")).await;
+        assert_eq!(entry(cluster, "SyntaxException").count, 1);
+
+        let node = cluster.node(1);
+        let prepared = node.prepare(WRITE.to_owned(), Options::default()).await;
+        let id = prepared.unwrap().id;
+        node.count_refusal(Refusal {
+            error: &RequestError::Overloaded("too many requests".to_owned()),
+            login: None,
+            client: Some([10, 0, 0, 9].into()),
+            prepared: Some(&id),
+        });
+        let stats = entry(cluster, "OverloadedErrorMessage");
+        assert_eq!((stats.table.as_str(), stats.unplanned), ("t", false));
+        assert_eq!(stats.client.as_deref(), Some("10.0.0.9"));
+    });
+}
+
+#[test]
+fn timeout_names_the_replica_that_it_waited_for() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, 86_400);
+        cluster.silence(3, true);
+        let waited = format!("The request waited for a reply from {THIRD}.");
+        for statement in [WRITE, "SELECT v FROM ks.t WHERE k = 4711"] {
+            let failure = failure_of(cluster, text(statement)).await;
+            assert!(failure.message().ends_with(&waited), "{failure:?}");
+            assert!(
+                entry(cluster, failure.error.name())
+                    .cause
+                    .ends_with(&waited)
+            );
+        }
+    });
+}
+
+#[test]
+fn write_failure_names_the_overload_of_a_replica() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, 86_400);
+        cluster.node(3).engine().set_faults(Faults {
+            is_behind_on_writes: true,
+            ..Faults::default()
+        });
+        let message = failure_of(cluster, text(WRITE)).await.message();
+        let cause = format!("OVERLOADED from /{THIRD}: the table's compactions are too far behind");
+        assert!(message.contains(&cause), "{message}");
+        assert!(!message.contains("UNKNOWN"), "{message}");
+        assert!(entry(cluster, "WriteFailure").cause.contains(&cause));
+    });
+}
