@@ -411,6 +411,7 @@ fn doctor_and_alerts_use_the_same_thresholds() {
             format!("> {}", doctor::CONSUMER_LAG_SHARE),
         ),
         ("Refusing", format!("> {}", doctor::ERROR_SHARE)),
+        ("ClientErrors", format!("> {}", doctor::ERROR_SHARE)),
     ] {
         let when = ALERTS.iter().find(|alert| alert.name == name).unwrap().when;
         assert!(

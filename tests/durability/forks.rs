@@ -205,6 +205,18 @@ fn verify_reports_a_detected_loss_until_it_is_accepted() -> anyhow::Result<()> {
             "data_lost",
         )?;
         fails_with(cluster.admin(1, &["doctor"]).await, "may have been lost")?;
+        until("a node exports the loss", WITHIN, async || {
+            let mut is_exported = false;
+            for number in 1..=3 {
+                let (_, metrics) = cluster.page(number, "/metrics").await?;
+                is_exported |= metrics.lines().any(|line| {
+                    line.starts_with("quorate_tables_with_losses ") && !line.ends_with(" 0")
+                });
+            }
+            ensure!(is_exported);
+            Ok(())
+        })
+        .await?;
         cluster
             .admin(1, &["verify", "shop", "--accept-loss"])
             .await?;

@@ -226,6 +226,37 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="QuorateForked",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: WritesLost
+    interval: 30m
+    input_series:
+      - {series: 'quorate_tables_with_losses{instance="a"}', values: 0 0 1 0}
+      - {series: 'quorate_tables_with_losses{instance="b"}', values: 0x3}
+    promql_expr_test:
+      - {expr: &WritesLost 'count(ALERTS{alertname="QuorateWritesLost",alertstate="firing"})', eval_time: 1h, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: *WritesLost, eval_time: 30m, exp_samples: []}
+      - {expr: *WritesLost, eval_time: 90m, exp_samples: []}
+  # One node is down for most of every five minutes. The other restarts twice, as in an upgrade and its rollback.
+  - name: CrashLoop
+    interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="quorate",instance="bad"}', values: _x9 600 stale _x3 900 stale _x3 1200 stale _x3 1500 stale _x3 1800}
+      - {series: 'process_start_time_seconds{job="quorate",instance="good"}', values: 0x9 600x9 1200x10}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateCrashLoop",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: ClientErrors
+    interval: 1m
+    input_series:
+      - {series: 'quorate_requests_total{cluster="bad",result="ok"}', values: 0+1000x60}
+      - {series: 'quorate_requests_total{cluster="bad",result="refused"}', values: 0+11x60}
+      - {series: 'quorate_requests_total{cluster="good",result="ok"}', values: 0+1000x60}
+      - {series: 'quorate_requests_total{cluster="good",result="refused"}', values: 0+9x60}
+      - {series: 'quorate_requests_total{cluster="idle",result="refused"}', values: 0+5x60}
+    promql_expr_test:
+      - expr: count by (cluster) (ALERTS{alertname="QuorateClientErrors",alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{cluster="bad"}', value: 1}]
   - name: Fenced
     interval: 30m
     input_series:

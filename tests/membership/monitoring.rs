@@ -21,10 +21,11 @@ const MINUTE: Duration = Duration::from_mins(1);
 const DASHBOARD: &str = include_str!("../../deploy/monitoring/dashboard.json");
 
 /// Metrics that this test cannot change, each with the reason.
-const STATIC_METRICS: [(&str, &str); 15] = [
+const STATIC_METRICS: [(&str, &str); 16] = [
     ("quorate_audit_records_total", "see diagnostics/audit.rs"),
     ("quorate_guardrails_total", "see diagnostics/guardrails.rs"),
     ("quorate_condition", "see the tests of durability"),
+    ("quorate_tables_with_losses", "see durability/forks.rs"),
     ("quorate_level", "see upgrade.rs"),
     ("quorate_disk_writes_refused", "see the tests of limits"),
     (

@@ -91,6 +91,15 @@ groups:
           summary: "The clock of {{ $labels.instance }} is more than 30 seconds behind the cluster."
           description: "Correct the clock of the machine."
           runbook_url: "docs/runbooks/wrong-clock.md"
+      - alert: QuorateWritesLost
+        expr: "max by (job, namespace, cluster) (quorate_tables_with_losses) > 0"
+        for: 0m
+        labels:
+          severity: page
+        annotations:
+          summary: "Writes that were acknowledged at QUORUM may have been lost."
+          description: "Run `quorate admin verify --repair` to list the tables. Restore or rewrite their data, then repeat it with --accept-loss."
+          runbook_url: "docs/runbooks/lost-writes.md"
       - alert: QuorateFenced
         expr: "quorate_condition{condition=\"fenced\"} == 1"
         for: 15m
@@ -171,6 +180,15 @@ groups:
         annotations:
           summary: "If one more node fails, LOCAL_QUORUM requests will fail for part of keyspace {{ $labels.keyspace }}."
           description: "Start or replace the node that is down."
+          runbook_url: "docs/runbooks/node-down.md"
+      - alert: QuorateCrashLoop
+        expr: "changes(process_start_time_seconds{job=~\"quorate.*\"}[30m]) >= 3"
+        for: 0m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has restarted at least three times in 30 minutes."
+          description: "Read the end of the node's log before each restart, and the kernel log for a lack of memory."
           runbook_url: "docs/runbooks/node-down.md"
       - alert: QuorateNodeDown
         expr: "max by (job, namespace, cluster) (quorate_peers{state=\"down\"}) > 0"
@@ -261,6 +279,15 @@ groups:
         annotations:
           summary: "More than 1% of the requests to {{ $labels.instance }} fail with Overloaded, Unavailable, a timeout or a server error."
           description: "Check quorate_requests_total on the dashboard to see which requests fail and with which result."
+          runbook_url: "docs/runbooks/failing-requests.md"
+      - alert: QuorateClientErrors
+        expr: "sum by (job, namespace, cluster) (rate(quorate_requests_total{result=\"refused\"}[5m])) > 0.1 and sum by (job, namespace, cluster) (rate(quorate_requests_total{result=\"refused\"}[5m])) > 0.01 * sum by (job, namespace, cluster) (rate(quorate_requests_total[5m]))"
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "More than 1% of all requests are refused as invalid or unauthorized."
+          description: "`quorate admin doctor` names the statement, the role and the cause."
           runbook_url: "docs/runbooks/failing-requests.md"
       - alert: QuorateSlow
         expr: "histogram_quantile(0.99, sum by (job, namespace, cluster, le, operation) (rate(quorate_request_duration_seconds_bucket[5m]))) > 5 * histogram_quantile(0.99, sum by (job, namespace, cluster, le, operation) (rate(quorate_request_duration_seconds_bucket[5m] offset 1w))) > 0.05"

@@ -119,18 +119,34 @@ fn check_certificates(settings: &Settings, findings: &mut Findings) {
                 path.display()
             ));
         }
-        let Some(expiry) = identity.as_ref().and_then(quorate_net::Identity::ends) else {
+        let Some(expiry) = identity.as_ref().and_then(quorate_net::Identity::expiry) else {
             continue;
         };
-        match Duration::from_secs(expiry.as_secs()).checked_sub(now) {
-            None => findings
-                .errors
-                .push(anyhow::anyhow!("{setting} has expired")),
-            Some(left) if left < EXPIRY_NOTICE => findings.warnings.push(format!(
-                "{setting} expires in {} hours",
-                left.as_secs() / 3600
-            )),
+        let name = if expiry.is_intermediate {
+            format!("an intermediate CA in {setting}")
+        } else {
+            setting.to_owned()
+        };
+        match Duration::from_secs(expiry.chain.as_secs()).checked_sub(now) {
+            None => findings.errors.push(anyhow::anyhow!("{name} has expired")),
+            Some(left) if left < EXPIRY_NOTICE => findings
+                .warnings
+                .push(format!("{name} expires in {} hours", left.as_secs() / 3600)),
             Some(_) => {}
+        }
+        // Nodes accept an expired CA, so it is no error.
+        if let Some(authority) = expiry.authority {
+            let name = setting.replace("certificate", "authority");
+            match Duration::from_secs(authority.as_secs()).checked_sub(now) {
+                None => findings
+                    .warnings
+                    .push(format!("a CA in {name} has expired")),
+                Some(left) if left < EXPIRY_NOTICE => findings.warnings.push(format!(
+                    "a CA in {name} expires in {} hours",
+                    left.as_secs() / 3600
+                )),
+                Some(_) => {}
+            }
         }
     }
 }

@@ -13,14 +13,14 @@ use quorate_diagnostics::logs::LogControl;
 use quorate_diagnostics::spans::SpanSink;
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_internode::{
-    Answered, CallError, ConnectionTraffic, Destination, MessageHeader, PeerRequest, Peers,
-    RequestOwner,
+    Answered, CallError, ConnectionFailure, ConnectionTraffic, Destination, MessageHeader,
+    PeerRequest, Peers, RequestOwner,
 };
 use quorate_node::{BlobError, DiskId, World};
 use quorate_query::Sandbox;
 use quorate_repository::{RepositoryAccess, RepositoryError};
 use quorate_storage::{BlobStore, DiskEngine, is_disk_fault};
-use quorate_types::{HostId, Monotonic};
+use quorate_types::{Endpoint, HostId, Monotonic};
 use quorate_wasm::Interpreter;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -162,6 +162,10 @@ impl World for RealWorld {
 
     fn peer_connections(&self) -> Vec<(HostId, ConnectionTraffic)> {
         self.peers.connections()
+    }
+
+    fn connection_failure(&self, address: &Endpoint) -> Option<ConnectionFailure> {
+        self.peers.last_failure(address)
     }
 
     fn engine(&self) -> &DiskEngine {

@@ -51,7 +51,7 @@ pub use message::{
     Answered, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
     RangeCommand, RequestOwner,
 };
-pub use outages::Suspicion;
+pub use outages::{ConnectionFailure, Suspicion};
 pub use peers::{Peers, thread_number};
 pub use quorate_net::Certificate;
 pub use secret::Secret;

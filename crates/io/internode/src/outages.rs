@@ -13,6 +13,20 @@ use tonic::Code;
 /// Minimum interval between warnings that the same peer rejects this node.
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The time for which the last failure to connect to a peer is reported. Gossip tries again much sooner.
+const FAILURE_RETENTION: Duration = Duration::from_mins(1);
+/// The longest message of such a failure. A peer chooses the text of its rejection.
+const MESSAGE_BYTES_MAX: usize = 512;
+
+/// The last failure to connect to a peer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConnectionFailure {
+    /// The description of the error.
+    pub message: String,
+    /// Whether one node rejected the other, which shows that a process is running at the address.
+    pub is_rejected: bool,
+}
+
 /// A report that a peer may be down: a connection to it broke or could not be made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suspicion {
@@ -104,6 +118,7 @@ impl From<tonic::Status> for ConnectError {
 pub(crate) struct Outages {
     /// For each peer, when its last failure was logged and whether it was a rejection.
     logged: Mutex<HashMap<Endpoint, (Instant, bool)>>,
+    last_failures: Mutex<HashMap<Endpoint, (Instant, ConnectionFailure)>>,
     watcher: Mutex<Option<mpsc::Sender<Suspicion>>>,
 }
 
@@ -117,6 +132,7 @@ impl Outages {
     /// periodically.
     pub(crate) fn note(&self, peer: &Endpoint, error: &ConnectError) {
         let is_rejected = error.cause == Cause::Rejected;
+        self.remember(peer, &error.message, is_rejected);
         let mut logged = lock(&self.logged);
         let is_logged = logged.get(peer).is_some_and(|(at, rejected)| {
             *rejected == is_rejected && (!is_rejected || at.elapsed() < REJECTION_LOG_INTERVAL)
@@ -139,10 +155,30 @@ impl Outages {
         }
     }
 
+    fn remember(&self, peer: &Endpoint, message: &str, is_rejected: bool) {
+        let (message, _) = message.split_at(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+        let failure = ConnectionFailure {
+            message: message.to_owned(),
+            is_rejected,
+        };
+        let mut failures = lock(&self.last_failures);
+        failures.retain(|_, (at, _)| at.elapsed() < FAILURE_RETENTION);
+        failures.insert(peer.clone(), (Instant::now(), failure));
+    }
+
+    /// Returns the last failure to connect to a peer, if it is recent.
+    pub(crate) fn last_failure(&self, peer: &Endpoint) -> Option<ConnectionFailure> {
+        let failures = lock(&self.last_failures);
+        let (at, failure) = failures.get(peer)?;
+        (at.elapsed() < FAILURE_RETENTION).then(|| failure.clone())
+    }
+
     /// Ends an outage after a connection was made. Keeps a rejection, because the peer may still
     /// reject the new connection.
     pub(crate) fn end(&self, peer: &Endpoint) {
         lock(&self.logged).retain(|one, (_, is_rejected)| one != peer || *is_rejected);
+        lock(&self.last_failures)
+            .retain(|other, (_, failure)| other != peer || failure.is_rejected);
     }
 
     pub(crate) fn suspect(&self, at: &Endpoint, is_refused: bool) {
@@ -158,5 +194,29 @@ impl Outages {
             // If the channel is full, drop the report: the next failure repeats it.
             let _ = watcher.try_send(suspicion);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_failure_outlasts_a_connection_only_if_it_was_a_rejection() {
+        let outages = Outages::default();
+        let peer: Endpoint = "10.0.0.2:7000".parse().unwrap();
+        outages.note(&peer, &ConnectError::rejected("TLS: expired"));
+        outages.end(&peer);
+        let failure = outages.last_failure(&peer).unwrap();
+        assert_eq!(
+            (failure.message.as_str(), failure.is_rejected),
+            ("TLS: expired", true)
+        );
+
+        let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
+        outages.note(&peer, &refused.into());
+        assert!(!outages.last_failure(&peer).unwrap().is_rejected);
+        outages.end(&peer);
+        assert_eq!(outages.last_failure(&peer), None);
     }
 }

@@ -24,14 +24,14 @@ use crate::limits::{BATCH_BYTES_MAX, MESSAGE_BYTES_MAX};
 use crate::message::{
     Answered, Destination, Introduction, MessageHeader, PeerRequest, RequestOwner,
 };
-use crate::outages::{ConnectError, Outages, Suspicion};
+use crate::outages::{ConnectError, ConnectionFailure, Outages, Suspicion};
 use crate::proto::internode_client::InternodeClient;
 use crate::secret::{Nonce, Secret, Side, Transcript};
 use crate::{codec, data, introduction, proto, secret};
 use prost::Message;
 use quorate_data::{ReadCommand, ReadTarget};
 use quorate_types::sync::lock;
-use quorate_types::{Epoch, HostId, WriteTimestamp};
+use quorate_types::{Endpoint, Epoch, HostId, WriteTimestamp};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -127,6 +127,11 @@ impl Peers {
     /// Returns the peer and the counters of each open data connection.
     pub fn connections(&self) -> Vec<(HostId, crate::ConnectionTraffic)> {
         self.0.data.traffic()
+    }
+
+    /// Returns the last failure to connect to an address, if there was one in the last minute.
+    pub fn last_failure(&self, address: &Endpoint) -> Option<ConnectionFailure> {
+        self.0.outages.last_failure(address)
     }
 
     /// Subscribes to reports of peers that may be down. Replaces any earlier subscriber.

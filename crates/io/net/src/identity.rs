@@ -8,6 +8,7 @@
 
 use crate::encrypted::{Reloads, RevocationWatch, Verifiers};
 use crate::error::{SECONDS_OF_DAY, describe_policy};
+use crate::expiry::Expiry;
 use crate::revocation::RevocationLists;
 use crate::socket::part;
 use crate::{
@@ -22,7 +23,7 @@ use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,8 +37,6 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// Expiry warnings start this long before the certificate expires.
 const EXPIRY_WARNING_SECONDS: u64 = 30 * SECONDS_OF_DAY;
 const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_hours(24);
-/// A time after any possible expiry date (the year 9999).
-const END_OF_TIME: Duration = Duration::from_secs(260_000_000_000);
 /// Time limit for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection: a handshake record (RFC 8446, 5.1).
@@ -87,6 +86,7 @@ struct Loaded {
     verifiers: Option<Arc<Verifiers>>,
     /// The time at which the first revocation list becomes out of date.
     next_update: Option<UnixTime>,
+    expiry: Option<Expiry>,
 }
 
 /// The files' contents.
@@ -221,19 +221,27 @@ impl Identity {
         }
     }
 
-    /// Logs a message if the certificate has expired or expires soon.
+    /// Logs a message for each file with a certificate that has expired or expires soon.
     fn warn_of_expiry(&self) {
-        let path = self.0.files.certificate.display();
-        let ends = self.ends().map(|ends| ends.as_secs());
+        let Some(expiry) = self.expiry() else { return };
         let now = UnixTime::now().as_secs();
-        let Some(ends) = ends.filter(|ends| *ends < now + EXPIRY_WARNING_SECONDS) else {
-            return;
-        };
-        if let Some(left) = ends.checked_sub(now) {
-            let days = left / SECONDS_OF_DAY;
-            tracing::warn!(certificate = %path, days, "a certificate expires soon; renew it, or new connections will be rejected");
-        } else {
-            tracing::error!(certificate = %path, "a certificate has expired; new connections are rejected until it is renewed");
+        let path = self.0.files.certificate.display();
+        let intermediate = expiry.is_intermediate;
+        match expiry.chain.as_secs().checked_sub(now) {
+            None => {
+                tracing::error!(certificate = %path, intermediate, "a certificate has expired; new connections are rejected until it is renewed");
+            }
+            Some(left) if left < EXPIRY_WARNING_SECONDS => {
+                let days = left / SECONDS_OF_DAY;
+                tracing::warn!(certificate = %path, intermediate, days, "a certificate expires soon; renew it, or new connections will be rejected");
+            }
+            Some(_) => {}
+        }
+        if let (Some(path), Some(ends)) = (&self.0.files.authority, expiry.authority)
+            && ends.as_secs() < now + EXPIRY_WARNING_SECONDS
+        {
+            let days = ends.as_secs().saturating_sub(now) / SECONDS_OF_DAY;
+            tracing::warn!(authority = %path.display(), days, "a trusted CA has expired or expires soon; renew or remove it");
         }
     }
 
@@ -251,26 +259,9 @@ impl Identity {
         self.0.files.policy.revocation_list.as_deref()
     }
 
-    /// Returns the certificate's expiry time, taken from the error of verifying it at a time in the
-    /// far future.
-    pub fn ends(&self) -> Option<UnixTime> {
-        let pem = &self.0.current.load().pem.certificate;
-        let chain = certificates(&self.0.files.certificate, pem).ok()?;
-        let own = ParsedCertificate::try_from(chain.first()?).ok()?;
-        let verified = verify_server_cert_signed_by_trust_anchor(
-            &own,
-            &RootCertStore::empty(),
-            &[],
-            UnixTime::since_unix_epoch(END_OF_TIME),
-            default_provider().signature_verification_algorithms.all,
-        );
-        match verified {
-            Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
-                not_after,
-                ..
-            })) => Some(not_after),
-            _ => None,
-        }
+    /// Returns when the certificate chain and the trusted CAs expire.
+    pub fn expiry(&self) -> Option<Expiry> {
+        self.0.current.load().expiry
     }
 
     /// Installs `pem` if it has changed and is valid (**ID1**). Returns whether it was installed.
@@ -477,9 +468,11 @@ impl Loaded {
 
     fn new(files: &TlsFiles, pem: Pem, options: &ServerOptions) -> Result<Self, TlsError> {
         let mut roots = RootCertStore::empty();
+        let mut authorities = Vec::new();
         if let (Some(path), Some(pem)) = (&files.authority, &pem.authority) {
-            for root in certificates(path, pem)? {
-                let added = roots.add(root);
+            authorities = certificates(path, pem)?;
+            for root in &authorities {
+                let added = roots.add(root.clone());
                 added.map_err(|error| refused(path, &error))?;
             }
         }
@@ -506,7 +499,9 @@ impl Loaded {
             None => None,
         };
         let server = server_config(files, &pem, verifiers.as_deref(), options)?;
+        let chain = certificates(&files.certificate, &pem.certificate)?;
         Ok(Self {
+            expiry: Expiry::of(&chain, &authorities),
             pem,
             server,
             roots,

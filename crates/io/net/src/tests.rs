@@ -145,7 +145,9 @@ fn certificate_expiry_time_is_reported() {
     let ours = authority("ours");
     let (_a, expired) = identity(&ours, "127.0.0.1", true);
     // 2001-01-01.
-    assert_eq!(expired.ends().map(|ends| ends.as_secs()), Some(978_307_200));
+    let expiry = expired.expiry().unwrap();
+    assert_eq!(expiry.chain.as_secs(), 978_307_200);
+    assert!(expiry.authority > Some(expiry.chain));
 }
 
 #[tokio::test(start_paused = true)]

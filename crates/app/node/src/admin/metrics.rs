@@ -67,6 +67,8 @@ impl<W: World> MetricsReader<W> {
                 f64::from(is_present),
             );
         }
+        let tables = context.loss_store.affected_tables(&metadata);
+        samples.put(&catalogue::TABLES_WITH_LOSSES, &[], tables as f64);
         self.read_cluster(samples);
         self.read_keyspaces(samples);
         self.read_backups(samples);

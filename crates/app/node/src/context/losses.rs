@@ -42,6 +42,16 @@ impl LossStore {
         lock(&self.current)
     }
 
+    /// Returns the number of tables that have a recorded loss.
+    pub(crate) fn affected_tables(&self, metadata: &Metadata) -> u64 {
+        let losses = self.current();
+        metadata
+            .keyspaces
+            .base_tables()
+            .filter_map(|table| losses.find(table.id, table.truncated, TokenRange::FULL))
+            .count() as u64
+    }
+
     /// Records in memory that `node` may have lost the last copy of a write.
     pub(crate) fn record(
         &self,

@@ -11,11 +11,12 @@ use quorate_diagnostics::spans::SpanSink;
 use quorate_engine::prelude::*;
 use quorate_engine::{EngineError, ReadOrigin};
 use quorate_internode::{
-    Answered, CallError, ConnectionTraffic, Destination, MessageHeader, PeerRequest, RequestOwner,
+    Answered, CallError, ConnectionFailure, ConnectionTraffic, Destination, MessageHeader,
+    PeerRequest, RequestOwner,
 };
 use quorate_query::Sandbox;
 use quorate_repository::{RepositoryAccess, RepositoryError};
-use quorate_types::{HostId, Monotonic};
+use quorate_types::{Endpoint, HostId, Monotonic};
 use std::fmt::Display;
 use std::future::Future;
 use std::sync::Arc;
@@ -172,6 +173,11 @@ pub trait World: Clone + Send + Sync + 'static {
     /// Returns the peer and the counters of each open data connection.
     fn peer_connections(&self) -> Vec<(HostId, ConnectionTraffic)> {
         Vec::new()
+    }
+
+    /// Returns the last failure to connect to a peer's address, if it is recent.
+    fn connection_failure(&self, _address: &Endpoint) -> Option<ConnectionFailure> {
+        None
     }
 
     /// Returns the storage engine.

@@ -100,6 +100,7 @@ catalogue! {
         NODE_STATE: Gauge "quorate_node_state" ["state"] "1 for this node's membership state: Joining, Normal, Leaving or Left.";
         READY: Gauge "quorate_ready" [] "1 if /ready returns 200.";
         CONDITION: Gauge "quorate_condition" ["condition"] "1 while this node has the condition: fenced, disk_stalled, corrupt_file, behind, clock_ahead or clock_behind.";
+        TABLES_WITH_LOSSES: Gauge "quorate_tables_with_losses" [] "Tables with a recorded loss of quorum writes that has not been accepted.";
         PEERS: Gauge "quorate_peers" ["state"] "Peers that this node sees as up or down.";
         WITHOUT_QUORUM: Gauge "quorate_ranges_without_quorum" ["keyspace"] "Token ranges that are unavailable at LOCAL_QUORUM in this datacenter.";
         AT_RISK: Gauge "quorate_ranges_at_risk" ["keyspace"] "Token ranges with three or more replicas in this datacenter that lose LOCAL_QUORUM if one more node fails.";
@@ -107,7 +108,7 @@ catalogue! {
         METADATA_EPOCH: Gauge "quorate_metadata_epoch" [] "Epoch of the latest metadata change that this node has applied.";
         METADATA_MAJORITY: Gauge "quorate_metadata_majority" [] "1 while a majority of the metadata replicas is up.";
         CLOCK_SKEW: Gauge "quorate_clock_skew_seconds" [] "Largest difference between this node's clock and a peer's.";
-        CERTIFICATE_EXPIRY: Gauge "quorate_certificate_expiry_timestamp_seconds" ["use"] "Unix time at which the client or internode certificate expires.";
+        CERTIFICATE_EXPIRY: Gauge "quorate_certificate_expiry_timestamp_seconds" ["use"] "Unix time of the first expiry in the client or internode certificate chain and its trusted CAs.";
         PANICS: Counter "quorate_panics_total" [] "Requests and background tasks that a bug aborted.";
         LOG_MESSAGES: Counter "quorate_log_messages_total" ["level"] "Warnings and errors written to the log.";
         AUDIT_RECORDS: Counter "quorate_audit_records_total" ["outcome"] "Audit records by outcome: written, dropped, or refused (with their request).";
@@ -143,7 +144,7 @@ catalogue! {
         MEMORY_LIMIT: Gauge "quorate_memory_limit_bytes" [] "The node's effective memory limit.";
     }
     Requests {
-        REQUESTS: Counter "quorate_requests_total" ["operation", "level", "result"] "Client requests that this node coordinated. refused is a client error; overloaded and unavailable requests were not executed; not_serving means that the node was starting or stopping. Requests rejected before they are read are not counted.";
+        REQUESTS: Counter "quorate_requests_total" ["operation", "level", "result"] "Client requests that this node coordinated. refused is a client error; overloaded and unavailable requests were not executed; not_serving means that the node was starting or stopping. Failed logins and undecoded requests are unplanned.";
         GUARDRAILS: Counter "quorate_guardrails_total" ["name", "action"] "Violations of guardrails and per-partition rate limits. The action is `warn` or `fail`.";
         REQUEST_DURATION: Histogram "quorate_request_duration_seconds" ["operation"] "Coordinator latency, from receiving the complete request to producing the response.";
         TABLE_DURATION: Histogram "quorate_table_duration_seconds" ["keyspace", "table", "operation"] "Coordinator latency by table. Writes include LWTs and transactions. A batch or a transaction is attributed to its first table.";
@@ -316,6 +317,15 @@ pub const ALERTS: &[Alert] = &[
         runbook: "wrong-clock",
     },
     Alert {
+        name: "WritesLost",
+        when: "max by (job, namespace, cluster) (quorate_tables_with_losses) > 0",
+        lasting: "0m",
+        pages: true,
+        meaning: "Writes that were acknowledged at QUORUM may have been lost.",
+        cure: "Run `quorate admin verify --repair` to list the tables. Restore or rewrite their data, then repeat it with --accept-loss.",
+        runbook: "lost-writes",
+    },
+    Alert {
         name: "Fenced",
         when: "quorate_condition{condition=\"fenced\"} == 1",
         lasting: "15m",
@@ -394,6 +404,15 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "If one more node fails, LOCAL_QUORUM requests will fail for part of keyspace {{ $labels.keyspace }}.",
         cure: "Start or replace the node that is down.",
+        runbook: "node-down",
+    },
+    Alert {
+        name: "CrashLoop",
+        when: "changes(process_start_time_seconds{job=~\"quorate.*\"}[30m]) >= 3",
+        lasting: "0m",
+        pages: false,
+        meaning: "{{ $labels.instance }} has restarted at least three times in 30 minutes.",
+        cure: "Read the end of the node's log before each restart, and the kernel log for a lack of memory.",
         runbook: "node-down",
     },
     Alert {
@@ -484,6 +503,15 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "More than 1% of the requests to {{ $labels.instance }} fail with Overloaded, Unavailable, a timeout or a server error.",
         cure: "Check quorate_requests_total on the dashboard to see which requests fail and with which result.",
+        runbook: "failing-requests",
+    },
+    Alert {
+        name: "ClientErrors",
+        when: "sum by (job, namespace, cluster) (rate(quorate_requests_total{result=\"refused\"}[5m])) > 0.1 and sum by (job, namespace, cluster) (rate(quorate_requests_total{result=\"refused\"}[5m])) > 0.01 * sum by (job, namespace, cluster) (rate(quorate_requests_total[5m]))",
+        lasting: "10m",
+        pages: false,
+        meaning: "More than 1% of all requests are refused as invalid or unauthorized.",
+        cure: "`quorate admin doctor` names the statement, the role and the cause.",
         runbook: "failing-requests",
     },
     Alert {

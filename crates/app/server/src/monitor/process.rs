@@ -116,9 +116,14 @@ impl Monitor {
                 .flatten()
                 .filter_map(|(used_for, identity)| {
                     let identity = identity.as_ref()?;
+                    let expiry = identity.expiry()?;
                     Some(CertificateExpiry {
                         used_for: (*used_for).to_owned(),
-                        expires_millis: identity.ends()?.as_secs() * 1_000,
+                        expires_millis: expiry.chain.as_secs() * 1_000,
+                        intermediate: expiry.is_intermediate,
+                        authority_expires_millis: expiry
+                            .authority
+                            .map(|time| time.as_secs() * 1_000),
                         revocation_list_expires_millis: identity
                             .next_revocation_update()
                             .map(|time| time.as_secs() * 1_000),
@@ -194,10 +199,11 @@ impl Monitor {
             telemetry::ERRORS.load(Relaxed),
         );
         for certificate in &process.certificates {
+            let authority = certificate.authority_expires_millis.unwrap_or(u64::MAX);
             put(
                 &catalogue::CERTIFICATE_EXPIRY,
                 &[certificate.used_for.as_str()],
-                certificate.expires_millis / 1_000,
+                certificate.expires_millis.min(authority) / 1_000,
             );
         }
         put(

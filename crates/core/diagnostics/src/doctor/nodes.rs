@@ -1,9 +1,10 @@
 //! Checks of each node's process, disk and clock.
 
-use super::text::{latency, listed, period, quoted, size};
+use super::text::{latency, listed, period, quoted, shortened, size};
 use super::{
     CERTIFICATE_DAYS, CLOCK_SKEW_SECS, DISK_FREE_SHARE, Findings, has_condition, measured,
 };
+use crate::logs::escape;
 use crate::{Encryption, Latency, NodeReport, NodeStats, Report};
 
 const SHOW_LOG: &str = "sudo journalctl -u quorate -n 100";
@@ -50,6 +51,7 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         process(node, stats, findings);
         audit_log(node, stats, findings);
         certificates(report, node, stats, findings);
+        authorities(report, node, stats, findings);
         revocation_lists(report, node, stats, findings);
     }
     unencrypted_nodes(report, findings);
@@ -152,8 +154,14 @@ fn links(report: &Report, node: &NodeReport, stats: &NodeStats, findings: &mut F
         .map(|(peer, _)| &peer.address)
         .collect();
     if stats.uptime_secs >= STARTUP_SECS && !unreachable.is_empty() {
+        let error = unreachable
+            .iter()
+            .find_map(|peer| stats.connection_errors.get(*peer));
+        let cause = error.map_or_else(String::new, |error| {
+            format!(" The last error: {}.", shortened(&escape(&error.message)))
+        });
         let message = format!(
-            "The node cannot reach peers that are running: {}.",
+            "The node cannot reach peers that are running: {}.{cause}",
             listed(&unreachable)
         );
         let advice = "Check that the network allows internode_port in both directions. To see the node's view:";
@@ -282,6 +290,25 @@ fn process(node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
     }
 }
 
+/// Nodes go on trusting an expired CA, but other programs reject the certificates that it has issued.
+fn authorities(report: &Report, node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
+    for certificate in &stats.process.certificates {
+        let Some(millis) = certificate.authority_expires_millis else {
+            continue;
+        };
+        let state = match millis.saturating_sub(report.collected_millis) / 1_000 {
+            0 => "has expired".to_owned(),
+            secs if secs < CERTIFICATE_DAYS * 86_400 => format!("expires in {}", period(secs)),
+            _ => continue,
+        };
+        let message = format!("A CA that is trusted for {} {state}.", certificate.used_for);
+        findings.warning("certificate", &node.address, message).fix(
+            "Renew the CA, or remove it from the authority file if no certificate needs it. To reload the file at once:",
+            "sudo systemctl reload quorate",
+        );
+    }
+}
+
 /// An expired list stays in use, so nothing else shows that later revocations are missing.
 fn revocation_lists(
     report: &Report,
@@ -306,7 +333,14 @@ fn revocation_lists(
 
 fn certificates(report: &Report, node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
     for certificate in &stats.process.certificates {
-        let name = format!("The TLS certificate for {}", certificate.used_for);
+        let name = if certificate.intermediate {
+            format!(
+                "An intermediate CA of the TLS certificate for {}",
+                certificate.used_for
+            )
+        } else {
+            format!("The TLS certificate for {}", certificate.used_for)
+        };
         let secs_left = certificate
             .expires_millis
             .saturating_sub(report.collected_millis)

@@ -2,7 +2,8 @@
 
 use super::text::{listed, period, quoted, shortened};
 use super::{Findings, has_condition, measured, setting};
-use crate::{NodeReport, Report, SILENT, Supervisor};
+use crate::logs::escape;
+use crate::{ConnectionError, NodeReport, Report, SILENT, Supervisor};
 use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 
@@ -71,8 +72,21 @@ fn silent(report: &Report, node: &NodeReport, findings: &mut Findings) {
         .fix(advice, command);
 }
 
+/// Returns a node that has failed to connect to `node`, and its error. A rejection says the most, so it is preferred.
+fn connection_error<'a>(
+    report: &'a Report,
+    node: &NodeReport,
+) -> Option<(&'a str, &'a ConnectionError)> {
+    measured(report)
+        .filter_map(|(peer, stats)| {
+            let error = stats.connection_errors.get(&node.address)?;
+            Some((peer.address.as_str(), error))
+        })
+        .min_by_key(|(_, error)| !error.rejected)
+}
+
 fn down(report: &Report, node: &NodeReport, findings: &mut Findings) {
-    let message = match (node.down_secs, node.hint_window_secs) {
+    let mut message = match (node.down_secs, node.hint_window_secs) {
         (Some(down), Some(window)) if down <= window => format!(
             "The node has been down for {}. Its hint window ends in {} h {} min.",
             period(down),
@@ -85,6 +99,19 @@ fn down(report: &Report, node: &NodeReport, findings: &mut Findings) {
         ),
         (None, _) => "The node is down.".to_owned(),
     };
+    if let Some((peer, error)) = connection_error(report, node) {
+        let cause = shortened(&escape(error.message.trim_end_matches('.')));
+        if error.rejected {
+            let message = format!(
+                "A node is running at this address, but {peer} cannot connect to it: {cause}. It counts as down."
+            );
+            let advice = "Correct the certificates or settings that the error names. To check them, run on both machines:";
+            return findings
+                .warning("node_down", &node.address, message)
+                .fix(advice, "quorate check-config");
+        }
+        message = format!("{message} The last connection from {peer} failed: {cause}.");
+    }
     let replace = format!(
         "Only if its data is lost, start an empty node with --replace {}, and with a running member among its seeds.",
         node.host_id

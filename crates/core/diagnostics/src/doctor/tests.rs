@@ -91,6 +91,7 @@ open_files         /nodes/0/stats/process/open_files=950
 internal_error     /nodes/0/stats/panic_secs_ago=5
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":0}]
 certificate        /nodes/0/stats/process/certificates=[{"expires_millis":86400000}]
+certificate        /nodes/0/stats/process/certificates=[{"expires_millis":4000000000000,"authority_expires_millis":86400000}]
 revocation_list    /nodes/0/stats/process/certificates=[{"expires_millis":4000000000000,"revocation_list_expires_millis":0}]
 unencrypted_node   /nodes/0/stats/process/encryption="on" /nodes/1/stats/process/encryption="on"
 unencrypted_node   /nodes/0/stats/process/encryption="pending" /nodes/1/stats=null /nodes/2/stats=null /hot_partitions=[]
@@ -144,6 +145,7 @@ brief_slow_syncs   /nodes/0/stats/recent/log_syncs/p50_micros=50000
 equally_slow_disks /nodes/0/stats/recent/log_syncs/p50_micros=200000 /nodes/1/stats/recent/log_syncs/p50_micros=90000 /nodes/2/stats=null
 unknown_limits     /nodes/0/stats/process={"open_files":50}
 current_list       /nodes/0/stats/process/certificates=[{"expires_millis":4000000000000,"revocation_list_expires_millis":4000000000000}]
+current_authority  /nodes/0/stats/process/certificates=[{"expires_millis":4000000000000,"authority_expires_millis":4000000000000}]
 all_encrypted      /nodes/0/stats/process/encryption="on" /nodes/1/stats/process/encryption="on" /nodes/2/stats=null
 backpressure       /nodes/0/stats/process/low_memory_secs=2
 few_errors         /nodes/0/stats/last_minute={"requests":5,"errors":2}
@@ -224,6 +226,21 @@ fn application_that_fails_completely_is_critical_on_a_busy_cluster() {
     );
     let logins = examine_with(r#"/errors/0/per_second=9000 /errors/0/table="""#);
     assert_eq!(logins[0].severity, Severity::Warning);
+}
+
+#[test]
+fn node_that_cannot_be_reached_is_reported_with_the_last_error() {
+    let down = r#"/nodes/0/up=false /nodes/0/stats=null /nodes/1/stats/connection_errors={"a":{"message":"timeout"}}"#;
+    let message = &examine_with(down)[0].message;
+    assert!(message.ends_with("from b failed: timeout."), "{message}");
+    let findings = examine_with(&format!(
+        r#"{down} /nodes/2/stats/connection_errors={{"a":{{"message":"expired","rejected":true}}}}"#
+    ));
+    assert_eq!(
+        findings[0].message,
+        "A node is running at this address, but c cannot connect to it: expired. It counts as down."
+    );
+    assert_eq!(findings[0].command, "quorate check-config");
 }
 
 #[test]

@@ -66,6 +66,8 @@ pub struct NodeStats {
     pub sees_down: Vec<String>,
     /// The time for which it has considered each of them down.
     pub peers_down_secs: BTreeMap<String, u64>,
+    /// Its last error in connecting to each of them, if that is recent.
+    pub connection_errors: BTreeMap<String, ConnectionError>,
     /// The addresses of the nodes of another cluster with the same name that it met in the last minute.
     pub namesakes: Vec<String>,
     /// The client requests in progress.
@@ -102,6 +104,16 @@ pub struct NodeStats {
     pub total: Activity,
     /// The activity of each service level. It is empty if the cluster has none.
     pub service_levels: Vec<ServiceLevelReport>,
+}
+
+/// A failure to connect to a peer.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConnectionError {
+    /// The description of the error.
+    pub message: String,
+    /// Whether one node rejected the other, which shows that a process is running at the peer's address.
+    pub rejected: bool,
 }
 
 /// The hints that a node stores for one target.
@@ -194,8 +206,13 @@ pub enum Supervisor {
 pub struct CertificateExpiry {
     /// `clients` or `nodes`.
     pub used_for: String,
-    /// The end of its validity, in milliseconds since 1970.
+    /// The end of the validity of its chain, in milliseconds since 1970.
     pub expires_millis: u64,
+    /// Whether an intermediate CA expires then, before the certificate itself.
+    pub intermediate: bool,
+    /// The time at which the first CA that is trusted for the same peers expires, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub authority_expires_millis: Option<u64>,
     /// The time at which the first revocation list for the same peers expires, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revocation_list_expires_millis: Option<u64>,

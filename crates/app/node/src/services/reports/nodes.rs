@@ -4,11 +4,12 @@ use super::LocalReporter;
 use super::activity::CounterSnapshot;
 use crate::World;
 use quorate_cluster::{Level, Metadata};
-use quorate_diagnostics::{HintBacklog, NodeReport, NodeStats, SILENT};
+use quorate_diagnostics::{ConnectionError, HintBacklog, NodeReport, NodeStats, SILENT};
 use quorate_engine::HintSummary;
 use quorate_engine::prelude::*;
 use quorate_gossip::ApplicationState;
-use quorate_types::{HostId, Monotonic, TokenRange};
+use quorate_types::{HostId, Monotonic};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 impl<W: World> LocalReporter<W> {
@@ -111,6 +112,7 @@ impl<W: World> LocalReporter<W> {
             sees_down: down.iter().map(|(address, _)| address.clone()).collect(),
             namesakes: context.namesakes.addresses(context.now()),
             peers_down_secs: down.into_iter().collect(),
+            connection_errors: self.connection_errors(metadata),
             requests_in_flight: context.requests.in_flight.load(Relaxed) as u64,
             replica_lag_ms: context
                 .lag
@@ -130,6 +132,7 @@ impl<W: World> LocalReporter<W> {
                     .into()
             }),
             hints: hints.collect(),
+            tables_with_losses: context.loss_store.affected_tables(metadata),
             service_levels: context.service_levels.reports(metadata),
             ..self.counted_stats()
         };
@@ -152,7 +155,6 @@ impl<W: World> LocalReporter<W> {
         NodeStats {
             uptime_secs: secs_ago(zero.at),
             hints_lost_secs_ago: sampled.hints_lost_at.map(secs_ago),
-            tables_with_losses: self.tables_with_losses(),
             panic_secs_ago: sampled.panicked_at.map(secs_ago),
             pause_secs_ago: pause.map(|pause| secs_ago(pause.ended)),
             pause_secs: pause.map_or(0, |pause| pause.length.as_secs()),
@@ -166,14 +168,22 @@ impl<W: World> LocalReporter<W> {
         }
     }
 
-    fn tables_with_losses(&self) -> u64 {
-        let metadata = self.context.current_metadata();
-        let losses = self.context.loss_store.current();
-        metadata
-            .keyspaces
-            .base_tables()
-            .filter_map(|table| losses.find(table.id, table.truncated, TokenRange::FULL))
-            .count() as u64
+    /// Returns the last connection error of each peer that is down.
+    fn connection_errors(&self, metadata: &Metadata) -> BTreeMap<String, ConnectionError> {
+        let context = &self.context;
+        let down = metadata
+            .present_nodes()
+            .filter(|node| !self.is_running(node.host_id));
+        let errors = down.filter_map(|node| {
+            let address = context.cluster.address_of(node.host_id)?;
+            let failure = context.world.connection_failure(&address)?;
+            let error = ConnectionError {
+                message: failure.message,
+                rejected: failure.is_rejected,
+            };
+            Some((address.to_string(), error))
+        });
+        errors.collect()
     }
 
     /// Returns the undelivered hints, without the writes that a bootstrap diverts to this node's own hint files.
