@@ -43,8 +43,7 @@ struct State {
 }
 
 /// The explanation of a `ReadTimeout` behind a lock.
-pub(crate) const WAITED_FOR_LOCK: &str =
-    "The request waited for a partition that a transaction has locked.";
+pub(crate) const WAITED_FOR_LOCK: &str = "The request waited for the lock on a partition.";
 
 /// What is known about the effect of a request. A later variant overrides an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

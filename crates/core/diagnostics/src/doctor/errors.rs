@@ -47,11 +47,11 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
     }
     let mut rest = Vec::new();
     for (scope, group) in groups {
-        if !report_group(report, &scope, &group, findings) {
+        if !report_group(&scope, &group, report, findings) {
             rest.extend(group.into_iter().filter(|stats| !is_retried(stats)));
         }
     }
-    report_group(report, &Scope::Rest, &rest, findings);
+    report_group(&Scope::Rest, &rest, report, findings);
 }
 
 fn is_retried(stats: &ErrorStats) -> bool {
@@ -60,9 +60,9 @@ fn is_retried(stats: &ErrorStats) -> bool {
 
 /// Adds a finding if the errors are sustained and frequent, and returns whether it did.
 fn report_group(
-    report: &Report,
     scope: &Scope<'_>,
     group: &[&ErrorStats],
+    report: &Report,
     findings: &mut Findings,
 ) -> bool {
     let count: u64 = group.iter().map(|stats| stats.ongoing).sum();
@@ -71,10 +71,10 @@ fn report_group(
     if count < ERRORS_MIN || secs < SECS_MIN {
         return false;
     }
-    let share = share_of_requests(report, group);
+    let share = share_of_requests(group, report);
     let broken = group
         .iter()
-        .filter(|stats| is_broken_statement(report, stats))
+        .filter(|stats| is_broken_statement(stats, report))
         .max_by_key(|stats| stats.ongoing);
     let commonest = group.iter().max_by_key(|stats| stats.ongoing);
     let share_min = if group.iter().all(|stats| is_retried(stats)) {
@@ -114,7 +114,7 @@ fn report_group(
     true
 }
 
-fn share_of_requests(report: &Report, group: &[&ErrorStats]) -> f64 {
+fn share_of_requests(group: &[&ErrorStats], report: &Report) -> f64 {
     let errors: f64 = group.iter().map(|stats| stats.per_second).sum();
     let requests: f64 = measured(report)
         .map(|(_, stats)| stats.last_minute.per_second(stats.last_minute.requests))
@@ -125,7 +125,7 @@ fn share_of_requests(report: &Report, group: &[&ErrorStats]) -> f64 {
 
 /// Returns whether most calls of a statement have failed for some time. An application can fail completely while others
 /// send nearly all requests.
-fn is_broken_statement(report: &Report, errors: &ErrorStats) -> bool {
+fn is_broken_statement(errors: &ErrorStats, report: &Report) -> bool {
     if errors.ongoing < ERRORS_MIN || errors.ongoing_secs < SECS_MIN || is_retried(errors) {
         return false;
     }

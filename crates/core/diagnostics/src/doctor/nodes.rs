@@ -51,7 +51,7 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         process(node, stats, findings);
         audit_log(node, stats, findings);
         certificates(report, node, stats, findings);
-        authorities(report, node, stats, findings);
+        authorities(node, stats, report.collected_millis, findings);
         revocation_lists(report, node, stats, findings);
     }
     unencrypted_nodes(report, findings);
@@ -291,12 +291,12 @@ fn process(node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
 }
 
 /// Nodes go on trusting an expired CA, but other programs reject the certificates that it has issued.
-fn authorities(report: &Report, node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
+fn authorities(node: &NodeReport, stats: &NodeStats, now_millis: u64, findings: &mut Findings) {
     for certificate in &stats.process.certificates {
         let Some(millis) = certificate.authority_expires_millis else {
             continue;
         };
-        let state = match millis.saturating_sub(report.collected_millis) / 1_000 {
+        let state = match millis.saturating_sub(now_millis) / 1_000 {
             0 => "has expired".to_owned(),
             secs if secs < CERTIFICATE_DAYS * 86_400 => format!("expires in {}", period(secs)),
             _ => continue,

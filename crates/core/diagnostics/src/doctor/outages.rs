@@ -74,8 +74,8 @@ fn silent(report: &Report, node: &NodeReport, findings: &mut Findings) {
 
 /// Returns a node that has failed to connect to `node`, and its error. A rejection says the most, so it is preferred.
 fn connection_error<'a>(
-    report: &'a Report,
     node: &NodeReport,
+    report: &'a Report,
 ) -> Option<(&'a str, &'a ConnectionError)> {
     measured(report)
         .filter_map(|(peer, stats)| {
@@ -99,7 +99,7 @@ fn down(report: &Report, node: &NodeReport, findings: &mut Findings) {
         ),
         (None, _) => "The node is down.".to_owned(),
     };
-    if let Some((peer, error)) = connection_error(report, node) {
+    if let Some((peer, error)) = connection_error(node, report) {
         let cause = shortened(&escape(error.message.trim_end_matches('.')));
         if error.rejected {
             let message = format!(

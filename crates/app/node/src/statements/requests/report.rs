@@ -262,9 +262,13 @@ impl<W: World> RequestReporter<W> {
         self.finish(summary, options, Err(&error));
         let recording = summary.recorder.take();
         let outcome = self.outcome(summary, options, &error);
-        let explanation = recording.explanation;
+        let mut explanation = recording.explanation;
         let statement = subject.first_statement();
         self.count_error(summary, options, statement, &error, explanation.as_deref());
+        // Programs take the `SETTLE` statement from the end of this message.
+        if matches!(error, RequestError::ConditionalUnknown { .. }) {
+            explanation = None;
+        }
         let failure = Failure {
             outcome: Some(outcome),
             // Programs compare the messages of invalid statements with Cassandra's, which has no keys.
