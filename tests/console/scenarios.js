@@ -31,6 +31,7 @@ const SERIES = {
   reads: ["per_second", 4100],
   writes: ["per_second", 1500],
   errors: ["per_second", 0],
+  requests: ["per_second", 5700],
   read_p50: ["ms", 0.4],
   read_p99: ["ms", 2.1],
   write_p50: ["ms", 1.1],
@@ -192,6 +193,28 @@ function troubledStatements() {
       waiting_micros: 0,
     }),
   ];
+}
+
+/** Returns errors of which the first continues. Its role contains markup. */
+function errors(scenario) {
+  const entry = (index) => ({
+    ...ORDERS,
+    kind: index === 0 ? "InvalidRequest" : "WriteTimeout",
+    statement: `INSERT INTO shop.orders (customer, note${index || ""}) VALUES (?, ?)`,
+    role: index === 0 ? MARKUP : "shop",
+    cause:
+      index === 0
+        ? "Undefined column name note in table shop.orders"
+        : `Operation timed out - received only 1 responses. The request waited for a reply from ${address(1)}.`,
+    client: "10.0.1.7",
+    nodes: [address(0), address(1)],
+    count: index === 0 ? 1181 : 12,
+    per_second: index === 0 ? 39 : 0,
+    ongoing: index === 0 ? 1181 : 0,
+    ongoing_secs: index === 0 ? 30 : 0,
+    last_secs_ago: index * 300,
+  });
+  return times({ broken: 2, large: 200 }[scenario] ?? 0, entry);
 }
 
 function events(scenario) {
@@ -363,6 +386,14 @@ function findings() {
       "Check the disk.",
       "iostat -x 1",
     ],
+    [
+      "failing_statement",
+      "critical",
+      "shop.orders",
+      "1181 requests have failed in 30 s, most calls of one statement.",
+      "Correct the application or the schema.",
+      "quorate admin events",
+    ],
     ["clock_skew", "warning", address(1), "The clock is 1.3 s ahead.", "Check the time service.", "chronyc tracking"],
   ].map(([check, severity, subject, message, advice, command]) => ({
     check,
@@ -438,6 +469,7 @@ function sections(scenario, query) {
       measured_millis: STARTED - 6 * 3600e3,
     })),
     statements: scenario === "broken" ? troubledStatements() : some(5, 200, statement),
+    errors: errors(scenario),
     slow_queries: some(6, 200, (index) => slowQuery(scenario, index)),
     running_queries: some(1, 3, (id) => ({
       ...ORDERS,

@@ -49,6 +49,17 @@ for (const route of ["tables", "slow-queries"]) {
   });
 }
 
+test("failing requests are the headline, which leads to their cause", async ({ page }) => {
+  await open(page, "broken", "overview");
+  await expect(page.getByRole("status")).toContainText("Requests to shop.orders are failing.");
+  await expect(page.getByRole("status")).toHaveClass(/critical/);
+  await page.getByRole("link", { name: "Show the errors" }).click();
+  const first = rows(page, "Errors by statement").first();
+  await expect(first).toContainText("Undefined column name note");
+  await expect(first).toContainText(MARKUP);
+  await expect(page.locator("main img")).toHaveCount(0);
+});
+
 test("a silent node is named, and listed first among 100", async ({ page }) => {
   await open(page, "large", "overview");
   await expect(page.getByRole("status")).toContainText("10.0.0.42 did not reply, and counts as failed.");

@@ -5,6 +5,7 @@ import { el, h, render, tag, useErrorBoundary, useLayoutEffect, useState } from 
 import * as format from "./format.js";
 import { Login } from "./login.js";
 import { Consistency } from "./pages/consistency.js";
+import { Errors } from "./pages/errors.js";
 import { Events } from "./pages/events.js";
 import { Nodes } from "./pages/nodes.js";
 import { Overview } from "./pages/overview.js";
@@ -27,6 +28,7 @@ const PAGES = [
   { name: "nodes", title: "Nodes", view: Nodes },
   { name: "tables", title: "Tables", view: Tables },
   { name: "statements", title: "Statements", view: Statements },
+  { name: "errors", title: "Errors", view: Errors },
   { name: "slow-queries", title: "Slow queries", view: SlowQueries },
   { name: "consistency", title: "Consistency", view: Consistency },
   { name: "tasks", title: "Tasks", view: Tasks },

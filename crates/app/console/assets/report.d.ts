@@ -19,6 +19,7 @@ export interface Report {
   hot_partitions: HotPartition[];
   large_partitions: LargePartition[];
   statements: Statement[];
+  errors: ErrorStats[];
   slow_queries: SlowQuery[];
   running_queries: RunningQuery[];
   feeds: Feed[];
@@ -39,6 +40,22 @@ export interface ClusterEvent {
   message: string;
   role: string | null;
   observers: string[];
+}
+
+export interface ErrorStats {
+  kind: string;
+  statement: string;
+  keyspace: string;
+  table: string;
+  role: string | null;
+  cause: string;
+  client: string | null;
+  nodes: string[];
+  count: number;
+  per_second: number;
+  ongoing: number;
+  ongoing_secs: number;
+  last_secs_ago: number;
 }
 
 export interface Finding {

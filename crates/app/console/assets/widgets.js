@@ -18,6 +18,7 @@ const ICONS = {
   nodes: "M3 4h18v6H3zM3 14h18v6H3zM7 7v0M7 17v0",
   tables: "M3 5h18v14H3zM3 10h18M9 5v14",
   statements: "m4 6 6 6-6 6M13 18h7",
+  errors: `${CIRCLE}M6 6l12 12`,
   "slow-queries": `${CIRCLE}M12 7v5l3 2`,
   consistency: "M2 12a7 7 0 1 0 14 0a7 7 0 1 0-14 0M8 12a7 7 0 1 0 14 0a7 7 0 1 0-14 0",
   tasks: "m3 7 2 2 4-4M3 17l2 2 4-4M13 7h8M13 17h8",

@@ -22,7 +22,7 @@ assets! {
     "text/javascript; charset=utf-8" {
         "api.js" "chart.js" "dom.js" "format.js" "login.js" "main.js" "ring.js" "table.js" "widgets.js"
         "pages/consistency.js" "pages/events.js" "pages/feeds.js" "pages/nodes.js" "pages/overview.js" "pages/settings.js"
-        "pages/service-levels.js" "pages/slow-queries.js" "pages/statements.js" "pages/tables.js" "pages/tasks.js"
+        "pages/errors.js" "pages/service-levels.js" "pages/slow-queries.js" "pages/statements.js" "pages/tables.js" "pages/tasks.js"
         "vendor/hooks.umd.js" "vendor/preact.umd.js" "vendor/uPlot.iife.min.js"
     }
 }

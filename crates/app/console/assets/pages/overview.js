@@ -6,7 +6,7 @@ import { el, h, tag, useState } from "../dom.js";
 import * as format from "../format.js";
 import { Ring, isSilent } from "../ring.js";
 import { table } from "../table.js";
-import { badge, card, command, icon, nodeLink, stats, tableLink } from "../widgets.js";
+import { badge, card, command, icon, link, nodeLink, stats, tableLink } from "../widgets.js";
 import { useRecentEvents } from "./events.js";
 
 /** @import { Panel } from "../chart.js" */
@@ -15,10 +15,12 @@ import { useRecentEvents } from "./events.js";
 /** @import { Tone } from "../widgets.js" */
 
 const FINDINGS_SHOWN = 4;
+/** The checks that report the errors of clients. The first has the most details. */
+const ERROR_CHECKS = ["failing_statement", "failing_requests"];
 
 /** @type {Panel[]} */
 export const REQUEST_PANELS = [
-  { title: "Requests per second", series: { Reads: "reads", Writes: "writes" } },
+  { title: "Requests per second", series: { Reads: "reads", Writes: "writes", All: "requests" } },
   { title: "Errors per second", series: { Errors: "errors" } },
   { title: "Read latency", series: { p99: "read_p99", p50: "read_p50" } },
   { title: "Write latency", series: { p99: "write_p99", p50: "write_p50" } },
@@ -59,9 +61,26 @@ function availability({ cluster, nodes, findings, missing }) {
   return [tone, `QUORUM is available. ${canFail(spare)}.`, detail];
 }
 
+/**
+ * Leads with the errors of clients, because a cluster can be available and still refuse every request.
+ * @param {Report} report
+ * @returns {[tone: Tone, headline: string, detail: Content]}
+ */
+function health(report) {
+  const [tone, headline, detail] = availability(report);
+  const [failing] = ERROR_CHECKS.flatMap((name) => report.findings.filter(({ check }) => check === name));
+  if (!failing) return [tone, headline, detail];
+  const target = failing.subject === "cluster" ? "" : ` to ${format.node(failing.subject)}`;
+  return [
+    tone === "critical" ? tone : failing.severity,
+    `Requests${target} are failing.`,
+    [`${headline} ${detail} `, link("errors", {}, "Show the errors")],
+  ];
+}
+
 /** @param {Report} report */
 function banner(report) {
-  const [tone, headline, detail] = availability(report);
+  const [tone, headline, detail] = health(report);
   return tag(`.banner.${tone}`, { role: "status" }, icon(tone), el("div", el("strong", headline), el("p", detail)));
 }
 
