@@ -5,6 +5,7 @@ mod audit;
 mod audit_destinations;
 mod cli;
 mod console_server;
+mod errors;
 mod events;
 mod explain;
 mod feeds;

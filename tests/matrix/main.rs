@@ -5,6 +5,7 @@
 mod cell;
 mod condition;
 mod conditions;
+mod diagnosis;
 mod exceptions;
 mod exposure;
 mod flood;
@@ -82,6 +83,31 @@ mod all_cells {
         retries,
         time,
         data,
+        roles,
+        resources
+    );
+}
+
+/// Rule 5. The groups that only change the cells' rows or repeat their requests are omitted.
+mod findings {
+    /// Declares a test for each group of conditions.
+    macro_rules! groups {
+        ($($group:ident),+) => {$(
+            #[test]
+            #[ignore = "release tier: matrix"]
+            fn $group() -> anyhow::Result<()> {
+                crate::diagnosis::run(crate::conditions::$group::CONDITIONS)
+            }
+        )+};
+    }
+
+    groups!(
+        healthy,
+        nodes,
+        partitions,
+        minorities,
+        datacenters,
+        time,
         roles,
         resources
     );

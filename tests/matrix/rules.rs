@@ -4,6 +4,7 @@ pub(crate) mod majority;
 mod once;
 mod protection;
 mod usable;
+mod visible;
 
 use crate::history::History;
 use crate::outcome::Outcome;
@@ -66,6 +67,9 @@ pub(crate) enum Breach {
     Denied,
     /// An action on an audited table, or on its copy, left no record with its outcome.
     Unaudited,
+
+    /// An error is `ServerError`, or does not say why a replica failed.
+    CauseUnnamed,
 }
 
 #[derive(Debug)]
@@ -82,6 +86,7 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
     protection::check(history, &mut violations);
     once::check(history, &mut violations);
     majority::check(history, &mut violations);
+    visible::check(history, &mut violations);
     violations
 }
 
@@ -112,13 +117,14 @@ impl Breach {
             | Self::Starved
             | Self::Delayed => 3,
             Self::Disclosed | Self::Logged | Self::Unguarded | Self::Denied | Self::Unaudited => 4,
+            Self::CauseUnnamed => 5,
         }
     }
 
     /// Returns whether a cell with this history had the opportunity to show the breach.
     pub(crate) fn could_show_in(self, history: &History) -> bool {
         match self {
-            Self::FailureTookEffect | Self::WrongAdmission => true,
+            Self::FailureTookEffect | Self::WrongAdmission | Self::CauseUnnamed => true,
             Self::Refused | Self::Stalled => majority::expects_success(history),
             Self::FailedLate | Self::NeedUnnamed => !majority::expects_success(history),
             _ if self.rule() == 3 => history.strain.is_some(),

@@ -63,7 +63,7 @@ fn judge(
 }
 
 /// Returns whether an error is `ServerError`, other than that of a metadata log that was too slow.
-fn is_unexplained(failure: &Failure) -> bool {
+pub(super) fn is_unexplained(failure: &Failure) -> bool {
     failure.is_server_error() && !failure.message.contains("has no majority")
 }
 
