@@ -33,6 +33,7 @@ fn history_lists_changes_and_outages_and_survives_restarts() -> anyhow::Result<(
         event(cluster, "topology", "added node").await?;
         event(cluster, "topology", "finished range movement").await?;
         event(cluster, "setting", "set slow_query_ms to 70").await?;
+        event(cluster, "schema", "replication_factor = 2").await?;
         let created = event(cluster, "schema", "created table shop.events").await?;
         let text = cluster.admin(1, &["events"]).await?;
         ensure!(text.matches("created table").count() == 1, "{text}");

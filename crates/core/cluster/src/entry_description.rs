@@ -4,9 +4,8 @@
 
 use crate::{
     BackupChange, Change, JobOutcome, LoginChange, MovementChange, NodeChange, RoleChange,
-    SchemaChange, Setting, Transformation,
+    SchemaChange, Setting, TableChange, Transformation, TypeChange,
 };
-use std::collections::BTreeSet;
 
 /// Returns the kind of event for an entry, or `None` if it only records the progress of background work.
 pub fn event_kind(request: Option<&Transformation>, change: &Change) -> Option<&'static str> {
@@ -32,8 +31,8 @@ pub fn event_kind(request: Option<&Transformation>, change: &Change) -> Option<&
 }
 
 /// Joins the items with commas.
-fn list<T: ToString>(items: &BTreeSet<T>) -> String {
-    let items: Vec<String> = items.iter().map(ToString::to_string).collect();
+fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     items.join(", ")
 }
 
@@ -53,6 +52,13 @@ pub fn describe_entry(request: Option<&Transformation>, change: &Change) -> Stri
         ),
         Some(Transformation::Schema(SchemaChange::DropIndex { keyspace, name, .. })) => {
             format!("dropped index {keyspace}.{name}")
+        }
+        Some(Transformation::Schema(schema)) if *change != Change::None => {
+            let summary = describe_change(change, "table");
+            match describe_alteration(schema) {
+                Some(details) => format!("{summary}: {details}"),
+                None => summary,
+            }
         }
         Some(Transformation::Backup(backup)) if *change != Change::Restored => {
             describe_backup(backup)
@@ -113,6 +119,56 @@ fn describe_change(change: &Change, table: &str) -> String {
         Change::TypeAltered { keyspace, name } => format!("altered type {keyspace}.{name}"),
         Change::TypeDropped { keyspace, name } => format!("dropped type {keyspace}.{name}"),
     }
+}
+
+/// Says what an `ALTER` statement changes. The values of table options, masks and constraints can be data, so it has
+/// only their names.
+fn describe_alteration(schema: &SchemaChange) -> Option<String> {
+    let renamed = |renames: &[(String, String)]| {
+        let pairs = renames.iter().map(|(from, to)| format!("{from} to {to}"));
+        format!("renamed {}", list(pairs))
+    };
+    Some(match schema {
+        SchemaChange::AlterTable { change, .. } => match change {
+            TableChange::AddColumns { columns, .. } => {
+                format!("added {}", list(columns.iter().map(|column| &column.name)))
+            }
+            TableChange::DropColumns { names, .. } => format!("dropped {}", list(names)),
+            TableChange::RenameColumns { renames, .. } => renamed(renames),
+            TableChange::SetOptions(options) => format!("set {}", list(options.keys())),
+            TableChange::MaskColumn { name, mask, .. } => {
+                let verb = if mask.is_some() { "set" } else { "dropped" };
+                format!("{verb} the mask of {name}")
+            }
+            TableChange::ConstrainColumn {
+                name, constraints, ..
+            } => {
+                let verb = if constraints.is_empty() {
+                    "dropped"
+                } else {
+                    "set"
+                };
+                format!("{verb} the constraints of {name}")
+            }
+        },
+        SchemaChange::AlterType { change, .. } => match change {
+            TypeChange::AddField { name, .. } => format!("added {name}"),
+            TypeChange::RenameFields { renames, .. } => renamed(renames),
+        },
+        SchemaChange::AlterKeyspace {
+            replication,
+            durable_writes,
+            ..
+        } => {
+            let replication = replication
+                .iter()
+                .flatten()
+                .map(|(name, value)| format!("{name} = {value}"));
+            let durability = durable_writes.map(|value| format!("durable_writes = {value}"));
+            format!("set {}", list(replication.chain(durability)))
+        }
+        _ => return None,
+    })
 }
 
 fn describe_backup(change: &BackupChange) -> String {
@@ -288,5 +344,28 @@ mod tests {
         );
         let created = Change::KeyspaceCreated("shop".to_owned());
         assert_eq!(describe_entry(None, &created), "created keyspace shop");
+    }
+
+    #[test]
+    fn alteration_names_what_it_changes() {
+        let request = Transformation::Schema(SchemaChange::AlterTable {
+            keyspace: "shop".to_owned(),
+            table: "orders".to_owned(),
+            change: TableChange::DropColumns {
+                names: vec!["note".to_owned(), "total".to_owned()],
+                if_exists: false,
+                at_micros: 0,
+            },
+            if_exists: false,
+        });
+        let altered = Change::TableAltered {
+            keyspace: "shop".to_owned(),
+            name: "orders".to_owned(),
+            id: quorate_types::TableId(uuid::Uuid::nil()),
+        };
+        assert_eq!(
+            describe_entry(Some(&request), &altered),
+            "altered table shop.orders: dropped note, total"
+        );
     }
 }
