@@ -1,4 +1,4 @@
-//! Estimates the number and the mean size of a table's partitions from a sample.
+//! Estimates the number and the mean size of a table's partitions, and the number of its rows, from a sample.
 //!
 //! Storage keys begin with the partition's token, and tokens are distributed uniformly. The first
 //! partitions in token order are therefore a random sample, and the part of the ring that they span
@@ -7,7 +7,7 @@
 //! As in Cassandra, a deleted partition is counted until its tombstone is purged.
 
 use super::{PairCursor, Pairs, ReadError};
-use crate::key::{after_partition, split_key, token_bounds};
+use crate::key::{EntryKind, after_partition, is_hidden, split_key, token_bounds};
 use bytes::Bytes;
 use quorate_types::{Token, TokenRange};
 
@@ -21,6 +21,9 @@ const SAMPLE_PARTITIONS_MIN: u64 = 32;
 const PARTITION_ENTRIES_MAX: u64 = 8;
 /// Bytes that are read from one partition before the rest of it is skipped.
 const PARTITION_BYTES_MAX: u64 = 64 << 10;
+/// Entries and bytes that all partitions together may read beyond those limits, only to count their rows.
+const COUNTED_ENTRIES_MAX: u64 = 16_384;
+const COUNTED_BYTES_MAX: u64 = 4 << 20;
 
 /// The estimated size of a table on one replica.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,6 +32,9 @@ pub struct PartitionEstimate {
     pub partitions: u64,
     /// The mean size of a partition before compression, in bytes.
     pub mean_bytes: u64,
+    /// The number of rows, including deleted ones that have not been purged. If the partitions are too wide to count,
+    /// it is the store's estimate, which also has the overwritten versions of rows.
+    pub rows: u64,
 }
 
 /// Estimates the partitions in `ranges`, which must not overlap.
@@ -62,6 +68,12 @@ struct Sample {
     bytes: u64,
     /// Whether some partition was only read in part.
     is_truncated: bool,
+    rows: u64,
+    /// The entries and bytes that were read only to count rows.
+    counted_entries: u64,
+    counted_bytes: u64,
+    /// Whether some rows were not counted.
+    lacks_rows: bool,
 }
 
 impl Sample {
@@ -104,13 +116,24 @@ impl Sample {
         while let Some((key, fragment)) = cursor.item()?
             && let Some(suffix) = key.strip_prefix(prefix)
         {
-            if entries >= PARTITION_ENTRIES_MAX || bytes >= PARTITION_BYTES_MAX {
+            let entry_bytes = (suffix.len() + fragment.len()) as u64;
+            if entries < PARTITION_ENTRIES_MAX && bytes < PARTITION_BYTES_MAX {
+                entries += 1;
+                bytes += entry_bytes;
+            } else {
                 self.is_truncated = true;
-                cursor.seek(&after_partition(prefix));
-                break;
+                if self.counted_entries >= COUNTED_ENTRIES_MAX
+                    || self.counted_bytes >= COUNTED_BYTES_MAX
+                {
+                    self.lacks_rows = true;
+                    cursor.seek(&after_partition(prefix));
+                    break;
+                }
+                self.counted_entries += 1;
+                self.counted_bytes += entry_bytes;
             }
-            entries += 1;
-            bytes += (suffix.len() + fragment.len()) as u64;
+            let is_row = EntryKind::of_suffix(suffix) == Some(EntryKind::Row) && !is_hidden(suffix);
+            self.rows += u64::from(is_row);
             cursor.next();
         }
         self.partitions += 1;
@@ -125,9 +148,14 @@ impl Sample {
             let table_bytes = table_entries.saturating_mul(self.bytes / self.entries.max(1));
             mean_bytes = mean_bytes.max(table_bytes / partitions.max(1));
         }
+        let mut rows = self.rows.saturating_mul(partitions) / self.partitions.max(1);
+        if self.lacks_rows {
+            rows = rows.max(table_entries);
+        }
         PartitionEstimate {
             partitions,
             mean_bytes,
+            rows,
         }
     }
 }
@@ -187,6 +215,19 @@ mod tests {
                 "{rows_each} rows: {found:?}"
             );
         }
+    }
+
+    #[test]
+    fn rows_are_counted_unless_the_partitions_are_too_wide() {
+        // The store's estimate includes Paxos state and overwritten versions.
+        let rows = |table: MemoryTable| {
+            estimate_partitions(&table, &[TokenRange::FULL], 99_999)
+                .unwrap()
+                .rows
+        };
+        assert_eq!(rows(table(201, 1)), 201);
+        assert_eq!(rows(table(20, 50)), 1_000);
+        assert_eq!(rows(table(200, 50)), 99_999);
     }
 
     #[test]
