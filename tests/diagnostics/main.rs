@@ -3,6 +3,7 @@
 mod admin_access;
 mod audit;
 mod audit_destinations;
+mod causes;
 mod cli;
 mod console_server;
 mod errors;
@@ -10,6 +11,7 @@ mod events;
 mod explain;
 mod feeds;
 mod guardrails;
+mod history;
 mod incidents;
 mod logs;
 mod reports;

@@ -51,7 +51,7 @@ impl<W: World> AdminApi<W> {
         let selected = self.tables(&request.keyspace, &request.table)?;
         let mut tables = Vec::with_capacity(selected.len());
         for table in &selected {
-            let partitions = self.node.estimate_partitions(table).await;
+            let estimate = self.node.estimate_partitions(table).await;
             let stats = self.node.table_stats(table);
             let indexes = self.node.indexes_of(table).into_iter();
             let indexes = indexes.map(|index| proto::table_stats_response::Index {
@@ -64,8 +64,8 @@ impl<W: World> AdminApi<W> {
             tables.push(proto::table_stats_response::Table {
                 keyspace: table.keyspace.clone(),
                 table: table.name.clone(),
-                keys_estimated: partitions,
-                rows_estimated: stats.entries_estimated,
+                keys_estimated: estimate.partitions,
+                rows_estimated: estimate.rows,
                 bytes_on_disk: stats.bytes_on_disk,
                 memtable_bytes: stats.memtable_bytes,
                 files: stats.files,

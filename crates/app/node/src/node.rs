@@ -28,6 +28,7 @@ use crate::services::tombstone_gc::TombstoneGc;
 use crate::{BackupService, NodeConfig, World};
 use assembly::Services;
 use quorate_cluster::{Change, Metadata, TableSchema, Transformation};
+use quorate_data::partition::PartitionEstimate;
 use quorate_engine::{EngineError, TableStats};
 use quorate_feed::FeedError;
 use quorate_gossip::{EndpointState, Gossip, Verdict};
@@ -262,8 +263,11 @@ impl<W: World> Node<W> {
         self.0.access.log_in(name, password, from, false)
     }
 
-    /// Estimates how many partitions of a table this node replicates.
-    pub fn estimate_partitions(&self, table: &TableSchema) -> impl Future<Output = u64> {
+    /// Estimates how many partitions and rows of a table this node replicates.
+    pub fn estimate_partitions(
+        &self,
+        table: &TableSchema,
+    ) -> impl Future<Output = PartitionEstimate> {
         self.0.system_tables.estimate_partitions(table)
     }
 

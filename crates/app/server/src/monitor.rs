@@ -1,6 +1,7 @@
 //! The pages of the HTTP port: liveness and readiness probes, the version, and metrics. Also
 //! reports the node's status to systemd.
 
+mod disk_usage;
 mod process;
 
 use crate::settings::{Identities, Settings};
@@ -55,6 +56,7 @@ pub(crate) struct Monitor {
     encryption: OnceLock<Encryption>,
     workers: OnceLock<Vec<RuntimeMetrics>>,
     cpu_waits: Arc<process::CpuWaits>,
+    disk_usage: disk_usage::UsageMeter,
     supervisor: Supervisor,
     started: Instant,
     started_at: SystemTime,
@@ -93,6 +95,7 @@ impl Monitor {
         Self {
             supervisor: process::supervisor(is_dev),
             cpu_waits: Arc::default(),
+            disk_usage: disk_usage::UsageMeter::default(),
             data_directory: settings.data_directory.clone(),
             memory_limit: settings.budget().limit,
             cache_capacity: settings.budget().engine.block_cache_bytes,

@@ -5,13 +5,17 @@
 //! key if the report has it, so keys must be hidden before the checks run.
 
 mod cluster;
+mod contention;
+mod disk_usage;
 mod errors;
 mod feeds;
+mod links;
 mod locks;
 mod maintenance;
 mod nodes;
 mod outages;
 mod runbooks;
+mod slowness;
 mod text;
 mod workload;
 
@@ -22,7 +26,7 @@ pub use crate::finding::{CONSUMER_LAG_SHARE, Finding, Severity};
 use crate::{NodeReport, NodeStats, Report, Section};
 
 /// The sections that the checks examine. Any other section is empty in the report that they get.
-pub const SECTIONS: [Section; 11] = [
+pub const SECTIONS: [Section; 14] = [
     Section::Cluster,
     Section::Nodes,
     Section::Tables,
@@ -31,6 +35,9 @@ pub const SECTIONS: [Section; 11] = [
     Section::Statements,
     Section::Errors,
     Section::Locks,
+    Section::SlowSteps,
+    Section::Contention,
+    Section::Links,
     Section::Feeds,
     Section::Tasks,
     Section::Settings,
@@ -71,8 +78,11 @@ pub fn examine(report: &Report) -> Vec<Finding> {
     errors::check(report, &mut findings);
     workload::check(report, &mut findings);
     locks::check(report, &mut findings);
+    contention::check(report, &mut findings);
+    links::check(report, &mut findings);
     feeds::check(report, &mut findings);
     maintenance::check(report, &mut findings);
+    slowness::check(report, &mut findings);
     findings.finish()
 }
 

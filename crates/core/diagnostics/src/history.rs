@@ -1,4 +1,5 @@
-//! The time series that a node keeps in memory: one hour at intervals of 5 seconds, and one day at one minute.
+//! The time series that a node keeps: one hour at intervals of 5 seconds, one day at one minute, and one week at
+//! 30 minutes. `stored.rs` carries them over a restart.
 //!
 //! Samples carry monotonic times, and a query places them on the reporting node's time axis by their age. The lines
 //! of all nodes therefore align even if their wall clocks differ.
@@ -7,6 +8,7 @@
 //! (`copies.rs`).
 
 pub use copies::{COPY_INTERVAL, HistoryCopies, keepers};
+pub use stored::StoredHistory;
 pub use tables::{TABLE_SERIES, TableHistories};
 
 use crate::{Activity, History, Latency, ReportQuery, Series};
@@ -18,11 +20,13 @@ const SAMPLE_MILLIS: u64 = 5_000;
 /// The interval between two samples.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(SAMPLE_MILLIS);
 /// The longest period that a query can cover.
-pub const RETENTION_SECS: u32 = 86_400;
+pub const RETENTION_SECS: u32 = 604_800;
 const FINE_SAMPLES: usize = 720;
 const COARSE_SAMPLES: usize = 1_440;
-/// The number of fine samples in a coarse one.
-const FINE_PER_COARSE: usize = 12;
+const WEEKLY_SAMPLES: usize = 336;
+/// The shortest period from which a trend is computed.
+const TREND_MILLIS_MIN: i64 = 300_000;
+const HOUR_MILLIS: i64 = 3_600_000;
 const POINTS_MAX: u64 = 180;
 /// The age at which every running node has sampled a moment. A newer point would lack some nodes in its sum.
 const COMPLETE_MILLIS: u64 = SAMPLE_MILLIS + 1_000;
@@ -80,6 +84,7 @@ macro_rules! percentile {
 
 // These follow the macro, which they use.
 mod copies;
+mod stored;
 mod tables;
 
 fn millis(latency: &Latency, micros: u64) -> Option<f64> {
@@ -220,20 +225,24 @@ pub const SERIES: [SeriesDefinition; 19] = [
 
 type Values = Box<[Option<f32>]>;
 
-/// The series of a store, and the numbers of samples that it keeps.
+/// The series of a store, and the numbers and lengths of the samples that it keeps.
 #[derive(Debug)]
 struct Layout {
     series: &'static [SeriesDefinition],
     fine_samples: usize,
     coarse_samples: usize,
-    fine_per_coarse: usize,
+    coarse_millis: i64,
+    weekly_samples: usize,
+    weekly_millis: i64,
 }
 
 static NODE_LAYOUT: Layout = Layout {
     series: &SERIES,
     fine_samples: FINE_SAMPLES,
     coarse_samples: COARSE_SAMPLES,
-    fine_per_coarse: FINE_PER_COARSE,
+    coarse_millis: 60_000,
+    weekly_samples: WEEKLY_SAMPLES,
+    weekly_millis: HOUR_MILLIS / 2,
 };
 
 /// The values of all series during an interval, in milliseconds of the monotonic clock.
@@ -250,8 +259,7 @@ pub struct HistoryStore {
     layout: &'static Layout,
     fine: VecDeque<Sample>,
     coarse: VecDeque<Sample>,
-    /// The number of fine samples since the last coarse one.
-    pending: usize,
+    weekly: VecDeque<Sample>,
 }
 
 impl Default for HistoryStore {
@@ -266,7 +274,7 @@ impl HistoryStore {
             layout,
             fine: VecDeque::new(),
             coarse: VecDeque::new(),
-            pending: 0,
+            weekly: VecDeque::new(),
         }
     }
 
@@ -286,20 +294,42 @@ impl HistoryStore {
 
     fn add(&mut self, sample: Sample) {
         let layout = self.layout;
-        let end = sample.end;
-        push(&mut self.fine, sample, layout.fine_samples);
-        self.pending = (self.pending + 1) % layout.fine_per_coarse;
-        if self.pending == 0
-            && let Some(first) = self.fine.iter().nth_back(layout.fine_per_coarse - 1)
-        {
-            let start = first.start;
-            let values = aggregate(layout, &self.fine, start, end);
-            push(
-                &mut self.coarse,
-                Sample { start, end, values },
-                layout.coarse_samples,
-            );
+        if let Some(coarse) = summarize(
+            layout,
+            &self.fine,
+            &self.coarse,
+            layout.coarse_millis,
+            &sample,
+        ) {
+            if let Some(weekly) = summarize(
+                layout,
+                &self.coarse,
+                &self.weekly,
+                layout.weekly_millis,
+                &coarse,
+            ) {
+                push(&mut self.weekly, weekly, layout.weekly_samples);
+            }
+            push(&mut self.coarse, coarse, layout.coarse_samples);
         }
+        push(&mut self.fine, sample, layout.fine_samples);
+    }
+
+    /// Returns the change of a series per hour, over up to the last hour.
+    pub fn trend_per_hour(&self, name: &str) -> Option<f64> {
+        let index = self
+            .layout
+            .series
+            .iter()
+            .position(|series| series.name == name)?;
+        let last = self.fine.back()?;
+        let first = self
+            .fine
+            .iter()
+            .find(|sample| last.end - sample.end <= HOUR_MILLIS)?;
+        let millis = last.end - first.end;
+        let change = (*last.values.get(index)?)? - (*first.values.get(index)?)?;
+        (millis >= TREND_MILLIS_MIN).then(|| f64::from(change) * HOUR_MILLIS as f64 / millis as f64)
     }
 
     /// Returns the series that a query selects, for the node at `address`. `now_millis` is the time of the
@@ -344,20 +374,40 @@ impl HistoryStore {
         }
     }
 
+    /// Computes a point from the finest samples that reach back to its start, or that no others precede.
     fn point(&self, start: i64, length: i64) -> Values {
-        let has_expired = self.fine.len() == self.layout.fine_samples
-            && self.fine.front().is_some_and(|oldest| start < oldest.start);
-        aggregate(
-            self.layout,
-            if has_expired {
-                &self.coarse
-            } else {
-                &self.fine
-            },
-            start,
-            start + length,
-        )
+        let oldest =
+            |samples: &VecDeque<Sample>| samples.front().map_or(i64::MAX, |sample| sample.start);
+        let mut samples = &self.fine;
+        for longer in [&self.coarse, &self.weekly] {
+            if start < oldest(samples) && oldest(longer) < oldest(samples) {
+                samples = longer;
+            }
+        }
+        aggregate(self.layout, samples, start, start + length)
     }
+}
+
+/// Combines the `samples` that `summaries` lacks, if `next` starts at least `millis` after the first of them.
+///
+/// Summaries therefore start at least `millis` apart, so frequent restarts do not shorten the time that they cover, and
+/// none spans a long downtime.
+fn summarize(
+    layout: &Layout,
+    samples: &VecDeque<Sample>,
+    summaries: &VecDeque<Sample>,
+    millis: i64,
+    next: &Sample,
+) -> Option<Sample> {
+    let summarized_until = summaries.back().map_or(i64::MIN, |summary| summary.end);
+    let first = samples.partition_point(|sample| sample.start < summarized_until);
+    let start = samples.get(first)?.start;
+    let end = samples.back()?.end;
+    (next.start - start >= millis).then(|| Sample {
+        start,
+        end,
+        values: aggregate(layout, samples, start, end),
+    })
 }
 
 fn millis_of(time: Monotonic) -> i64 {
@@ -442,6 +492,24 @@ mod tests {
             );
             assert_eq!(values(&store, "read_p99", "30", first_secs + 20), [None; 6]);
         }
+    }
+
+    #[test]
+    fn a_week_is_kept_in_bounded_space() {
+        let store = store(0, 125_000, |_| 2);
+        assert_eq!(store.weekly.len(), WEEKLY_SAMPLES);
+        assert_eq!(
+            values(&store, "connections", "604800", 625_000)[1..],
+            [Some(2.0); 179]
+        );
+    }
+
+    #[test]
+    fn trend_needs_five_minutes_of_samples() {
+        let trend = |count| store(0, count, |number| number).trend_per_hour("connections");
+        assert_eq!(trend(60), None);
+        assert_eq!(trend(61), Some(720.0));
+        assert_eq!(trend(2_000), Some(720.0));
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub mod doctor;
 pub mod events;
 mod finding;
 pub mod history;
+pub mod links;
 pub mod logs;
 pub mod members;
 pub mod rate_limit;

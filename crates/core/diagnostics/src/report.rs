@@ -5,6 +5,7 @@
 //! their defaults, so fields may be added but never renamed.
 
 mod cluster;
+mod disk;
 mod feed;
 mod history;
 mod latency;
@@ -23,6 +24,7 @@ pub use cluster::{
     BlockedChange, ClusterSummary, DatacenterReplication, KeyspaceSummary, Margin, OwedHandover,
     RepositorySummary, RingToken,
 };
+pub use disk::DiskUsage;
 pub use feed::{FeedBlocker, FeedReport, OutboxAge};
 pub use history::{History, Series};
 pub use latency::Latency;
@@ -42,7 +44,10 @@ pub use task::Task;
 
 use crate::events::Event;
 use crate::finding::Finding;
-use crate::requests::{ErrorStats, HotPartition, RunningQuery, SlowQuery, StatementStats};
+use crate::links::Link;
+use crate::requests::{
+    ContendedPartition, ErrorStats, HotPartition, RunningQuery, SlowQuery, SlowStep, StatementStats,
+};
 use crate::settings::SettingReport;
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +85,14 @@ pub struct Report {
     pub slow_queries: Vec<SlowQuery>,
     /// The requests in progress, oldest first.
     pub running_queries: Vec<RunningQuery>,
+    /// The time of recent slow requests by step, largest first.
+    pub slow_steps: Vec<SlowStep>,
+    /// The partitions at which requests have recently queued, with the most waiting time first.
+    pub contention: Vec<ContendedPartition>,
+    /// The round-trip times between nodes, with the most unexplained delay first.
+    pub links: Vec<Link>,
+    /// The statistics of statements over the period of the query, most time-consuming first.
+    pub statement_history: Vec<StatementStats>,
     /// The partitions that transactions have locked, oldest first, followed by those that have only commit records.
     pub locks: Vec<HeldPartition>,
     /// The change feeds, beginning with those that need attention.

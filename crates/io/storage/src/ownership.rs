@@ -21,6 +21,8 @@ pub const BLOBS: &[&str] = &[
     "feed-sync",
     "fence",
     "generation",
+    "history",
+    "history-recent",
     "host-id",
     "lag",
     "leaving",
@@ -39,6 +41,7 @@ pub const BLOBS: &[&str] = &[
     "repaired",
     "restore",
     "run-clocks",
+    "statements",
     "sweeps",
     "volume",
 ];

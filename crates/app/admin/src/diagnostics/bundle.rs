@@ -20,7 +20,7 @@ const OMISSIONS_BYTES_MAX: usize = 1 << 20;
 const TAR_END: [u8; 1024] = [0; 1024];
 
 /// The sections, in the order in which they get space. Clients are left out because they choose their own descriptions.
-const SECTIONS: [Section; 21] = [
+const SECTIONS: [Section; 24] = [
     Section::Findings,
     Section::Events,
     Section::Cluster,
@@ -36,6 +36,9 @@ const SECTIONS: [Section; 21] = [
     Section::Locks,
     Section::Feeds,
     Section::Statements,
+    Section::SlowSteps,
+    Section::Contention,
+    Section::Links,
     Section::HotPartitions,
     Section::LargePartitions,
     Section::Ring,
@@ -120,13 +123,13 @@ pub(super) async fn write_to_stdout(client: &mut Client) -> anyhow::Result<Summa
 /// Fills the archive, and returns a description of each part that is missing from it.
 async fn collect(client: &mut Client, archive: &mut Archive) -> anyhow::Result<BTreeSet<String>> {
     let mut omitted = BTreeSet::new();
-    // The history is saved twice: in detail for the last hour, and for the whole day.
+    // The history is saved twice: in detail for the last hour, and for the whole day. The statements of that day
+    // come last, so that a full bundle omits them first.
     let sections = SECTIONS.map(|section| (section, section.name(), 3_600));
-    for (section, name, window) in
-        sections
-            .into_iter()
-            .chain([(Section::History, "history_day", 86_400)])
-    {
+    for (section, name, window) in sections.into_iter().chain([
+        (Section::History, "history_day", 86_400),
+        (Section::StatementHistory, "statement_history", 86_400),
+    ]) {
         let query = Query::new(section.name())
             .with("hide_keys", &true)
             .with("limit", &1_000)

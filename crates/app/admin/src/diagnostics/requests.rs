@@ -115,6 +115,17 @@ fn slow_query(query: &SlowQuery) -> String {
         format!("  {}", statement(&query.statement, &query.keyspace)),
         format!("  steps:   {}", steps.join(", ")),
     ];
+    if let Some(partition) = &query.contended {
+        entry.push(format!(
+            "  waited:  for {}.{} {}",
+            partition.keyspace,
+            partition.table,
+            partition.key.as_deref().unwrap_or("(key not shown)")
+        ));
+    }
+    if let Some(level) = &query.service_level {
+        entry.push(format!("  waited:  in service level {level}"));
+    }
     if query.waiting_micros > 0 {
         entry.push(format!(
             "  time:    about {} of waiting and {} of work",

@@ -9,6 +9,8 @@ mod commands;
 mod copies;
 mod events;
 mod own_part;
+mod row_counts;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +20,7 @@ use crate::membership::metadata_log::MetadataService;
 use crate::services::backup::BackupService;
 use crate::services::reports::blocking::BlockingQueue;
 use crate::services::reports::keys::hide_keys;
+use crate::services::reports::stored::load as load_history;
 use crate::services::reports::{LocalReporter, ProcessSource};
 use crate::statements::system_tables::SystemTables;
 use cache::ReportCache;
@@ -73,10 +76,12 @@ impl<W: World> ReportService<W> {
     pub fn start_sampling(self: &Arc<Self>, process: Arc<dyn ProcessSource>) {
         self.reporter.set_process(process);
         self.record_start();
+        load_history(&self.reporter);
         let jobs = self.context.jobs();
         jobs.spawn("report samples", self, Self::sample_rounds);
         jobs.spawn("member watch", self, Self::watch_rounds);
         jobs.spawn("event history", self, Self::persist_events);
+        jobs.spawn("history files", self, Self::persist_history);
         jobs.spawn("history copies", self, Self::copy_rounds);
     }
 

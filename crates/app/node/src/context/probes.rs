@@ -1,4 +1,5 @@
 //! Sends the probes from which [`Silence`] learns which nodes do not answer, and delays the replies of a stuck node.
+//! The probes also time the links to the peers.
 
 use super::clocks::Clock;
 use super::cluster::ClusterView;
@@ -10,12 +11,14 @@ use super::silence::Silence;
 use crate::{NodeConfig, World};
 use bytes::Bytes;
 use futures_util::future::{Either, select};
+use quorate_diagnostics::links::{Link, RoundTrips};
 use quorate_engine::prelude::*;
 use quorate_gossip::Message;
 use quorate_internode::PeerRequest;
-use quorate_types::{Deadline, HostId};
+use quorate_types::sync::lock;
+use quorate_types::{Deadline, HostId, Monotonic};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// How long a probe waits at least. Such a late reply no longer ends a silence.
@@ -34,6 +37,7 @@ pub(crate) struct Prober<W: World> {
     calls: Arc<PeerCalls<W>>,
     requests: Arc<Requests>,
     cluster: Arc<ClusterView>,
+    round_trips: Mutex<RoundTrips>,
 }
 
 impl<W: World> Prober<W> {
@@ -61,7 +65,13 @@ impl<W: World> Prober<W> {
             calls: calls.clone(),
             requests: requests.clone(),
             cluster: peers.cluster.clone(),
+            round_trips: Mutex::default(),
         })
+    }
+
+    /// Returns the recent round trips to a peer, if it has answered a probe lately.
+    pub(crate) fn link(&self, host: HostId, now: Monotonic) -> Option<Link> {
+        lock(&self.round_trips).link(host, now)
     }
 
     /// Probes a peer now. Returns whether it is found silent before it replies.
@@ -111,6 +121,7 @@ impl<W: World> Prober<W> {
                     *host == self.cluster.me() || !self.peers.up_for(*host, now).is_zero()
                 })
                 .collect();
+            self.forget_former_members();
             let round = self.silence.begin_round(&hosts, self.cluster.me());
             self.log_changes(&silent, &round.silent);
             silent = round.silent;
@@ -148,6 +159,11 @@ impl<W: World> Prober<W> {
             let until = now.after(2 * self.config.probe_interval);
             self.peers.suspend(host, until);
         }
+    }
+
+    fn forget_former_members(&self) {
+        let metadata = self.cluster.current_metadata();
+        lock(&self.round_trips).retain(|host| metadata.nodes.contains_key(&host));
     }
 
     fn log_changes(&self, before: &[HostId], silent: &[HostId]) {
@@ -197,10 +213,16 @@ impl<W: World> Prober<W> {
             let request = probe_request();
             let header = self.calls.message_header();
             let timeout = PROBE_TIMEOUT.max(self.live.longer_write_timeout());
+            let sent = self.world.monotonic();
             self.world
                 .call_then(&to, header, timeout, request, None, move |reply| {
-                    if reply.is_ok() {
+                    if let Ok(answered) = reply {
                         prober.silence.detector().on_reply(host, round);
+                        let now = prober.world.monotonic();
+                        // The peer delays its reply while its disk is busy, which is not the network's doing.
+                        let micros = (now.since(sent).as_micros() as u64)
+                            .saturating_sub(answered.trailer.service_micros.into());
+                        lock(&prober.round_trips).record(host, now, micros);
                     }
                 });
         }

@@ -46,6 +46,13 @@ pub(crate) struct Slot<W: World> {
     arrived: Monotonic,
 }
 
+impl<W: World> Slot<W> {
+    /// Returns the time at which the request left the queue.
+    pub(crate) const fn started(&self) -> Monotonic {
+        self.ticket.started
+    }
+}
+
 impl<W: World> Drop for Slot<W> {
     fn drop(&mut self) {
         let ticket = self.ticket;

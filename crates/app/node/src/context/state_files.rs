@@ -155,6 +155,21 @@ catalogue! {
         "the event history",
         "this node starts a new one",
     );
+    HISTORY = with_warning(
+        "history",
+        "the time series",
+        "the charts lack the time before this start",
+    );
+    RECENT_HISTORY = with_warning(
+        "history-recent",
+        "the newest samples of the time series",
+        "the charts may lack the last minutes before this start",
+    );
+    STATEMENTS = with_warning(
+        "statements",
+        "the statement history",
+        "this node starts a new one",
+    );
     REPAIRED = with_warning(
         "repaired",
         "the time of the last repair",

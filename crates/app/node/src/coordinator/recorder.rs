@@ -13,16 +13,20 @@
 
 use crate::World;
 use crate::context::conditions::Health;
+use bytes::Bytes;
 use quorate_cluster::ReplicaSet;
 use quorate_coordinator::{Receipt, ReplicaReceipt};
 use quorate_data::{ReplyTrailer, ScanCounts};
-use quorate_diagnostics::requests::Timeline;
+use quorate_diagnostics::requests::{SERVICE_LEVEL_QUEUE, Timeline};
 use quorate_types::sync::lock;
-use quorate_types::{ConsistencyLevel, Epoch, HostId, Monotonic};
+use quorate_types::{ConsistencyLevel, Epoch, HostId, Monotonic, TableId, Token};
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, fence};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+/// The longest partition key that a [`PartitionWait`] keeps.
+const KEY_BYTES_MAX: usize = 1 << 10;
 
 /// A handle to the facts of one request. The default handle is disabled and allocates nothing.
 #[derive(Debug, Clone, Default)]
@@ -68,6 +72,20 @@ pub(crate) struct Recording {
     replicas: Vec<ReplicaWait>,
     /// Whether the request has one partition, of which this node is no replica; `None` before the first partition.
     is_misrouted: Option<bool>,
+    contention: Option<PartitionWait>,
+    /// The service level in whose queue the request was delayed.
+    service_level: Option<String>,
+}
+
+/// The time for which a request has waited for other requests to one partition.
+#[derive(Debug)]
+pub(crate) struct PartitionWait {
+    pub(crate) table: TableId,
+    pub(crate) token: Token,
+    /// The serialized key, unless it is too long.
+    pub(crate) key: Option<Bytes>,
+    pub(crate) for_lock: Duration,
+    pub(crate) in_queue: Duration,
 }
 
 /// The longest wait of a request for one node.
@@ -249,6 +267,53 @@ impl Recorder {
         });
     }
 
+    /// Notes a wait for a partition's lock, or in its queue of LWTs. Only the partition with the longest is kept.
+    #[cold]
+    pub(crate) fn waited_for_partition(
+        &self,
+        table: TableId,
+        key: &[u8],
+        for_lock: Duration,
+        in_queue: Duration,
+    ) {
+        let token = Token::of_key(key);
+        self.update(|recording| match &mut recording.contention {
+            Some(kept) if kept.table == table && kept.token == token => {
+                kept.for_lock += for_lock;
+                kept.in_queue += in_queue;
+            }
+            Some(kept) if kept.for_lock + kept.in_queue >= for_lock + in_queue => {}
+            slot => {
+                *slot = Some(PartitionWait {
+                    table,
+                    token,
+                    key: (key.len() <= KEY_BYTES_MAX).then(|| Bytes::copy_from_slice(key)),
+                    for_lock,
+                    in_queue,
+                });
+            }
+        });
+    }
+
+    /// Takes the longest wait for a partition.
+    pub(crate) fn take_contention(&self) -> Option<PartitionWait> {
+        self.update(|recording| recording.contention.take())
+    }
+
+    /// Notes that the request has left the queue of a service level, `elapsed` after its start.
+    #[cold]
+    pub(crate) fn waited_for_level(&self, name: &str, elapsed: Duration) {
+        self.update(|recording| {
+            recording.timeline.end_step(SERVICE_LEVEL_QUEUE, elapsed);
+            recording.service_level = Some(name.to_owned());
+        });
+    }
+
+    /// Takes the name of the service level that has delayed the request.
+    pub(crate) fn take_service_level(&self) -> Option<String> {
+        self.update(|recording| recording.service_level.take())
+    }
+
     /// Takes the steps and the waits of the delayed parts.
     pub(crate) fn take_times(&self) -> (Timeline, Vec<ReplicaWait>) {
         self.update(|recording| {
@@ -396,6 +461,37 @@ mod tests {
         second.begin(true, 0);
         assert_eq!(second.scanned(), ScanCounts::NONE);
         assert!(second.effect() == Effect::None && !second.is_slow(500_000));
+    }
+
+    #[test]
+    fn waits_for_one_partition_add_up_and_displace_a_shorter_one() {
+        let recorder = Recorder::enabled();
+        let table = TableId(uuid::Uuid::nil());
+        for (key, millis) in [(b"a", 5), (b"b", 6), (b"b", 6), (b"c", 11)] {
+            recorder.waited_for_partition(
+                table,
+                key,
+                Duration::from_millis(millis),
+                Duration::ZERO,
+            );
+        }
+        let wait = recorder.take_contention().unwrap();
+        assert_eq!(wait.key.unwrap(), &b"b"[..]);
+        assert_eq!(wait.for_lock, Duration::from_millis(12));
+    }
+
+    #[test]
+    fn wait_for_a_service_level_is_not_counted_as_planning() {
+        let recorder = Recorder::enabled();
+        recorder.waited_for_level("reports", Duration::from_micros(900));
+        recorder.end_step("plan", Duration::from_micros(910));
+        let steps = recorder.take_times().0.steps();
+        let steps: Vec<_> = steps
+            .iter()
+            .map(|step| (&*step.name, step.micros))
+            .collect();
+        assert_eq!(steps, [(SERVICE_LEVEL_QUEUE, 900), ("plan", 10)]);
+        assert_eq!(recorder.take_service_level().as_deref(), Some("reports"));
     }
 
     #[test]

@@ -9,12 +9,14 @@ pub(crate) mod blocking;
 mod cluster;
 mod history;
 pub(crate) mod keys;
+mod links;
 mod locks;
 mod logs;
 mod nodes;
 mod process;
 mod sampling;
 mod schema;
+pub(crate) mod stored;
 mod tables;
 pub(crate) mod tasks;
 pub(crate) mod watch;
@@ -180,6 +182,17 @@ impl<W: World> LocalReporter<W> {
                 Section::Errors => report.errors = monitor.errors(&report.node),
                 Section::SlowQueries => report.slow_queries = monitor.slow_queries(),
                 Section::RunningQueries => report.running_queries = monitor.running_queries(),
+                Section::SlowSteps => report.slow_steps = monitor.slow_steps(),
+                Section::Contention => {
+                    report.contention = monitor.contention();
+                    report.contention.retain(|waits| {
+                        query.selects(&waits.partition.keyspace, &waits.partition.table)
+                    });
+                }
+                Section::Links => report.links = links::links(self),
+                Section::StatementHistory => {
+                    report.statement_history = monitor.statement_history(query.window_secs);
+                }
                 Section::Locks => report.locks = locks::held_partitions(self, query),
                 Section::Feeds => report.feeds = self.feeds.report(query, &report.node),
                 Section::Tasks => report.tasks = self.own_tasks(),

@@ -5,6 +5,7 @@
 
 mod errors;
 mod slots;
+mod trends;
 
 pub(crate) use errors::{FailedRequest, FailedStatement};
 pub(crate) use slots::SlotGuard;
@@ -24,6 +25,7 @@ use quorate_types::{Monotonic, TableId};
 use quorate_verify::RateLimit;
 use slots::Slots;
 use std::sync::{Arc, Mutex};
+use trends::Trends;
 
 /// The rate at which slow queries are kept. On an overloaded node, every request is slow.
 const KEPT_PER_SECOND: u64 = 100;
@@ -44,6 +46,7 @@ pub(crate) struct RequestMonitor<W: World> {
     errors: ErrorShards,
     hot_partitions: Mutex<HotPartitions>,
     slow_queries: Mutex<SlowQueryLog>,
+    trends: Trends,
     kept: RateLimit<KEPT_PER_SECOND>,
     logged: RateLimit<LOGGED_PER_SECOND>,
 }
@@ -62,6 +65,7 @@ impl<W: World> RequestMonitor<W> {
             errors: ErrorShards::default(),
             hot_partitions: Mutex::default(),
             slow_queries: Mutex::default(),
+            trends: Trends::default(),
             kept: RateLimit::default(),
             logged: RateLimit::default(),
         })
@@ -117,7 +121,10 @@ impl<W: World> RequestMonitor<W> {
                 outcome = query.outcome.as_str(),
                 consistency = query.consistency.as_str(),
                 slowest_step = query.slowest_step().map(|step| step.name.as_str()),
-                slowest_replica = query.replicas.first().map(|replica| replica.node.as_str()),
+                slowest_replica = query
+                    .slowest_step()
+                    .and_then(|step| query.replica_of(step))
+                    .map(|replica| replica.node.as_str()),
                 rows_scanned = query.rows_scanned,
                 rows_returned = query.rows_returned,
                 tombstones = query.tombstones,

@@ -137,7 +137,8 @@ mod tests {
             let node = cluster.node(2);
             let metadata = node.current_metadata();
             let table = metadata.table("ks", "wide").unwrap();
-            assert_eq!(node.estimate_partitions(table).await, 50);
+            let estimate = node.estimate_partitions(table).await;
+            assert_eq!((estimate.partitions, estimate.rows), (50, 500));
         });
     }
 }

@@ -13,6 +13,7 @@ use crate::statements::{native_of, traces};
 use bytes::Bytes;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::memory::MemoryTable;
+use quorate_data::partition::PartitionEstimate;
 use quorate_data::{DataReply, ReadCommand, partition};
 use quorate_engine::prelude::*;
 use quorate_gossip::{ApplicationState, EndpointState};
@@ -281,12 +282,10 @@ impl<W: World> SystemTables<W> {
         views.collect()
     }
 
-    /// Estimates how many partitions of a table this node replicates.
-    pub(crate) async fn estimate_partitions(&self, table: &TableSchema) -> u64 {
+    /// Estimates how many partitions and rows of a table this node replicates.
+    pub(crate) async fn estimate_partitions(&self, table: &TableSchema) -> PartitionEstimate {
         let ranges = replicated_ranges(&self.context.current_metadata(), table, self.context.me());
-        sample(self.context.engine(), table, ranges)
-            .await
-            .partitions
+        sample(self.context.engine(), table, ranges).await
     }
 }
 

@@ -84,6 +84,13 @@ impl ProcessSource for Monitor {
                 memtable_bytes: stats.memtable_bytes,
                 level0_files_max: stats.level0_files_max,
                 compaction_pending_bytes: stats.compaction_pending_bytes,
+                usage: self.disk_usage.latest(
+                    &self.data_directory,
+                    sample.process.disk_free_bytes,
+                    sample.process.disk_size_bytes,
+                ),
+                // The reporter derives it from the time series.
+                growth_bytes_per_hour: None,
             },
             write_stall_secs: counts.stalled_millis.load(Relaxed) as f64 / 1e3,
             cache_hits: counts.cache_hits.load(Relaxed),

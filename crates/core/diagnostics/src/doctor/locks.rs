@@ -1,6 +1,6 @@
 //! The check for locks that recovery has failed to release.
 
-use super::text::{period, shortened};
+use super::text::{partition_name, period};
 use super::{Findings, LOCK_AGE_SECS};
 use crate::{Partition, Report};
 
@@ -13,9 +13,9 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         }
         let message = format!(
             "A transaction has locked {} for {}, and requests that need it fail. The transaction is decided at its primary, {}.",
-            describe(&held.partition),
+            partition_name(&held.partition),
             period(age_secs),
-            describe(&lock.primary)
+            partition_name(&lock.primary)
         );
         let advice = "The lock is released automatically once a majority of the replicas of both partitions is reachable. Start or reconnect the nodes that are down. To list them:";
         findings
@@ -26,13 +26,4 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
 
 fn table_name(partition: &Partition) -> String {
     format!("{}.{}", partition.keyspace, partition.table)
-}
-
-fn describe(partition: &Partition) -> String {
-    let table = table_name(partition);
-    match &partition.key {
-        _ if partition.table.is_empty() => "a partition of a dropped table".to_owned(),
-        Some(key) => format!("the partition {} of {table}", shortened(key)),
-        None => format!("a partition of {table}"),
-    }
 }

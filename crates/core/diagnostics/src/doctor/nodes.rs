@@ -2,15 +2,14 @@
 
 use super::text::{latency, listed, period, quoted, shortened, size};
 use super::{
-    CERTIFICATE_DAYS, CLOCK_SKEW_SECS, DISK_FREE_SHARE, Findings, has_condition, measured,
+    CERTIFICATE_DAYS, CLOCK_SKEW_SECS, DISK_FREE_SHARE, Findings, disk_usage, has_condition,
+    measured,
 };
 use crate::logs::escape;
 use crate::{Encryption, Latency, NodeReport, NodeStats, Report};
 
 const SHOW_LOG: &str = "sudo journalctl -u quorate -n 100";
 const SHOW_DISKS: &str = "iostat -x 1 5";
-const FREE_SPACE: &str =
-    "Enlarge the disk, add a node, or drop the snapshots that you no longer need. To list them:";
 /// The time that a restarted node gets to connect to its peers.
 const STARTUP_SECS: u64 = 60;
 /// A shorter shortage of memory is ordinary backpressure.
@@ -82,10 +81,14 @@ fn unencrypted_nodes(report: &Report, findings: &mut Findings) {
 
 fn conditions(node: &NodeReport, findings: &mut Findings) {
     if node.disk_full {
-        let message = "The node rejects writes because its disk is nearly full.";
+        let usage = disk_usage::explain(node.stats.as_ref());
+        let message = format!(
+            "The node rejects writes because its disk is nearly full.{}",
+            usage.details
+        );
         findings
             .critical("disk_full", &node.address, message)
-            .fix(FREE_SPACE, "quorate admin snapshot list");
+            .fix(usage.advice, usage.command);
     }
     if has_condition(node, "disk_stalled") {
         let message = "The disk is not completing writes.";
@@ -183,12 +186,14 @@ fn disk_space(node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
     let is_tight = writable < watermark.max(node.data_bytes.unwrap_or(0));
     if !node.disk_full && is_tight && (free as f64) < total as f64 * DISK_FREE_SHARE {
         let (free, total, writable) = (size(free), size(total), size(writable));
+        let usage = disk_usage::explain(Some(stats));
         let message = format!(
-            "The disk has {free} free of {total}. Writes will be rejected after another {writable}."
+            "The disk has {free} free of {total}. Writes will be rejected after another {writable}.{}",
+            usage.details
         );
         findings
             .warning("disk_space", &node.address, message)
-            .fix(FREE_SPACE, "quorate admin snapshot list");
+            .fix(usage.advice, usage.command);
     }
 }
 

@@ -15,7 +15,7 @@ pub(super) fn path(check: &str) -> Option<String> {
         "disk_full" | "disk_space" => "disk-full",
         "clock_skew" => "wrong-clock",
         "slow_disk" | "cpu_starved" | "hot_partition" | "large_partition" | "filtering_scan"
-        | "tombstone_scan" => "slow-queries",
+        | "tombstone_scan" | "slow_requests" | "slow_link" | "contention" => "slow-queries",
         "failing_requests" | "failing_statement" | "low_memory" | "audit_failing" => {
             "failing-requests"
         }

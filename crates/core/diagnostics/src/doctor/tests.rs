@@ -1,5 +1,7 @@
 //! Tests that each check fires on its fault, and that none fires on a healthy cluster.
 
+mod causes;
+
 use super::*;
 use serde_json::{Value, json};
 
@@ -45,6 +47,14 @@ fn healthy() -> Value {
             "kind": "InvalidRequest", "keyspace": "shop", "table": "orders", "statement": "INSERT", "role": "app",
             "ongoing": 60, "ongoing_secs": 60, "per_second": 1.0,
         }],
+        "slow_steps": [{
+            "step": "write", "keyspace": "shop", "table": "orders", "node": "b", "window_secs": 40, "active_secs": 9,
+            "requests": 2_000, "micros": 1_200_000_000, "statement": "UPDATE",
+        }],
+        "contention": [{
+            "partition": partition, "window_secs": 40, "requests": 70, "slow_or_failed": 70, "lock_micros": 39_000_000,
+        }],
+        "links": [{"from": "a", "to": "b", "samples": 32, "min_micros": 300, "p50_micros": 400_000, "best_micros": 200}],
         "settings": [{"name": "tombstone_warn_threshold", "value": "1000"}],
         "tasks": [{"kind": "movement", "state": "running", "stalled_secs": 60}],
     })
@@ -125,6 +135,10 @@ large_partition    /large_partitions/0/bytes=104857600
 large_partition    /large_partitions/0/tombstones=100000
 filtering_scan     /statements/0/rows_scanned=500000
 lock_stuck         /locks/0/age_micros=10000000
+contention         /contention/0/lock_micros=80000000
+slow_link          /links/0/min_micros=390000
+slow_link          /links/0/min_micros=390000 /links/0/is_remote=true
+slow_requests      /slow_steps/0/active_secs=10
 feed_backlog       /feeds/0/outbox_age_secs=61
 feed_stalled       /feeds/0/outbox_age_secs=10 /feeds/0/blocked_by="no_log_majority"
 feed_outbox_full   /feeds/0/outbox_age_secs=900 /feeds/0/full_nodes=["a"]
@@ -163,6 +177,11 @@ new_node           /tables/0/ranges_never_repaired=16 /nodes/0/stats/uptime_secs
 paused_movement    /tasks/0/stalled_secs=9000 /tasks/0/state="paused"
 ended_load         /nodes/0/stats/recent={} /nodes/1/stats/recent={} /nodes/2/stats/recent={}
 export             /statements/0/rows_scanned=500000 /statements/0/rows_returned=100000
+distant_datacenter /links/0/min_micros=250000 /links/0/best_micros=240000 /links/0/is_remote=true
+new_connection     /links/0/min_micros=390000 /links/0/samples=2
+brief_lock_waits   /contention/0/lock_micros=80000000 /contention/0/slow_or_failed=0
+rare_slow_requests /slow_steps/0/active_secs=30 /slow_steps/0/requests=30
+low_slow_threshold /slow_steps/0/active_secs=30 /slow_steps/0/micros=9000000
 old_commit_record  /locks/0/age_micros=60000000 /locks/0/lock=null
 brief_feed_stall   /feeds/0/outbox_age_secs=9 /feeds/0/blocked_by="no_log_majority"
 short_filters      /statements/0/rows_scanned=500000 /statements/0/calls/count=50000

@@ -1,5 +1,6 @@
 //! Formats the quantities and shell words in findings.
 
+use crate::Partition;
 use crate::logs::escape;
 
 /// Returns a name as one shell word on one line.
@@ -52,5 +53,15 @@ pub(super) fn listed(items: &[impl AsRef<str>]) -> String {
     match items.len() - first.len() {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+/// Names a partition and its table, with its key if the report has it.
+pub(super) fn partition_name(partition: &Partition) -> String {
+    let table = format!("{}.{}", partition.keyspace, partition.table);
+    match &partition.key {
+        _ if partition.table.is_empty() => "a partition of a dropped table".to_owned(),
+        Some(key) => format!("the partition {} of {table}", shortened(key)),
+        None => format!("a partition of {table}"),
     }
 }

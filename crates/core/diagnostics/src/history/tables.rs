@@ -1,4 +1,5 @@
-//! The time series of the most recently used tables: 15 minutes at intervals of 5 seconds, and one day at 5 minutes.
+//! The time series of the most recently used tables: 15 minutes at intervals of 5 seconds, one day at 5 minutes, and
+//! one week at an hour.
 
 use super::{HistoryStore, Layout, MILLISECONDS, Measurements, SeriesDefinition, millis, series};
 use crate::{History, ReportQuery};
@@ -40,7 +41,9 @@ static LAYOUT: Layout = Layout {
     series: &TABLE_SERIES,
     fine_samples: 180,
     coarse_samples: 288,
-    fine_per_coarse: 60,
+    coarse_millis: 300_000,
+    weekly_samples: 168,
+    weekly_millis: 3_600_000,
 };
 
 #[derive(Debug)]
@@ -77,6 +80,24 @@ impl TableHistories {
         if is_used {
             history.last_used = end;
         }
+    }
+
+    pub(super) fn stores(&self) -> impl Iterator<Item = (TableId, &HistoryStore)> {
+        self.0
+            .iter()
+            .map(|(table, history)| (*table, &history.store))
+    }
+
+    /// Returns the store of a table that this run has not used yet, unless there are too many tables.
+    pub(super) fn idle_store(&mut self, table: TableId) -> Option<&mut HistoryStore> {
+        if self.0.len() >= TABLES_MAX {
+            return None;
+        }
+        let history = self.0.entry(table).or_insert(TableHistory {
+            store: HistoryStore::new(&LAYOUT),
+            last_used: Monotonic::default(),
+        });
+        Some(&mut history.store)
     }
 
     /// Returns whether another table fits, if necessary in place of one that was last used before `start`.

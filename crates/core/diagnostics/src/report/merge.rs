@@ -6,7 +6,7 @@ use super::{
 };
 use crate::events;
 use crate::history::MILLISECONDS;
-use crate::requests::{ErrorStats, HotPartition, StatementStats};
+use crate::requests::{ContendedPartition, ErrorStats, HotPartition, SlowStep, StatementStats};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
@@ -35,6 +35,10 @@ impl Report {
         self.errors.extend(other.errors);
         self.slow_queries.extend(other.slow_queries);
         self.running_queries.extend(other.running_queries);
+        self.slow_steps.extend(other.slow_steps);
+        self.contention.extend(other.contention);
+        self.links.extend(other.links);
+        self.statement_history.extend(other.statement_history);
         self.locks.extend(other.locks);
         self.feeds.extend(other.feeds);
         self.clients.extend(other.clients);
@@ -98,12 +102,28 @@ impl Report {
             |a, b| (&a.keyspace, &a.table).cmp(&(&b.keyspace, &b.table)),
             FeedReport::merge,
         );
+        for statements in [&mut self.statements, &mut self.statement_history] {
+            combine(
+                statements,
+                |a, b| {
+                    (&a.keyspace, &a.table, &a.statement).cmp(&(
+                        &b.keyspace,
+                        &b.table,
+                        &b.statement,
+                    ))
+                },
+                StatementStats::merge,
+            );
+        }
         combine(
-            &mut self.statements,
-            |a, b| {
-                (&a.keyspace, &a.table, &a.statement).cmp(&(&b.keyspace, &b.table, &b.statement))
-            },
-            StatementStats::merge,
+            &mut self.slow_steps,
+            |a, b| a.key().cmp(&b.key()),
+            SlowStep::merge,
+        );
+        combine(
+            &mut self.contention,
+            |a, b| compare(&a.partition, &b.partition),
+            ContendedPartition::merge,
         );
         ErrorStats::consolidate(&mut self.errors);
         combine(
@@ -192,6 +212,12 @@ impl Report {
             .sort_by_key(|one| Reverse(one.started_millis));
         self.running_queries
             .sort_by_key(|one| Reverse(one.running_micros));
+        self.slow_steps.sort_by_key(|sum| Reverse(sum.micros));
+        self.contention
+            .sort_by_key(|waits| Reverse(waits.wait_micros()));
+        self.links.sort_by_key(|link| Reverse(link.excess_micros()));
+        self.statement_history
+            .sort_by_key(|stats| Reverse(stats.total_micros));
         self.locks.sort_by_key(|held| Reverse(held.rank()));
         self.feeds.sort_by_key(|feed| Reverse(feed.rank()));
         self.clients.sort_by_key(|one| Reverse(one.requests));
@@ -209,6 +235,13 @@ impl Report {
             (
                 Section::RunningQueries,
                 cut(&mut self.running_queries, limit),
+            ),
+            (Section::SlowSteps, cut(&mut self.slow_steps, limit)),
+            (Section::Contention, cut(&mut self.contention, limit)),
+            (Section::Links, cut(&mut self.links, limit)),
+            (
+                Section::StatementHistory,
+                cut(&mut self.statement_history, limit),
             ),
             (Section::Locks, cut(&mut self.locks, limit)),
             (Section::Feeds, cut(&mut self.feeds, limit)),
@@ -242,7 +275,12 @@ impl Report {
             let primary = held.lock.as_mut().map(|lock| &mut lock.primary);
             std::iter::once(&mut held.partition).chain(primary)
         });
-        for partition in hot.chain(large).chain(held) {
+        let contended = self.contention.iter_mut().map(|waits| &mut waits.partition);
+        let awaited = self
+            .slow_queries
+            .iter_mut()
+            .filter_map(|query| query.contended.as_mut());
+        for partition in hot.chain(large).chain(held).chain(contended).chain(awaited) {
             if !is_visible(partition) {
                 (partition.key, partition.token) = (None, None);
             }

@@ -1,6 +1,6 @@
 //! The state of one node.
 
-use super::{Latency, ServiceLevelReport};
+use super::{DiskUsage, Latency, ServiceLevelReport};
 use crate::logs::{LogEntry, LogFilter};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -248,6 +248,10 @@ pub struct StorageStats {
     pub level0_files_max: u64,
     /// The estimated compaction backlog.
     pub compaction_pending_bytes: u64,
+    /// The space of the node's files, once it has been measured.
+    pub usage: Option<DiskUsage>,
+    /// The rate at which the free space has shrunk in up to the last hour, if there are samples of five minutes.
+    pub growth_bytes_per_hour: Option<i64>,
 }
 
 /// The events on a node during a period that ends now.

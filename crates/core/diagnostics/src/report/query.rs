@@ -42,6 +42,10 @@ sections! {
     Errors "errors"
     SlowQueries "slow_queries"
     RunningQueries "running_queries"
+    SlowSteps "slow_steps"
+    Contention "contention"
+    Links "links"
+    StatementHistory "statement_history"
     Clients "clients"
     Tasks "tasks"
     Settings "settings"
@@ -244,6 +248,7 @@ impl ReportQuery {
                 | Section::HotPartitions
                 | Section::LargePartitions
                 | Section::TableHistory
+                | Section::Contention
                 | Section::Locks
                 | Section::Feeds
         ) {
@@ -254,6 +259,9 @@ impl ReportQuery {
             query.window_secs = self.window_secs;
             query.series.clone_from(&self.series);
             query.per_node = self.per_node;
+        }
+        if section == Section::StatementHistory {
+            query.window_secs = self.window_secs;
         }
         query
     }
@@ -312,7 +320,7 @@ mod tests {
         for (names, parameter, expected) in [
             ("no\ndes", ("limit", "1"), r#"unknown report "no\ndes""#),
             ("nodes", ("limit", "0"), "from 1 to 1000"),
-            ("history", ("window", "86401"), "from 30 to 86400"),
+            ("history", ("window", "604801"), "from 30 to 604800"),
             (
                 "history",
                 ("series", "reads,speed"),

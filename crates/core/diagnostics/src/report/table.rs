@@ -19,7 +19,8 @@ pub struct TableReport {
     pub memtable_bytes: u64,
     /// The number of files.
     pub files: u64,
-    /// The storage engine's estimate of the number of rows.
+    /// The number of rows, estimated from a sample if the query names the table. Otherwise it is the storage engine's
+    /// estimate of its entries, which include Paxos state and overwritten rows.
     pub rows_estimated: u64,
     /// The size of the largest partition that has been measured.
     pub max_partition_bytes: Option<u64>,

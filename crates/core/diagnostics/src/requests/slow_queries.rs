@@ -1,6 +1,8 @@
-//! The entries of the slow-query log and of the list of running queries. They contain no keys or values.
+//! The entries of the slow-query log and of the list of running queries. They contain no values, and no key
+//! but that of a contended partition.
 
-use super::StepTime;
+use super::{StepTime, involves_replicas};
+use crate::Partition;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -52,6 +54,10 @@ pub struct SlowQuery {
     pub replicas: Vec<ReplicaTime>,
     /// The W3C trace id, if the client sent one.
     pub trace_id: Option<String>,
+    /// The partition for whose lock, or in whose queue of LWTs, the request waited longest.
+    pub contended: Option<Partition>,
+    /// The service level in whose queue it waited.
+    pub service_level: Option<String>,
 }
 
 /// The slowest reply of one replica to a request.
@@ -98,6 +104,15 @@ impl SlowQuery {
     /// Returns the step that took the longest.
     pub fn slowest_step(&self) -> Option<&StepTime> {
         self.steps.iter().max_by_key(|step| step.micros)
+    }
+
+    /// Returns the slowest replica, unless the step does not depend on the speed of replicas.
+    pub fn replica_of(&self, step: &StepTime) -> Option<&ReplicaTime> {
+        if involves_replicas(&step.name) {
+            self.replicas.first()
+        } else {
+            None
+        }
     }
 }
 

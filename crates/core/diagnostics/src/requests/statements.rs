@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// The number of statements in one window.
 const STATEMENTS_MAX: usize = 1_000;
-const WINDOW_SECS: u64 = 60;
+pub(super) const WINDOW_SECS: u64 = 60;
 
 /// The executions of a statement in the last one to two minutes. All counts but `samples` are estimated totals.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -180,6 +180,27 @@ impl Statements {
         all.truncate(STATEMENTS_MAX);
         all
     }
+
+    /// Returns the start and the statistics of the current window.
+    pub(super) fn open_window(&mut self, now: Monotonic) -> (Monotonic, Vec<StatementStats>) {
+        let (start, _, current) = self.0.split(now);
+        (start, entries_of(current))
+    }
+
+    /// Returns the statistics of the window before the current one, unless that had no requests.
+    pub(super) fn closed_window(&mut self, now: Monotonic) -> Option<Vec<StatementStats>> {
+        let (_, previous, _) = self.0.split(now);
+        previous.map(entries_of)
+    }
+}
+
+fn entries_of(window: &BTreeMap<Key, Arc<StatementStats>>) -> Vec<StatementStats> {
+    let entries = window.iter().map(|((_, text), stats)| StatementStats {
+        statement: text.to_string(),
+        calls: Latency::new(stats.calls.buckets.clone(), stats.total_micros, 0.0),
+        ..StatementStats::clone(stats)
+    });
+    entries.collect()
 }
 
 /// Rounds a duration up to one of four bounds per power of two.

@@ -3,6 +3,21 @@
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// The step in which a request waits for a transaction's lock.
+pub const LOCK_WAIT: &str = "lock wait";
+/// The step in which an LWT waits behind others on its leader, and then collects promises.
+pub const LWT_QUEUE: &str = "LWT queue and prepare";
+/// The step in which a request waits for its service level's share of the coordinator.
+pub const SERVICE_LEVEL_QUEUE: &str = "service level queue";
+
+/// Returns whether a step lasts until replicas reply, so that a slow replica can be its cause.
+pub fn involves_replicas(step: &str) -> bool {
+    !matches!(
+        step,
+        "plan" | "functions" | "execute" | "finish" | LOCK_WAIT | SERVICE_LEVEL_QUEUE
+    )
+}
+
 /// The time that a request spent in one step.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -42,6 +42,12 @@ impl<T: Default, const SECS: u64> Windows<T, SECS> {
         let secs = now.since(self.begun).as_secs_f64() + earlier as f64;
         (self.previous.iter().chain([&self.current]), secs.max(1.0))
     }
+
+    /// Returns the start of the current window, the previous window, and the current one.
+    pub(super) fn split(&mut self, now: Monotonic) -> (Monotonic, Option<&T>, &T) {
+        self.advance(now);
+        (self.begun, self.previous.as_ref(), &self.current)
+    }
 }
 
 #[cfg(test)]

@@ -19,8 +19,10 @@ pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The level of the first build that has events, locks, the history of tables, and copies of its peers' history.
 const NEW_SECTIONS: Level = Level(5);
-/// The level of the first build that counts errors.
-const ERRORS_SECTION: Level = Level(6);
+/// The level of the first build that has errors, slow steps, contention, links, and a week of history.
+const WEEK_SECTIONS: Level = Level(6);
+/// The longest window of earlier builds. They would answer a longer one on another time axis.
+const DAY_SECS: u32 = 86_400;
 
 /// The reply of one node.
 pub(super) struct NodeReply {
@@ -74,10 +76,15 @@ impl<W: World> ReportService<W> {
 
     /// Returns whether a node's build has reached [`NEW_SECTIONS`].
     pub(super) fn has_new_sections(&self, host: HostId) -> bool {
-        self.has_build_level(host, NEW_SECTIONS)
+        self.has_level(host, NEW_SECTIONS)
     }
 
-    fn has_build_level(&self, host: HostId, level: Level) -> bool {
+    /// Returns whether a node's build keeps time series for the window of a query.
+    pub(super) fn has_window(&self, host: HostId, query: &ReportQuery) -> bool {
+        query.window_secs <= DAY_SECS || self.has_level(host, WEEK_SECTIONS)
+    }
+
+    fn has_level(&self, host: HostId, level: Level) -> bool {
         let metadata = self.context.peek();
         let build = metadata
             .nodes
@@ -101,13 +108,23 @@ impl<W: World> ReportService<W> {
             Some(Section::Cluster) => hosts.retain(|host| *host != self.context.me()),
             Some(Section::Logs | Section::Metrics) => timeout = LONG_TIMEOUT,
             Some(Section::Events | Section::TableHistory) => {
+                (hosts, outdated) = hosts.into_iter().partition(|host| {
+                    self.has_new_sections(*host) && self.has_window(*host, &query)
+                });
+            }
+            Some(Section::History) => {
                 (hosts, outdated) = hosts
                     .into_iter()
-                    .partition(|host| self.has_new_sections(*host));
+                    .partition(|host| self.has_window(*host, &query));
             }
-            // Listing an older node as missing would make the health checks report it as silent.
-            Some(Section::Errors) => {
-                hosts.retain(|host| self.has_build_level(*host, ERRORS_SECTION));
+            Some(Section::StatementHistory) => {
+                (hosts, outdated) = hosts
+                    .into_iter()
+                    .partition(|host| self.has_level(*host, WEEK_SECTIONS));
+            }
+            // `doctor` reads these, and would take a missing node for a fault.
+            Some(Section::Errors | Section::SlowSteps | Section::Contention | Section::Links) => {
+                hosts.retain(|host| self.has_level(*host, WEEK_SECTIONS));
             }
             // A feed can exist only when no node runs a release that lacks this section.
             Some(Section::Feeds) if self.context.peek().feeds.by_table.is_empty() => hosts.clear(),

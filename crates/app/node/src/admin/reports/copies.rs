@@ -79,7 +79,10 @@ impl<W: World> ReportService<W> {
     ) -> Option<History> {
         for keeper in keepers(&self.members(), host) {
             // An older build would answer with its own history.
-            if absent.contains(&keeper) || !self.has_new_sections(keeper) {
+            if absent.contains(&keeper)
+                || !self.has_new_sections(keeper)
+                || !self.has_window(keeper, &request.query)
+            {
                 continue;
             }
             let request = PartRequest {

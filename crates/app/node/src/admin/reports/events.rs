@@ -3,7 +3,7 @@
 use super::ReportService;
 use crate::World;
 use crate::context::events::EventStore;
-use futures_util::future::select;
+use futures_util::future::{join, select};
 use quorate_diagnostics::events::{STARTED, STOPPED};
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use std::time::Duration;
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failed write.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
-/// The longest time for which the last write delays a shutdown.
-const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest time for which the last writes delay a shutdown.
+const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<W: World> ReportService<W> {
     pub(super) fn events(&self) -> &EventStore {
@@ -33,7 +33,7 @@ impl<W: World> ReportService<W> {
             .record(local.node_event(self.context.me(), STARTED, message));
     }
 
-    /// Records that the node begins an orderly shutdown.
+    /// Records that the node begins an orderly shutdown, and writes the history of charts and statements.
     pub async fn record_stop(&self) {
         let local = &self.reporter;
         self.events().record(local.node_event(
@@ -41,7 +41,10 @@ impl<W: World> ReportService<W> {
             STOPPED,
             "began to shut down".to_owned(),
         ));
-        let write = pin!(self.events().persist(&self.context.world));
+        let write = pin!(join(
+            self.events().persist(&self.context.world),
+            self.write_whole_history()
+        ));
         // If the write fails, the next start is merely described as following a forced stop.
         select(write, pin!(self.context.world.sleep(LAST_WRITE_TIMEOUT))).await;
     }

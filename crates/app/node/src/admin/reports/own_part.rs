@@ -29,7 +29,18 @@ impl<W: World> ReportService<W> {
             &self.node_queue
         };
         let service = self.clone();
-        let work = move || service.execute(call).map(|report| report.to_json());
+        let rows = match &call {
+            PeerCall::Collect(part) => Box::pin(self.sampled_rows(&part.query)).await,
+            _ => None,
+        };
+        let work = move || {
+            service.execute(call).map(|mut report| {
+                if let Some((table, rows)) = report.tables.first_mut().zip(rows) {
+                    table.rows_estimated = rows;
+                }
+                report.to_json()
+            })
+        };
         match queue
             .run_until(self.context.world.sleep(timeout), work)
             .await

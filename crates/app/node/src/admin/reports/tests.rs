@@ -73,6 +73,22 @@ fn report_covers_only_the_local_node_until_finalize() {
 }
 
 #[test]
+fn probes_measure_the_links_to_the_peers_that_answer() {
+    with_nodes(3, async |cluster| {
+        cluster.finalize();
+        cluster.silence(3, true);
+        let node = cluster.node(1);
+        let jobs = node.context().jobs();
+        jobs.spawn("probes", &node.context().prober, Prober::run);
+        cluster.sleep(Duration::from_secs(4)).await;
+        let links = fresh_report(cluster, "links").await.links;
+        let ends: Vec<_> = links.iter().map(|link| (&*link.from, &*link.to)).collect();
+        assert_eq!(ends, [("10.0.0.1:7000", "10.0.0.2:7000")]);
+        assert!(links[0].samples > 1 && !links[0].is_remote, "{links:?}");
+    });
+}
+
+#[test]
 fn unknown_node_or_table_is_rejected() {
     with_nodes(1, async |cluster| {
         cluster.create_table(1, 3_600);

@@ -1,7 +1,7 @@
 //! Forwards an LWT or serial read from its coordinator to the partition's leader (step C3), trying one leader after
 //! another, and converts the leader's answer to a result and a receipt (step C8).
 
-use super::receipt::{has_committed, has_proposed, record_times, report_in};
+use super::receipt::{has_committed, has_proposed, record_contention, record_times, report_in};
 use super::{
     ClientRequestId, LwtService, Outcome, RequestIdentity, SerialRequest, Statements,
     datacenter_bytes, shortfall,
@@ -285,6 +285,8 @@ impl<'a, W: World> LwtCall<'a, W> {
             let elapsed = lwt.context.now().since(request.started);
             if request.recorder.is_delayed(elapsed) {
                 record_times(request, leader, answer.as_ref(), sent_after, elapsed);
+            } else if let Some(waited @ Answer::Step(.., 1..)) = &answer {
+                record_contention(request, waited, elapsed.saturating_sub(sent_after));
             }
             let Some(answer) = answer else { continue };
             match answer {

@@ -7,6 +7,7 @@ use quorate_coordinator::{
     Answer as ReplicaAnswer, Decision, Guarantee, Guarantees, Receipt, ReplicaReceipt, Scope, Step,
 };
 use quorate_data::paxos_state::{Answer, RoundReport};
+use quorate_diagnostics::requests::{LOCK_WAIT, LWT_QUEUE};
 use quorate_lwt::{STEPS_BEFORE_PROPOSAL, Voters};
 use quorate_types::{ConsistencyLevel, HostId, Token, WriteTimestamp};
 use std::sync::Arc;
@@ -23,7 +24,7 @@ const LEADER_STEPS: [&str; 5] = [
 
 /// The names of the same steps in the slow-query log.
 const SLOW_QUERY_STEPS: [&str; 5] = [
-    "LWT queue and prepare",
+    LWT_QUEUE,
     "LWT evaluate",
     "LWT accept on leader",
     "LWT propose",
@@ -132,10 +133,10 @@ pub(super) fn record_times(
     recorder.waited_for(leader, role, ended.saturating_sub(sent_after));
     let mut last_step = "LWT leader";
     match answer {
-        Some(Answer::LockTimeout) => last_step = "lock wait",
+        Some(Answer::LockTimeout) => last_step = LOCK_WAIT,
         Some(Answer::Step(.., micros @ 1..)) => {
             let waited = sent_after + Duration::from_micros(*micros);
-            recorder.end_step("lock wait", ended.min(waited));
+            recorder.end_step(LOCK_WAIT, ended.min(waited));
         }
         _ => {}
     }
@@ -151,6 +152,36 @@ pub(super) fn record_times(
         }
     }
     recorder.end_step(last_step, ended);
+    if let Some(answer) = answer {
+        record_contention(request, answer, ended.saturating_sub(sent_after));
+    }
+}
+
+/// Reports the time for which an attempt that `took` this long has waited for other requests to its partition.
+#[cold]
+pub(super) fn record_contention(request: &SerialRequest, answer: &Answer, took: Duration) {
+    let for_lock = match answer {
+        Answer::LockTimeout => took,
+        Answer::Step(.., micros) => Duration::from_micros(*micros),
+        _ => Duration::ZERO,
+    };
+    let prepared = match (
+        answer,
+        report_in(answer).and_then(|report| report.steps.first()),
+    ) {
+        (_, Some(micros)) => Duration::from_micros(*micros),
+        // The request has timed out before any round took it.
+        (Answer::NotApplied(report), None) if report.ballot.is_none() => took,
+        _ => Duration::ZERO,
+    };
+    let in_queue = prepared.saturating_sub(for_lock);
+    // Every attempt has a prepare phase, so a small share of the time is no sign of a queue.
+    if !for_lock.is_zero() || in_queue > took / 2 {
+        let instance = &request.instance;
+        request
+            .recorder
+            .waited_for_partition(instance.table, &instance.key, for_lock, in_queue);
+    }
 }
 
 /// Returns the guarantees of an answer. `holders` are the replicas that have applied the write, if they are known.

@@ -4,7 +4,7 @@ use super::LocalReporter;
 use super::activity::CounterSnapshot;
 use crate::World;
 use quorate_cluster::{Level, Metadata};
-use quorate_diagnostics::{ConnectionError, HintBacklog, NodeReport, NodeStats, SILENT};
+use quorate_diagnostics::{ConnectionError, HintBacklog, NodeReport, NodeStats, SILENT, StorageStats};
 use quorate_engine::HintSummary;
 use quorate_engine::prelude::*;
 use quorate_gossip::ApplicationState;
@@ -163,7 +163,13 @@ impl<W: World> LocalReporter<W> {
             last_minute: now.activity_since(sampled.snapshots.back().unwrap_or(&zero)),
             total: now.activity_since(&zero),
             process: now.sample.process,
-            storage: now.sample.storage,
+            storage: StorageStats {
+                growth_bytes_per_hour: sampled
+                    .history
+                    .trend_per_hour("disk_free")
+                    .map(|change| -change as i64),
+                ..now.sample.storage
+            },
             ..NodeStats::default()
         }
     }

@@ -118,6 +118,7 @@ impl<W: World> LocalReporter<W> {
         };
         let (now, tables) = (snapshot.at, self.context.metrics.table_latencies());
         let mark = self.movement_mark(&metadata);
+        drop(self.request_monitor.update_statement_history());
         let mut sampled = self.sampled();
         sampled.add(snapshot, measurements);
         sampled.add_tables(now, tables);

@@ -74,12 +74,20 @@ impl Request<'_> {
             .service_levels
             .enter(Stage::Coordinator, priority, last_start)
             .await;
+        let name = || {
+            levels
+                .by_id(id)
+                .map_or(ServiceLevel::DEFAULT_NAME, |level| &*level.name)
+        };
+        let left_queue = slot.as_deref().map_or_else(|| node.now(), Slot::started);
+        let elapsed = left_queue.since(self.started);
+        if self.recorder.is_delayed(elapsed) {
+            self.recorder.waited_for_level(name(), elapsed);
+        }
         if slot.is_some() {
             return Ok(slot);
         }
-        let name = levels
-            .by_id(id)
-            .map_or(ServiceLevel::DEFAULT_NAME, |level| &*level.name);
+        let name = name();
         Err(RequestError::Overloaded(format!(
             "Service level {name} has more requests than its share of this node can serve; retry later"
         )))

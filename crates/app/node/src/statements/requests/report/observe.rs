@@ -2,15 +2,17 @@
 
 use super::{RequestReporter, RequestSummary, UNPLANNED};
 use crate::World;
-use crate::coordinator::recorder::ReplicaWait;
+use crate::coordinator::recorder::{PartitionWait, ReplicaWait};
 use crate::services::prepared::CachedStatement;
+use crate::services::reports::keys::describe_partition;
 use crate::services::request_monitor::{first_table, redacted_text, table_names};
 use crate::statements::requests::Request;
 use bytes::Bytes;
 use quorate_cluster::Setting;
 use quorate_data::{ReadCommand, ReadTarget, ScanCounts};
+use quorate_diagnostics::Partition;
 use quorate_diagnostics::requests::{
-    PartitionSample, ReplicaTime, SlowQuery, StatementSample, waiting_micros,
+    ContendedPartition, PartitionSample, ReplicaTime, SlowQuery, StatementSample, waiting_micros,
 };
 use quorate_query::{Plan, RowPlan};
 use quorate_request::{Options, Outcome};
@@ -49,9 +51,37 @@ impl<W: World> RequestReporter<W> {
     ) {
         let took = Duration::from_micros(micros);
         let (now, scanned) = (summary.started.after(took), summary.recorder.scanned());
-        let describe = || self.slow_query(summary, options, took, result);
+        let wait = summary.recorder.take_contention();
+        let contended = wait.as_ref().and_then(|wait| self.partition_of(wait));
+        let describe = || {
+            let query = SlowQuery {
+                contended: contended.clone(),
+                ..self.slow_query(summary, options, took, result)
+            };
+            // Schema changes, password hashes and bulk loads are slow by design.
+            if summary
+                .statement
+                .as_ref()
+                .is_some_and(|first| first.prepared.plan.rows().is_some())
+            {
+                self.monitor.record_steps(now, &query);
+            }
+            query
+        };
         let is_kept =
             summary.recorder.is_slow(micros) && self.monitor.record_slow_query(now, describe);
+        if let Some((wait, partition)) = wait.zip(contended) {
+            let requests = if is_kept {
+                1
+            } else {
+                summary.sample_weight.into()
+            };
+            let waits =
+                contended_partition(summary, &wait, partition, requests, micros, result.is_err());
+            if requests > 0 {
+                self.monitor.record_contention(now, waits);
+            }
+        }
         // These requests represent only themselves, whether or not they were sampled, so the totals stay unbiased.
         let weight = if is_kept || is_large(scanned) {
             self.context.live.get(Setting::StatementSampleRate).min(1)
@@ -134,7 +164,15 @@ impl<W: World> RequestReporter<W> {
                 .map(|wait| self.replica_time(wait))
                 .collect(),
             trace_id: options.traceparent.as_ref().map(|parent| parent.trace_id()),
+            contended: None,
+            service_level: summary.recorder.take_service_level(),
         }
+    }
+
+    fn partition_of(&self, wait: &PartitionWait) -> Option<Partition> {
+        let metadata = self.context.peek();
+        let table = metadata.table_by_id(wait.table)?;
+        Some(describe_partition(table, wait.token, wait.key.as_deref()))
     }
 
     fn replica_time(&self, wait: ReplicaWait) -> ReplicaTime {
@@ -193,6 +231,34 @@ impl<W: World> RequestReporter<W> {
                 replicas.is_none_or(|replicas| replicas.is_natural(self.context.me()))
             });
         }
+    }
+}
+
+/// Describes the wait of a request that took `micros`, and that represents this many `requests`.
+fn contended_partition(
+    summary: &RequestSummary<'_>,
+    wait: &PartitionWait,
+    partition: Partition,
+    requests: u64,
+    micros: u64,
+    has_failed: bool,
+) -> ContendedPartition {
+    let lock_micros = wait.for_lock.as_micros() as u64;
+    let queue_micros = wait.in_queue.as_micros() as u64;
+    ContendedPartition {
+        partition,
+        window_secs: 0,
+        requests,
+        slow_or_failed: requests * u64::from(has_failed || summary.recorder.is_slow(micros)),
+        errors: requests * u64::from(has_failed),
+        lock_micros: requests * lock_micros,
+        queue_micros: requests * queue_micros,
+        max_micros: lock_micros + queue_micros,
+        statement: summary
+            .redacted_text()
+            .as_deref()
+            .unwrap_or(UNPLANNED)
+            .to_owned(),
     }
 }
 

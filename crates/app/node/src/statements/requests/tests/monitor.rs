@@ -81,6 +81,22 @@ fn slow_read_names_its_replica_and_has_remote_counts_after_finalize() {
 }
 
 #[test]
+fn steps_of_slow_reads_add_up_under_their_replica() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, 86_400);
+        delay_reads(cluster, 3, DELAY);
+        for _ in 0..3 {
+            cluster.execute(1, READ, All).await.unwrap();
+        }
+        let sum = cluster.node(1).request_monitor().slow_steps().remove(0);
+        assert_eq!((&*sum.step, &*sum.table, &*sum.node), ("read", "t", THIRD));
+        assert_eq!((sum.requests, sum.micros), (3, 1_800_000));
+        assert!(!sum.statement.contains("4711"), "{sum:?}");
+        assert_eq!(cluster.node(1).request_monitor().contention(), []);
+    });
+}
+
+#[test]
 fn filtering_scan_counts_each_row_once_over_all_ranges() {
     with_nodes(3, async |cluster| {
         cluster.create_table(2, 86_400);

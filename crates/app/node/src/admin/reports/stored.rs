@@ -1,0 +1,48 @@
+//! Writes the time series and the statement history to disk.
+
+use super::ReportService;
+use crate::World;
+use crate::services::reports::LocalReporter;
+use crate::services::reports::stored::{EncodedFile, encode_all, encode_recent};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval at which the newest samples are written.
+const RECENT_INTERVAL: Duration = Duration::from_mins(1);
+/// The number of those intervals between two writes of everything. The newest samples span more than that.
+const INTERVALS_PER_FULL_WRITE: u64 = 10;
+
+impl<W: World> ReportService<W> {
+    pub(super) async fn persist_history(self: Arc<Self>) {
+        for round in 1_u64.. {
+            self.context.world.sleep(RECENT_INTERVAL).await;
+            if round.is_multiple_of(INTERVALS_PER_FULL_WRITE) {
+                self.write_whole_history().await;
+            } else {
+                self.write_history(encode_recent).await;
+            }
+        }
+    }
+
+    pub(super) async fn write_whole_history(&self) {
+        self.write_history(encode_all).await;
+    }
+
+    async fn write_history(&self, encode: fn(&LocalReporter<W>) -> Vec<EncodedFile>) {
+        // The last free space is for the metadata and for compactions.
+        if self.context.health.is_full(self.context.me()) {
+            return;
+        }
+        let reporter = self.reporter.clone();
+        // The panic hook has logged a failure.
+        let Ok(files) = self.table_queue.run(move || encode(&reporter)).await else {
+            return;
+        };
+        for (name, json) in files {
+            if let Err(error) = self.context.world.persist_blob(name, json.into()).await {
+                tracing::warn!(%error, "failed to write the history of charts and statements; a restart would lose its newest part");
+                return;
+            }
+        }
+    }
+}
