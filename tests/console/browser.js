@@ -3,7 +3,10 @@
 const { AxeBuilder } = require("@axe-core/playwright");
 const { test: base, expect } = require("@playwright/test");
 
-const PAGES = "overview events nodes tables statements errors slow-queries consistency tasks settings".split(" ");
+const PAGES = [
+  ..."overview events nodes tables statements slow-queries consistency tasks settings".split(" "),
+  ..."network disks errors contention".split(" "),
+];
 
 const test = base.extend({
   problems: [

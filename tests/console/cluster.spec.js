@@ -76,7 +76,7 @@ test("the preview server has the fields and the CSP of a real node", async ({ pa
   cql("CREATE TABLE shop.followed (k int PRIMARY KEY) WITH cdc = true;");
   const sections = "overview,tables,partitions,feeds,statements,slow_queries,clients,tasks,settings,history,events";
   const ofTable = ["table_history", "staleness", "whatif"].map((name) => `${name}?table=shop.orders`);
-  for (const path of ["session", sections, ...ofTable]) {
+  for (const path of ["session", sections, "links,slow_steps,contention,locks,statement_history", ...ofTable]) {
     const url = new URL(`${origin}/api/v1/${path}`);
     const real = await page.request.get(url.href);
     expect(differences(respond("broken", url), await real.json(), path)).toEqual([]);
@@ -114,6 +114,18 @@ test("the pages show statements, slow queries, settings and predictions", async 
   await page.getByLabel("Failed node").fill("nowhere");
   await page.keyboard.press("Enter");
   await expect(page.getByRole("alert")).toContainText("nowhere");
+});
+
+test("the pages show the links, the disks and the statement history of real nodes", async ({ page }) => {
+  await logIn(page);
+  await visit(page, "network");
+  await expect(rows(page, "Links")).toHaveCount(6);
+  await visit(page, "disks");
+  await expect(rows(page, "Disk use")).toHaveCount(3);
+  await expect(rows(page, "Disk use").first().locator("td").nth(3)).toHaveText(/B$/);
+  await visit(page, "statements");
+  await button(page, "7 d").click();
+  await expect(rows(page, "Statements").filter({ hasText: "UPDATE" })).toContainText("customer = ?");
 });
 
 test("every page is accessible", async ({ page }) => {

@@ -43,6 +43,8 @@ const SERIES = {
   memory: ["bytes", 9 * GIB],
   hints: ["bytes", 0],
   compaction_pending: ["bytes", GIB / 5],
+  data: ["bytes", 41 * GIB],
+  disk_free: ["bytes", 209 * GIB],
 };
 
 const times = (length, make) => Array.from({ length }, (_, index) => make(index));
@@ -72,8 +74,22 @@ function node(scenario, index, count) {
       memory_limit_bytes: 16 * GIB,
       open_files: 812,
       open_files_max: 65536,
-      disk_free_bytes: (250 - 41 * load) * GIB,
+      disk_free_bytes: (isSlow ? 20 : 250 - 41 * load) * GIB,
       disk_size_bytes: 250 * GIB,
+    },
+    storage: {
+      writable_bytes: (isSlow ? 8 : 190) * GIB,
+      growth_bytes_per_hour: load ? (isSlow ? 4 * GIB : GIB / 50) : null,
+      usage: load
+        ? {
+            tables_bytes: 30 * GIB,
+            commit_log_bytes: GIB,
+            hints_bytes: 0,
+            snapshots_bytes: 4 * GIB,
+            quarantine_bytes: 0,
+            state_bytes: GIB,
+          }
+        : null,
     },
     recent: {
       secs: 5,
@@ -275,8 +291,38 @@ function slowQuery(scenario, index) {
     ],
     replicas: [replica(1, micros), replica(0, 1200)],
     trace_id: null,
+    contended: null,
+    service_level: null,
     ...(scenario === "broken" && isScan && { ...QUEUE, filtering: false, rows_scanned: 1, tombstones: 60e3 }),
+    ...(scenario === "broken" &&
+      index === 5 && {
+        steps: [{ name: "lock wait", micros }],
+        contended: { ...ORDERS, key: `customer = '${MARKUP}'`, token: "5" },
+      }),
   };
+}
+
+/** Returns the links of up to 30 running nodes, slowest first. In a broken cluster, those to the second are slow. */
+function links(scenario, nodes) {
+  const running = nodes.filter(({ stats }) => stats).slice(-30);
+  const all = running.flatMap((from, row) =>
+    running
+      .filter((to) => to !== from)
+      .map((to, column) => {
+        const usual = Math.round(200 + 300 * noise(row * 31 + column));
+        const micros = scenario === "broken" && to.address === address(1) ? 400e3 : usual;
+        return {
+          from: from.address,
+          to: to.address,
+          is_remote: from.datacenter !== to.datacenter,
+          min_micros: micros - 50,
+          p50_micros: micros,
+          max_micros: micros + 900,
+          best_micros: usual - 60,
+        };
+      }),
+  );
+  return all.sort((a, b) => b.min_micros - a.min_micros);
 }
 
 function tasks(scenario) {
@@ -471,6 +517,32 @@ function sections(scenario, query) {
     statements: scenario === "broken" ? troubledStatements() : some(5, 200, statement),
     errors: errors(scenario),
     slow_queries: some(6, 200, (index) => slowQuery(scenario, index)),
+    statement_history: some(5, 200, (index) => ({ ...statement(index), window_secs: Number(query.get("window")) })),
+    slow_steps: some(3, 40, (index) => ({
+      ...ORDERS,
+      step: ["write", "service level queue"][index] ?? "read",
+      node: address(index % count),
+      service_level: index === 1 ? "reports" : null,
+      micros: 90e6 / (1 + 9 * index),
+      requests: Math.ceil(100 / (1 + 9 * index)),
+      max_micros: 1.4e6,
+    })),
+    contention: some(3, 50, (index) => ({
+      partition: partition(index),
+      window_secs: 40,
+      requests: 1200,
+      errors: index ? 0 : 300,
+      lock_micros: index ? 0 : 960e6,
+      queue_micros: index ? 24e6 / index : 0,
+      max_micros: 2e6,
+      statement: STATEMENTS[1],
+    })),
+    locks: some(1, 20, (index) => ({
+      partition: partition(index),
+      age_micros: 12e3,
+      lock: { mode: "write", coordinator: address(0) },
+    })),
+    links: links(scenario, nodes),
     running_queries: some(1, 3, (id) => ({
       ...ORDERS,
       id,

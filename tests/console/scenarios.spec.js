@@ -93,7 +93,7 @@ test("a down node shows its downtime, hints, events and last charts", async ({ p
   ]);
   await expect(rows(page, "Recent events").first()).toContainText("Was marked down");
   await expect(rows(page, "Recent events").filter({ hasText: "Paused" })).toHaveCount(0);
-  await expect(page.locator("canvas")).toHaveCount(10);
+  await expect(page.locator("canvas")).toHaveCount(11);
 });
 
 test("the charts of a node reach back to before a long outage", async ({ page }) => {
@@ -134,6 +134,54 @@ test("the lists blame the queue with tombstones, not the table that waited", asy
   await expect(page.locator(".stats")).toContainText("Most workshop.jobs");
   await expect(page.locator(".stats")).toContainText("Mostly waited5");
   await expect(rows(page, "Slow-query log").filter({ hasText: "shop.jobs" })).toContainText("60k");
+});
+
+test("contention names the key, which stays text or hidden", async ({ page }) => {
+  await open(page, "broken", "contention");
+  const partitions = rows(page, "Contended partitions");
+  await expect(partitions).toContainText([/Lock241\.2k25%800 ms2 s$/, "LWT queue", "Hidden"]);
+  await expect(partitions.first()).toContainText(MARKUP);
+  await expect(rows(page, "Locks held now")).toContainText(["Write10.0.0.112 ms"]);
+  await expect(page.locator("main img")).toHaveCount(0);
+});
+
+test("slow requests are added up by step, and a lock wait names its key instead of a replica", async ({ page }) => {
+  await open(page, "broken", "slow-queries");
+  await expect(rows(page, "Time by step")).toContainText(["Write", "Service level queue: reports", "Read"]);
+  const waiter = rows(page, "Slow-query log").filter({ hasText: "lock wait" });
+  await expect(waiter).not.toContainText("10.0.0.2");
+  await button(waiter, "Details").click();
+  await expect(waiter).toContainText(`Waited forshop.orders customer = '${MARKUP}'`);
+});
+
+test("the network marks the slow direction of a link, and fits a large cluster", async ({ page }) => {
+  await open(page, "broken", "network");
+  const matrix = rows(page, "Round trips between nodes").locator("tr");
+  await expect(matrix).toHaveText(["10.0.0.1–400 ms", /^10\.0\.0\.2\d+ µs–$/]);
+  await expect(matrix.locator(".badge.warning")).toHaveText(["400 ms"]);
+  await open(page, "large", "network");
+  await expect(matrix).toHaveCount(12);
+});
+
+test("the fullest disk comes first, with its uses and the time that is left", async ({ page }) => {
+  await open(page, "broken", "disks");
+  const cells = ["10.0.0.2", "92%", "20 GiB", "30 GiB", "4 GiB", "1 GiB", "0", "1 GiB", "194 GiB", "4 GiB", "2 h"];
+  await expect(rows(page, "Disk use").first().locator("td")).toHaveText(cells);
+  await expect(page.locator(".notice")).toContainText("10.0.0.3");
+  await expect(page.locator("canvas")).toHaveCount(2);
+});
+
+test("charts and statements cover a week", async ({ page }, { project }) => {
+  await open(page, "busy", "disks");
+  const request = page.waitForRequest(/history\?window=604800/);
+  await button(page, "7 d").click();
+  await request;
+  await expect(page.locator("[aria-busy=true]")).toHaveCount(0);
+  await expect(page.locator("canvas")).toHaveCount(2);
+  await page.screenshot({ path: `${project.outputDir}/week.png`, fullPage: true });
+  await visit(page, "statements");
+  await button(page, "7 d").click();
+  await expect(page.locator("main")).toContainText("samples of the last 7 d");
 });
 
 test("sizes and durations have units", async ({ page }) => {

@@ -35,10 +35,10 @@ import { badge, card, command, icon, segmented } from "./widgets.js";
 const DASHES = [[], [6, 2], [2, 2], [8, 2, 2, 2], [4, 4], [1, 3]];
 const DECIMAL_STEPS = Array.from({ length: 54 }, (_, at) => Number(`${"125"[at % 3]}e${Math.floor(at / 3) - 6}`));
 const BYTE_STEPS = Array.from({ length: 51 }, (_, power) => 2 ** power);
-const TIME_STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 240, 360, 720].map((minutes) => minutes * 60_000);
+const TIME_STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 240, 360, 720, 1440, 2880].map((minutes) => minutes * 60_000);
 /** A staleness curve has 20 points for each power of ten. */
 const CURVE_STEPS = [20, 40];
-const WINDOWS = { "5 min": 300, "15 min": 900, "1 h": 3600, "24 h": 86400 };
+const WINDOWS = { "5 min": 300, "15 min": 900, "1 h": 3600, "24 h": 86400, "7 d": 604800 };
 /** @type {Record<string, format.Format>} */
 const UNITS = { ms: format.millis, bytes: format.bytes };
 
@@ -47,6 +47,12 @@ export const seriesColor = (index) => `--series-${index < DASHES.length ? index 
 
 /** @param {string} variable */
 const themed = (variable) => getComputedStyle(document.documentElement).getPropertyValue(variable).trim();
+
+/** Labels midnight with its date, and other ticks with their time of day. @param {number} millis */
+function timeTick(millis) {
+  const time = format.time(millis).slice(0, 5);
+  return time === "00:00" ? format.dateTime(millis).slice(5, 10) : time;
+}
 
 /** @type {(plot: Plot, onCursor: (index?: number | null) => void) => Omit<uPlot.Options, "width" | "height">} */
 function plotOptions({ lines, unit, xLabels }, onCursor) {
@@ -65,7 +71,7 @@ function plotOptions({ lines, unit, xLabels }, onCursor) {
         space: 46,
         grid: { show: false },
         incrs: xLabels ? CURVE_STEPS : TIME_STEPS,
-        values: (_plot, ticks) => ticks.map((tick) => (xLabels ? xLabels[tick] : format.time(tick).slice(0, 5))),
+        values: (_plot, ticks) => ticks.map((tick) => (xLabels ? xLabels[tick] : timeTick(tick))),
       },
       {
         ...axis,
@@ -119,7 +125,7 @@ function legend({ lines, unit, x, xLabels }, cursor) {
   });
   return [
     el("ul.legend", entries, lines.length > entries.length && el("li", `and ${lines.length - entries.length} more`)),
-    cursor != null && el("small.cursor", xLabels?.[cursor] ?? format.time(x[cursor])),
+    cursor != null && el("small.cursor", xLabels?.[cursor] ?? format.moment(x[cursor])),
   ];
 }
 
@@ -209,7 +215,7 @@ function HistoryChart({ panel, history, byNode, placeholder }) {
  * @param {ChartOptions} options
  */
 export function useHistoryCharts({ title, panels, node, table, startsByNode = false, secondsMin = 0 }) {
-  const [seconds, setSeconds] = useState(Object.values(WINDOWS).find((one) => one > secondsMin) ?? WINDOWS["24 h"]);
+  const [seconds, setSeconds] = useState(Object.values(WINDOWS).find((one) => one > secondsMin) ?? WINDOWS["7 d"]);
   const [byNode, setByNode] = useState(startsByNode);
   const series = panels.flatMap((panel) => Object.values(panel.series)).join();
   const section = table ? "table_history" : "history";

@@ -39,6 +39,9 @@ export const time = optional((millis) => new Date(millis).toTimeString().slice(0
 /** Formats milliseconds since 1970 as a local date and time. The Swedish format is that of ISO 8601. */
 export const dateTime = optional((millis) => new Date(millis).toLocaleString("sv"));
 
+/** Formats milliseconds since 1970 as a time of day, with the date if that is a day ago or more. */
+export const moment = optional((millis) => (Date.now() - millis < 86400e3 ? time : dateTime)(millis));
+
 /** Formats an age in milliseconds. */
 export const ago = optional((millis) => {
   const unit = [86400e3, 3600e3, 60e3, 1e3].find((unit) => millis >= unit);

@@ -5,8 +5,11 @@ import { el, h, render, tag, useErrorBoundary, useLayoutEffect, useState } from 
 import * as format from "./format.js";
 import { Login } from "./login.js";
 import { Consistency } from "./pages/consistency.js";
+import { Contention } from "./pages/contention.js";
+import { Disks } from "./pages/disks.js";
 import { Errors } from "./pages/errors.js";
 import { Events } from "./pages/events.js";
+import { Network } from "./pages/network.js";
 import { Nodes } from "./pages/nodes.js";
 import { Overview } from "./pages/overview.js";
 import { Settings } from "./pages/settings.js";
@@ -26,10 +29,13 @@ const PAGES = [
   { name: "overview", title: "Overview", view: Overview },
   { name: "events", title: "Events", view: Events },
   { name: "nodes", title: "Nodes", view: Nodes },
+  { name: "network", title: "Network", view: Network },
+  { name: "disks", title: "Disks", view: Disks },
   { name: "tables", title: "Tables", view: Tables },
   { name: "statements", title: "Statements", view: Statements },
   { name: "errors", title: "Errors", view: Errors },
   { name: "slow-queries", title: "Slow queries", view: SlowQueries },
+  { name: "contention", title: "Contention", view: Contention },
   { name: "consistency", title: "Consistency", view: Consistency },
   { name: "tasks", title: "Tasks", view: Tasks },
   { name: "settings", title: "Settings", view: Settings },

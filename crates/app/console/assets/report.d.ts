@@ -22,6 +22,11 @@ export interface Report {
   errors: ErrorStats[];
   slow_queries: SlowQuery[];
   running_queries: RunningQuery[];
+  slow_steps: SlowStep[];
+  contention: ContendedPartition[];
+  locks: HeldPartition[];
+  links: Link[];
+  statement_history: Statement[];
   feeds: Feed[];
   clients: Client[];
   tasks: Task[];
@@ -129,6 +134,7 @@ export interface NodeStats {
     disk_free_bytes: number;
     disk_size_bytes: number;
   };
+  storage: { writable_bytes: number | null; usage: DiskUsage | null; growth_bytes_per_hour: number | null };
   recent: Activity;
   last_minute: Activity;
   service_levels?: ServiceLevel[];
@@ -250,6 +256,53 @@ export interface SlowQuery extends Query {
   steps: { name: string; micros: number }[];
   replicas: ReplicaTime[];
   trace_id: string | null;
+  contended: Partition | null;
+  service_level: string | null;
+}
+
+export interface SlowStep extends InTable {
+  step: string;
+  node: string;
+  service_level: string | null;
+  micros: number;
+  requests: number;
+  max_micros: number;
+}
+
+export interface ContendedPartition {
+  partition: Partition;
+  window_secs: number;
+  requests: number;
+  errors: number;
+  lock_micros: number;
+  queue_micros: number;
+  max_micros: number;
+  statement: string;
+}
+
+export interface HeldPartition {
+  partition: Partition;
+  age_micros: number;
+  lock: { mode: string; coordinator: string } | null;
+}
+
+export interface Link {
+  from: string;
+  to: string;
+  is_remote: boolean;
+  min_micros: number;
+  p50_micros: number;
+  max_micros: number;
+  best_micros: number;
+}
+
+export interface DiskUsage {
+  tables_bytes: number;
+  commit_log_bytes: number;
+  hints_bytes: number;
+  snapshots_bytes: number;
+  quarantine_bytes: number;
+  state_bytes: number;
 }
 
 export interface ReplicaTime {

@@ -22,7 +22,8 @@ assets! {
     "text/javascript; charset=utf-8" {
         "api.js" "chart.js" "dom.js" "format.js" "login.js" "main.js" "ring.js" "table.js" "widgets.js"
         "pages/consistency.js" "pages/events.js" "pages/feeds.js" "pages/nodes.js" "pages/overview.js" "pages/settings.js"
-        "pages/errors.js" "pages/service-levels.js" "pages/slow-queries.js" "pages/statements.js" "pages/tables.js" "pages/tasks.js"
+        "pages/service-levels.js" "pages/slow-queries.js" "pages/statements.js" "pages/tables.js" "pages/tasks.js"
+        "pages/contention.js" "pages/disks.js" "pages/errors.js" "pages/network.js"
         "vendor/hooks.umd.js" "vendor/preact.umd.js" "vendor/uPlot.iife.min.js"
     }
 }
@@ -79,9 +80,9 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn assets_take_less_than_200_kb() {
+    fn assets_take_less_than_250_kb() {
         let bytes: usize = ASSETS.iter().map(|(.., contents)| contents.len()).sum();
-        assert!(bytes < 200_000, "{bytes} bytes");
+        assert!(bytes < 250_000, "{bytes} bytes");
     }
 
     #[test]

@@ -7,6 +7,7 @@ import * as format from "../format.js";
 import { isSilent } from "../ring.js";
 import { table } from "../table.js";
 import { badge, card, command, facts, nodeLink, notice, stats } from "../widgets.js";
+import { FREE_SPACE_PANEL } from "./disks.js";
 import { useRecentEvents } from "./events.js";
 import { REQUEST_PANELS } from "./overview.js";
 import { serviceLevelTable } from "./service-levels.js";
@@ -24,6 +25,7 @@ const RESOURCE_PANELS = [
   { title: "Memory", series: { Resident: "memory" } },
   { title: "Pending hints", series: { Hints: "hints" } },
   { title: "Pending compaction", series: { Backlog: "compaction_pending" } },
+  FREE_SPACE_PANEL,
 ];
 
 /** @type {(node: NodeReport, report: Report) => [Tone, string]} */

@@ -4,17 +4,24 @@ import { liveReport } from "../api.js";
 import { el, tag } from "../dom.js";
 import * as format from "../format.js";
 import { table } from "../table.js";
-import { badge, command, facts, nodeLink, statement, stats, tableLink } from "../widgets.js";
+import { badge, command, facts, meter, nodeLink, statement, stats, tableLink } from "../widgets.js";
 import { ofTable } from "./statements.js";
+import { partitionKey } from "./tables.js";
 
 /** @import { Content } from "../dom.js" */
-/** @import { ReplicaTime, RunningQuery, SlowQuery } from "../report.js" */
+/** @import { ReplicaTime, RunningQuery, SlowQuery, SlowStep } from "../report.js" */
 
 /** Shorter requests would end before anyone could read their row. */
 const RUNNING_MICROS_MIN = 100_000;
 
 /** @param {SlowQuery} query */
 const slowestStep = (query) => [...query.steps].sort((a, b) => b.micros - a.micros)[0]?.name;
+
+/** The steps that no replica can slow down, as in `involves_replicas`. */
+const LOCAL_STEPS = ["plan", "functions", "execute", "finish", "lock wait", "service level queue"];
+
+/** @param {SlowQuery} query */
+const slowestReplica = (query) => (LOCAL_STEPS.includes(slowestStep(query)) ? undefined : query.replicas[0]?.node);
 
 /** @param {SlowQuery} query */
 const work = (query) => query.duration_micros - query.waiting_micros;
@@ -50,7 +57,7 @@ function summary(rows) {
     ["Most work", busiest?.[0] ?? format.MISSING, busiest ? `${format.micros(busiest[1])} in all` : "None stands out"],
     ["Mostly waited", format.integer(rows.filter(mostlyWaited).length), "for other requests, disks or the network"],
     mostCommon("Slowest step", (row) => format.label(slowestStep(row) ?? "")),
-    mostCommon("Slowest replica", (row) => format.node(row.replicas[0]?.node ?? "")),
+    mostCommon("Slowest replica", (row) => format.node(slowestReplica(row) ?? "")),
   );
 }
 
@@ -87,6 +94,8 @@ function details(query) {
     facts({
       Started: format.dateTime(query.started_millis),
       Table: query.table && tableLink(format.tableName(query)),
+      "Waited for": query.contended && [format.tableName(query.contended), " ", partitionKey(query.contended)],
+      "Queued in service level": query.service_level,
       Work: `About ${format.micros(work(query))}`,
       Level: query.consistency,
       Coordinator: nodeLink(query.node),
@@ -113,11 +122,7 @@ function slowTable(rows) {
     pageRows: 15,
     empty: ["No slow queries", "To record faster requests, lower `slow_query_ms`."],
     columns: [
-      {
-        title: "Started",
-        value: (row) => row.started_millis,
-        format: (millis) => (Date.now() - Number(millis) < 86400e3 ? format.time : format.dateTime)(millis),
-      },
+      { title: "Started", value: (row) => row.started_millis, format: format.moment },
       { title: "Duration", value: (row) => row.duration_micros, format: format.micros },
       { title: "Waiting", value: (row) => row.waiting_micros / row.duration_micros, format: format.percent },
       {
@@ -133,12 +138,38 @@ function slowTable(rows) {
       { title: "Slowest step", value: slowestStep },
       {
         title: "Slowest replica",
-        value: (row) => row.replicas[0]?.node,
-        cell: (row) => row.replicas[0] && nodeLink(row.replicas[0].node),
+        value: slowestReplica,
+        cell: (row) => (slowestReplica(row) ? nodeLink(row.replicas[0].node) : null),
       },
       { title: "Scanned", value: (row) => row.rows_scanned, format: format.number },
       { title: "Tombstones", value: (row) => row.tombstones, format: format.number },
       { title: "Role", value: (row) => row.role, cell: (row) => row.role && el("span.clip", row.role) },
+    ],
+  });
+}
+
+/** @param {SlowStep[]} rows */
+function stepTable(rows) {
+  const total = rows.reduce((sum, row) => sum + row.micros, 0);
+  return table({
+    title: "Time by step",
+    note: "All slow requests of the last 30 to 60 s. Requests count under their longest step.",
+    rows,
+    id: (row) => `${row.step} ${format.tableName(row)} ${row.node} ${row.service_level}`,
+    pageRows: 5,
+    empty: ["No recent slow requests", ""],
+    columns: [
+      { title: "Step", value: (row) => [format.label(row.step), row.service_level].filter(Boolean).join(": ") },
+      { title: "Table", value: format.tableName, cell: (row) => tableLink(format.tableName(row)) },
+      { title: "Node", value: (row) => row.node, cell: (row) => nodeLink(row.node) },
+      {
+        title: "Share of time",
+        value: (row) => row.micros,
+        format: format.micros,
+        cell: (row) => meter(row.micros / total, format.percent(row.micros / total)),
+      },
+      { title: "Requests", value: (row) => row.requests, format: format.number },
+      { title: "Longest", value: (row) => row.max_micros || null, format: format.micros },
     ],
   });
 }
@@ -164,8 +195,14 @@ function runningTable(rows) {
 /** @param {{ query: URLSearchParams }} properties */
 export function SlowQueries({ query }) {
   const name = query.get("table");
-  return liveReport("slow_queries,running_queries", (report) => {
+  return liveReport("slow_queries,slow_steps,running_queries", (report) => {
     const rows = ofTable(report.slow_queries, name);
-    return [rows.length > 0 && summary(rows), slowTable(rows), runningTable(ofTable(report.running_queries, name))];
+    const steps = ofTable(report.slow_steps, name);
+    return [
+      rows.length > 0 && summary(rows),
+      steps.length > 0 && stepTable(steps),
+      slowTable(rows),
+      runningTable(ofTable(report.running_queries, name)),
+    ];
   });
 }

@@ -1,6 +1,6 @@
 // The Statements page: the statements that do the most work.
 
-import { liveReport } from "../api.js";
+import { liveReport, withQuery } from "../api.js";
 import { el, useState } from "../dom.js";
 import * as format from "../format.js";
 import { table } from "../table.js";
@@ -16,6 +16,9 @@ export const ofTable = (rows, name) => rows.filter((row) => !name || format.tabl
 
 /** The keyspaces whose tables drivers read for the schema and the topology. */
 const SYSTEM_KEYSPACE = /^system(_(auth|distributed|schema|traces|views|virtual_schema))?$/;
+
+/** Zero selects the current statistics instead of their history. */
+const PERIODS = { Now: 0, "1 h": 3600, "24 h": 86400, "7 d": 604800 };
 
 /** @param {Statement} row */
 const work = (row) => row.total_micros - row.waiting_micros;
@@ -57,8 +60,8 @@ export function statementTable(rows, pageRows = 25) {
     title: "Statements by work",
     note:
       rows[0] &&
-      `Estimated from samples of the last ${period} s. Waiting is the share of a statement's time that its own ` +
-        "rows and tombstones do not explain. Counts are per call.",
+      `Estimated from samples of the last ${format.seconds(period)}. Waiting is the share of a statement's time ` +
+        "that its own rows and tombstones do not explain. Counts are per call.",
     rows: [...rows].sort((a, b) => work(b) - work(a)),
     id: (row) => `${format.tableName(row)} ${row.statement}`,
     details,
@@ -92,8 +95,16 @@ export function statementTable(rows, pageRows = 25) {
 
 export function Statements() {
   const [showsSystem, setShowsSystem] = useState(false);
-  return liveReport("statements", ({ statements }) => [
-    el(".row", segmented("Tables", { "User tables": false, "With system tables": true }, showsSystem, setShowsSystem)),
-    statementTable(statements.filter((row) => showsSystem || !SYSTEM_KEYSPACE.test(row.keyspace))),
-  ]);
+  const [seconds, setSeconds] = useState(0);
+  const section = seconds ? "statement_history" : "statements";
+  return [
+    el(
+      ".row",
+      segmented("Period", PERIODS, seconds, setSeconds),
+      segmented("Tables", { "User tables": false, "With system tables": true }, showsSystem, setShowsSystem),
+    ),
+    liveReport(withQuery(section, { window: seconds }), (report) =>
+      statementTable(report[section].filter((row) => showsSystem || !SYSTEM_KEYSPACE.test(row.keyspace))),
+    ),
+  ];
 }

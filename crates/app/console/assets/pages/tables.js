@@ -33,13 +33,13 @@ export function lastRepair(row) {
 }
 
 /** @param {Partition} partition */
-function partitionKey({ key, token }) {
+export function partitionKey({ key, token }) {
   if (key == null && token == null) return el("span.muted", "Hidden: your role may not read this key");
   return el("code", key ?? `token ${token}`);
 }
 
 /** @type {Column<{ partition: Partition }>[]} */
-const PARTITION_COLUMNS = [
+export const PARTITION_COLUMNS = [
   {
     title: "Table",
     value: (row) => format.tableName(row.partition),
