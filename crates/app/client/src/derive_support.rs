@@ -2,7 +2,7 @@
 
 use crate::params::bind;
 use crate::value::{cannot_bind, cannot_read, type_error};
-use crate::{ColumnSpec, CqlType, FromValue, ToValue, Value};
+use crate::{ClientError, ColumnSpec, CqlType, FromValue, ToValue, Value};
 use quorate_value::UserType;
 
 /// Returns the value of each marker. An unused value is an error: in `SET v = ? ... IF v = ?`, both markers are named
@@ -62,6 +62,21 @@ pub fn read_field<T: FromValue>(
     let (index, field_type) = find_field(user_type, name)?;
     // A value lacks the fields that were added after it was written.
     T::from_value(parts.get(index).unwrap_or(&Value::Null), field_type)
+        .map_err(|error| format!("field '{name}': {}", cannot_read::<T>(field_type, &error)))
+}
+
+/// Checks that a column of a result can be read into a field of type `T`.
+pub fn check_column<T: FromValue>(name: &str, columns: &[ColumnSpec]) -> Result<(), ClientError> {
+    crate::from_row::check_column::<T>(name, columns)
+}
+
+/// Checks that a field of a user-defined type can be read as `T`.
+pub fn check_field<T: FromValue>(name: &str, cql_type: &CqlType) -> Result<(), String> {
+    let CqlType::UserType(user_type) = cql_type.unfrozen() else {
+        return Err("expected a user-defined type".to_owned());
+    };
+    let (_, field_type) = find_field(user_type, name)?;
+    T::check_cql_type(field_type)
         .map_err(|error| format!("field '{name}': {}", cannot_read::<T>(field_type, &error)))
 }
 

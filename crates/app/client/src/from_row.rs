@@ -18,6 +18,16 @@ pub trait FromRow: Sized {
     /// # Errors
     /// A column is missing, null or of another type.
     fn from_row(row: &RowRef<'_>) -> Result<Self, ClientError>;
+
+    /// Checks that rows with these columns can be converted. The driver calls this for a result without rows, so that
+    /// a wrong type does not stay hidden until a row exists. The default accepts all columns.
+    ///
+    /// # Errors
+    /// A column is missing or of another type.
+    fn check_columns(columns: &[ColumnSpec]) -> Result<(), ClientError> {
+        let _ = columns;
+        Ok(())
+    }
 }
 
 /// A row that is being converted by [`FromRow`].
@@ -106,6 +116,28 @@ fn wrong_width(width: usize, columns: &[ColumnSpec]) -> ClientError {
     ))
 }
 
+/// Checks that a column exists, and that its values can be read as `T`.
+pub(crate) fn check_column<T: FromValue>(
+    column: impl ColumnIndex,
+    columns: &[ColumnSpec],
+) -> Result<(), ClientError> {
+    let spec = column
+        .position(columns)
+        .and_then(|position| columns.get(position))
+        .ok_or_else(|| missing_column(&column.shown(), columns))?;
+    T::check_cql_type(&spec.cql_type).map_err(|reason| mismatch::<T>(spec, &reason))
+}
+
+/// Checks the columns of a result without rows. The result of a plain write has no columns, and fits every type.
+pub(crate) fn check_empty_result<T: FromRow>(columns: &[ColumnSpec]) -> Result<(), ClientError> {
+    if columns.is_empty() {
+        return Ok(());
+    }
+    // An implementation may list its fields without overriding the check.
+    positions(T::FIELDS, columns)?;
+    T::check_columns(columns)
+}
+
 /// Returns the position of each field among the columns.
 pub(crate) fn positions(
     fields: &[&str],
@@ -168,6 +200,14 @@ macro_rules! tuple {
                     return Err(wrong_width($count, row.columns));
                 }
                 Ok(($(row.get::<$name>($index)?,)+))
+            }
+
+            fn check_columns(columns: &[ColumnSpec]) -> Result<(), ClientError> {
+                if columns.len() != $count {
+                    return Err(wrong_width($count, columns));
+                }
+                $(check_column::<$name>($index, columns)?;)+
+                Ok(())
             }
         }
     };

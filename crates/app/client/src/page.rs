@@ -1,6 +1,6 @@
 //! A page of a result that is read directly into the application's types.
 
-use crate::from_row::{Cells, positions, read_rows};
+use crate::from_row::{Cells, check_empty_result, positions, read_rows};
 use crate::{ClientError, ColumnSpec, FromRow, Row, RowRef, convert, proto};
 use bytes::Bytes;
 use prost::Message;
@@ -54,7 +54,10 @@ enum Content {
         values: Bytes,
     },
     /// From a node of release 0.4.0 or earlier, or for a statement without rows.
-    Decoded(Vec<Row>),
+    Decoded {
+        columns: Vec<ColumnSpec>,
+        rows: Vec<Row>,
+    },
 }
 
 impl Page {
@@ -69,7 +72,10 @@ impl Page {
         let Some(ResultKind::PackedRows(rows)) = response.result else {
             let result = convert::query_result(response)?;
             return Ok(Self {
-                content: Content::Decoded(result.rows),
+                content: Content::Decoded {
+                    columns: result.columns,
+                    rows: result.rows,
+                },
                 paging_state: result.paging_state,
                 is_applied,
             });
@@ -101,8 +107,14 @@ impl Page {
                 row_count,
                 values,
             } => (columns, *row_count, values.as_ref()),
-            Content::Decoded(rows) => return read_rows(rows, out),
+            Content::Decoded { columns, rows } if rows.is_empty() => {
+                return self.check_empty(columns, out);
+            }
+            Content::Decoded { rows, .. } => return read_rows(rows, out),
         };
+        if row_count == 0 {
+            return self.check_empty(columns, out);
+        }
         let positions = positions(T::FIELDS, columns)?;
         let mut cells: SmallVec<[Option<&[u8]>; 16]> = smallvec![None; columns.len()];
         out.reserve(row_count);
@@ -115,6 +127,18 @@ impl Page {
             })?);
         }
         Ok(())
+    }
+
+    /// Checks the columns if this empty page ends a result without rows. Otherwise, the rows show any mismatch.
+    fn check_empty<T: FromRow>(
+        &self,
+        columns: &[ColumnSpec],
+        earlier_rows: &[T],
+    ) -> Result<(), ClientError> {
+        if self.paging_state.is_some() || !earlier_rows.is_empty() {
+            return Ok(());
+        }
+        check_empty_result::<T>(columns)
     }
 }
 

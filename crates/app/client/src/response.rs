@@ -1,6 +1,6 @@
 //! The results of a statement: a response or a failure, each with its receipt.
 
-use crate::from_row::{at_most_one, exactly_one, read_rows};
+use crate::from_row::{at_most_one, check_empty_result, exactly_one, read_rows};
 use crate::session::SessionPosition;
 use crate::{
     ClientError, DetailedReceipt, FromRow, Operation, Outcome, QueryResult, RequestOptions, Value,
@@ -67,6 +67,9 @@ impl Response {
 
     /// Converts all rows.
     pub fn all<T: FromRow>(&self) -> Result<Vec<T>, ClientError> {
+        if self.rows.is_empty() && self.paging_state.is_none() {
+            check_empty_result::<T>(&self.columns)?;
+        }
         let mut rows = Vec::with_capacity(self.rows.len());
         read_rows(&self.rows, &mut rows)?;
         Ok(rows)

@@ -241,6 +241,47 @@ pub trait FromValue: Sized {
     fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
         wire::convert(bytes, cql_type)
     }
+
+    /// Checks that some value of `cql_type` other than null can be converted. The driver calls this for a result
+    /// without rows. The default accepts every type.
+    ///
+    /// # Errors
+    /// The message names the expected type.
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        let _ = cql_type;
+        Ok(())
+    }
+}
+
+/// The types whose values are [`Value::Integer`].
+const INTEGER_TYPES: &[Scalar] = &[
+    Scalar::Tinyint,
+    Scalar::Smallint,
+    Scalar::Int,
+    Scalar::Bigint,
+    Scalar::Counter,
+    Scalar::Timestamp,
+    Scalar::Time,
+];
+
+/// The types whose values are [`Value::Wire`].
+const WIRE_TYPES: &[Scalar] = &[
+    Scalar::Blob,
+    Scalar::Date,
+    Scalar::Decimal,
+    Scalar::Duration,
+    Scalar::Inet,
+    Scalar::Timeuuid,
+    Scalar::Uuid,
+    Scalar::Varint,
+];
+
+/// Implements [`FromValue::check_cql_type`] for a Rust type that reads these scalar types.
+fn check_scalar(cql_type: &CqlType, accepted: &[Scalar], what: &str) -> Result<(), String> {
+    match cql_type.scalar() {
+        Some(scalar) if accepted.contains(&scalar) => Ok(()),
+        _ => Err(format!("expected {what}")),
+    }
 }
 
 /// Removes the module paths from the name of a Rust type.
@@ -280,6 +321,10 @@ impl FromValue for Value {
 }
 
 impl<T: FromValue> FromValue for Option<T> {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        T::check_cql_type(cql_type)
+    }
+
     #[inline]
     fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
         bytes
@@ -298,6 +343,10 @@ impl<T: FromValue> FromValue for Option<T> {
 macro_rules! integers_from_value {
     ($($to:ty),*) => {$(
         impl FromValue for $to {
+            fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+                check_scalar(cql_type, INTEGER_TYPES, "an integer")
+            }
+
             #[inline]
             fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
                 match wire::integer(bytes, cql_type).map(Self::try_from) {
@@ -319,6 +368,14 @@ macro_rules! integers_from_value {
 integers_from_value!(i8, i16, i32, i64, u16, u32, u64);
 
 impl FromValue for f64 {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_scalar(
+            cql_type,
+            &[Scalar::Float, Scalar::Double],
+            "a floating point number",
+        )
+    }
+
     #[inline]
     fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
         if let (Some(bytes), CqlType::Scalar(Scalar::Double)) = (bytes, cql_type)
@@ -338,6 +395,10 @@ impl FromValue for f64 {
 }
 
 impl FromValue for f32 {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        f64::check_cql_type(cql_type)
+    }
+
     #[inline]
     fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
         if let (Some(bytes), CqlType::Scalar(Scalar::Float)) = (bytes, cql_type)
@@ -354,6 +415,10 @@ impl FromValue for f32 {
 }
 
 impl FromValue for bool {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_scalar(cql_type, &[Scalar::Boolean], "a boolean")
+    }
+
     #[inline]
     fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
         if let (Some([byte]), CqlType::Scalar(Scalar::Boolean)) = (bytes, cql_type) {
@@ -371,6 +436,10 @@ impl FromValue for bool {
 }
 
 impl FromValue for String {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_scalar(cql_type, &[Scalar::Text, Scalar::Ascii], "text")
+    }
+
     #[inline]
     fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
         if let (Some(bytes), CqlType::Scalar(Scalar::Text | Scalar::Ascii)) = (bytes, cql_type)
@@ -390,6 +459,10 @@ impl FromValue for String {
 }
 
 impl FromValue for Bytes {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_scalar(cql_type, WIRE_TYPES, "bytes")
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match value {
             Value::Wire(bytes) => Ok(bytes.clone()),
@@ -399,6 +472,10 @@ impl FromValue for Bytes {
 }
 
 impl FromValue for Vec<u8> {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        Bytes::check_cql_type(cql_type)
+    }
+
     #[inline]
     fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
         if let (Some(bytes), CqlType::Scalar(Scalar::Blob)) = (bytes, cql_type) {
@@ -413,6 +490,10 @@ impl FromValue for Vec<u8> {
 }
 
 impl FromValue for Uuid {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_scalar(cql_type, &[Scalar::Uuid, Scalar::Timeuuid], "a uuid")
+    }
+
     #[inline]
     fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
         if let (Some(bytes), CqlType::Scalar(Scalar::Uuid | Scalar::Timeuuid)) = (bytes, cql_type)
@@ -434,6 +515,10 @@ impl FromValue for Uuid {
 }
 
 impl FromValue for IpAddr {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_scalar(cql_type, &[Scalar::Inet], "an IP address")
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match quorate_value::Value::from_value(value, cql_type)? {
             quorate_value::Value::Inet(address) => Ok(address),
@@ -444,6 +529,13 @@ impl FromValue for IpAddr {
 
 /// Decodes a scalar as exactly the column's type.
 impl FromValue for quorate_value::Value {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        match cql_type.scalar() {
+            Some(_) => Ok(()),
+            None => Err("expected a scalar value".to_owned()),
+        }
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         let wire = value.to_wire(cql_type).map_err(|error| error.to_string())?;
         let (Some(wire), Some(scalar)) = (wire, cql_type.scalar()) else {

@@ -16,6 +16,7 @@ pub fn derive_from_row(input: proc_macro::TokenStream) -> proc_macro::TokenStrea
         let Record {
             members,
             names,
+            types,
             skipped,
             ..
         } = record;
@@ -24,6 +25,13 @@ pub fn derive_from_row(input: proc_macro::TokenStream) -> proc_macro::TokenStrea
         quote! {
             #header {
                 const FIELDS: &'static [&'static str] = &[#(#names),*];
+
+                fn check_columns(
+                    columns: &[::quorate_client::ColumnSpec],
+                ) -> ::std::result::Result<(), ::quorate_client::ClientError> {
+                    #(::quorate_client::derive_support::check_column::<#types>(#names, columns)?;)*
+                    ::std::result::Result::Ok(())
+                }
 
                 fn from_row(
                     row: &::quorate_client::RowRef<'_>,
@@ -73,6 +81,7 @@ pub fn derive_user_type(input: proc_macro::TokenStream) -> proc_macro::TokenStre
         let Record {
             members,
             names,
+            types,
             skipped,
             ..
         } = record;
@@ -89,6 +98,13 @@ pub fn derive_user_type(input: proc_macro::TokenStream) -> proc_macro::TokenStre
             }
 
             #from_value {
+                fn check_cql_type(
+                    cql_type: &::quorate_client::CqlType,
+                ) -> ::std::result::Result<(), ::std::string::String> {
+                    #(::quorate_client::derive_support::check_field::<#types>(#names, cql_type)?;)*
+                    ::std::result::Result::Ok(())
+                }
+
                 fn from_value(
                     value: &::quorate_client::Value,
                     cql_type: &::quorate_client::CqlType,

@@ -87,6 +87,39 @@ async fn rows_that_do_not_fit_are_explained() {
 }
 
 #[tokio::test]
+async fn types_are_checked_although_the_result_is_empty() {
+    let cluster = paging(&[&[], &[]]);
+    let client = client(&cluster).await;
+    let select = || client.cql("SELECT").bind((1, 2));
+    assert_eq!(select().fetch_optional::<(i64,)>().await.unwrap(), None);
+    assert_eq!(select().fetch_optional::<Key<i8>>().await.unwrap(), None);
+    let failure = select().fetch_all::<(i32, i32)>().await.unwrap_err();
+    assert_eq!(
+        failure.to_string(),
+        "cannot read the columns (k) as a tuple of length 2"
+    );
+
+    let mismatch = "column 'k': cannot read int as String: expected text";
+    let failure = select().fetch_optional::<Key<String>>().await.unwrap_err();
+    assert_eq!(failure.to_string(), mismatch);
+    let mut stream = select().fetch_stream::<(String,)>().await.unwrap();
+    assert_eq!(stream.try_next().await.unwrap_err().to_string(), mismatch);
+    let response = select().execute().await.unwrap();
+    assert_eq!(
+        response.all::<(String,)>().unwrap_err().to_string(),
+        mismatch
+    );
+}
+
+#[tokio::test]
+async fn result_of_a_write_fits_every_type() {
+    let cluster = MockCluster::start(1, |_, request| answer(request));
+    let client = client(&cluster).await;
+    let insert = client.cql("INSERT").bind((1, 2));
+    assert_eq!(insert.fetch_optional::<Key<String>>().await.unwrap(), None);
+}
+
+#[tokio::test]
 async fn values_that_do_not_fit_are_explained_and_not_sent() {
     #[derive(Params)]
     struct Extra<'a> {

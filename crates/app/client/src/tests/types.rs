@@ -43,8 +43,14 @@ fn check<T: ToValue + FromValue + PartialEq + Debug>(value: &T, type_name: &str,
     );
     let decoded = Value::from_cql_bytes(Some(&wire), &cql_type).unwrap();
     assert_eq!(T::from_value(&decoded, &cql_type).as_ref(), Ok(value));
+    assert_eq!(T::check_cql_type(&cql_type), Ok(()), "{type_name}");
 
     let other = Scalar::Inet.into();
+    assert!(
+        T::check_cql_type(&other)
+            .unwrap_err()
+            .starts_with("expected ")
+    );
     assert!(
         value
             .to_cql_value(&other)
@@ -56,6 +62,65 @@ fn check<T: ToValue + FromValue + PartialEq + Debug>(value: &T, type_name: &str,
             .unwrap_err()
             .ends_with("type inet")
     );
+}
+
+#[test]
+fn type_check_agrees_with_the_conversion_of_a_value() {
+    fn compare<T: FromValue>() {
+        for (type_name, literal) in [
+            ("ascii", "a"),
+            ("bigint", "1"),
+            ("blob", "0x01"),
+            ("boolean", "true"),
+            ("counter", "1"),
+            ("date", "2024-02-29"),
+            ("decimal", "1.5"),
+            ("double", "1.5"),
+            ("duration", "1s"),
+            ("float", "1.5"),
+            ("inet", "10.0.0.1"),
+            ("int", "1"),
+            ("smallint", "1"),
+            ("text", "a"),
+            ("time", "01:02:03"),
+            ("timestamp", "2024-02-29T01:02:03Z"),
+            ("timeuuid", "50554d6e-29bb-11e5-b345-feff819cdc9f"),
+            ("tinyint", "1"),
+            ("uuid", "550e8400-e29b-41d4-a716-446655440000"),
+            ("varint", "1"),
+            ("list<int>", "[1]"),
+            ("set<text>", "{'a'}"),
+            ("map<int, text>", "{1: 'a'}"),
+            ("map<int, int>", "{1: 2}"),
+            ("tuple<int>", "(1)"),
+            ("tuple<int, text>", "(1, 'a')"),
+            ("tuple<int, int>", "(1, 2)"),
+        ] {
+            let cql_type = cql_type(type_name);
+            let wire = parse_text(&cql_type, literal).unwrap();
+            assert_eq!(
+                T::check_cql_type(&cql_type).is_ok(),
+                T::from_cql_bytes(Some(&wire), &cql_type).is_ok(),
+                "{type_name} as {}",
+                std::any::type_name::<T>()
+            );
+        }
+    }
+    compare::<bool>();
+    compare::<i64>();
+    compare::<f32>();
+    compare::<Option<String>>();
+    compare::<Vec<u8>>();
+    compare::<uuid::Uuid>();
+    compare::<std::net::IpAddr>();
+    compare::<std::time::SystemTime>();
+    compare::<Duration>();
+    compare::<Vec<i32>>();
+    compare::<BTreeMap<i32, String>>();
+    compare::<(i32, String)>();
+    compare::<(i32, Option<String>)>();
+    compare::<Value>();
+    compare::<quorate_value::Value>();
 }
 
 #[test]

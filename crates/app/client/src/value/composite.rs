@@ -94,7 +94,28 @@ fn entries<K: FromValue, V: FromValue, C: FromIterator<(K, V)>>(
     entries.collect()
 }
 
+fn check_elements<T: FromValue>(cql_type: &CqlType) -> Result<(), String> {
+    match cql_type.unfrozen() {
+        CqlType::List(element) | CqlType::Set(element) | CqlType::Vector(element, _) => {
+            T::check_cql_type(element)
+        }
+        _ => Err("expected a list, set or vector".to_owned()),
+    }
+}
+
+fn check_entries<K: FromValue, V: FromValue>(cql_type: &CqlType) -> Result<(), String> {
+    let CqlType::Map(key, value) = cql_type.unfrozen() else {
+        return Err("expected a map".to_owned());
+    };
+    K::check_cql_type(key)?;
+    V::check_cql_type(value)
+}
+
 impl<T: FromValue> FromValue for Vec<T> {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_elements::<T>(cql_type)
+    }
+
     fn from_cql_bytes(bytes: Option<&[u8]>, cql_type: &CqlType) -> Result<Self, String> {
         if let (Some(bytes), CqlType::List(_) | CqlType::Set(_) | CqlType::Vector(..)) =
             (bytes, cql_type.unfrozen())
@@ -114,12 +135,20 @@ impl<T: FromValue> FromValue for Vec<T> {
 }
 
 impl<T: FromValue + Eq + Hash, S: BuildHasher + Default> FromValue for HashSet<T, S> {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_elements::<T>(cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         elements(value, cql_type)
     }
 }
 
 impl<T: FromValue + Ord> FromValue for BTreeSet<T> {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_elements::<T>(cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         elements(value, cql_type)
     }
@@ -128,14 +157,38 @@ impl<T: FromValue + Ord> FromValue for BTreeSet<T> {
 impl<K: FromValue + Eq + Hash, V: FromValue, S: BuildHasher + Default> FromValue
     for HashMap<K, V, S>
 {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_entries::<K, V>(cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         entries(value, cql_type)
     }
 }
 
 impl<K: FromValue + Ord, V: FromValue> FromValue for BTreeMap<K, V> {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_entries::<K, V>(cql_type)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         entries(value, cql_type)
+    }
+}
+
+/// Returns whether a type is a tuple or user-defined type of at most `count` fields.
+fn fits_tuple(cql_type: &CqlType, count: usize) -> bool {
+    matches!(
+        cql_type.unfrozen(),
+        CqlType::Tuple(_) | CqlType::UserType(_)
+    ) && cql_type.part_type(count).is_none()
+}
+
+/// Checks the type of one field. A field that the CQL type lacks is always null.
+fn check_field<T: FromValue>(cql_type: &CqlType, index: usize) -> Result<(), String> {
+    match cql_type.part_type(index) {
+        Some(field_type) => T::check_cql_type(field_type),
+        None => T::from_value(&Value::Null, cql_type).map(drop),
     }
 }
 
@@ -145,14 +198,8 @@ fn fields<'v>(
     cql_type: &'v CqlType,
     count: usize,
 ) -> Result<Vec<(&'v Value, &'v CqlType)>, String> {
-    let is_one = matches!(
-        cql_type.unfrozen(),
-        CqlType::Tuple(_) | CqlType::UserType(_)
-    );
     match parts(value, cql_type) {
-        Some(parts) if is_one && !value.is_null() && cql_type.part_type(count).is_none() => {
-            Ok(parts)
-        }
+        Some(parts) if !value.is_null() && fits_tuple(cql_type, count) => Ok(parts),
         _ => type_error(&format!("a tuple of {count} elements"), value, cql_type),
     }
 }
@@ -178,6 +225,14 @@ macro_rules! tuples {
         }
 
         impl<$($name: FromValue),+> FromValue for ($($name,)+) {
+            fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+                if !fits_tuple(cql_type, $count) {
+                    return Err(format!("expected a tuple of {} elements", $count));
+                }
+                $(check_field::<$name>(cql_type, $index)?;)+
+                Ok(())
+            }
+
             fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
                 let fields = fields(value, cql_type, $count)?;
                 Ok(($(field::<$name>(&fields, $index, cql_type)?,)+))

@@ -1,6 +1,6 @@
 //! Conversions of `decimal` and `varint`, for the optional features.
 
-use super::{FromValue, ToValue, Value, cannot_bind, type_error};
+use super::{FromValue, ToValue, Value, cannot_bind, check_scalar, type_error};
 use quorate_value::{CqlType, Scalar, Value as ScalarValue};
 
 #[cfg(feature = "num-bigint")]
@@ -15,6 +15,10 @@ impl ToValue for num_bigint::BigInt {
 
 #[cfg(feature = "num-bigint")]
 impl FromValue for num_bigint::BigInt {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_scalar(cql_type, &[Scalar::Varint], "a varint")
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match ScalarValue::from_value(value, cql_type) {
             Ok(ScalarValue::Varint(number)) => Ok(number),
@@ -38,6 +42,10 @@ impl ToValue for bigdecimal::BigDecimal {
 
 #[cfg(feature = "bigdecimal")]
 impl FromValue for bigdecimal::BigDecimal {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_scalar(cql_type, &[Scalar::Decimal], "a decimal")
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match ScalarValue::from_value(value, cql_type) {
             Ok(ScalarValue::Decimal { scale, unscaled }) => Ok(Self::new(unscaled, scale.into())),

@@ -38,6 +38,13 @@ fn read(value: &Value, scalar: Scalar, cql_type: &CqlType) -> Result<i64, String
     type_error(&format!("a {}", CqlType::from(scalar)), value, cql_type)
 }
 
+fn check_temporal(cql_type: &CqlType, scalar: Scalar) -> Result<(), String> {
+    if *cql_type == scalar {
+        return Ok(());
+    }
+    Err(format!("expected a {}", CqlType::from(scalar)))
+}
+
 fn millis(nanos: i128) -> Option<i64> {
     nanos.div_euclid(NANOS_PER_MILLI).try_into().ok()
 }
@@ -52,6 +59,10 @@ macro_rules! temporal {
         }
 
         impl FromValue for $rust {
+            fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+                check_temporal(cql_type, Scalar::$scalar)
+            }
+
             fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
                 let from_number: fn(i64) -> Option<Self> = $from_number;
                 from_number(read(value, Scalar::$scalar, cql_type)?)
@@ -198,6 +209,10 @@ impl ToValue for CqlDuration {
 }
 
 impl FromValue for CqlDuration {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_temporal(cql_type, Scalar::Duration)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match ScalarValue::from_value(value, cql_type) {
             Ok(ScalarValue::Duration(duration)) => {
@@ -219,6 +234,10 @@ impl ToValue for Duration {
 }
 
 impl FromValue for Duration {
+    fn check_cql_type(cql_type: &CqlType) -> Result<(), String> {
+        check_temporal(cql_type, Scalar::Duration)
+    }
+
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match ScalarValue::from_value(value, cql_type) {
             Ok(ScalarValue::Duration(duration)) => duration
