@@ -2,7 +2,7 @@
 
 use super::{blocks, tutorial_schema};
 use crate::ordinary_role::{PASSWORD, ROLE, with_ordinary_role};
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::{
     Client, ConsistencyLevel, FromRow, Operation, Outcome, Params, RequestError, RetryContext,
     RetryDecision, RetryPolicy, Tls, UserType,
@@ -16,12 +16,27 @@ fn samples_of_the_rust_guide_run() -> anyhow::Result<()> {
     let source = compact(include_str!("rust_guide.rs"));
     with_ordinary_role(Setup::nodes(1).secured(), async |cluster| {
         let ca_pem = std::fs::read(cluster.security()?.authority())?;
-        let client = connect(&cluster.client_address(1)?, &ca_pem).await?;
+        let address = cluster.client_address(1)?;
+        let error = connect(&address, &ca_pem)
+            .await
+            .err()
+            .context("connected to a missing keyspace")?;
+        ensure!(
+            error.to_string().contains("'shop' does not exist"),
+            "{error}"
+        );
+        let without_keyspace = Client::builder()
+            .contact_points([address.as_str()])
+            .credentials(ROLE, PASSWORD)?
+            .tls(Tls::new(ca_pem.as_slice()))
+            .build()
+            .await?;
         // The cluster has one node.
         let schema = tutorial_schema(cluster)?.replace("'dc1': 3", "'dc1': 1");
         for statement in schema.lines() {
-            client.cql(statement).execute().await?;
+            without_keyspace.cql(statement).execute().await?;
         }
+        let client = connect(&address, &ca_pem).await?;
         let guide = blocks("docs/develop/rust.md", cluster)?;
         let reference = blocks("docs/reference/rust.md", cluster)?;
         for block in guide.into_iter().chain(reference) {
@@ -61,7 +76,7 @@ async fn connect(address: &str, ca_pem: &[u8]) -> anyhow::Result<Client> {
     let client = Client::builder()
         .contact_points([address])
         .datacenter("dc1")
-        .keyspace("shop")
+        .use_keyspace("shop")
         .credentials(ROLE, PASSWORD)?
         .tls(Tls::new(ca_pem))
         .build()

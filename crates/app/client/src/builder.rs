@@ -51,6 +51,8 @@ impl Client {
 #[derive(Debug, Clone, Default)]
 pub struct ClientBuilder {
     settings: Settings,
+    /// Whether the keyspace must exist when the client connects.
+    checks_keyspace: bool,
 }
 
 impl ClientBuilder {
@@ -106,10 +108,20 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the keyspace for unqualified names. [`Client::use_keyspace`] changes it later.
+    /// Sets the keyspace for unqualified names, and makes [`Self::build`] fail if it does not exist. The name is
+    /// case-sensitive. [`Client::use_keyspace`] changes it later.
+    #[must_use]
+    pub fn use_keyspace(mut self, keyspace: impl Into<String>) -> Self {
+        self.settings.keyspace = Some(keyspace.into());
+        self.checks_keyspace = true;
+        self
+    }
+
+    /// Like [`Self::use_keyspace`], but accepts a keyspace that the program will create after connecting.
     #[must_use]
     pub fn keyspace(mut self, keyspace: impl Into<String>) -> Self {
         self.settings.keyspace = Some(keyspace.into());
+        self.checks_keyspace = false;
         self
     }
 
@@ -229,7 +241,8 @@ impl ClientBuilder {
     /// [`ClientError::InvalidArgument`] for invalid settings, [`ClientError::NoHostAvailable`] if no
     /// contact point responds, and [`ClientError::Request`] with
     /// [`Authentication`](crate::RequestError::Authentication) if the first node that responds rejects
-    /// the login.
+    /// the login, or with [`Invalid`](crate::RequestError::Invalid) if the keyspace of [`Self::use_keyspace`] does
+    /// not exist.
     pub async fn build(mut self) -> Result<Client, ClientError> {
         let points = self.settings.contact_points.iter();
         let points = points.map(|point| address(point)).collect::<Result<_, _>>();
@@ -251,7 +264,15 @@ impl ClientBuilder {
                 "no node is in the preferred rack; requests go to all racks"
             );
         }
-        Ok(Client::start(connector, subscription, view))
+        let client = Client::start(connector, subscription, view);
+        if self.checks_keyspace
+            && let Some(keyspace) = &settings.keyspace
+        {
+            Box::pin(client.use_keyspace(keyspace))
+                .await
+                .inspect_err(|_| client.close())?;
+        }
+        Ok(client)
     }
 }
 

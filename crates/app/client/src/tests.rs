@@ -565,6 +565,25 @@ async fn retried_write_keeps_its_timestamp() {
 }
 
 #[tokio::test]
+async fn missing_keyspace_fails_the_connection_only_with_use_keyspace() {
+    let missing = || RequestError::Invalid("Keyspace 'shpo' does not exist".to_owned());
+    let cluster = MockCluster::start(1, move |_, request| match request {
+        Request::Execute(request)
+            if request.statement == Some(Statement::Cql("USE \"shop\"".to_owned())) =>
+        {
+            execute(ResultKind::Keyspace("shop".to_owned()))
+        }
+        _ => Action::Refuse(missing()),
+    });
+    let client = builder(&cluster).use_keyspace("shop").build().await;
+    assert_eq!(client.unwrap().keyspace().as_deref(), Some("shop"));
+    let client = builder(&cluster).use_keyspace("shpo").build().await;
+    assert_eq!(client.err(), Some(ClientError::Request(missing())));
+    let client = builder(&cluster).keyspace("shpo").build().await;
+    assert_eq!(client.unwrap().keyspace().as_deref(), Some("shpo"));
+}
+
+#[tokio::test]
 async fn request_options_override_client_defaults() {
     let cluster = MockCluster::start(1, |_, request| answer(request));
     let client = builder(&cluster)
