@@ -1,5 +1,8 @@
 //! Idempotency keys for counter updates, lightweight transactions (LWTs) and transactions.
 
+use crate::ClientError;
+use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
@@ -23,6 +26,17 @@ use uuid::Uuid;
 /// # let _ = is_taken;
 /// # Ok(())
 /// # }
+/// ```
+///
+/// To retry after a restart, store the key's text before the first attempt, and parse it afterwards. A parsed key
+/// counts as already sent. Once another process has used the text, do not make the first attempt with the original.
+///
+/// ```
+/// use quorate_client::Operation;
+///
+/// let key = Operation::new();
+/// let stored = key.to_string();
+/// assert_eq!(stored.parse::<Operation>(), Ok(key));
 /// ```
 #[derive(Debug, Clone)]
 pub struct Operation(Arc<OperationState>);
@@ -69,3 +83,50 @@ impl PartialEq for Operation {
 }
 
 impl Eq for Operation {}
+
+/// Formats the key as a UUID with hyphens.
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0.id, f)
+    }
+}
+
+impl FromStr for Operation {
+    type Err = ClientError;
+
+    fn from_str(text: &str) -> Result<Self, ClientError> {
+        match Uuid::try_parse(text) {
+            // An earlier process may have sent the key. Marking this attempt as the first would let it skip the
+            // replicas that know of that one.
+            Ok(id) if id.get_version_num() == 1 => Ok(Self(Arc::new(OperationState {
+                id,
+                is_sent: AtomicBool::new(true),
+            }))),
+            _ => Err(ClientError::InvalidArgument(
+                "an idempotency key must be a time-based (version 1) UUID".to_owned(),
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parsed_key_is_sent_as_a_retry() {
+        let key = Operation::new();
+        let parsed: Operation = key.to_string().parse().unwrap();
+        let (id, is_repeated) = key.mark_sent();
+        assert!(!is_repeated);
+        assert_eq!(parsed.mark_sent(), (id, true));
+    }
+
+    #[test]
+    fn only_time_based_uuids_are_keys() {
+        for text in ["", "order-17", "550e8400-e29b-41d4-a716-446655440000"] {
+            let error = text.parse::<Operation>().unwrap_err();
+            assert!(error.to_string().contains("version 1"), "{text}: {error}");
+        }
+    }
+}
