@@ -1,5 +1,6 @@
 //! The commands and code samples of the README, the manual and `examples/drivers` work as printed.
 
+mod feed_guide;
 mod grpc;
 mod in_order;
 mod retries;

@@ -3,6 +3,7 @@
 mod decode;
 mod error;
 mod event;
+mod range;
 mod reader;
 
 pub use error::ChangeError;
