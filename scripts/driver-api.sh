@@ -6,6 +6,7 @@
 #   scripts/driver-api.sh examples      builds released examples, unchanged, against this checkout
 #   scripts/driver-api.sh git           builds a crate that depends on HEAD by git URL
 #   scripts/driver-api.sh features      tests the driver's optional features
+#   scripts/driver-api.sh package       packages the driver and its crates, and builds them from the packages
 #
 # Needs the repository's history. Tools and build products go to $QUORATE_CACHE. The rules that the
 # API check enforces are in docs/decisions/0032-rust-driver.md.
@@ -220,6 +221,12 @@ check_features() {
     cargo test --quiet -p quorate-client --all-features --lib tests::types || fail "the optional features do not work"
 }
 
+check_package() {
+    cargo package --quiet --allow-dirty -p quorate-types -p quorate-value -p quorate-ring -p quorate-net \
+        -p quorate-proto -p quorate-derive -p quorate-client || fail "the driver does not build from its packages"
+    echo "driver-api: the driver builds from the packages in $CARGO_TARGET_DIR/package"
+}
+
 mkdir -p "$work"
 # Checkouts share the work directory.
 exec {lock}>"$work/lock"
@@ -231,10 +238,12 @@ all)
     check_examples
     check_git
     check_features
+    check_package
     ;;
 api) check_api "${2:-}" ;;
 examples) check_examples ;;
 git) check_git ;;
 features) check_features ;;
-*) fail "usage: scripts/driver-api.sh [api [COMMIT] | examples | git | features]" ;;
+package) check_package ;;
+*) fail "usage: scripts/driver-api.sh [api [COMMIT] | examples | git | features | package]" ;;
 esac

@@ -5,7 +5,12 @@ use prost::Message;
 use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let proto = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../../proto");
+    // The link `proto` puts the files into the crate's package. A checkout without symbolic links has only the original.
+    let manifest = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
+    let mut proto = manifest.join("proto");
+    if !proto.is_dir() {
+        proto = manifest.join("../../../proto");
+    }
     let sources = [
         "quorate.proto",
         "admin.proto",
