@@ -33,6 +33,9 @@ LABEL org.opencontainers.image.title=Quorate
 COPY --from=program /quorate /usr/bin/quorate
 # A new volume takes its owner from this directory.
 COPY --from=program --chown=7000:7000 /empty /var/lib/quorate
+# For `quorate dev`: its default directory, and the parent of a temporary one.
+COPY --from=program --chown=7000:7000 /empty /quorate-dev
+COPY --from=program --chown=7000:7000 /empty /tmp
 ENV PATH=/usr/bin
 USER 7000:7000
 EXPOSE 7000 9042 9160 9180

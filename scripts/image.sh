@@ -21,9 +21,12 @@ trap 'rm -rf "$work"' EXIT
 # The program is root's; the empty data directory is the node's, so that a new volume there is too.
 install -D -m 755 "$program" "$work/usr/bin/quorate"
 install -d -m 700 "$work/var/lib/quorate"
+# For `quorate dev`: its default directory, and the parent of a temporary one.
+install -d -m 700 "$work/quorate-dev" "$work/tmp"
 layer=(--file "$work/layer.tar" --directory "$work" --no-recursion --numeric-owner --mtime @0)
 tar --create "${layer[@]}" --owner 0 --group 0 --mode 755 . usr usr/bin usr/bin/quorate var var/lib
-tar --append "${layer[@]}" --owner 7000 --group 7000 var/lib/quorate
+tar --append "${layer[@]}" --owner 7000 --group 7000 var/lib/quorate quorate-dev
+tar --append "${layer[@]}" --owner 0 --group 0 --mode 1777 tmp
 
 if [[ ! -e $folder/oci-layout ]]; then
     mkdir -p "$folder" && rmdir "$folder" # umoci makes it itself; one that holds anything else is refused

@@ -94,6 +94,10 @@ fi
 buildah build --quiet --pull-never -f deploy/Dockerfile -t quorate --build-arg PROGRAM=prebuilt --build-arg "BASE=$base" /run/context
 [[ $(docker run --rm quorate --version) == "$("$program" --version)" ]]
 
+echo "containers: quorate dev"
+docker run --rm quorate dev -- quorate shell -e 'SELECT key FROM system.local'
+docker run --rm quorate dev --temporary -- quorate shell -e 'SELECT key FROM system.local'
+
 echo "containers: one node, as the manual starts it"
 command=$(sed -n '/^docker run --detach/,/[^\\]$/p' docs/operate/containers.md)
 eval "${command:?the manual has no docker run command}"

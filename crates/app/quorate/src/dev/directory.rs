@@ -33,7 +33,9 @@ pub(super) fn stored_nodes(directory: &Path) -> u8 {
 /// Prepares the directory for a cluster. The returned socket keeps other clusters out of it.
 pub(super) fn claim(directory: &Path, nodes: usize, is_fresh: bool) -> anyhow::Result<Listener> {
     let name = directory.display();
-    fs::create_dir_all(directory).with_context(|| format!("cannot create {name}"))?;
+    fs::create_dir_all(directory).with_context(|| {
+        format!("cannot create {name} (--data-directory selects another directory)")
+    })?;
     let listener = match Listener::bind(directory)? {
         Some(listener) if !has_running_node(directory) => listener,
         _ if is_fresh => bail!(

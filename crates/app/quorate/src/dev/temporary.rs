@@ -38,7 +38,12 @@ impl TemporaryDirectory {
         DirBuilder::new()
             .mode(0o700)
             .create(&directory.path)
-            .with_context(|| format!("cannot create {}", directory.path.display()))?;
+            .with_context(|| {
+                format!(
+                    "cannot create {} (TMPDIR selects another parent directory)",
+                    directory.path.display()
+                )
+            })?;
         Ok(directory)
     }
 
