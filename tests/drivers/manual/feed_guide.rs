@@ -31,9 +31,10 @@ fn apply(mirror: &mut Mirror, page: &ChangePage) -> Result<(), ClientError> {
         }
         for row in &partition.rows {
             let Some(key) = &row.clustering else { continue };
+            let placed: Uuid = key.get("placed")?;
             match &row.current {
-                Some(order) => orders.insert(key.get("placed")?, order.clone()),
-                None => orders.remove(&key.get("placed")?),
+                Some(order) => orders.insert(placed, order.clone()),
+                None => orders.remove(&placed),
             };
         }
     }
