@@ -191,9 +191,10 @@ async fn run_line(
             session.last_statement = statement;
             continue;
         }
+        let interrupts = session.interrupts.clone();
         let outcome = tokio::select! {
             outcome = session.run_unit(line, &unit) => outcome,
-            _ = tokio::signal::ctrl_c() => Err(ShellError::command("interrupted")),
+            () = interrupts.abandoned() => Err(ShellError::command("interrupted")),
         };
         // An interrupted statement leaves its pager open.
         session.output.close_pager()?;

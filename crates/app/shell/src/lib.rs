@@ -9,8 +9,8 @@
 //!                                                                         └─▶ format ─▶ output
 //! ```
 //!
-//! Exit codes: 0 on success, 1 if no node could be contacted or the shell itself failed, and 2 if a
-//! statement failed.
+//! Exit codes: 0 on success, 1 if no node could be contacted or the shell itself failed, 2 if a
+//! statement failed, and 130 after Ctrl-C in a script.
 //!
 //! The crate also has `quorate changes`, which shares the shell's JSON format for values.
 
@@ -34,6 +34,7 @@ mod freshness;
 mod habits;
 mod help;
 mod interactive;
+mod interrupt;
 mod output;
 mod pager;
 mod piped;
@@ -88,6 +89,7 @@ async fn run_command(mut args: ShellArgs) -> anyhow::Result<ExitCode> {
     if is_interactive {
         return interactive::run(session, preferences).await;
     }
+    session.reports_interrupts = std::io::stderr().is_terminal();
     let result = match &args.file {
         Some(path) if path != Path::new("-") => session.run_file(path).await,
         _ if args.execute.is_empty() => piped::run(&mut session).await,

@@ -4,6 +4,7 @@ use crate::args::{ErrorStyle, ShellArgs};
 use crate::connection::Connection;
 use crate::errors::ShellError;
 use crate::format::OutputFormat;
+use crate::interrupt::Interrupts;
 use crate::output::Output;
 use crate::receipt_log::ReceiptLog;
 use quorate_client::{Access, Client, ConsistencyLevel, DetailedReceipt, RequestOptions};
@@ -74,6 +75,9 @@ pub(crate) struct Session {
     pub(crate) is_watching: bool,
     /// Whether the current unit ends with `\G`.
     pub(crate) expands_once: bool,
+    pub(crate) interrupts: Interrupts,
+    /// Whether a person watches this script, so that COPY reports its progress after Ctrl-C.
+    pub(crate) reports_interrupts: bool,
     pub(crate) is_interactive: bool,
     pub(crate) has_readable_errors: bool,
     /// Whether the script comes from standard input.
@@ -127,6 +131,8 @@ impl Session {
             request_time: None,
             is_watching: false,
             expands_once: false,
+            interrupts: Interrupts::default(),
+            reports_interrupts: false,
             is_interactive,
             has_readable_errors: args.errors == Some(ErrorStyle::Readable),
             is_piped: false,

@@ -1,6 +1,7 @@
 //! Tests of whole sessions against a scripted node: scripts, paging, errors and COPY.
 
 use crate::errors::ShellError;
+use crate::interrupt::Interrupts;
 use crate::mock::{MockNode, Sink, carts, column, column_kinds, int, rows, session, text, void};
 use crate::session::{Flow, Session};
 use quorate_client::proto::execute_request::Statement;
@@ -622,6 +623,42 @@ async fn copy_from_resumes_after_checkpoint() {
             || rejected.contains(&format!("\n{key},tea,{key}\n"));
         assert!(is_somewhere, "row {key} is lost");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_copy_from_reports_its_counts_and_can_be_resumed() {
+    let folder = tempfile::tempdir().unwrap();
+    let data: Vec<String> = (0..4_000).map(|key| format!("{key},tea,{key}\n")).collect();
+    let data = format!("k,item,v\nNA,tea,0\n{}", data.concat());
+    let table = Table::default();
+    let interrupts = Interrupts::default();
+    let keyboard = interrupts.clone();
+    let node = table.start(move |earlier_writes, _| {
+        if earlier_writes == 100 {
+            keyboard.request_stop();
+        }
+        Ok(())
+    });
+    let (mut session, sink) = node.session(&["--continue-on-error"]);
+    session.interrupts = interrupts;
+    let script = copy(folder.path(), &data, "") + "\nTIMING ON";
+    let error = run(&mut session, &script).await.unwrap_err();
+    assert_eq!(error.exit_code(), 130);
+    assert!(!session.settings.timing, "the script ends");
+    let output = sink.take();
+    for expected in [
+        "rows imported",
+        "Failed to import 1 rows",
+        "rejects.err",
+        "RESUME = TRUE",
+    ] {
+        assert!(output.contains(expected), "{expected}: {output}");
+    }
+    assert!(has_checkpoint(folder.path()));
+
+    let script = copy(folder.path(), &data, "AND RESUME = TRUE");
+    run(&mut session, &script).await.unwrap();
+    assert_eq!(table.rows.lock().unwrap().len(), 4_000);
 }
 
 #[tokio::test(flavor = "multi_thread")]

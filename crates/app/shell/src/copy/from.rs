@@ -7,7 +7,7 @@ use super::column::Column;
 use super::load::{Loader, WriteOrder, WriteResult};
 use super::open::warning;
 use super::options::CopyOptions;
-use super::outcome::Outcome;
+use super::outcome::{Interruption, Outcome};
 use super::pace::Pacer;
 use super::progress::Progress;
 use super::reader::{Event, Events, Reader};
@@ -18,6 +18,7 @@ use super::table::{Destination, Writes, columns_of};
 use super::{CopyCommand, qualified};
 use crate::errors::ShellError;
 use crate::format::escape_controls;
+use crate::interrupt::{Deferral, EXIT_INTERRUPTED};
 use crate::output::Output;
 use crate::session::Session;
 use quorate_client::{Client, RequestOptions};
@@ -28,11 +29,14 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{JoinError, JoinSet};
-use tokio::time::Interval;
+use tokio::time::{Instant, Interval, timeout_at};
 
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long an interrupted load waits for the writes that it has begun.
+const INTERRUPT_GRACE: Duration = Duration::from_secs(2);
 
 impl Session {
     pub(super) async fn copy_from(
@@ -83,6 +87,13 @@ impl Session {
             self.output.note(&escape_controls(message))?;
         }
 
+        // Ctrl-C also ends the program that writes to a pipe, and its last record may then be cut short.
+        if self.reports_interrupts && checkpoint.is_some() {
+            self.interrupts.listen_in_script();
+        }
+        let deferral = self.interrupts.defer();
+        let can_resume =
+            checkpoint.is_some() && !opened.converter.columns.iter().any(Column::is_counter);
         let first = resumed.max(opened.skip_rows);
         let header = opened.header.map(|header| header.raw);
         let outcome = Outcome {
@@ -102,6 +113,8 @@ impl Session {
             bytes: position,
             progress: Progress::new(size, options.report_every),
             stopped_by: None,
+            interruption: None,
+            can_resume,
         };
         // MAXROWS counts from SKIPROWS, so that a resumed load ends at the same record.
         let end = options
@@ -128,9 +141,15 @@ impl Session {
             outcome,
             &options,
             &mut self.output,
+            &deferral,
         )
         .await?;
-        let read_error = reading.await.map_err(|error| task_failed(&error))?.err();
+        // An interrupted reader may be waiting for input.
+        let read_error = if outcome.interruption.is_some() {
+            None
+        } else {
+            reading.await.map_err(|error| task_failed(&error))?.err()
+        };
         self.report(outcome, read_error.as_deref().map(unreadable), first, files)
     }
 
@@ -202,7 +221,8 @@ impl Session {
     ) -> Result<(), ShellError> {
         outcome.progress.finish();
         outcome.rejects.flush()?;
-        let is_complete = read_error.is_none() && outcome.stopped_by.is_none();
+        let is_complete =
+            read_error.is_none() && outcome.stopped_by.is_none() && outcome.interruption.is_none();
         if let Some((checkpoint, file)) = &mut outcome.checkpoint {
             checkpoint.rows = outcome.prefix.records();
             let updated = if is_complete {
@@ -216,6 +236,7 @@ impl Session {
                     file.path().display()
                 );
                 self.output.note(&escape_controls(&warning(&text)))?;
+                outcome.can_resume = false;
             }
         }
         if outcome.retries > 0 {
@@ -232,10 +253,17 @@ impl Session {
             read_error,
             outcome.stopped_by.take(),
             outcome.rejects.summary(),
+            outcome
+                .interruption
+                .map(|interruption| interruption.message(outcome.can_resume)),
         ];
         let errors: Vec<String> = errors.into_iter().flatten().collect();
         if errors.is_empty() {
             Ok(())
+        } else if outcome.interruption.is_some() {
+            // This error ends a script even with `--continue-on-error`.
+            self.output.error(&errors.join("\n"))?;
+            Err(ShellError::Reported(EXIT_INTERRUPTED))
         } else {
             Err(ShellError::Command(errors.join("\n")))
         }
@@ -249,6 +277,7 @@ async fn load(
     mut outcome: Outcome,
     options: &CopyOptions,
     output: &mut Output,
+    deferral: &Deferral,
 ) -> Result<Outcome, ShellError> {
     let requests_max = options.requests_max();
     let mut requests: JoinSet<(OwnedSemaphorePermit, WriteResult)> = JoinSet::new();
@@ -258,7 +287,7 @@ async fn load(
     let mut updates = every(PROGRESS_INTERVAL);
     // A load can succeed without checkpoints, so a read-only directory is not an error.
     let mut can_checkpoint = true;
-    while !(is_read && requests.is_empty()) {
+    while !(is_read && requests.is_empty() || deferral.is_requested()) {
         let has_capacity = requests.len() < requests_max;
         tokio::select! {
             Some(done) = requests.join_next(), if !requests.is_empty() => {
@@ -301,6 +330,18 @@ async fn load(
             events.close();
         }
     }
+    if deferral.is_requested() {
+        events.close();
+        let deadline = Instant::now() + INTERRUPT_GRACE;
+        while let Ok(Some(done)) = timeout_at(deadline, requests.join_next()).await {
+            let (_permit, result) = done.map_err(|error| task_failed(&error))?;
+            outcome.add_result(result)?;
+        }
+        // The checkpoint does not cover the rows of the abandoned requests, so RESUME writes them again.
+        outcome.interruption = Some(Interruption {
+            abandoned_requests: requests.len(),
+        });
+    }
     outcome.retries = loader.pacer.retries();
     Ok(outcome)
 }
@@ -314,7 +355,7 @@ fn task_failed(error: &JoinError) -> ShellError {
 }
 
 fn every(period: Duration) -> Interval {
-    let mut interval = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
+    let mut interval = tokio::time::interval_at(Instant::now() + period, period);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     interval
 }

@@ -24,6 +24,34 @@ pub(super) struct Outcome {
     pub(super) progress: Progress,
     /// The reason for stopping early, if an error limit was exceeded.
     pub(super) stopped_by: Option<String>,
+    pub(super) interruption: Option<Interruption>,
+    /// Whether RESUME can continue the load.
+    pub(super) can_resume: bool,
+}
+
+/// The end of a load by Ctrl-C.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Interruption {
+    /// The number of requests whose results were not awaited.
+    pub(super) abandoned_requests: usize,
+}
+
+impl Interruption {
+    pub(super) fn message(self, can_resume: bool) -> String {
+        let mut sentences = vec!["The import was interrupted.".to_owned()];
+        if self.abandoned_requests > 0 {
+            sentences.push(format!(
+                "{} requests were unfinished; their rows are not counted, but may have been written.",
+                self.abandoned_requests
+            ));
+        }
+        if can_resume {
+            sentences.push(
+                "To continue it, repeat the command with the option RESUME = TRUE.".to_owned(),
+            );
+        }
+        sentences.join(" ")
+    }
 }
 
 impl Outcome {

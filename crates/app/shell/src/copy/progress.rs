@@ -63,14 +63,13 @@ impl Progress {
         let mean = per_second(point.rows, self.elapsed());
         self.last = Instant::now();
         self.last_rows = point.rows;
-        let text = text(point, rate, mean);
         match &self.bar {
             Some(bar) => {
                 bar.set_position(point.position);
-                bar.set_message(text);
+                bar.set_message(bar_text(point, rate));
                 Ok(())
             }
-            None => writeln!(io::stderr(), "{text}"),
+            None => writeln!(io::stderr(), "{}", text(point, rate, mean)),
         }
     }
 
@@ -96,13 +95,14 @@ impl Drop for Progress {
     }
 }
 
+/// Creates a bar whose message is cut at the width of the terminal, so that the line never wraps.
 fn bar(total: Option<u64>) -> ProgressBar {
     let (bar, template) = match total {
         Some(total) => (
             ProgressBar::new(total),
-            "{percent:>3}% [{bar:30}] {msg}, {eta} left",
+            "{percent:>3}% [{bar:10}] {eta:>3} left, {wide_msg}",
         ),
-        None => (ProgressBar::no_length(), "{spinner} {msg}"),
+        None => (ProgressBar::no_length(), "{spinner} {wide_msg}"),
     };
     match ProgressStyle::with_template(template) {
         Ok(style) => bar.with_style(style.progress_chars("=> ")),
@@ -132,6 +132,19 @@ fn text(point: Point, rate: u64, mean: u64) -> String {
         text.push_str(" failed");
     }
     text
+}
+
+/// Returns the message of the bar, with the most important figures first.
+fn bar_text(point: Point, rate: u64) -> String {
+    let mut figures = vec![format!("{} rows", grouped(point.rows))];
+    if point.failed > 0 {
+        figures.push(format!("{} failed", grouped(point.failed)));
+    }
+    figures.push(format!("{}/s", grouped(rate)));
+    if point.retries > 0 {
+        figures.push(format!("{} retries", grouped(point.retries)));
+    }
+    figures.join(", ")
 }
 
 /// Formats a number with thousands separators.
@@ -167,6 +180,10 @@ mod tests {
             ..point
         };
         assert!(text(with_failures, 0, 0).ends_with("; 2 retries; 1 failed"));
+        assert_eq!(
+            bar_text(with_failures, 25_000),
+            "1,234,567 rows, 1 failed, 25,000/s, 2 retries"
+        );
     }
 
     #[test]

@@ -158,7 +158,8 @@ impl Reader {
                         .map(Event::Rows),
                 );
             }
-            if !ready.drain(..).all(|event| events.send(event)) {
+            // With INGESTRATE, the next event can be a whole chunk away, and the process would wait for this thread.
+            if events.sender.is_closed() || !ready.drain(..).all(|event| events.send(event)) {
                 return Ok(());
             }
             rate_limiter.wait();

@@ -11,6 +11,7 @@ use super::retry::is_transient;
 use super::{CopyCommand, qualified};
 use crate::errors::ShellError;
 use crate::format::escape_controls;
+use crate::interrupt::EXIT_INTERRUPTED;
 use crate::session::Session;
 use quorate_client::{Client, ColumnKind, PreparedStatement, QueryResult, RequestOptions, Values};
 use quorate_cql::quote_identifier;
@@ -158,9 +159,20 @@ impl Session {
             writer(&mut self.output, &mut file),
             &export.encoder.header(),
         )?;
+        let deferral = self.interrupts.defer();
         loop {
             let piece = tokio::select! {
                 piece = pieces.recv() => piece,
+                () = deferral.requested() => {
+                    progress.finish();
+                    writer(&mut self.output, &mut file).flush()?;
+                    let text = format!(
+                        "The export was interrupted after {} rows, so its output is incomplete.",
+                        point.rows
+                    );
+                    self.output.error(&text)?;
+                    return Err(ShellError::Reported(EXIT_INTERRUPTED));
+                }
                 text = export.pacer.outage_warning() => {
                     progress.suspend(|| self.output.note(&escape_controls(&text)))?;
                     continue;
