@@ -36,6 +36,8 @@ pub(crate) struct Preferences {
     /// An empty command turns the pager off.
     pub(crate) pager: Option<String>,
     pub(crate) editor: Option<String>,
+    /// Whether to ask before DROP and TRUNCATE, which is the default.
+    pub(crate) confirm_drop: Option<bool>,
     /// The origin of the connection settings, for the greeting.
     #[serde(skip)]
     pub(crate) origin: Option<String>,

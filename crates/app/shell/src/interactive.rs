@@ -3,12 +3,15 @@
 use crate::command::{Command, parse_command};
 use crate::commands::version;
 use crate::config::Preferences;
+use crate::confirmation::{confirm, is_destructive};
 use crate::connection::Connection;
 use crate::editor::ShellHelper;
 use crate::errors::ShellError;
 use crate::external;
 use crate::format::{Style, escape_controls, printable, width};
 use crate::habits::{first_word, split_at_backslash};
+use crate::open_block::answer_sql_command;
+use crate::output::Output;
 use crate::script::{Unit, UnitKind, is_complete, line_of, units};
 use crate::session::{Flow, Session};
 use crate::vocabulary::is_among;
@@ -67,6 +70,7 @@ pub(crate) async fn run(
         .pager
         .or_else(|| external::variable("PAGER"))
         .filter(|command| !command.is_empty());
+    let confirms_drop = preferences.confirm_drop.unwrap_or(true);
     let mut draft = Draft {
         editor: preferences.editor,
         ..Draft::default()
@@ -114,6 +118,9 @@ pub(crate) async fn run(
                     session.output.message("A statement is unfinished. End it with a semicolon, or press Ctrl-C to discard it.")?;
                 }
                 pending.push_str(&line);
+                if let Some(message) = answer_sql_command(&mut pending) {
+                    session.output.message(message)?;
+                }
             }
             Err(ReadlineError::Interrupted) => {
                 pending.clear();
@@ -150,7 +157,16 @@ pub(crate) async fn run(
         if is_safe_for_history(&line) && editor.add_history_entry(line.as_str()).unwrap_or(false) {
             save_history(&mut editor, history.as_ref());
         }
-        match run_line(&mut session, &line, watched_end, &editor, &mut draft).await {
+        match run_line(
+            &mut session,
+            &line,
+            watched_end,
+            &editor,
+            &mut draft,
+            confirms_drop,
+        )
+        .await
+        {
             Ok(Flow::Continue) => {}
             Ok(Flow::Exit) => break,
             Err(error) => return Ok(ExitCode::from(error.exit_code())),
@@ -168,6 +184,7 @@ async fn run_line(
     watched_end: Option<usize>,
     editor: &LineEditor,
     draft: &mut Draft,
+    confirms_drop: bool,
 ) -> Result<Flow, ShellError> {
     for unit in units(line) {
         // An interrupted SOURCE does not restore these.
@@ -191,6 +208,18 @@ async fn run_line(
             session.last_statement = statement;
             continue;
         }
+        let rest = line.get(unit.end..).unwrap_or_default();
+        if confirms_drop
+            && let Ok((statement, UnitKind::Statement)) = session.expand_unit(line, &unit)
+            && is_destructive(&statement)
+        {
+            let view = session.connection.view();
+            let cluster = view.as_ref().map(|view| view.cluster_name.as_str());
+            if !confirm(&mut session.output, &statement, cluster).await? {
+                session.output.note("The statement was not run.")?;
+                return skip(&mut session.output, rest);
+            }
+        }
         let interrupts = session.interrupts.clone();
         let outcome = tokio::select! {
             outcome = session.run_unit(line, &unit) => outcome,
@@ -202,13 +231,23 @@ async fn run_line(
             Ok(Flow::Continue) => {}
             Ok(Flow::Exit) => return Ok(Flow::Exit),
             Err(ShellError::Output(error)) => return Err(error.into()),
-            Err(ShellError::Reported(_)) => return Ok(Flow::Continue),
+            Err(ShellError::Reported(_)) => return skip(&mut session.output, rest),
             Err(error) => {
                 let message = session.format_error(&error, line_of(line, unit.range.start));
                 session.output.error(&message)?;
-                return Ok(Flow::Continue);
+                return skip(&mut session.output, rest);
             }
         }
+    }
+    Ok(Flow::Continue)
+}
+
+/// Reports the number of statements and commands in the rest of an input, which are not run.
+fn skip(output: &mut Output, rest: &str) -> Result<Flow, ShellError> {
+    match units(rest).count() {
+        0 => {}
+        1 => output.note("Skipped the remaining statement.")?,
+        count => output.note(&format!("Skipped the remaining {count} statements."))?,
     }
     Ok(Flow::Continue)
 }

@@ -162,6 +162,11 @@ impl Output {
         self.terminal.clone().filter(|_| self.capture.is_none())
     }
 
+    /// Returns the terminal for a question, which CAPTURE does not redirect.
+    pub(crate) fn prompt_terminal(&self) -> Option<Arc<Terminal>> {
+        self.terminal.clone()
+    }
+
     pub(crate) fn captures(&self) -> Option<&Path> {
         self.capture.as_ref().map(|capture| capture.path.as_path())
     }

@@ -1,4 +1,4 @@
-//! The terminal's size and the `---MORE---` paging prompt.
+//! The terminal's size, the `---MORE---` paging prompt and the prompt for a confirmation.
 
 use quorate_types::sync::lock;
 use rustyline::DefaultEditor;
@@ -37,6 +37,12 @@ impl Terminal {
             // The prompt is unavailable, so continue.
             Some(Err(_)) | None => true,
         }
+    }
+
+    /// Blocks until a line is entered, and returns whether it is `y` or `yes`.
+    pub(crate) fn confirms(&self) -> bool {
+        let answer = self.with_editor(|editor| editor.readline("Continue? [y/N] "));
+        matches!(answer, Some(Ok(line)) if matches!(line.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
     }
 
     fn with_editor<T>(&self, ask: impl FnOnce(&mut DefaultEditor) -> T) -> Option<T> {
