@@ -2,8 +2,8 @@
 
 use crate::command::{Capture, Command, Paging, Show, Switch};
 use crate::errors::ShellError;
-use crate::external::variable;
 use crate::help::help;
+use crate::pager::default_pager;
 use crate::session::{Flow, Session};
 use quorate_cli::access::Secret;
 use quorate_client::{ConsistencyLevel, Token};
@@ -43,7 +43,7 @@ impl Session {
             Command::Pager(Switch::Status) => self.show_pager()?,
             Command::Pager(Switch::Off) => self.set_pager(None)?,
             Command::Pager(Switch::On) => {
-                let command = self.settings.pager.clone().or_else(|| variable("PAGER"));
+                let command = self.settings.pager.clone().or_else(default_pager);
                 self.set_pager(Some(command.unwrap_or_else(|| "less".to_owned())))?;
             }
             Command::PagerProgram(command) => self.set_pager(Some(command))?,

@@ -11,7 +11,7 @@ use crate::format::OutputFormat;
 use crate::help::topics;
 use crate::script::{UnitKind, units};
 use crate::vocabulary::is_among;
-use quorate_client::{ClusterView, ConsistencyLevel, KeyspaceView};
+use quorate_client::{ClusterView, ConsistencyLevel, KeyspaceView, TableView};
 use quorate_cql::{Token, TokenKind, Unterminated, quote_identifier, tokenize};
 
 /// The completions at the cursor.
@@ -335,13 +335,30 @@ impl<'f> Finder<'f> {
 
     fn columns(&mut self) {
         let view = self.view;
-        let table = self.cursor.table().and_then(|(keyspace, table)| {
-            let keyspace = keyspace.as_deref().or(self.keyspace)?;
-            view.table(keyspace, &table)
-        });
-        for column in table.into_iter().flat_map(|table| &table.columns) {
+        let tables = match self.cursor.table() {
+            Some((keyspace, table)) => {
+                let keyspace = keyspace.as_deref().or(self.keyspace);
+                Vec::from_iter(keyspace.and_then(|keyspace| view.table(keyspace, &table)))
+            }
+            None if self.cursor.has("SELECT") => self.possible_tables(),
+            None => Vec::new(),
+        };
+        for column in tables.into_iter().flat_map(|table| &table.columns) {
             self.name(&column.name, "");
         }
+    }
+
+    /// Returns the tables that a FROM clause is likely to name: those of the current keyspace, or else all user tables.
+    fn possible_tables(&self) -> Vec<&'f TableView> {
+        self.view
+            .keyspaces
+            .values()
+            .filter(|keyspace| match self.keyspace {
+                Some(current) => keyspace.name == current,
+                None => keyspace.name != "system" && !keyspace.name.starts_with("system_"),
+            })
+            .flat_map(|keyspace| keyspace.tables.values())
+            .collect()
     }
 
     fn name(&mut self, name: &str, suffix: &str) {
@@ -372,7 +389,7 @@ impl<'f> Finder<'f> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_client::{ColumnKind, ColumnView, TableView};
+    use quorate_client::{ColumnKind, ColumnView};
     use quorate_value::Scalar;
     use std::collections::BTreeMap;
     use uuid::Uuid;
@@ -450,6 +467,23 @@ mod tests {
         );
         assert_eq!(at("SELECT * FROM carts WHERE \"I|"), ["\"Item\""]);
         assert!(at("SELECT * FROM nothing WHERE |").is_empty());
+    }
+
+    #[test]
+    fn columns_complete_before_the_table_is_typed() {
+        assert_eq!(at("SELECT us|"), ["user"]);
+        assert_eq!(at("SELECT user, \"I|"), ["\"Item\""]);
+        assert_eq!(at("DELETE |"), ["FROM"]);
+        let line = "SELECT us";
+        assert_eq!(
+            complete(line, line.len(), &view(), None).candidates,
+            ["user"]
+        );
+        assert!(
+            complete(line, line.len(), &view(), Some("other"))
+                .candidates
+                .is_empty()
+        );
     }
 
     #[test]

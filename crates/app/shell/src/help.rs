@@ -5,7 +5,7 @@ mod examples;
 use crate::format::width;
 
 /// The topics and their texts. Shell commands come first, then CQL.
-const TOPICS: [(&str, &str); 60] = [
+const TOPICS: [(&str, &str); 63] = [
     (
         "CAPTURE",
         "CAPTURE 'file' | CAPTURE OFF | CAPTURE\n\
@@ -87,7 +87,7 @@ const TOPICS: [(&str, &str); 60] = [
     (
         "PAGER",
         "PAGER [ON | OFF | 'command']\n\
-         Shows results that are taller than the terminal in a program. ON selects $PAGER, or less.",
+         Shows results that are taller than the terminal in a program: by default $PAGER, less or more.",
     ),
     (
         "PAGING",
@@ -175,6 +175,20 @@ const TOPICS: [(&str, &str); 60] = [
     (
         "BATCH",
         "BEGIN [UNLOGGED | COUNTER] BATCH [USING TIMESTAMP n] statement; … APPLY BATCH;",
+    ),
+    (
+        "CDC",
+        "ALTER TABLE name WITH cdc = true | false | {'enabled': true, 'ttl': seconds, 'streams': n};\n\
+         Enables or deletes the table's change feed, a log of its writes. Changes are kept for a day\n\
+         unless ttl is set. Read the feed with `quorate changes keyspace.table` or the Rust driver.",
+    ),
+    (
+        "CHECK",
+        "column type [NOT NULL] [CHECK condition [AND …]], in CREATE TABLE and ALTER TABLE … ADD\n\
+         ALTER TABLE name ALTER column CHECK condition [AND …] | ALTER column DROP CHECK;\n\
+         A constraint refuses writes that violate it. Existing rows are not checked. A condition is\n\
+         column op constant, LENGTH() op n, OCTET_LENGTH() op n, REGEXP() = 'pattern', JSON or\n\
+         NOT NULL, where op is =, !=, <, <=, > or >=. CHECK comes before PRIMARY KEY.",
     ),
     (
         "CIDR_GROUP",
@@ -267,6 +281,13 @@ const TOPICS: [(&str, &str); 60] = [
     (
         "LIST",
         "LIST ROLES [OF role] [NORECURSIVE];    LIST ALL PERMISSIONS [ON …] [OF role];",
+    ),
+    (
+        "MASKED",
+        "column type MASKED WITH function(…) | MASKED WITH DEFAULT, in CREATE TABLE\n\
+         ALTER TABLE name ALTER column MASKED WITH function(…) | ALTER column DROP MASKED;\n\
+         A role without the UNMASK permission sees the function's result instead of the value. The\n\
+         functions are mask_default, mask_hash, mask_inner, mask_null, mask_outer and mask_replace.",
     ),
     (
         "SELECT",
@@ -371,9 +392,7 @@ pub(crate) fn help(wanted: &[String]) -> Result<String, String> {
     };
     let mut text = String::new();
     for name in wanted {
-        let (topic, shown) = find(name).ok_or_else(|| {
-            format!("No help is available for '{name}'. Type HELP for a list of topics.")
-        })?;
+        let (topic, shown) = find(name).ok_or_else(|| unknown_topic(name))?;
         text.push_str(&["\n", shown, "\n\n"].concat());
         let examples = examples::examples(topic);
         if !examples.is_empty() {
@@ -381,6 +400,24 @@ pub(crate) fn help(wanted: &[String]) -> Result<String, String> {
         }
     }
     Ok(text)
+}
+
+/// Returns the error for a word that is not a topic, with the topics that mention it.
+fn unknown_topic(name: &str) -> String {
+    let mentions: Vec<&str> = TOPICS
+        .iter()
+        .filter(|(_, text)| {
+            text.split(|character: char| !character.is_alphanumeric() && character != '_')
+                .any(|word| !word.is_empty() && word.eq_ignore_ascii_case(name))
+        })
+        .map(|(topic, _)| *topic)
+        .collect();
+    let advice = if mentions.is_empty() {
+        "Type HELP for a list of topics.".to_owned()
+    } else {
+        format!("These topics mention it: {}.", mentions.join(", "))
+    };
+    format!("No help is available for '{name}'. {advice}")
 }
 
 fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
@@ -392,8 +429,11 @@ fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
         "MAX_STALENESS" => "STALENESS",
         "RECEIPTS" => "RECEIPT",
         "TRANSACTIONS" | "BEGIN" | "BEGIN_TRANSACTION" | "COMMIT" | "COMMIT_TRANSACTION"
-        | "LET" | "TRANSACTIONAL_MODE" => "TRANSACTION",
+        | "LET" | "ROLLBACK" | "TRANSACTIONAL_MODE" => "TRANSACTION",
         "BEGIN_BATCH" => "BATCH",
+        "CHANGES" | "CHANGE_FEED" | "CHANGE_FEEDS" | "FEED" | "FEEDS" => "CDC",
+        "CONSTRAINT" | "CONSTRAINTS" | "NOT_NULL" => "CHECK",
+        "MASK" | "MASKS" | "MASKING" | "UNMASK" => "MASKED",
         "DESC" => "DESCRIBE",
         "ALTER_ROLE" | "DROP_ROLE" | "ROLE" | "ROLES" | "USER" | "CREATE_USER" => "CREATE_ROLE",
         "ADD_IDENTITY" | "DROP_IDENTITY" | "IDENTITIES" => "IDENTITY",
@@ -458,6 +498,9 @@ mod tests {
             ("FUNCTIONS", "LANGUAGE wasm"),
             ("LET", "COMMIT TRANSACTION"),
             ("DROP_AGGREGATE", "DROP AGGREGATE"),
+            ("CDC", "quorate changes"),
+            ("CONSTRAINTS", "DROP CHECK"),
+            ("MASK", "MASKED WITH"),
         ] {
             let page = help(&[topic.to_owned()]).unwrap();
             assert!(page.contains(syntax), "{page}");
@@ -475,6 +518,12 @@ mod tests {
             let page = help(&words).unwrap();
             assert!(page.contains(syntax), "{page}");
         }
+    }
+
+    #[test]
+    fn unknown_topic_names_the_topics_that_mention_it() {
+        let error = help(&["ERRFILE".to_owned()]).unwrap_err();
+        assert!(error.ends_with("These topics mention it: COPY."), "{error}");
     }
 
     #[test]

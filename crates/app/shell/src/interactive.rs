@@ -12,6 +12,7 @@ use crate::format::{Style, escape_controls, printable, width};
 use crate::habits::{first_word, split_at_backslash};
 use crate::open_block::answer_sql_command;
 use crate::output::Output;
+use crate::pager::default_pager;
 use crate::script::{Unit, UnitKind, is_complete, line_of, units};
 use crate::session::{Flow, Session};
 use crate::vocabulary::is_among;
@@ -68,7 +69,7 @@ pub(crate) async fn run(
     session.settings.timing |= preferences.timing;
     session.settings.pager = preferences
         .pager
-        .or_else(|| external::variable("PAGER"))
+        .or_else(default_pager)
         .filter(|command| !command.is_empty());
     let confirms_drop = preferences.confirm_drop.unwrap_or(true);
     let mut draft = Draft {

@@ -5,7 +5,28 @@
 use crate::external::{command_line, variable};
 use std::io;
 use std::io::Write;
+use std::path::Path;
 use std::process::{Child, Stdio};
+
+/// The pagers to look for, in order of preference. Both display colours.
+const KNOWN_PAGERS: [&str; 2] = ["less", "more"];
+
+/// Returns `$PAGER`, or else a pager that is installed. An empty `$PAGER` selects none, as in psql.
+pub(crate) fn default_pager() -> Option<String> {
+    if std::env::var_os("PAGER").is_some() {
+        return variable("PAGER");
+    }
+    if variable("TERM").is_none_or(|name| name == "dumb") || !Path::new("/bin/sh").exists() {
+        return None;
+    }
+    let search_path = std::env::var_os("PATH")?;
+    KNOWN_PAGERS
+        .into_iter()
+        .find(|name| {
+            std::env::split_paths(&search_path).any(|directory| directory.join(name).is_file())
+        })
+        .map(str::to_owned)
+}
 
 /// The destination of one result. Writing fails with `BrokenPipe` once the user has left the pager.
 pub(crate) struct Pager {
@@ -29,7 +50,8 @@ impl Pager {
 
     /// Returns whether the program is known to display colours.
     pub(crate) fn has_color(&self) -> bool {
-        self.command.split_whitespace().next() == Some("less")
+        let program = self.command.split_whitespace().next();
+        program.is_some_and(|program| KNOWN_PAGERS.contains(&program))
     }
 
     /// Waits for the user to leave the pager, or writes a short result to `terminal`. Returns a message if the pager

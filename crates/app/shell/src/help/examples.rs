@@ -32,6 +32,11 @@ pub(super) fn examples(topic: &str) -> &'static [&'static str] {
             "ALTER TABLE shop.carts ADD note text;",
             "ALTER TABLE shop.carts WITH default_time_to_live = 86400;",
         ],
+        "CDC" => &["ALTER TABLE shop.carts WITH cdc = {'enabled': true, 'ttl': 604800};"],
+        "CHECK" => {
+            &["ALTER TABLE shop.carts ALTER quantity CHECK quantity > 0 AND quantity < 100;"]
+        }
+        "MASKED" => &["ALTER TABLE shop.carts ALTER note MASKED WITH mask_inner(0, 4);"],
         "CREATE_INDEX" => &["CREATE INDEX ON shop.carts (quantity) USING 'sai';"],
         "CREATE_TYPE" => &["CREATE TYPE shop.address (street text, city text);"],
         "GRANT" => &["GRANT SELECT ON KEYSPACE shop TO ada;"],
