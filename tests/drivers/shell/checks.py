@@ -14,7 +14,8 @@ ADDRESS, CA, USER, PASSWORD = (os.environ[f"QTEST_{name}"] for name in ["ADDRESS
 HOST = ADDRESS.split(":")[0]
 DIRECTORY = tempfile.TemporaryDirectory()
 HOME = Path(DIRECTORY.name)
-ENVIRONMENT = {"HOME": str(HOME), "PATH": os.environ["PATH"], "TERM": "xterm", "EDITOR": "sed -i s/101/102/"}
+BASE_ENVIRONMENT = {"HOME": str(HOME), "PATH": os.environ["PATH"], "TERM": "xterm", "EDITOR": "sed -i s/101/102/"}
+ENVIRONMENT = BASE_ENVIRONMENT | {"PAGER": ""}
 CONFIG = f"""default_connection = "test"
 [connections.test]
 host = "{ADDRESS}"
@@ -62,6 +63,9 @@ def check_scripts():
     assert "use --tls-ca" in script("--ssl", code=2)
     assert "use --host" in script("-h", HOST, "-e", ONE_ROW, code=2)
     assert "carts" in script("@test", "-e", "\\dt shop.*")
+    assert "CREATE TABLE shop.carts" in script("@test", "-e", "\\d shop.carts")
+    assert script("@test", "-e", "\\dt+ shop.*") == script("@test", "-e", "\\dt shop.*")
+    assert script("@test", "-e", "SELECT count(*) FROM shop.carts \\gset", "-e", "\\echo :count rows") == "120 rows\n"
     assert "begins a comment" in script("@test", "-e", "DEFINE url = http://host", code=2)
     output = script("@test", "-f", write("two.cql", f"{ONE_ROW}\\G\n{ONE_ROW};\n"))
     assert output.count("@ Row 1") == 1 and output.count("(1 rows)") == 2, output
@@ -128,6 +132,7 @@ def check_errors(shell):
 
 def check_completion(shell):
     shell.run("SEL\t* \tca\tWH\tus\t= 'ada' LI\t1;", "(1 rows)")
+    shell.run("SELECT it\tFROM carts LIMIT 1;", "(1 rows)")
     shell.run("ALTER KEYSPACE sh\t\trep\t\t\t'N\t, 'd\t1};")
     shell.run("HISTORY 2", "shop WITH replication = {'class': 'NetworkTopologyStrategy' , 'dc1': 1};")
     options = re.findall(r"AND (\w+ =)", shell.run("DESCRIBE carts"))
@@ -139,7 +144,12 @@ def check_completion(shell):
 
 def check_habits(shell):
     shell.run("\\dt", "carts")
-    shell.run("\\d carts", "CREATE TABLE shop.carts")
+    shell.run("\\d+ carts", "CREATE TABLE shop.carts")
+    # The shell knows every default option of the node.
+    assert " = " not in shell.run("\\d carts", '"Note"  text', "Primary key: (user, item)")
+    assert re.search(r"shop +carts +1 +[\d.]+ (bytes|KiB)", shell.run("\\dt+", "from 1 of 1 nodes"))
+    shell.run("\\! echo $((6 * 7)); exit 3", "42\n", "the command failed")
+    shell.run("HELP CDC", "quorate changes")
     shell.run("\\di", "index_name")
     shell.run("show databases\\G", "shop")
     shell.run("SHOW TABLES FROM shop;", "carts")
@@ -149,6 +159,54 @@ def check_habits(shell):
     shell.run("\\set n 105")
     assert "@ Row" not in shell.run(ONE_ROW.replace("101", ":n;"), "105", "Time: ")
     shell.run("\\timing", "Disabled")
+
+
+def check_unfinished_input(shell):
+    shell.run("BEGIN TRANSACTION;", "Nothing is sent until")
+    shell.run("COMMIT;", "End it with COMMIT TRANSACTION;")
+    shell.run("ROLLBACK;", "discarded")
+    shell.run(f"{ONE_ROW}; SELEC 1; {ONE_ROW}; {ONE_ROW};", "(1 rows)", "Skipped the remaining 2 statements")
+
+
+def check_confirmation(shell):
+    shell.run("CREATE TABLE old (k int PRIMARY KEY);")
+    shell.run("DROP TABLE old;", "About to run")
+    shell.run("", "The statement was not run")
+    shell.run("SELECT * FROM old;", "(0 rows)")
+    shell.run("DROP TABLE old;", "About to run")
+    shell.run("y")
+    assert "(0 rows)" not in shell.run("SELECT * FROM old;")
+
+
+def check_interrupted_copy():
+    rows = write("rows.csv", "".join(f"{key},{'x' if key % 50 == 7 else key}\n" for key in range(20000)))
+    errors = HOME / "rows.err"
+    script("@test", "-e", "CREATE TABLE shop.loaded (k int PRIMARY KEY, v int)")
+    options = f"ERRFILE = '{errors}' AND INGESTRATE = 100 AND MAXPARSEERRORS = 1000"
+    copy = f"COPY shop.loaded (k, v) FROM '{rows}' WITH {options}"
+
+    def interrupt(shell):
+        shell.expect(" failed, ")
+        shell.type("\x03")
+        for text in ["rows imported", "rows.err", "RESUME = TRUE"]:
+            shell.expect(text)
+
+    with Terminal([*SHELL, "@test"], ENVIRONMENT) as shell:
+        shell.expect(PROMPT)
+        shell.type(f"{copy};\r")
+        interrupt(shell)
+        shell.expect(PROMPT)
+        shell.run(f"{ONE_ROW};", "(1 rows)")
+    with Terminal([*SHELL, "@test", "-e", copy], ENVIRONMENT) as shell:
+        interrupt(shell)
+        assert shell.exit_code() == 130
+
+
+def check_default_pager():
+    write("bin/less", "#!/bin/sh\nexec sed s/^/paged/\n", 0o700)
+    with Terminal(SHELL, BASE_ENVIRONMENT | {"PATH": f"{HOME}/bin:{os.environ['PATH']}"}) as shell:
+        shell.expect(PROMPT)
+        shell.run("SELECT * FROM shop.carts;", "paged(120 rows)")
 
 
 def check_editor_and_watch(shell):
@@ -193,6 +251,8 @@ def check_terminal():
         check_errors(shell)
         check_completion(shell)
         check_habits(shell)
+        check_unfinished_input(shell)
+        check_confirmation(shell)
         check_editor_and_watch(shell)
         check_pager(shell)
         check_receipts(shell)
@@ -206,5 +266,7 @@ with DIRECTORY:
     check_scripts()
     check_connections()
     check_terminal()
+    check_interrupted_copy()
+    check_default_pager()
     check_cqlshrc()
 print("done")

@@ -2,7 +2,7 @@
 
 use crate::copy::CopyCommand;
 use crate::format::OutputFormat;
-use crate::habits::first_word;
+use crate::habits::{echo_text, first_word};
 use crate::variables::Definition;
 use crate::watch::Watch;
 use crate::words::{Word, words};
@@ -71,6 +71,8 @@ pub(crate) enum Command {
     Define(Option<Definition>),
     /// DESCRIBE, with its full text, which the server parses.
     Describe(String),
+    /// `\echo`, with the text to print.
+    Echo(String),
     /// EDIT. `None` edits the last input.
     Edit(Option<PathBuf>),
     Exit,
@@ -94,8 +96,12 @@ pub(crate) enum Command {
     ReceiptLog(Capture),
     Session(SessionCommand),
     Show(Show),
+    /// `\dt+`, with its pattern.
+    Sizes(String),
     Source(PathBuf),
     Staleness(Staleness),
+    /// `\d`, with the DESCRIBE statement whose result it shortens.
+    Summary(String),
     Timing(Switch),
     Tracing(Switch),
     Undefine(String),
@@ -159,6 +165,12 @@ pub(crate) enum Show {
 
 /// Parses a shell command. The error message describes the expected syntax.
 pub(crate) fn parse_command(text: &str) -> Result<Command, String> {
+    match first_word(text) {
+        ("\\echo", argument) => return Ok(Command::Echo(echo_text(argument))),
+        ("\\d", name) => return Ok(Command::Summary(format!("DESCRIBE {name}"))),
+        ("\\dt+" | "\\d+", pattern) => return Ok(Command::Sizes(pattern.to_owned())),
+        _ => {}
+    }
     let words = words(text);
     let (first, rest) = words.split_first().ok_or("expected a command")?;
     let texts: Vec<&str> = rest.iter().map(|word| word.text.as_str()).collect();

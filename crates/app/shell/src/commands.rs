@@ -5,6 +5,7 @@ use crate::errors::ShellError;
 use crate::help::help;
 use crate::pager::default_pager;
 use crate::session::{Flow, Session};
+use crate::table_sizes::table_sizes;
 use quorate_cli::access::Secret;
 use quorate_client::{ConsistencyLevel, Token};
 use std::path::Path;
@@ -21,7 +22,14 @@ impl Session {
         match command {
             Command::Exit => return Ok(Flow::Exit),
             Command::Source(path) => return self.run_file(&path).await,
-            Command::Describe(cql) => self.run_describe(&cql).await?,
+            Command::Describe(cql) => self.run_describe(&cql, false).await?,
+            Command::Summary(cql) => self.run_describe(&cql, true).await?,
+            Command::Sizes(pattern) => {
+                let client = self.client().await?;
+                let text = table_sizes(&client, &pattern, self.settings.request_timeout).await?;
+                self.output.results().write_all(text.as_bytes())?;
+            }
+            Command::Echo(text) => self.output.message(&text)?,
             Command::Copy(copy) => self.copy(*copy).await?,
             Command::Show(show) => self.show(show).await?,
             Command::Capture(target) => self.capture(target)?,

@@ -1,5 +1,9 @@
 //! Formats the result of DESCRIBE: CREATE statements, lists of names, or cluster information.
 
+mod summary;
+
+pub(crate) use summary::summarize_table;
+
 use crate::format::width;
 use quorate_client::Row;
 use std::collections::BTreeMap;

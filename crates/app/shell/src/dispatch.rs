@@ -33,6 +33,7 @@ impl Session {
         self.request_time = None;
         self.is_watching = false;
         self.expands_once = false;
+        self.variable_prefix = None;
         let (body, kind) = self.expand_unit(text, unit)?;
         let outcome = self.run_body(&body, kind).await;
         let outcome = match outcome {
@@ -74,6 +75,7 @@ impl Session {
         check_comment(text, unit).map_err(ShellError::Command)?;
         let body = text.get(unit.range.clone()).unwrap_or_default();
         let body = substitute(body, &self.variables).map_err(ShellError::Command)?;
+        let is_for_person = self.output.terminal().is_some() && !self.output.is_machine_readable;
         let translated = match unit.kind {
             UnitKind::Statement if body.len() > REQUEST_BYTES_MAX => {
                 return Err(too_long("statement", REQUEST_BYTES_MAX));
@@ -82,8 +84,13 @@ impl Session {
                 return Err(too_long("command", COMMAND_BYTES_MAX));
             }
             UnitKind::Statement => None,
-            UnitKind::Command => translate(&body, self.settings.expand, self.settings.timing)
-                .map_err(ShellError::Command)?,
+            UnitKind::Command => translate(
+                &body,
+                self.settings.expand,
+                self.settings.timing,
+                is_for_person,
+            )
+            .map_err(ShellError::Command)?,
         };
         Ok(match translated {
             Some(body) if is_command_word(first_word(&body).0) => (body, UnitKind::Command),
@@ -98,6 +105,12 @@ impl Session {
             body = statement;
         }
         if kind == UnitKind::Statement {
+            if let Some((statement, ending)) = split_at_backslash(body)
+                && let ("\\gset", prefix) = first_word(ending)
+            {
+                self.variable_prefix = Some(prefix.to_owned());
+                body = statement;
+            }
             body.clone_into(&mut self.last_statement);
             self.open_pager();
             return self.run_statement(body).await.map(|()| Flow::Continue);
@@ -108,7 +121,10 @@ impl Session {
             }
             ShellError::Command(why)
         })?;
-        if matches!(command, Command::Describe(_) | Command::Help(_)) {
+        if matches!(
+            command,
+            Command::Describe(_) | Command::Help(_) | Command::Sizes(_) | Command::Summary(_)
+        ) {
             self.open_pager();
         }
         self.run_command(command).await

@@ -1,10 +1,11 @@
 //! Executes CQL statements, fetches their pages, and prints rows, warnings, traces and receipts.
 
-use crate::describe::write_description;
+use crate::describe::{summarize_table, write_description};
 use crate::errors::ShellError;
 use crate::format::{OutputFormat, escape_controls, printable, printer};
 use crate::session::Session;
 use crate::trace::write_trace;
+use crate::variables::assign_row;
 use quorate_client::{
     Client, ClientError, ColumnSpec, DetailedReceipt, Outcome, Query, QueryResult, RequestError,
     RequestOptions, Response, Row, Scalar,
@@ -110,8 +111,13 @@ impl Session {
         Ok(outcome.map_err(ClientError::from)?)
     }
 
-    /// Executes DESCRIBE and prints it as cqlsh does, or as rows in a machine-readable format.
-    pub(crate) async fn run_describe(&mut self, cql: &str) -> Result<(), ShellError> {
+    /// Executes DESCRIBE and prints it as cqlsh does, or as rows in a machine-readable format. With `is_short`, a
+    /// table is summarized.
+    pub(crate) async fn run_describe(
+        &mut self,
+        cql: &str,
+        is_short: bool,
+    ) -> Result<(), ShellError> {
         if self.format().is_machine_readable() {
             return self.run_statement(cql).await;
         }
@@ -133,7 +139,11 @@ impl Session {
         self.request_time = Some(started_at.elapsed());
         let screen = self.output.screen(false);
         let mut text = Vec::new();
-        write_description(&mut text, &rows, screen.columns)?;
+        if is_short && let Some(summary) = summarize_table(&rows) {
+            text = summary.into_bytes();
+        } else {
+            write_description(&mut text, &rows, screen.columns)?;
+        }
         if screen.is_terminal {
             text = escape_controls(&String::from_utf8_lossy(&text)).into_bytes();
         }
@@ -149,6 +159,20 @@ impl Session {
         receipts: &mut Vec<DetailedReceipt>,
     ) -> Result<(), ShellError> {
         self.print_warnings(&result)?;
+        if let Some(prefix) = self.variable_prefix.take() {
+            let mut rows = mem::take(&mut result.rows);
+            // A second row is enough to refuse the result.
+            while rows.len() < 2 && result.paging_state.is_some() {
+                options.paging_state = result.paging_state.take();
+                result = self
+                    .fetch_page(client, cql, &options, receipts)
+                    .await?
+                    .into_result();
+                self.print_warnings(&result)?;
+                rows.append(&mut result.rows);
+            }
+            return assign_row(&mut self.variables, &prefix, &rows).map_err(ShellError::Command);
+        }
         if result.columns.is_empty() {
             return Ok(());
         }

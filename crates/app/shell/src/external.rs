@@ -1,4 +1,4 @@
-//! Starts the user's own programs: the editor and the pager.
+//! Starts the user's own programs: the editor, the pager and the commands of `\!`.
 
 use anyhow::{Context, ensure};
 use std::fs;
@@ -18,6 +18,19 @@ pub(crate) fn command_line(line: &str) -> Command {
     // Without the trap, Ctrl-C would end `sh`, and the prompt would return while the program still has the terminal.
     command.args(["-c", &format!("trap : INT; {line}"), "sh"]);
     command
+}
+
+/// Runs a command line on the terminal, or the user's system shell if the line is blank.
+pub(crate) fn run_on_terminal(line: &str) -> anyhow::Result<()> {
+    let line = match line.trim() {
+        "" => "\"${SHELL:-/bin/sh}\"",
+        line => line,
+    };
+    let status = command_line(line)
+        .status()
+        .context("cannot start /bin/sh")?;
+    ensure!(status.success(), "the command failed ({status})");
+    Ok(())
 }
 
 /// Opens `file` in the editor, or else a private temporary file with `text`. Returns the saved text.

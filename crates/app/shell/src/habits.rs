@@ -1,14 +1,17 @@
 //! Answers the habits of psql, MySQL and cqlsh users: it translates their commands, and names the CQL way of the rest.
 
 use crate::vocabulary::is_among;
+use crate::words::unquoted;
 use clap::error::{ContextKind, ErrorKind};
-use quorate_cql::tokens;
+use quorate_cql::{TokenKind, tokens};
 
-/// Rewrites a backslash command or MySQL's SHOW as a command or statement of this shell. Returns `None` for other text.
+/// Rewrites a backslash command or MySQL's SHOW as a command or statement of this shell. Returns `None` for other text,
+/// and for the backslash commands that have no other name. Unless `is_for_person`, `\d` and `\dt+` print what DESCRIBE does.
 pub(crate) fn translate(
     command: &str,
     is_expanded: bool,
     is_timed: bool,
+    is_for_person: bool,
 ) -> Result<Option<String>, String> {
     let (word, rest) = first_word(command);
     if word.eq_ignore_ascii_case("SHOW") {
@@ -18,6 +21,15 @@ pub(crate) fn translate(
     let Some(name) = word.strip_prefix('\\') else {
         return Ok(None);
     };
+    match (name, rest) {
+        ("echo", _) => return Ok(None),
+        ("dt+", _) | ("d+", "") if is_for_person => return Ok(None),
+        ("d", _) if is_for_person && !rest.is_empty() => return Ok(None),
+        ("gset", _) => return Err("\\gset ends a statement, in place of the semicolon".to_owned()),
+        // A CQL file must not be able to run programs.
+        _ if name.starts_with('!') => return Err("\\! is available only at the prompt".to_owned()),
+        _ => {}
+    }
     if name.trim_end_matches('+') == "dt"
         && let Some(keyspace) = rest.strip_suffix(".*")
     {
@@ -109,6 +121,24 @@ pub(crate) fn split_at_backslash(text: &str) -> Option<(&str, &str)> {
         .last()?;
     let (before, command) = text.split_at_checked(backslash.range.start)?;
     Some((before.trim_end(), command.trim_end()))
+}
+
+/// Returns the text that `\echo` prints: its argument, without the quotes of the strings in it.
+pub(crate) fn echo_text(argument: &str) -> String {
+    let mut text = String::new();
+    let mut copied = 0;
+    for token in tokens(argument).filter(|token| token.kind == TokenKind::String) {
+        let before = argument.get(copied..token.range.start).unwrap_or_default();
+        let string = argument.get(token.range.clone()).unwrap_or_default();
+        // A quote inside a word is an apostrophe.
+        if string.starts_with('\'') && !before.ends_with(char::is_alphanumeric) {
+            text.push_str(before);
+            text.push_str(&unquoted(string, '\''));
+            copied = token.range.end;
+        }
+    }
+    text.push_str(argument.get(copied..).unwrap_or_default());
+    text
 }
 
 /// Returns advice for SQL that is not CQL, given the words before a syntax error and those from the error on.

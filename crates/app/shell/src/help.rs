@@ -98,14 +98,17 @@ const TOPICS: [(&str, &str); 63] = [
         "These commands of psql and MySQL also work:\n\
          \\l, SHOW DATABASES     DESCRIBE KEYSPACES    \\c name    USE\n\
          \\d, \\dt, SHOW TABLES   DESCRIBE TABLES       \\conninfo  SHOW HOST\n\
-         \\d name, SHOW CREATE   DESCRIBE name         \\x         EXPAND\n\
+         \\d+ name, SHOW CREATE  DESCRIBE name         \\x         EXPAND\n\
+         \\d name                a short description   \\echo      prints text\n\
+         \\dt+ [keyspace.*]      tables with sizes     \\!         runs a program\n\
          \\dT, \\df               types, functions      \\timing    TIMING\n\
          \\di, \\dv               indexes, views        \\e         EDIT\n\
          \\du, \\dp, SHOW GRANTS  roles, permissions    \\watch     WATCH\n\
          \\set, \\unset           DEFINE, UNDEFINE      \\i, \\o     SOURCE, CAPTURE\n\
          \\P, \\pset pager        PAGER                 \\copy      COPY\n\
          \\h, \\s                 HELP, HISTORY         \\q         EXIT\n\
-         After an unfinished statement, \\g runs it, \\G runs it with EXPAND, and \\c discards it.",
+         After an unfinished statement, \\g runs it, \\G runs it with EXPAND, and \\c discards it.\n\
+         \\gset [prefix] runs it, and stores its one row in variables that are named after the columns.",
     ),
     (
         "RECEIPT",

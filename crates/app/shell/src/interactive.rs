@@ -138,7 +138,7 @@ pub(crate) async fn run(
                 "\\q" => break,
                 "\\c" | "\\r" => pending.clear(),
                 // A batch or a transaction has semicolons inside, and so does not end at these by itself.
-                "\\g" | "\\G" => pending.push(';'),
+                "\\g" | "\\G" | "\\gset" => pending.push(';'),
                 "\\watch" => {
                     watched_end = Some(statement.len());
                     pending = format!("{statement}\n; {command}");
@@ -191,6 +191,19 @@ async fn run_line(
         // An interrupted SOURCE does not restore these.
         session.source_depth = 0;
         session.script_bytes = 0;
+        let rest = line.get(unit.end..).unwrap_or_default();
+        // Variables are not substituted here, because `\gset` fills them with data that others may have written.
+        if let Some(command) = line
+            .get(unit.range.clone())
+            .and_then(|body| body.strip_prefix("\\!"))
+        {
+            session.output.flush()?;
+            if let Err(error) = external::run_on_terminal(command) {
+                session.output.error(&format!("{error:#}"))?;
+                return skip(&mut session.output, rest);
+            }
+            continue;
+        }
         match command_of(session, line, &unit) {
             Some(Command::History(count)) => {
                 write_history(session, editor.history(), count)?;
@@ -209,7 +222,6 @@ async fn run_line(
             session.last_statement = statement;
             continue;
         }
-        let rest = line.get(unit.end..).unwrap_or_default();
         if confirms_drop
             && let Ok((statement, UnitKind::Statement)) = session.expand_unit(line, &unit)
             && is_destructive(&statement)

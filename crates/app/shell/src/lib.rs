@@ -43,6 +43,7 @@ mod piped;
 mod receipt_log;
 mod script;
 mod session;
+mod table_sizes;
 mod terminal;
 mod trace;
 mod variables;

@@ -1,6 +1,7 @@
 //! Splits input into units: CQL statements and shell commands.
 //!
-//! A CQL statement ends at a semicolon, `\g` or `\G`. A shell command ends at a semicolon or at the end of the line.
+//! A CQL statement ends at a semicolon, `\g`, `\G` or `\gset`. A shell command ends at a semicolon or at the end of the
+//! line, except that `\!` and `\echo` take the whole line.
 //! COPY continues while it is incomplete, and while the next line begins with WITH or AND.
 //!
 //! # Invariants
@@ -60,6 +61,9 @@ fn next_unit(text: &str, offset: usize) -> Option<Unit> {
             is_complete: false,
         });
     }
+    if let Some(end) = verbatim_command_end(text, first.range.start) {
+        return Some(whole(first.range.start..end, end));
+    }
     if is_command_word(slice(text, &first)) {
         return Some(command(text, &first));
     }
@@ -80,15 +84,38 @@ fn next_unit(text: &str, offset: usize) -> Option<Unit> {
     })
 }
 
-/// Returns the offset after the `\g` or `\G` that ends the statement at `start`, if one precedes the first semicolon.
+/// Returns the end of the line if `\!` or `\echo` is at `start`. Their arguments are not CQL, so a quote, a semicolon or
+/// `--` has no effect on where they end.
+fn verbatim_command_end(text: &str, start: usize) -> Option<usize> {
+    let name = text.get(start..)?.strip_prefix('\\')?;
+    let is_verbatim = name.starts_with('!')
+        || name
+            .strip_prefix("echo")
+            .is_some_and(|rest| rest.starts_with([' ', '\t']));
+    if !is_verbatim {
+        return None;
+    }
+    Some(start + text.get(start..)?.lines().next()?.trim_end().len())
+}
+
+/// Returns the offset after the `\g`, `\G` or `\gset [prefix]` that ends the statement at `start`, if one precedes the
+/// first semicolon.
 fn backslash_ending(text: &str, start: usize) -> Option<usize> {
-    tokens_from(text, start)
-        .take_while(|token| slice(text, token) != ";")
-        .find(|token| {
-            let before = text.get(start..token.range.start).unwrap_or_default();
-            matches!(slice(text, token), "g" | "G") && before.ends_with('\\')
-        })
-        .map(|token| token.range.end)
+    let mut statement = tokens_from(text, start).take_while(|token| slice(text, token) != ";");
+    let ending = statement.find(|token| {
+        let before = text.get(start..token.range.start).unwrap_or_default();
+        matches!(slice(text, token), "g" | "G" | "gset") && before.ends_with('\\')
+    })?;
+    if slice(text, &ending) == "gset"
+        && let Some(prefix) = statement.next()
+        && slice(text, &prefix).starts_with(char::is_alphabetic)
+        && !text
+            .get(ending.range.end..prefix.range.start)?
+            .contains('\n')
+    {
+        return Some(prefix.range.end);
+    }
+    Some(ending.range.end)
 }
 
 /// Rejects a command whose path, value or command line is cut short by what CQL takes for a comment, as in a URL.
@@ -268,6 +295,26 @@ mod tests {
                 "C:HELP",
                 "S:SELECT '\\g', g \\g",
                 "S:SELECT 2"
+            ]
+        );
+    }
+
+    #[test]
+    fn gset_takes_a_prefix_only_from_its_own_line() {
+        assert_eq!(
+            cut("SELECT 1 \\gset a_\nSELECT 2 \\gset\nHELP"),
+            ["S:SELECT 1 \\gset a_", "S:SELECT 2 \\gset", "C:HELP"]
+        );
+    }
+
+    #[test]
+    fn echo_and_system_commands_take_the_whole_line() {
+        assert_eq!(
+            cut("\\echo it's -- late; now\r\n\\! ls /*; id\nSELECT 1;"),
+            [
+                "C:\\echo it's -- late; now",
+                "C:\\! ls /*; id",
+                "S:SELECT 1"
             ]
         );
     }

@@ -75,6 +75,8 @@ pub(crate) struct Session {
     pub(crate) is_watching: bool,
     /// Whether the current unit ends with `\G`.
     pub(crate) expands_once: bool,
+    /// If the current unit ends with `\gset`, the prefix of the variables that receive its row.
+    pub(crate) variable_prefix: Option<String>,
     pub(crate) interrupts: Interrupts,
     /// Whether a person watches this script, so that COPY reports its progress after Ctrl-C.
     pub(crate) reports_interrupts: bool,
@@ -131,6 +133,7 @@ impl Session {
             request_time: None,
             is_watching: false,
             expands_once: false,
+            variable_prefix: None,
             interrupts: Interrupts::default(),
             reports_interrupts: false,
             is_interactive,

@@ -106,6 +106,33 @@ async fn all_pages_of_a_script_are_one_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn gset_stores_one_row_and_echo_prints_it() {
+    let node = MockNode::start(answer_text);
+    let (mut session, sink) = node.session(&[]);
+    run(&mut session, "refuted \\gset cart_").await.unwrap();
+    assert!(!sink.take().contains("tea"));
+    run(
+        &mut session,
+        "\\echo 'it''s' :cart_v of :cart_item; -- done",
+    )
+    .await
+    .unwrap();
+    assert_eq!(sink.take(), "it's 2 of tea; -- done\n");
+
+    for (script, error) in [
+        ("SELECT two \\gset", "returned several"),
+        ("held \\gset", "returned none"),
+        ("\\gset", "ends a statement"),
+        ("\\! true", "only at the prompt"),
+    ] {
+        assert_eq!(run(&mut session, script).await.unwrap_err().exit_code(), 2);
+        let output = sink.take();
+        assert!(output.contains(error), "{script}: {output}");
+    }
+    assert!(!session.variables.contains_key("k"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_format_shows_whether_a_transaction_was_applied() {
     let node = MockNode::start(answer_text);
     for (format, held, refuted) in [

@@ -1,7 +1,7 @@
-//! The variables of DEFINE, and their substitution into statements and commands.
+//! The variables of DEFINE and `\gset`, and their substitution into statements and commands.
 
 use crate::vocabulary::is_among;
-use quorate_client::REQUEST_BYTES_MAX;
+use quorate_client::{REQUEST_BYTES_MAX, Row};
 use quorate_cql::{TokenKind, quote_string, tokens};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -42,6 +42,35 @@ impl Definition {
         }
         Self::new(name, value)
     }
+}
+
+/// Stores each value of the only row in the variable that is named after its column. A null removes the variable. After
+/// an error, no variable has changed.
+pub(crate) fn assign_row(
+    variables: &mut BTreeMap<String, String>,
+    prefix: &str,
+    rows: &[Row],
+) -> Result<(), String> {
+    let row = match rows {
+        [row] => row,
+        [] => return Err("\\gset needs one row, but the statement returned none".to_owned()),
+        _ => return Err("\\gset needs one row, but the statement returned several".to_owned()),
+    };
+    let mut assignments = Vec::new();
+    for (column, value) in row.columns().iter().zip(row.values()) {
+        // The result of a lightweight transaction has the column `[applied]`, which cannot be renamed.
+        let name = format!("{prefix}{}", column.name.trim_matches(['[', ']']));
+        let variable = Definition::new(&name, "")
+            .map_err(|error| format!("{error}. Rename the column with AS."))?;
+        assignments.push((variable.name, value.to_text(&column.cql_type)));
+    }
+    for (name, value) in assignments {
+        match value {
+            Some(value) => variables.insert(name, value),
+            None => variables.remove(&name),
+        };
+    }
+    Ok(())
 }
 
 /// Replaces `:name` with a variable's value, `:'name'` with the value as a string, and `:"name"` with the value as a
