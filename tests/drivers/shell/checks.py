@@ -65,7 +65,8 @@ def check_scripts():
     assert "carts" in script("@test", "-e", "\\dt shop.*")
     assert "CREATE TABLE shop.carts" in script("@test", "-e", "\\d shop.carts")
     assert script("@test", "-e", "\\dt+ shop.*") == script("@test", "-e", "\\dt shop.*")
-    assert script("@test", "-e", "SELECT count(*) FROM shop.carts \\gset", "-e", "\\echo :count rows") == "120 rows\n"
+    count = "SELECT count(*) FROM shop.carts WHERE user = 'ada' \\gset"
+    assert script("@test", "-e", count, "-e", "\\echo :count rows") == "120 rows\n"
     assert "begins a comment" in script("@test", "-e", "DEFINE url = http://host", code=2)
     output = script("@test", "-f", write("two.cql", f"{ONE_ROW}\\G\n{ONE_ROW};\n"))
     assert output.count("@ Row 1") == 1 and output.count("(1 rows)") == 2, output

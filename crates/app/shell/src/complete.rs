@@ -335,10 +335,11 @@ impl<'f> Finder<'f> {
 
     fn columns(&mut self) {
         let view = self.view;
-        let tables = match self.cursor.table() {
+        let tables: Vec<&TableView> = match self.cursor.table() {
             Some((keyspace, table)) => {
                 let keyspace = keyspace.as_deref().or(self.keyspace);
-                Vec::from_iter(keyspace.and_then(|keyspace| view.table(keyspace, &table)))
+                let table = keyspace.and_then(|keyspace| view.table(keyspace, &table));
+                table.into_iter().collect()
             }
             None if self.cursor.has("SELECT") => self.possible_tables(),
             None => Vec::new(),
