@@ -304,6 +304,25 @@ mod tests {
     }
 
     #[test]
+    fn pasted_text_is_named_with_its_line() {
+        for (text, line, cause) in [
+            (
+                "# First node\ncluster_name =\u{a0} \"Tea shop\"\n",
+                "line 2",
+                "no-break space",
+            ),
+            (
+                "```toml\nrack = \"r1\"\n```\n",
+                "line 1",
+                "Markdown code fence",
+            ),
+        ] {
+            let error = format!("{:#}", load_file(text).unwrap_err());
+            assert!(error.contains(line) && error.contains(cause), "{error}");
+        }
+    }
+
+    #[test]
     fn the_documented_file_states_every_default() {
         assert_eq!(load_file(&uncommented()).unwrap(), Settings::default());
         let documented: Table = uncommented().parse().unwrap();
