@@ -321,16 +321,14 @@ impl Client {
     /// method is not part of the driver's stable API.
     ///
     /// # Errors
-    /// [`ClientError`].
+    /// [`Failure`].
     #[doc(hidden)]
-    pub async fn load(
-        &self,
-        request: proto::LoadRequest,
-    ) -> Result<proto::LoadResponse, ClientError> {
+    pub async fn load(&self, request: proto::LoadRequest) -> Result<proto::LoadResponse, Failure> {
+        let mut attempts = Attempts::default();
         if self.inner.has_old_node.load(Ordering::Relaxed) {
-            return Err(ClientError::InvalidArgument(
+            return Err(attempts.into_failure(ClientError::InvalidArgument(
                 "a node runs a release without bulk loads; upgrade all nodes".to_owned(),
-            ));
+            )));
         }
         let keyspace = request.keyspace.clone();
         let mut job = Job {
@@ -345,10 +343,20 @@ impl Client {
             coordinator: None,
             timeout: self.inner.settings.request_timeout,
         };
-        match *self.inner.run(&mut job, &mut Attempts::default()).await? {
-            Reply::Load(response) => Ok(response),
-            Reply::Execute(_) | Reply::Prepare(_) | Reply::Error(_) => Err(unexpected_response()),
-        }
+        let error = match self
+            .inner
+            .run(&mut job, &mut attempts)
+            .await
+            .map(|reply| *reply)
+        {
+            Ok(Reply::Load(response)) => return Ok(response),
+            Ok(Reply::Execute(_) | Reply::Prepare(_) | Reply::Error(_)) => {
+                attempts.record_lost_response();
+                unexpected_response()
+            }
+            Err(error) => error,
+        };
+        Err(attempts.into_failure(error))
     }
 
     /// Executes a SELECT and returns a stream of its rows. Pages are fetched on demand. Each page is a

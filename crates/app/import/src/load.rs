@@ -5,7 +5,7 @@ use crate::retry::outcome_of;
 use crate::windows::REQUEST_ROWS;
 use anyhow::Context as _;
 use proto::load_cell::{Element, ExpectedCounter};
-use quorate_client::{Client, ConsistencyLevel, REQUEST_BYTES_MAX, proto};
+use quorate_client::{Client, ClientError, ConsistencyLevel, Failure, REQUEST_BYTES_MAX, proto};
 use quorate_query::{LoadCell, LoadElement, LoadRow, RejectedRow};
 
 /// The size of a full request, by [`LoadRow::bytes`]. A larger row is divided between its cells.
@@ -87,11 +87,16 @@ impl LoadTarget {
                 dry_run,
             };
             let result = Box::pin(client.load(request)).await;
+            let explained_action = match result.as_ref().err().and_then(Failure::explanation) {
+                Some(explanation) => format!("{action} ({explanation})"),
+                None => action.clone(),
+            };
+            let result = result.map_err(ClientError::from);
             permit.finish(outcome_of(&result));
             let response = match result {
                 Ok(response) => response,
                 Err(error) => {
-                    backoff.wait(&action, error).await?;
+                    backoff.wait(&explained_action, error).await?;
                     continue;
                 }
             };

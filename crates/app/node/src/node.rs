@@ -350,10 +350,7 @@ impl<W: World> Frontend for Node<W> {
         Box::pin(self.0.executor.feed_reader().next_changes(subscription))
     }
 
-    fn load_rows(
-        &self,
-        request: Load,
-    ) -> impl Future<Output = Result<Loaded, RequestError>> + Send {
+    fn load_rows(&self, request: Load) -> impl Future<Output = Result<Loaded, Failure>> + Send {
         self.0.executor.load_rows(request)
     }
 

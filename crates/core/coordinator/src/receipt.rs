@@ -10,7 +10,9 @@ pub use transaction::{PartitionReceipt, PartitionRole, TransactionReceipt};
 use quorate_cluster::Replica;
 use quorate_data::change::ChangeId;
 use quorate_data::{ReplyTrailer, ScanCounts};
-use quorate_types::{Ballot, ConsistencyLevel, Epoch, FailureReason, HostId, WriteTimestamp};
+use quorate_types::{
+    Ballot, ConsistencyLevel, Epoch, FailureCause, FailureReason, HostId, WriteTimestamp,
+};
 use quorate_verify::{RowRecord, Superseded};
 use std::fmt;
 use std::time::Duration;
@@ -221,6 +223,9 @@ impl ReplicaReceipt {
             Some(Answer::Acknowledged) => "acknowledged".to_owned(),
             Some(Answer::Data) => "data".to_owned(),
             Some(Answer::Digest) => "digest".to_owned(),
+            Some(Answer::Failed(FailureReason::Unknown)) => {
+                format!("failed: {}", FailureCause::ReplicaError.name())
+            }
             Some(Answer::Failed(reason)) => format!("failed: {}", reason.name()),
             Some(Answer::Hinted) => "hinted".to_owned(),
             Some(Answer::Repaired) => "repaired".to_owned(),

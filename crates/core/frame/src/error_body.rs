@@ -15,7 +15,7 @@ use crate::reader::Reader;
 use crate::writer::Writer;
 use crate::{ProtocolViolation, Version};
 use bytes::Bytes;
-use quorate_types::{ConsistencyLevel, FailureReason, WriteType};
+use quorate_types::{ConsistencyLevel, WriteType};
 use std::net::IpAddr;
 
 const AUTHENTICATION: u32 = 0x0100;
@@ -164,8 +164,8 @@ impl Acks {
 pub enum Failures {
     /// The number of failed replicas, which is all that version 4 carries.
     Count(u32),
-    /// The address of each failed replica, with the reason.
-    Reasons(Vec<(IpAddr, FailureReason)>),
+    /// The address of each failed replica, with the code of its reason.
+    Reasons(Vec<(IpAddr, u16)>),
 }
 
 impl Failures {
@@ -178,7 +178,7 @@ impl Failures {
         let mut reasons = Vec::with_capacity(reader.capacity_for(count, 7));
         for _ in 0..count {
             let address = reader.address()?;
-            reasons.push((address, FailureReason::from_code(reader.u16()?)));
+            reasons.push((address, reader.u16()?));
         }
         Ok(Self::Reasons(reasons))
     }
@@ -193,7 +193,7 @@ impl Failures {
                 let count = if version < Version::V5 { 0 } else { count };
                 for (address, reason) in reasons.iter().take(count) {
                     writer.address(*address);
-                    writer.u16(*reason as u16);
+                    writer.u16(*reason);
                 }
             }
         }

@@ -1,7 +1,8 @@
 //! The error of a request, and the outcome code in its message.
 
+use crate::Explanation;
 use quorate_coordinator::{Receipt, RequestOutcome};
-use quorate_types::RequestError;
+use quorate_types::{FailureCause, RequestError};
 use uuid::Uuid;
 
 /// The words with which the last sentence of an unknown LWT outcome begins.
@@ -18,8 +19,8 @@ pub struct Failure {
     pub states_failure: bool,
     /// Whether the node has counted the error. If not, the protocol server must do so.
     pub is_counted: bool,
-    /// Further sentences on the cause, for an error whose own message is fixed.
-    pub explanation: Option<Box<str>>,
+    /// The cause, for an error whose own message is fixed.
+    pub explanation: Option<Box<Explanation>>,
     /// The consistency receipt, if the client requested one.
     pub receipt: Option<Box<Receipt>>,
     /// The trace session id, if the client requested tracing.
@@ -49,12 +50,21 @@ impl Failure {
         }
     }
 
+    /// Returns the cause that clients get for a replica whose reason is `FailureReason::Unknown`.
+    pub fn cause_of(&self, address: &str) -> FailureCause {
+        self.explanation
+            .as_ref()
+            .and_then(|explanation| explanation.cause_of(address))
+            .unwrap_or(FailureCause::ReplicaError)
+    }
+
     /// Returns the message of the error, followed by the explanation.
     pub fn message(&self) -> String {
         match &self.explanation {
             Some(explanation) => format!(
-                "{}. {explanation}",
-                self.error.to_string().trim_end_matches('.')
+                "{}. {}",
+                self.error.to_string().trim_end_matches('.'),
+                explanation.text
             ),
             None => self.error.to_string(),
         }

@@ -9,6 +9,7 @@
 mod backlog;
 mod changes;
 mod cursor_text;
+mod explanation;
 mod failure;
 mod markers;
 mod memory;
@@ -23,6 +24,7 @@ mod wait_limit;
 pub use backlog::{Backlog, BacklogEntry, Backlogged, RequestKind};
 pub use changes::{ChangeEvent, ChangePage, LoggedChange, RowLookups, Subscription};
 pub use cursor_text::{decode_cursor, encode_cursor};
+pub use explanation::Explanation;
 pub use failure::Failure;
 pub use markers::{check_marker_digest, marker_digest};
 pub use memory::{
@@ -373,8 +375,7 @@ pub trait Frontend: Clone + Send + Sync + 'static {
     }
 
     /// Runs a bulk load.
-    fn load_rows(&self, request: Load)
-    -> impl Future<Output = Result<Loaded, RequestError>> + Send;
+    fn load_rows(&self, request: Load) -> impl Future<Output = Result<Loaded, Failure>> + Send;
 
     /// Returns the next page of a change feed. If there is no event for a few seconds, the page is empty. After an error or
     /// a cancellation, the subscription must be discarded.

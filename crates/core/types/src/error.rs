@@ -164,7 +164,7 @@ pub enum RequestError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u16)]
 pub enum FailureReason {
-    /// A reason without a code. The explanation of the error names it.
+    /// Any other reason, such as an overload or corrupt data. The explanation of the error names it.
     Unknown = 0,
     /// The read exceeded the tombstone limit.
     ReadTooManyTombstones = 1,

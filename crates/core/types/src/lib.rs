@@ -8,6 +8,7 @@
 pub mod buffers;
 mod consistency;
 mod error;
+mod failure_cause;
 pub mod history;
 mod ids;
 mod murmur3;
@@ -21,6 +22,7 @@ mod token;
 
 pub use consistency::{ConsistencyLevel, UnknownConsistencyCode, WriteType};
 pub use error::{FailureReason, RequestError};
+pub use failure_cause::FailureCause;
 pub use ids::{Ballot, ClusterId, Endpoint, EndpointError, Epoch, HostId, TableId};
 pub use murmur3::murmur3_h1;
 pub use pasted_text::paste_problem;

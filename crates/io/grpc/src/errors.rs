@@ -6,7 +6,7 @@ use prost::Message;
 use proto::error::FeedReason;
 use quorate_feed::FeedError;
 use quorate_request::Failure;
-use quorate_types::RequestError;
+use quorate_types::{FailureCause, FailureReason, RequestError};
 use tonic::{Code, Status};
 
 /// The type of the detail, as `google.protobuf.Any` names it.
@@ -63,7 +63,7 @@ pub(crate) fn detail_with_receipt(failure: &Failure) -> proto::Error {
             .map(|outcome| outcome.name().to_owned())
             .unwrap_or_default(),
         receipt: receipt.map(Box::new),
-        ..proto::Error::from(&failure.error)
+        ..with_causes(&failure.error, |address| failure.cause_of(address))
     })
 }
 
@@ -138,7 +138,20 @@ const fn code(error: &RequestError) -> Code {
 
 /// Converts an error with all of its fields, truncating long texts.
 fn detail(error: &RequestError) -> proto::Error {
-    truncated(proto::Error::from(error))
+    truncated(with_causes(error, |_| FailureCause::ReplicaError))
+}
+
+/// Converts an error, with the name of `cause_of(address)` for each failed replica whose reason is unknown.
+fn with_causes(error: &RequestError, cause_of: impl Fn(&str) -> FailureCause) -> proto::Error {
+    let mut detail = proto::Error::from(error);
+    for replica in &mut detail.failures {
+        if replica.reason == FailureReason::Unknown.name() {
+            cause_of(&replica.address)
+                .name()
+                .clone_into(&mut replica.reason);
+        }
+    }
+    detail
 }
 
 fn truncated(mut detail: proto::Error) -> proto::Error {
@@ -220,6 +233,36 @@ mod tests {
         assert_eq!(receipt.replicas.len(), 3);
         let transaction = receipt.transaction.unwrap();
         assert_eq!((transaction.attempts, transaction.partitions.len()), (2, 0));
+    }
+
+    #[test]
+    fn no_reason_is_unknown_and_the_rust_driver_reads_the_same_error() {
+        let error = RequestError::WriteFailure {
+            level: ConsistencyLevel::All,
+            received: 0,
+            block_for: 3,
+            write_type: quorate_types::WriteType::Simple,
+            failures: vec![
+                ("a".to_owned(), FailureReason::Unknown),
+                ("b".to_owned(), FailureReason::Unknown),
+                ("c".to_owned(), FailureReason::DiskFull),
+            ],
+        };
+        let explanation = quorate_request::Explanation {
+            causes: vec![("b".to_owned(), FailureCause::Overloaded)],
+            ..Default::default()
+        };
+        let detail = detail_with_receipt(&Failure {
+            explanation: Some(Box::new(explanation)),
+            ..error.clone().into()
+        });
+        let reasons: Vec<&str> = detail
+            .failures
+            .iter()
+            .map(|replica| replica.reason.as_str())
+            .collect();
+        assert_eq!(reasons, ["REPLICA_ERROR", "OVERLOADED", "DISK_FULL"]);
+        assert_eq!(RequestError::from(detail), error);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use quorate_coordinator::RequestOutcome;
 use quorate_net::poll_in_turn;
 use quorate_proto::{LOGIN_TIME_LEFT_HEADER, decode_request};
 use quorate_request::{
-    FREE_BYTES, Failure, Frontend, Options, Reservation, ResponseThrottle, Share,
+    Explanation, FREE_BYTES, Failure, Frontend, Options, Reservation, ResponseThrottle, Share,
 };
 use quorate_types::{ConsistencyLevel, RequestError};
 use std::future::poll_fn;
@@ -341,7 +341,7 @@ fn result_failure(
     };
     Failure {
         outcome: Some(RequestOutcome::Applied),
-        explanation: Some(format!("The result could not be built: {error}").into()),
+        explanation: Some(Box::new(Explanation::of_lost_result(&error))),
         ..lost.into()
     }
 }
@@ -464,8 +464,7 @@ async fn load_rows<F: Frontend>(
     let mut held = reserve(caller, &request, 0)?;
     let mut request = load::request(request, timeout)?;
     caller.complete(&mut request.options, &held);
-    let loaded = frontend.load_rows(request).await;
-    let response = load::response(loaded.map_err(Failure::counted)?);
+    let response = load::response(frontend.load_rows(request).await?);
     held.count(RESPONSE_OVERHEAD_BYTES + response.encoded_len());
     Ok((response, held))
 }

@@ -40,7 +40,7 @@ impl ErrorForm {
     /// Converts a failure to an ERROR response.
     #[cold]
     pub(crate) fn response(self, failure: &Failure) -> Response {
-        let mut body = ErrorBody::from(&failure.error);
+        let mut body = ErrorBody::with_causes(&failure.error, |address| failure.cause_of(address));
         // A driver handles `Unprepared` itself.
         if !self.runs_statements || matches!(failure.error, RequestError::Unprepared(_)) {
             return Response::Error(body);

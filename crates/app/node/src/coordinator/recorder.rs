@@ -18,6 +18,7 @@ use quorate_cluster::ReplicaSet;
 use quorate_coordinator::{Receipt, ReplicaReceipt};
 use quorate_data::{ReplyTrailer, ScanCounts};
 use quorate_diagnostics::requests::{SERVICE_LEVEL_QUEUE, Timeline};
+use quorate_request::Explanation;
 use quorate_types::sync::lock;
 use quorate_types::{ConsistencyLevel, Epoch, HostId, Monotonic, TableId, Token};
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
@@ -63,7 +64,7 @@ pub(crate) enum Effect {
 /// The facts that the parts of a request have reported.
 #[derive(Debug, Default)]
 pub(crate) struct Recording {
-    pub(crate) explanation: Option<Box<str>>,
+    pub(crate) explanation: Option<Box<Explanation>>,
     /// The part that failed last.
     pub(crate) failed_part: Option<Box<Receipt>>,
     timeline: Timeline,
@@ -380,8 +381,25 @@ impl Recorder {
     }
 
     /// Adds sentences to the message of the request's error. Reports show them too, so they must not quote a key or value.
-    pub(crate) fn explain(&self, explanation: &str) {
-        self.update(|recording| recording.explanation = Some(explanation.into()));
+    pub(crate) fn explain(&self, text: &str) {
+        self.explain_with(Explanation {
+            text: text.to_owned(),
+            ..Explanation::default()
+        });
+    }
+
+    /// Replaces the explanation, but keeps the causes of other replicas, because the error may be that of an earlier part.
+    pub(crate) fn explain_with(&self, mut explanation: Explanation) {
+        self.update(|recording| {
+            if let Some(earlier) = recording.explanation.take() {
+                for (address, cause) in earlier.causes {
+                    if explanation.cause_of(&address).is_none() {
+                        explanation.causes.push((address, cause));
+                    }
+                }
+            }
+            recording.explanation = Some(Box::new(explanation));
+        });
     }
 
     /// Records a part that failed. The executor replaces its outcome and guarantees.

@@ -1,11 +1,12 @@
 //! Explains a failed read or write: why replicas refused it, and which ones it waited for.
 //!
-//! The protocol has a code for only a few causes, and [`FailureReason`] cannot gain variants. The other causes get a
-//! name in the explanation of the error.
+//! [`FailureReason`] cannot gain variants, so the other causes travel in the [`Explanation`] of the error. Reports show
+//! its text, so a replica's message must not contain a key, a token or a value, unless it describes corruption.
 
 use crate::context::peer_calls::PeerFailure;
 use quorate_coordinator::{Answer, ReplicaReceipt};
-use quorate_types::{FailureReason, HostId, RequestError};
+use quorate_request::Explanation;
+use quorate_types::{FailureCause, FailureReason, HostId, RequestError};
 use std::fmt::Display;
 
 /// The number of bytes that are quoted of a replica's message. A gRPC status has room for only 1,000.
@@ -39,14 +40,14 @@ impl ReplicaFaults {
         &self,
         error: &RequestError,
         replicas: &[ReplicaReceipt],
-    ) -> Option<String> {
+    ) -> Option<Explanation> {
         let is_timeout = match error {
             RequestError::ReadTimeout { .. } | RequestError::WriteTimeout { .. } => true,
             RequestError::ReadFailure { .. } | RequestError::WriteFailure { .. } => false,
             _ => return None,
         };
         let mut silent = Vec::new();
-        let mut sentences = Vec::new();
+        let mut parts = Vec::new();
         for receipt in replicas.iter().filter(|receipt| receipt.asked) {
             let address = &receipt.replica.address;
             match (receipt.answer, self.of(receipt.replica.host_id)) {
@@ -54,37 +55,59 @@ impl ReplicaFaults {
                     silent.push(address.to_string());
                 }
                 (Some(Answer::Failed(_)), Some(failure)) => {
-                    sentences.push(describe(address, failure));
+                    parts.push(describe(address, failure));
                 }
                 (Some(Answer::Failed(FailureReason::Unknown)), None) => {
                     let unusable = PeerFailure::corrupt("the coordinator could not use the reply");
-                    sentences.push(describe(address, &unusable));
+                    parts.push(describe(address, &unusable));
                 }
                 _ => {}
             }
         }
+        let mut sentences = Vec::new();
         if is_timeout && !silent.is_empty() {
-            let waited = format!("The request waited for a reply from {}.", silent.join(", "));
-            sentences.insert(0, waited);
+            sentences.push(format!(
+                "The request waited for a reply from {}.",
+                silent.join(", ")
+            ));
         }
-        (!sentences.is_empty()).then(|| sentences.join(" "))
+        let mut causes = Vec::new();
+        for part in parts {
+            sentences.push(part.text);
+            causes.extend(part.causes);
+        }
+        (!sentences.is_empty()).then(|| Explanation {
+            text: sentences.join(" "),
+            causes,
+            is_private: false,
+        })
     }
 }
 
-/// Returns a sentence with the name and the details of a replica's failure.
-pub(crate) fn describe(address: impl Display, failure: &PeerFailure) -> String {
+/// Explains the failure of one replica, in a sentence with its name and its details.
+pub(crate) fn describe(address: impl Display, failure: &PeerFailure) -> Explanation {
     let message = failure.message.as_str();
     let (message, _) = message.split_at(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-    if failure.is_overload() {
+    let (cause, details) = if failure.is_overload() {
         // The error cannot be `Overloaded`, because other replicas or the hints may still apply a write.
-        format!("OVERLOADED from /{address}: {message}; a retry can succeed.")
-    } else if failure.is_corruption() || message.contains("corrupt") {
+        (
+            FailureCause::Overloaded,
+            format!("{message}; a retry can succeed"),
+        )
+    } else if failure.is_corruption() || message.to_ascii_lowercase().contains("corrupt") {
         // The description of corrupt data can quote it.
-        format!("CORRUPT_DATA from /{address}: see that node's log.")
-    } else if failure.reason == FailureReason::Unknown {
-        format!("REPLICA_ERROR from /{address}: {message}.")
+        (FailureCause::CorruptData, "see that node's log".to_owned())
     } else {
-        format!("{} from /{address}: {message}.", failure.reason.name())
+        (FailureCause::ReplicaError, message.to_owned())
+    };
+    let (name, causes) = match failure.reason {
+        FailureReason::Unknown => (cause.name(), vec![(address.to_string(), cause)]),
+        reason => (reason.name(), Vec::new()),
+    };
+    Explanation {
+        text: format!("{name} from /{address}: {details}."),
+        causes,
+        is_private: false,
     }
 }
 
@@ -97,7 +120,7 @@ mod tests {
 
     #[test]
     fn failures_without_a_code_get_a_name() {
-        let of = |error: EngineError| describe("a", &error.into());
+        let of = |error: EngineError| describe("a", &error.into()).text;
         assert_eq!(
             of(EngineError::Overloaded(MEMORY_LOW)),
             "OVERLOADED from /a: the node is low on memory; a retry can succeed."
@@ -116,5 +139,7 @@ mod tests {
             assert_eq!(of(corrupt), "CORRUPT_DATA from /a: see that node's log.");
         }
         assert!(of(EngineError::Io("é".repeat(9_000))).len() < 2 * MESSAGE_BYTES_MAX);
+        let full_queue = describe("a", &EngineError::LogQueueFull.into());
+        assert_eq!(full_queue.cause_of("a"), Some(FailureCause::Overloaded));
     }
 }

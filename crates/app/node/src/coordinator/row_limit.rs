@@ -109,31 +109,29 @@ impl<W: World> RowLimit<W> {
         if !is_required {
             check.deadline = Deadline(started.after(time_left / 4));
         }
-        let describe_row = || {
-            let token = check.mutation.token();
-            format!("a row of {} at token {token}", table.full_name())
-        };
         loop {
             match self.judge(table, &check).await {
                 Err(failure) if is_required && failure.reason == FailureReason::Timeout => {
+                    // Reports show the messages of overloads, so these two omit the token.
                     return Err(RequestError::Overloaded(format!(
-                        "No replica has measured {} for row_bytes_max in time; retry later",
-                        describe_row()
+                        "No replica has measured a row of {} for row_bytes_max in time; retry later",
+                        table.full_name()
                     )));
                 }
                 // The write itself reports any other failure, if that affects its consistency level.
                 Ok(RowVerdict::Fits) | Err(_) => return Ok(()),
                 Ok(RowVerdict::Full) => {
                     return Err(RequestError::Invalid(format!(
-                        "The write would grow {} beyond {} bytes, the limit row_bytes_max. The keys of deleted and expired elements count until gc_grace_seconds have passed and a repair has run. To discard them at once, assign the whole collection or delete it. Otherwise, spread the data over several rows",
-                        describe_row(),
+                        "The write would grow a row of {} at token {} beyond {} bytes, the limit row_bytes_max. The keys of deleted and expired elements count until gc_grace_seconds have passed and a repair has run. To discard them at once, assign the whole collection or delete it. Otherwise, spread the data over several rows",
+                        table.full_name(),
+                        check.mutation.token(),
                         self.context.config.row_bytes_max
                     )));
                 }
                 Ok(RowVerdict::Shadowed) if self.context.now().since(started) > time_left / 2 => {
                     return Err(RequestError::Overloaded(format!(
-                        "The deleted data of {} is still being removed, and counts against row_bytes_max; retry later",
-                        describe_row()
+                        "The deleted data of a row of {} is still being removed, and counts against row_bytes_max; retry later",
+                        table.full_name()
                     )));
                 }
                 Ok(RowVerdict::Shadowed) => self.context.world.sleep(SWEEP_PAUSE).await,

@@ -33,7 +33,7 @@ use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::AttemptError;
 use crate::context::lag::pending::PendingChange;
 use crate::context::links::Links;
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{FailureKind, PeerFailure};
 use crate::context::world::{BlobError, random_bytes};
 use crate::context::{NodeContext, state_files};
 use crate::coordinator::recorder::Recorder;
@@ -398,7 +398,7 @@ impl Counters {
                 .recorder
                 .failed(|| service.remote_receipt(request, &planned, &[leader.host_id], answer));
             let explanation = replica_faults::describe(&leader.address, &failure);
-            request.recorder.explain(&explanation);
+            request.recorder.explain_with(explanation);
             // CO1: it is unknown whether the increment was applied.
             return Err(leader_failure(request, required, leader, failure.reason).into());
         }
@@ -737,9 +737,12 @@ async fn count<W: World>(
                 error = error.to_string(),
                 "a counter update failed and may or may not have been applied"
             );
-            let failure = PeerFailure::new(FailureReason::Unknown, &error.to_string());
+            let mut failure = PeerFailure::new(FailureReason::Unknown, &error.to_string());
+            if let IncrementError::Engine(error) = &error {
+                failure.kind = FailureKind::of_engine(error);
+            }
             let explanation = replica_faults::describe(&context.identity().internode, &failure);
-            request.recorder.explain(&explanation);
+            request.recorder.explain_with(explanation);
             Err(RequestError::WriteFailure {
                 level: request.level,
                 received: 0,

@@ -343,7 +343,7 @@ mod tests {
             let error = change_failure(cause.clone(), &recorder);
             assert_eq!(error.name(), "WriteTimeout");
             assert!(error.is_indeterminate());
-            let explanation = recorder.take().explanation.unwrap();
+            let explanation = recorder.take().explanation.unwrap().text;
             assert!(explanation.contains(&cause.to_string()), "{explanation}");
         }
         let error = change_failure(no_majority(false), &Recorder::enabled());

@@ -76,6 +76,7 @@ use load::BulkLoader;
 use modify::WriteRunner;
 use prepare::StatementPlanner;
 use quorate_cluster::{Metadata, ServiceLevelId, TableSchema};
+use quorate_coordinator::RequestOutcome;
 use quorate_data::counter::operation::named_at;
 use quorate_engine::ReadOrigin;
 use quorate_gossip::ApplicationState;
@@ -586,7 +587,7 @@ impl<W: World> Executor<W> {
         answer.map_err(|error| self.reporter.failed(&mut summary, options, subject, error))
     }
 
-    pub(crate) async fn load_rows(&self, load: Load) -> Result<Loaded, RequestError> {
+    pub(crate) async fn load_rows(&self, load: Load) -> Result<Loaded, Failure> {
         let mut summary = self.reporter.summarize(&load.options, false);
         let answer = self.run_load(&load, &mut summary).await;
         self.reporter.finish(
@@ -594,13 +595,23 @@ impl<W: World> Executor<W> {
             &load.options,
             answer.as_ref().and(Ok(&Outcome::Void)),
         );
-        if let Err(error) = &answer {
+        answer.map_err(|error| {
             let explanation = summary.recorder.take().explanation;
-            let explanation = explanation.as_deref();
-            self.reporter
-                .count_error(&summary, &load.options, None, error, explanation);
-        }
-        answer
+            self.reporter.count_error(
+                &summary,
+                &load.options,
+                None,
+                &error,
+                explanation.as_deref(),
+            );
+            Failure {
+                outcome: error
+                    .is_indeterminate()
+                    .then_some(RequestOutcome::Indeterminate),
+                explanation,
+                ..Failure::counted(error)
+            }
+        })
     }
 
     pub(crate) fn answers_operators(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Converts a [`RequestError`] to its wire form.
 
 use crate::error_body::{Acks, ErrorBody, ErrorDetail, Failures};
-use quorate_types::{ConsistencyLevel, FailureReason, RequestError, WriteType};
+use quorate_types::{ConsistencyLevel, FailureCause, FailureReason, RequestError, WriteType};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 impl From<&RequestError> for ErrorBody {
@@ -11,6 +11,30 @@ impl From<&RequestError> for ErrorBody {
             detail: ErrorDetail::from(error),
         };
         assert_eq!(body.code(), error.code(), "one code in both crates");
+        body
+    }
+}
+
+impl ErrorBody {
+    /// Converts an error, with the code of `cause_of(address)` for each failed replica whose reason is unknown.
+    pub fn with_causes(error: &RequestError, cause_of: impl Fn(&str) -> FailureCause) -> Self {
+        let mut body = Self::from(error);
+        if let RequestError::ReadFailure {
+            failures: replicas, ..
+        }
+        | RequestError::WriteFailure {
+            failures: replicas, ..
+        } = error
+            && let ErrorDetail::ReadFailure { failures, .. }
+            | ErrorDetail::WriteFailure { failures, .. } = &mut body.detail
+            && let Failures::Reasons(codes) = failures
+        {
+            for ((address, reason), (_, code)) in replicas.iter().zip(codes) {
+                if *reason == FailureReason::Unknown {
+                    *code = cause_of(address) as u16;
+                }
+            }
+        }
         body
     }
 }
@@ -144,7 +168,7 @@ const fn acks(level: ConsistencyLevel, received: u32, block_for: u32) -> Acks {
 fn reasons(failures: &[(String, FailureReason)]) -> Failures {
     let reasons = failures
         .iter()
-        .map(|(replica, reason)| (address_of(replica), *reason));
+        .map(|(replica, reason)| (address_of(replica), *reason as u16));
     Failures::Reasons(reasons.collect())
 }
 

@@ -124,6 +124,21 @@ fn write_failure() -> RequestError {
 }
 
 #[test]
+fn cause_replaces_only_an_unknown_reason() {
+    let overloaded = |_: &str| quorate_types::FailureCause::Overloaded;
+    let body = crate::ErrorBody::with_causes(&read_failure(), overloaded);
+    let crate::ErrorDetail::ReadFailure {
+        failures: crate::Failures::Reasons(reasons),
+        ..
+    } = body.detail
+    else {
+        panic!("the failures are not listed");
+    };
+    let codes: Vec<u16> = reasons.iter().map(|(_, code)| *code).collect();
+    assert_eq!(codes, [1, 2, 0x101]);
+}
+
+#[test]
 fn failures_name_replicas_in_version_5_and_count_them_in_version_4() {
     let read = "0005 00000001 00000003 00000003";
     check_error(Version::V4, &read_failure(), &format!("{read} 00"));

@@ -11,7 +11,7 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use quorate_types::{ConsistencyLevel, FailureReason, WriteType};
+use quorate_types::{ConsistencyLevel, WriteType};
 use quorate_value::{CqlType, Scalar, UserType};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -191,8 +191,7 @@ fn failures(version: Version) -> BoxedStrategy<Failures> {
     if version < Version::V5 {
         return any::<u32>().prop_map(Failures::Count).boxed();
     }
-    let reason = (0_u16..6).prop_map(FailureReason::from_code);
-    vec((any::<IpAddr>(), reason), 0..4)
+    vec((any::<IpAddr>(), any::<u16>()), 0..4)
         .prop_map(Failures::Reasons)
         .boxed()
 }

@@ -84,8 +84,8 @@ impl Frontend for FakeNode {
         result.map_err(Failure::from)
     }
 
-    async fn load_rows(&self, _: Load) -> Result<Loaded, RequestError> {
-        unsupported().await
+    async fn load_rows(&self, _: Load) -> Result<Loaded, Failure> {
+        Ok(unsupported().await?)
     }
 
     async fn next_changes(&self, _: &mut Subscription) -> Result<ChangePage, FeedError> {

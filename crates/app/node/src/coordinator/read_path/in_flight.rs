@@ -619,7 +619,7 @@ impl<W: World> InFlightRead<W> {
         let explanation = progress.faults.explain(error, &replicas);
         drop(progress);
         if let Some(explanation) = explanation {
-            request.recorder.explain(&explanation);
+            request.recorder.explain_with(explanation);
         }
     }
 }

@@ -232,7 +232,7 @@ impl<W: World> Search<'_, W> {
                     Err(failure) => {
                         if let Some(node) = self.request.metadata.nodes.get(&host) {
                             let explanation = replica_faults::describe(&node.internode, &failure);
-                            self.request.recorder.explain(&explanation);
+                            self.request.recorder.explain_with(explanation);
                         }
                         failures.insert(host, failure.reason);
                     }

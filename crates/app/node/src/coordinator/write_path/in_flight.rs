@@ -250,7 +250,7 @@ impl<W: World> InFlightWrite<W> {
         let explanation = progress.faults.explain(error, &replicas);
         drop(progress);
         if let Some(explanation) = explanation {
-            request.recorder.explain(&explanation);
+            request.recorder.explain_with(explanation);
         }
     }
 

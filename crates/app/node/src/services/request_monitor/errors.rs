@@ -39,7 +39,7 @@ const MESSAGES_OF_NAMES: [(&str, &str); 5] = [
     ("No keyspace has been specified", ""),
 ];
 /// Parts of messages that may also contain values, each with the cause that is shown instead.
-const CAUSES: [(&str, &str); 9] = [
+const CAUSES: [(&str, &str); 10] = [
     ("value constraint", "A value violates a constraint"),
     ("Guardrail ", "The request violates a guardrail"),
     ("ALLOW FILTERING", "The query needs ALLOW FILTERING"),
@@ -48,6 +48,7 @@ const CAUSES: [(&str, &str); 9] = [
     ("Request is too big", "The request is too large"),
     ("bind variables", "The values do not match the markers"),
     ("in the future", "A timestamp is too far in the future"),
+    ("decode Protobuf", "The message is not valid protobuf"),
     ("TLS", "The client failed to set up TLS"),
 ];
 
@@ -283,8 +284,6 @@ fn cause_of(error: &RequestError, explanation: Option<&str>) -> String {
         RequestError::ConditionalUnknown { .. } => {
             explained("Too few replicas accepted the proposal in time".to_owned())
         }
-        // The explanation of a lost result quotes another error.
-        RequestError::ConditionalTimeout { block_for: 0, .. } => error.to_string(),
         RequestError::Unavailable { .. }
         | RequestError::Overloaded(_)
         | RequestError::Bootstrapping(_)

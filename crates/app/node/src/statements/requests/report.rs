@@ -19,7 +19,7 @@ use crate::statements::traces::{TracedRequest, Tracer};
 use quorate_cluster::Setting;
 use quorate_coordinator::{Guarantees, Receipt, RequestOutcome};
 use quorate_query::{BoundValue, Plan};
-use quorate_request::{Failure, Options, Outcome, Response, Statement};
+use quorate_request::{Explanation, Failure, Options, Outcome, Response, Statement};
 use quorate_types::{ConsistencyLevel, Epoch, Monotonic, ProtocolBug, RequestError, TableId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -320,14 +320,14 @@ impl<W: World> RequestReporter<W> {
         options: &Options,
         statement: Option<&Statement>,
         error: &RequestError,
-        explanation: Option<&str>,
+        explanation: Option<&Explanation>,
     ) {
         let statement = match summary.statement.as_deref() {
             Some(cached) => FailedStatement::Planned(cached),
             None => statement.map_or(FailedStatement::Unknown, FailedStatement::from),
         };
         self.monitor.record_error(&FailedRequest {
-            explanation,
+            explanation: explanation.and_then(Explanation::public_text),
             is_batch: summary.is_batch,
             ..FailedRequest::new(error, statement, options)
         });

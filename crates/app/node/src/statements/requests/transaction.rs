@@ -28,7 +28,7 @@ use quorate_lwt::accept::transactional_level;
 use quorate_query::{
     ResultSet, RowPlan, SelectExecution, SelectPlan, Transaction, TransactionPartition,
 };
-use quorate_request::{Outcome, Reservation, Response};
+use quorate_request::{Explanation, Outcome, Reservation, Response};
 use quorate_transaction::limits::READ_BYTES_MAX;
 use quorate_transaction::{Member, decode_rows};
 use quorate_types::{ConsistencyLevel, Deadline, NowInSeconds, RequestError, Token};
@@ -415,7 +415,7 @@ fn after_commit(
     }
     request
         .recorder
-        .explain(&format!("The result could not be built: {error}"));
+        .explain_with(Explanation::of_lost_result(&error));
     lost
 }
 

@@ -1,10 +1,12 @@
 //! Tests of the error counts, and of the causes that errors name.
 
 use crate::testing::{Faults, TestCluster, with_nodes};
+use bytes::Bytes;
 use quorate_diagnostics::requests::ErrorStats;
-use quorate_request::{Execute, Failure, Frontend, Options, Refusal, Statement};
+use quorate_query::{LoadCell, LoadElement, LoadRow};
+use quorate_request::{Execute, Failure, Frontend, Load, Options, Refusal, Statement};
 use quorate_types::ConsistencyLevel::All;
-use quorate_types::RequestError;
+use quorate_types::{FailureCause, RequestError};
 
 const WRITE: &str = "INSERT INTO ks.t (k, v) VALUES (4711, 4711)";
 const THIRD: &str = "10.0.0.3:7000";
@@ -108,10 +110,37 @@ fn write_failure_names_the_overload_of_a_replica() {
             is_behind_on_writes: true,
             ..Faults::default()
         });
-        let message = failure_of(cluster, text(WRITE)).await.message();
+        let failure = failure_of(cluster, text(WRITE)).await;
+        assert_eq!(failure.cause_of(THIRD), FailureCause::Overloaded);
+        let message = failure.message();
         let cause = format!("OVERLOADED from /{THIRD}: the table's compactions are too far behind");
         assert!(message.contains(&cause), "{message}");
         assert!(!message.contains("UNKNOWN"), "{message}");
         assert!(entry(cluster, "WriteFailure").cause.contains(&cause));
+
+        let row = LoadRow {
+            key: vec![Bytes::from_static(&[0; 4])],
+            cells: vec![LoadCell {
+                column: 0,
+                element: LoadElement::Whole,
+                value: Some(Bytes::from_static(&[0; 4])),
+                timestamp: 1,
+                expires_at: None,
+            }],
+            ..LoadRow::default()
+        };
+        let load = Load {
+            keyspace: "ks".to_owned(),
+            table: "t".to_owned(),
+            columns: vec!["v".to_owned()],
+            rows: vec![row],
+            is_dry_run: false,
+            options: Options {
+                consistency: Some(All),
+                ..Options::default()
+            },
+        };
+        let failure = cluster.node(1).load_rows(load).await.map(drop).unwrap_err();
+        assert!(failure.message().contains(&cause), "{failure:?}");
     });
 }

@@ -41,7 +41,8 @@ async fn load(
             ..Options::default()
         },
     };
-    cluster.node(1).load_rows(request).await
+    let result = cluster.node(1).load_rows(request).await;
+    result.map_err(|failure| failure.error)
 }
 
 #[test]
