@@ -70,6 +70,26 @@ fn frame_that_is_refused_before_the_executor_is_counted() -> anyhow::Result<()> 
 }
 
 #[test]
+fn grpc_client_without_tls_is_counted() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1).secured(), async |cluster| {
+        let address = (cluster.host(1), quorate_harness::CLIENT_PORT);
+        let mut socket = TcpStream::connect(address).await?;
+        socket
+            .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+            .await?;
+        until("the error is listed", TWO_MINUTES, async || {
+            let errors = report(cluster, 1, "errors").await?.errors;
+            let is_listed = errors
+                .iter()
+                .any(|stats| stats.cause == "The client failed to set up TLS");
+            ensure!(is_listed, "{errors:?}");
+            Ok(())
+        })
+        .await
+    })
+}
+
+#[test]
 fn node_with_an_expired_certificate_is_not_reported_as_stopped() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(2).secured(), async |cluster| {
         cluster.stop(2).await?;

@@ -30,6 +30,7 @@ use quorate_request::{
 use quorate_types::RequestError;
 use quorate_types::sync::lock;
 use std::future::Future;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
@@ -236,13 +237,12 @@ where
         if is_compressed {
             call = call.map(compression::decompress);
         }
+        let client_method = call.uri().path().strip_prefix(CLIENT_SERVICE);
+        let is_client_call = client_method.is_some();
         // Single statements are too frequent to pay for the headers.
-        let reports_identity = matches!(
-            call.uri().path().strip_prefix(CLIENT_SERVICE),
-            None | Some("Session" | "Watch")
-        );
+        let reports_identity = matches!(client_method, None | Some("Session" | "Watch"));
         Box::pin(async move {
-            let (mut call, health_call) = match admit(&frontend, call).await {
+            let (mut call, address, health_call) = match admit(&frontend, call).await {
                 Ok(admitted) => admitted,
                 Err(refusal) => return Ok(refusal.into_http()),
             };
@@ -251,6 +251,9 @@ where
                 call.extensions_mut().insert(body);
             }
             let mut answer = service.call(call).await?;
+            if is_client_call {
+                refusals::count_undecoded(&frontend, answer.headers(), address);
+            }
             if let Some(body) = answer.extensions_mut().remove::<RawBody>() {
                 *answer.body_mut() = body.into_body();
             }
@@ -367,7 +370,7 @@ struct HealthCall {
 async fn admit<F: Frontend>(
     frontend: &F,
     mut call: Request<Body>,
-) -> Result<(Request<Body>, Option<HealthCall>), Status> {
+) -> Result<(Request<Body>, Option<SocketAddr>, Option<HealthCall>), Status> {
     let peer = call.extensions().get::<Peer<ConnectionState>>().cloned();
     let peer =
         peer.ok_or_else(|| Status::internal("internal error: the call has no connection"))?;
@@ -395,9 +398,13 @@ async fn admit<F: Frontend>(
         && (call.uri().path().starts_with(CLIENT_SERVICE) || !frontend.answers_operators())
     {
         // A starting node may lack the roles, and drivers must not settle on it.
-        return Err(Status::unavailable(format!(
-            "this node cannot serve requests yet: {what}"
-        )));
+        let message = format!("this node cannot serve requests yet: {what}");
+        // Tools poll the admin service while they wait for a node.
+        if call.uri().path().starts_with(CLIENT_SERVICE) {
+            let error = RequestError::Bootstrapping(message.clone());
+            refusals::count(frontend, &error, None, address);
+        }
+        return Err(Status::unavailable(message));
     } else {
         identity::check(frontend, call.headers())
             .inspect_err(|_| peer.traffic.set_limit_notice(UNAUTHENTICATED_GOAWAY))?;
@@ -473,7 +480,7 @@ async fn admit<F: Frontend>(
             status
         }))
     });
-    Ok((call, health_call))
+    Ok((call, address, health_call))
 }
 
 /// A request body that reserves memory for each message as it arrives.

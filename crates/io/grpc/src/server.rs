@@ -7,6 +7,7 @@ use crate::proto::backup_admin_server::{BackupAdmin, BackupAdminServer};
 use crate::proto::consistency_admin_server::{ConsistencyAdmin, ConsistencyAdminServer};
 use crate::proto::diagnostics_admin_server::{DiagnosticsAdmin, DiagnosticsAdminServer};
 use crate::proto::quorate_server::QuorateServer;
+use crate::refusals;
 use crate::service::Service;
 use futures_util::TryStreamExt;
 use quorate_net::{
@@ -111,9 +112,14 @@ pub async fn serve<F: Frontend, A: Admin + BackupAdmin + ConsistencyAdmin + Diag
     .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let (cores, memory) = (listener.cores, listener.memory);
     let limiter = ConnectionLimiter::new("client_port", listener.connections_max, cores.clone());
-    let connections = incoming(listener.socket, listener.identity, limiter, move || {
-        ConnectionState::new(memory.share())
-    });
+    let counting_node = frontend.clone();
+    let connections = incoming(
+        listener.socket,
+        listener.identity,
+        limiter,
+        move || ConnectionState::new(memory.share()),
+        move |error, client| refusals::count_handshake(&counting_node, error, client),
+    );
     let draining = async move {
         tokio::select! {
             () = stop => {}

@@ -75,7 +75,13 @@ pub async fn serve<H: Handler>(
     let cores = listener.cores;
     let limiter = ConnectionLimiter::new("internode_port", listener.connections_max, cores.clone());
     let optional_slots = data::OptionalSlots::new(listener.connections_max);
-    let connections = incoming(listener.socket, listener.identity, limiter, || ());
+    let connections = incoming(
+        listener.socket,
+        listener.identity,
+        limiter,
+        || (),
+        |_, _| {},
+    );
     let service = InternodeServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);

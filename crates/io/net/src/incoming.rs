@@ -7,6 +7,8 @@ use crate::{
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt};
 use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -19,23 +21,28 @@ const REFUSED_CALLS_MAX: usize = 16;
 /// gRPC's FAILED_PRECONDITION.
 const FAILED_PRECONDITION: &str = "9";
 
+type RejectionObserver = dyn Fn(&HandshakeError, SocketAddr) + Send + Sync;
+
 /// Accepts connections, with TLS if `identity` is given, and returns one stream of them per worker.
-/// Each stream must be served on its worker. `keep` creates the per-connection state. A slow
-/// handshake does not delay others. The listener closes when all streams are dropped.
+/// Each stream must be served on its worker. `keep` creates the per-connection state, and
+/// `on_rejection` is called for each failed handshake. A slow handshake does not delay others. The
+/// listener closes when all streams are dropped.
 pub fn incoming<T: Send + Sync + 'static>(
     listener: TcpListener,
     identity: Option<Identity>,
     limiter: ConnectionLimiter,
     keep: impl Fn() -> T + Send + Sync + 'static,
+    on_rejection: impl Fn(&HandshakeError, SocketAddr) + Send + Sync + 'static,
 ) -> Vec<impl Stream<Item = io::Result<AcceptedConnection<T>>>> {
     limiter.set_backlog(&listener);
+    let on_rejection: Arc<RejectionObserver> = Arc::new(on_rejection);
     let cores = limiter.cores().runtimes();
     let (senders, accepted): (Vec<_>, Vec<_>) = cores.map(|_| mpsc::channel(16)).unzip();
     tokio::spawn(async move {
         let closed = join_all(senders.iter().map(mpsc::Sender::closed));
         tokio::select! {
             _ = closed => {}
-            () = accept_all(listener, identity, &limiter, &keep, &senders) => {}
+            () = accept_all(listener, identity, &limiter, &keep, &on_rejection, &senders) => {}
         }
     });
     let streams = accepted.into_iter();
@@ -49,12 +56,14 @@ async fn accept_all<T: Send + Sync + 'static>(
     identity: Option<Identity>,
     limiter: &ConnectionLimiter,
     keep: &impl Fn() -> T,
+    on_rejection: &Arc<RejectionObserver>,
     senders: &[mpsc::Sender<AcceptedConnection<T>>],
 ) {
     loop {
-        let (socket, _, permit) = limiter.accept(&listener).await;
+        let (socket, peer, permit) = limiter.accept(&listener).await;
         let kept = keep();
         let identity = identity.clone();
+        let on_rejection = Arc::clone(on_rejection);
         let Some(senders) = senders.get(permit.core()).cloned() else {
             continue;
         };
@@ -63,7 +72,8 @@ async fn accept_all<T: Send + Sync + 'static>(
                 let (connection, certificate) = match identity {
                     None => (Connection::Plain(socket), None),
                     Some(identity) => {
-                        let connection = handshake(&identity, socket, &permit).await?;
+                        let connection =
+                            handshake(&identity, socket, peer, &permit, &on_rejection).await?;
                         let certificate = identity.peer_certificate(&connection);
                         (connection, certificate)
                     }
@@ -84,13 +94,16 @@ async fn accept_all<T: Send + Sync + 'static>(
 async fn handshake(
     identity: &Identity,
     socket: TcpStream,
+    peer: SocketAddr,
     permit: &ConnectionPermit,
+    on_rejection: &Arc<RejectionObserver>,
 ) -> Option<Connection> {
     match identity.accept(socket).await {
         Ok(connection) => Some(connection),
         Err(error) => {
             if !matches!(error, HandshakeError::Gone) {
                 permit.log_rejection(&error);
+                on_rejection(&error, peer);
             }
             if let HandshakeError::Plaintext(socket) = error {
                 let message = "TLS is required on this port (with quorate shell or quorate admin, use --tls-ca)";

@@ -17,6 +17,8 @@ const CRITICAL_SHARE: f64 = 0.5;
 /// The errors that drivers handle by themselves after each restart, and the share from which they are reported.
 const RETRIED_KINDS: [&str; 2] = ["Unprepared", "IsBootstrappingErrorMessage"];
 const RETRIED_SHARE: f64 = 0.25;
+/// The pause after which those errors count as ended, so that a completed start is no finding.
+const RETRIED_PAUSE_SECS: u64 = 3;
 /// Drivers detect the kind of server by reading tables of these keyspaces that may not exist.
 const PROBED_KEYSPACES: [&str; 3] = ["system", "system_schema", "system_virtual_schema"];
 
@@ -35,7 +37,9 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
     for stats in &report.errors {
         let is_probe =
             stats.kind == "InvalidRequest" && PROBED_KEYSPACES.contains(&stats.keyspace.as_str());
-        if stats.ongoing == 0 || is_probe {
+        let has_ended =
+            stats.ongoing == 0 || (is_retried(stats) && stats.last_secs_ago >= RETRIED_PAUSE_SECS);
+        if has_ended || is_probe {
             continue;
         }
         let scope = if stats.table.is_empty() || is_retried(stats) {

@@ -168,6 +168,7 @@ ended_errors       /errors/0/unplanned=true /errors/0/ongoing=0
 typing_mistakes    /errors/0/unplanned=true /errors/0/ongoing=19
 driver_probes      /errors/0/unplanned=true /errors/0/keyspace="system"
 prepared_again     /errors/0/unplanned=true /errors/0/per_second=100 /errors/0/kind="Unprepared"
+completed_start    /errors/0/per_second=900 /errors/0/kind="IsBootstrappingErrorMessage" /errors/0/last_secs_ago=3
 rare_bad_literal   /errors/0/unplanned=true /statements/0/statement="INSERT" /statements/0/keyspace="shop" /statements/0/table="orders" /statements/0/errors=1
 one_replica        /cluster/keyspaces/0/quorum={"spare_nodes":0,"spare_nodes_when_healthy":0}
 one_rack           /cluster/keyspaces/0/datacenters/0/racks=1
