@@ -64,7 +64,10 @@ fn judge(
 
 /// Returns whether an error is `ServerError`, other than that of a metadata log that was too slow.
 pub(super) fn is_unexplained(failure: &Failure) -> bool {
-    failure.is_server_error() && !failure.message.contains("has no majority")
+    let is_of_log = ["has no majority", "timed out in the metadata log"]
+        .iter()
+        .any(|text| failure.message.contains(text));
+    failure.is_server_error() && !is_of_log
 }
 
 /// Returns the identifying parts of the messages that the manual lists for the limits of writes.

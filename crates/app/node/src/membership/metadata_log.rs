@@ -84,9 +84,8 @@ pub enum CommitError {
     Refused(#[from] Refused),
     /// Too few metadata replicas are up, or have replied in time.
     #[error(
-        "the metadata log has no majority: {answered} of the {needed} required metadata replicas \
-         responded; {}; {}",
-        majority_advice(missing),
+        "{}; {}",
+        describe_shortfall(*answered, *needed, missing, awaited),
         if *is_proposed { "the change may still be applied" } else { "the change was not made" }
     )]
     NoMajority {
@@ -96,6 +95,8 @@ pub enum CommitError {
         needed: u32,
         /// The names of the replicas that are down or silent.
         missing: String,
+        /// If a majority is responsive, the names of those whose votes had not arrived at the deadline.
+        awaited: String,
         /// Whether an acceptor may have the transformation, so that it may still be committed.
         is_proposed: bool,
     },
@@ -136,16 +137,23 @@ pub enum CommitError {
     },
 }
 
-/// Returns the cause of [`CommitError::NoMajority`] and its remedy, given the names of the missing replicas.
-fn majority_advice(missing: &str) -> String {
-    if missing.is_empty() {
-        return "none is known to be down, so the change waited for replicas that have a slow disk or link, or are \
-                still applying an earlier change, such as the snapshot of a dropped or truncated table; retry later"
-            .to_owned();
+/// Returns the cause of [`CommitError::NoMajority`] and its remedy.
+fn describe_shortfall(answered: u32, needed: u32, missing: &str, awaited: &str) -> String {
+    let counts = format!("{answered} of the {needed} required metadata replicas responded");
+    if !awaited.is_empty() {
+        return format!(
+            "the change timed out in the metadata log: {counts}; it waited for {awaited}, which may have a slow disk or \
+             link, or still be applying an earlier change, such as the snapshot of a dropped or truncated table; retry later"
+        );
     }
+    let names = if missing.is_empty() {
+        String::new()
+    } else {
+        format!(" ({missing})")
+    };
     format!(
-        "start the metadata replicas that are down ({missing}), or see `quorate admin recover --help` if they are \
-         permanently lost"
+        "the metadata log has no majority: {counts}; start the metadata replicas that are down{names}, or see \
+         `quorate admin recover --help` if they are permanently lost"
     )
 }
 

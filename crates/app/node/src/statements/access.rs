@@ -332,8 +332,16 @@ mod tests {
             answered: 1,
             needed: 2,
             missing: String::new(),
+            awaited: "10.0.0.2:7000".to_owned(),
             is_proposed,
         }
+    }
+
+    #[test]
+    fn change_behind_slow_replicas_names_them_and_not_a_lost_majority() {
+        let message = no_majority(false).to_string();
+        assert!(message.contains("waited for 10.0.0.2:7000"), "{message}");
+        assert!(!message.contains("no majority"), "{message}");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Returns the error for a set of `replicas` of which only `answered` have replied.
-pub(super) fn no_majority<W: World>(
+fn no_majority<W: World>(
     peers: &Peers<W>,
     replicas: &BTreeSet<HostId>,
     answered: usize,
@@ -23,8 +23,31 @@ pub(super) fn no_majority<W: World>(
         answered: answered as u32,
         needed: replicas.len() as u32 / 2 + 1,
         missing: peers.cluster.list_nodes(&missing),
+        awaited: String::new(),
         is_proposed,
     }
+}
+
+/// Returns the error for a round in which only the `answered` replicas had replied at the deadline.
+pub(super) fn too_few_votes<W: World>(
+    peers: &Peers<W>,
+    replicas: &BTreeSet<HostId>,
+    answered: &BTreeSet<HostId>,
+    is_proposed: bool,
+) -> CommitError {
+    let mut error = no_majority(peers, replicas, answered.len(), is_proposed);
+    let late: Vec<HostId> = replicas
+        .difference(answered)
+        .copied()
+        .filter(|host| *host == peers.cluster.me() || peers.is_responsive(*host))
+        .collect();
+    // Starting the replicas that are down is no remedy if those that are up suffice.
+    if answered.len() + late.len() > replicas.len() / 2
+        && let CommitError::NoMajority { awaited, .. } = &mut error
+    {
+        *awaited = peers.cluster.list_nodes(&late);
+    }
+    error
 }
 
 /// Fails unless a majority of `replicas` is up. Handing the log to them would otherwise block the next entry.

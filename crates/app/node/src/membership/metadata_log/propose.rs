@@ -8,7 +8,7 @@
 //! ```
 
 use super::drain::{commit_after_drain, has_confirmed_drain};
-use super::majority::{check_can_decide, check_may_decide, no_majority};
+use super::majority::{check_can_decide, check_may_decide, too_few_votes};
 use super::{CommitError, LogWriteError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
 use crate::context::cluster::ClusterView;
@@ -210,10 +210,10 @@ impl<W: World> MetadataService<W> {
             if deadline.has_passed(self.context.now()) && self.applied_entry(id).await.is_none() {
                 return Err(match outcome {
                     Proposed::Decided | Proposed::Preempted => CommitError::Overtaken,
-                    Proposed::TooFew { answered } => no_majority(
+                    Proposed::TooFew { answered } => too_few_votes(
                         &self.context.peers,
                         &metadata.metadata_replicas,
-                        answered,
+                        &answered,
                         attempts.is_proposed,
                     ),
                 });
@@ -319,9 +319,7 @@ impl<W: World> MetadataService<W> {
                 }
                 Action::Unanswered { .. } | Action::Uncertain => {
                     attempts.seen = proposer.ballot_max();
-                    return Ok(Proposed::TooFew {
-                        answered: answered.len(),
-                    });
+                    return Ok(Proposed::TooFew { answered });
                 }
             }
             action = match round.next_reply().await {
@@ -422,7 +420,7 @@ enum Proposed {
     /// Another proposer has a higher ballot.
     Preempted,
     /// Too few acceptors replied.
-    TooFew { answered: usize },
+    TooFew { answered: BTreeSet<HostId> },
 }
 
 /// What the earlier rounds for one transformation have left.
