@@ -72,17 +72,30 @@ fn frame_that_is_refused_before_the_executor_is_counted() -> anyhow::Result<()> 
 #[test]
 fn grpc_client_without_tls_is_counted() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).secured(), async |cluster| {
+        let refusals = async || {
+            let mut curl = tokio::process::Command::new("curl");
+            curl.args(["--fail", "--noproxy", "*", "--max-time", "20", "--cacert"])
+                .arg(cluster.security()?.authority())
+                .arg(format!("https://{}/metrics", cluster.http_address(1)?));
+            let output = curl.output().await?;
+            ensure!(output.status.success(), "{output:?}");
+            let page = String::from_utf8(output.stdout)?;
+            let counts = page
+                .lines()
+                .filter(|line| line.starts_with("quorate_requests_total{"))
+                .filter(|line| line.contains("\"unplanned\"") && line.contains("\"refused\""))
+                .filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
+            let sum: u64 = counts.sum();
+            anyhow::Ok(sum)
+        };
+        let before = refusals().await?;
         let address = (cluster.host(1), quorate_harness::CLIENT_PORT);
         let mut socket = TcpStream::connect(address).await?;
         socket
             .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
             .await?;
-        until("the error is listed", TWO_MINUTES, async || {
-            let errors = report(cluster, 1, "errors").await?.errors;
-            let is_listed = errors
-                .iter()
-                .any(|stats| stats.cause == "The client failed to set up TLS");
-            ensure!(is_listed, "{errors:?}");
+        until("the client is counted", TWO_MINUTES, async || {
+            ensure!(refusals().await? > before);
             Ok(())
         })
         .await
