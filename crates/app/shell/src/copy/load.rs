@@ -94,7 +94,7 @@ impl Loader {
         match self.try_write(&rows).await {
             Ok(()) => result.written.extend(rows.iter().map(|row| row.index)),
             // Write the rows one by one to find the invalid ones (CL2).
-            Err(Failure::Request(error)) if rows.len() > 1 && !is_transient(&error) => {
+            Err(Failure::Request(attempt)) if rows.len() > 1 && !is_transient(&attempt.error) => {
                 for row in rows {
                     match self.try_write(std::slice::from_ref(&row)).await {
                         Ok(()) => result.written.push(row.index),
@@ -158,7 +158,7 @@ impl Loader {
         };
         let request = |options: RequestOptions| {
             let values = Values::Positional(values.clone());
-            self.client.execute_prepared(&statement, values, options)
+            self.client.send(statement.bind(values).options(options))
         };
         let rows = std::slice::from_ref(row);
         self.send(rows, statement.is_idempotent(), request).await?;
@@ -172,7 +172,7 @@ impl Loader {
     }
 
     /// Sends a request for these rows, and retries it where that is safe.
-    async fn send<T, F: Future<Output = Result<T, ClientError>>>(
+    async fn send<T, F: Future<Output = Result<T, quorate_client::Failure>>>(
         &self,
         rows: &[ImportRow],
         is_idempotent: bool,
@@ -201,15 +201,11 @@ impl Loader {
         &self,
         rows: &[ImportRow],
         options: RequestOptions,
-    ) -> Result<(), ClientError> {
+    ) -> Result<(), quorate_client::Failure> {
         if let [row] = rows {
-            let values = row.values.clone();
-            let sent = self.client.execute_prepared(
-                &self.writes.get(row.is_static_only).statement,
-                values,
-                options,
-            );
-            return sent.await.map(|_| ());
+            let statement = &self.writes.get(row.is_static_only).statement;
+            let bound = statement.bind(row.values.clone()).options(options);
+            return self.client.send(bound).await.map(|_| ());
         }
         let mut batch = Batch::unlogged().options(options);
         for row in rows {
@@ -218,7 +214,7 @@ impl Loader {
                 row.values.clone(),
             );
         }
-        self.client.batch(batch).await.map(|_| ())
+        self.client.send(batch).await.map(|_| ())
     }
 }
 

@@ -22,11 +22,46 @@ pub(super) const PAGE_ROWS_MIN: u64 = 10;
 /// A COPY outlasts an outage of at least this length.
 const STALL_TIMEOUT_MIN: Duration = Duration::from_mins(1);
 
+/// The error of one attempt, with the node's explanation.
+#[derive(Debug)]
+pub(super) struct AttemptError {
+    pub(super) error: ClientError,
+    explanation: Option<String>,
+}
+
+impl AttemptError {
+    fn describe(&self) -> String {
+        let text = describe(&self.error);
+        match &self.explanation {
+            Some(explanation) => format!("{text} {explanation}"),
+            None => text,
+        }
+    }
+}
+
+impl From<ClientError> for AttemptError {
+    fn from(error: ClientError) -> Self {
+        Self {
+            error,
+            explanation: None,
+        }
+    }
+}
+
+impl From<quorate_client::Failure> for AttemptError {
+    fn from(failure: quorate_client::Failure) -> Self {
+        Self {
+            explanation: failure.explanation().map(str::to_owned),
+            error: failure.into(),
+        }
+    }
+}
+
 /// The reason why a request has finally failed.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The error of its last attempt.
-    Request(ClientError),
+    Request(AttemptError),
     /// It was never sent.
     Stalled(Stalled),
 }
@@ -34,7 +69,7 @@ pub(super) enum Failure {
 impl Failure {
     pub(super) fn describe(&self) -> String {
         match self {
-            Self::Request(error) => describe(error),
+            Self::Request(attempt) => attempt.describe(),
             Self::Stalled(stalled) => format!("the request was not sent, because {stalled}"),
         }
     }
@@ -43,7 +78,7 @@ impl Failure {
 impl From<Failure> for ShellError {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Request(error) => error.into(),
+            Failure::Request(attempt) => attempt.error.into(),
             Failure::Stalled(_) => Self::Command(failure.describe()),
         }
     }
@@ -124,7 +159,7 @@ impl Pacer {
 
     /// Sends a request, and repeats it after the errors that `can_retry` accepts. `request` is called after the wait,
     /// with its share of the window, which is at most `amount_max`. `seed` spreads the retries of different requests.
-    pub(super) async fn send<T, F: Future<Output = Result<T, ClientError>>>(
+    pub(super) async fn send<T, E: Into<AttemptError>, F: Future<Output = Result<T, E>>>(
         &self,
         amount_max: u32,
         seed: u64,
@@ -149,21 +184,21 @@ impl Pacer {
                     return Err(last_error.map_or(Failure::Stalled(stalled), Failure::Request));
                 }
             };
-            let result = request(amount as u32).await;
-            let outcome = outcome_of(result.as_ref().err());
+            let result: Result<T, AttemptError> = request(amount as u32).await.map_err(Into::into);
+            let outcome = outcome_of(result.as_ref().err().map(|attempt| &attempt.error));
             permit.finish(outcome);
-            let error = match result {
+            let attempt = match result {
                 Ok(value) => return Ok(value),
-                Err(error) => error,
+                Err(attempt) => attempt,
             };
             attempts += 1;
-            if !can_retry(&error) || attempts >= self.attempts_max {
-                return Err(Failure::Request(error));
+            if !can_retry(&attempt.error) || attempts >= self.attempts_max {
+                return Err(Failure::Request(attempt));
             }
-            if outcome == Outcome::Failed && self.first_outage.set(describe(&error)).is_ok() {
+            if outcome == Outcome::Failed && self.first_outage.set(attempt.describe()).is_ok() {
                 self.outage_began.notify_one();
             }
-            last_error = Some(error);
+            last_error = Some(attempt);
             self.retries.fetch_add(1, Ordering::Relaxed);
             let delay = quorate_pace::backoff(attempts, seed + u64::from(attempts), BACKOFF_MAX);
             tokio::time::sleep(delay).await;
