@@ -3,7 +3,7 @@
 use crate::command::{Capture, Command, Paging, Show, Switch};
 use crate::errors::ShellError;
 use crate::help::help;
-use crate::pager::default_pager;
+use crate::pager::{default_pager, installed_pager};
 use crate::session::{Flow, Session};
 use crate::table_sizes::table_sizes;
 use quorate_cli::access::Secret;
@@ -51,8 +51,15 @@ impl Session {
             Command::Pager(Switch::Status) => self.show_pager()?,
             Command::Pager(Switch::Off) => self.set_pager(None)?,
             Command::Pager(Switch::On) => {
-                let command = self.settings.pager.clone().or_else(default_pager);
-                self.set_pager(Some(command.unwrap_or_else(|| "less".to_owned())))?;
+                let command = self
+                    .settings
+                    .pager
+                    .clone()
+                    .or_else(default_pager)
+                    .or_else(installed_pager);
+                let missing =
+                    || ShellError::command("no pager was found; name one with PAGER 'command'");
+                self.set_pager(Some(command.ok_or_else(missing)?))?;
             }
             Command::PagerProgram(command) => self.set_pager(Some(command))?,
             Command::Edit(_) => {

@@ -5,6 +5,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+/// The program that runs command lines.
+pub(crate) const SYSTEM_SHELL: &str = "/bin/sh";
+
 /// Returns an environment variable, unless it is unset or empty.
 pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name)
@@ -14,7 +17,7 @@ pub(crate) fn variable(name: &str) -> Option<String> {
 
 /// Returns a command that runs a command line. Further arguments become `$1` and so on.
 pub(crate) fn command_line(line: &str) -> Command {
-    let mut command = Command::new("/bin/sh");
+    let mut command = Command::new(SYSTEM_SHELL);
     // Without the trap, Ctrl-C would end `sh`, and the prompt would return while the program still has the terminal.
     command.args(["-c", &format!("trap : INT; {line}"), "sh"]);
     command

@@ -3,7 +3,7 @@
 //! Results are buffered, so callers must flush before they wait for a statement or for input.
 
 use crate::format::{Screen, Style, escape_controls};
-use crate::pager::Pager;
+use crate::pager::{Pager, can_start_pager};
 use crate::terminal::Terminal;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -77,6 +77,7 @@ impl Output {
     /// Sends results and messages through a pager until [`Self::close_pager`], if they are for a person at a terminal.
     pub(crate) fn open_pager(&mut self, command: &str) {
         if !self.is_machine_readable
+            && can_start_pager()
             && let Some(height) = self.terminal().and_then(|terminal| terminal.height())
         {
             self.pager = Some(Pager::new(command.to_owned(), height));

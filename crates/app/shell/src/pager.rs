@@ -2,7 +2,7 @@
 //!
 //! The pipe to the pager limits how far ahead the shell fetches, so a large table is never held in memory.
 
-use crate::external::{command_line, variable};
+use crate::external::{SYSTEM_SHELL, command_line, variable};
 use std::io;
 use std::io::Write;
 use std::path::Path;
@@ -11,21 +11,52 @@ use std::process::{Child, Stdio};
 /// The pagers to look for, in order of preference. Both display colours.
 const KNOWN_PAGERS: [&str; 2] = ["less", "more"];
 
-/// Returns `$PAGER`, or else a pager that is installed. An empty `$PAGER` selects none, as in psql.
+/// Returns whether any pager can be started. A minimal container has no `sh`.
+pub(crate) fn can_start_pager() -> bool {
+    Path::new(SYSTEM_SHELL).exists()
+}
+
+/// Returns `$PAGER` or, if that is not installed, a pager that is. An empty `$PAGER` selects none, as in psql.
 pub(crate) fn default_pager() -> Option<String> {
-    if std::env::var_os("PAGER").is_some() {
-        return variable("PAGER");
-    }
-    if variable("TERM").is_none_or(|name| name == "dumb") || !Path::new("/bin/sh").exists() {
+    let preferred = variable("PAGER");
+    let is_declined = preferred.is_none()
+        && (std::env::var_os("PAGER").is_some()
+            || variable("TERM").is_none_or(|name| name == "dumb"));
+    if is_declined {
         return None;
     }
-    let search_path = std::env::var_os("PATH")?;
-    KNOWN_PAGERS
+    find_pager(preferred)
+}
+
+/// Returns a pager that is installed, whatever the environment prefers.
+pub(crate) fn installed_pager() -> Option<String> {
+    find_pager(None)
+}
+
+fn find_pager(preferred: Option<String>) -> Option<String> {
+    if !can_start_pager() {
+        return None;
+    }
+    let Some(search_path) = std::env::var_os("PATH") else {
+        return preferred;
+    };
+    choose(preferred, |program| {
+        std::env::split_paths(&search_path).any(|directory| directory.join(program).is_file())
+    })
+}
+
+fn choose(preferred: Option<String>, is_installed: impl Fn(&str) -> bool) -> Option<String> {
+    let may_run = |command: &String| {
+        // Only `sh` can tell which program a command with its syntax runs.
+        let is_plain = command
+            .chars()
+            .all(|letter| letter.is_alphanumeric() || " +-./_".contains(letter));
+        !is_plain || command.split_whitespace().next().is_some_and(&is_installed)
+    };
+    preferred
         .into_iter()
-        .find(|name| {
-            std::env::split_paths(&search_path).any(|directory| directory.join(name).is_file())
-        })
-        .map(str::to_owned)
+        .chain(KNOWN_PAGERS.map(str::to_owned))
+        .find(may_run)
 }
 
 /// The destination of one result. Writing fails with `BrokenPipe` once the user has left the pager.
@@ -80,7 +111,7 @@ impl Pager {
             .stdin(Stdio::piped())
             .spawn()
         else {
-            // A minimal container has no `sh`. The buffered rows are still printed.
+            // The buffered rows are still printed.
             self.buffer.extend(
                 b"The result is incomplete, because the pager cannot be started; use PAGER OFF.\n",
             );
@@ -112,5 +143,29 @@ impl Write for Pager {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_pager_gives_way_to_an_installed_one_or_to_none() {
+        for (preferred, installed, expected) in [
+            (None, "less", Some("less")),
+            (None, "cat", None),
+            (Some("most -s"), "most", Some("most -s")),
+            (Some("less -S"), "more", Some("more")),
+            (Some("less"), "cat", None),
+            (Some("LESS=S less"), "cat", Some("LESS=S less")),
+        ] {
+            let chosen = choose(preferred.map(str::to_owned), |program| program == installed);
+            assert_eq!(
+                chosen.as_deref(),
+                expected,
+                "{preferred:?} with {installed}"
+            );
+        }
     }
 }
