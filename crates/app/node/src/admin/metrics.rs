@@ -70,6 +70,7 @@ impl<W: World> MetricsReader<W> {
         let tables = context.loss_store.affected_tables(&metadata);
         samples.put(&catalogue::TABLES_WITH_LOSSES, &[], tables as f64);
         self.read_cluster(samples);
+        self.read_links(samples);
         self.read_keyspaces(samples);
         self.read_backups(samples);
         for source in &self.sources {
@@ -103,6 +104,19 @@ impl<W: World> MetricsReader<W> {
             context.clock.unix_millis().saturating_sub(oldest)
         });
         samples.put(&catalogue::HINTS_OLDEST, &[], oldest as f64 / 1e3);
+    }
+
+    fn read_links(&self, samples: &mut Samples) {
+        let context = &self.context;
+        let metadata = context.current_metadata();
+        for peer in metadata.present_nodes() {
+            if let Some(link) = context.prober.link(peer.host_id, context.now())
+                && let Some(address) = context.cluster.address_of(peer.host_id)
+            {
+                let secs = link.p50_micros as f64 / 1e6;
+                samples.put(&catalogue::PEER_ROUND_TRIP, &[&address.to_string()], secs);
+            }
+        }
     }
 
     fn read_backups(&self, samples: &mut Samples) {

@@ -159,6 +159,7 @@ catalogue! {
         REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "Sampled latency of reads and writes in this node's storage engine.";
         LOG_SYNC_DURATION: Histogram "quorate_log_sync_duration_seconds" [] "Time taken to sync the commit log to disk.";
         PEER_DURATION: Histogram "quorate_peer_duration_seconds" ["datacenter"] "Sampled latency of reads sent to other replicas.";
+        PEER_ROUND_TRIP: Gauge "quorate_peer_round_trip_seconds" ["peer"] "Median round trip of recent probes to a peer.";
         TRANSACTION_LOCKS: Gauge "quorate_transaction_locks" [] "Partitions that transactions have locked on this replica.";
         TRANSACTION_LOCK_AGE: Gauge "quorate_transaction_lock_oldest_seconds" [] "Age of this replica's oldest transaction lock, or 0.";
         TRANSACTION_RETRIES: Counter "quorate_transaction_retries_total" [] "Internal retries of the transactions that this node coordinated.";
