@@ -20,7 +20,7 @@ use crate::membership::metadata_log::MetadataService;
 use crate::services::backup::BackupService;
 use crate::services::reports::blocking::BlockingQueue;
 use crate::services::reports::keys::hide_keys;
-use crate::services::reports::stored::load as load_history;
+use crate::services::reports::stored::HistoryFiles;
 use crate::services::reports::{LocalReporter, ProcessSource};
 use crate::statements::system_tables::SystemTables;
 use cache::ReportCache;
@@ -76,7 +76,7 @@ impl<W: World> ReportService<W> {
     pub fn start_sampling(self: &Arc<Self>, process: Arc<dyn ProcessSource>) {
         self.reporter.set_process(process);
         self.record_start();
-        load_history(&self.reporter);
+        HistoryFiles(self.reporter.clone()).load();
         let jobs = self.context.jobs();
         jobs.spawn("report samples", self, Self::sample_rounds);
         jobs.spawn("member watch", self, Self::watch_rounds);

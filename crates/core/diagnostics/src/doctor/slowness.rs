@@ -82,9 +82,9 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         latency(dominant.mean_micros()),
         100.0 * total.micros as f64 / all_micros as f64
     );
-    let cause = request_cause(report, &dominant)
+    let cause = request_cause(&dominant, report)
         .or_else(|| reported_node(&dominant, findings))
-        .or_else(|| resource_cause(report, &dominant))
+        .or_else(|| resource_cause(&dominant, report))
         .unwrap_or_else(|| remaining_cause(&dominant));
     let reported = findings.0.iter_mut().find(|finding| {
         finding.subject == cause.subject && cause.checks.contains(&finding.check.as_str())
@@ -160,7 +160,7 @@ impl Dominant<'_> {
 }
 
 /// Returns a cause that lies in the requests themselves: their locks, their service level, or the rows that they read.
-fn request_cause(report: &Report, dominant: &Dominant<'_>) -> Option<Cause> {
+fn request_cause(dominant: &Dominant<'_>, report: &Report) -> Option<Cause> {
     let sum = dominant.largest;
     if sum.step == SERVICE_LEVEL_QUEUE {
         let text = format!(
@@ -193,10 +193,10 @@ fn request_cause(report: &Report, dominant: &Dominant<'_>) -> Option<Cause> {
         }
         return Some(cause);
     }
-    scan_cause(report, dominant)
+    scan_cause(dominant, report)
 }
 
-fn scan_cause(report: &Report, dominant: &Dominant<'_>) -> Option<Cause> {
+fn scan_cause(dominant: &Dominant<'_>, report: &Report) -> Option<Cause> {
     // Requests that wait behind a scan can have more time in all than the scan itself.
     let scanned = |sum: &SlowStep| (sum.rows_scanned + sum.tombstones) / sum.requests.max(1);
     let scan = report
@@ -268,7 +268,7 @@ fn reported_node(dominant: &Dominant<'_>, findings: &Findings) -> Option<Cause> 
 }
 
 /// Returns a resource that is short on the node that the requests waited for or, without such a node, on any.
-fn resource_cause(report: &Report, dominant: &Dominant<'_>) -> Option<Cause> {
+fn resource_cause(dominant: &Dominant<'_>, report: &Report) -> Option<Cause> {
     measured(report)
         .filter(|(node, _)| dominant.node.is_none_or(|address| address == node.address))
         .find_map(|(node, stats)| shortage(node, stats, dominant))

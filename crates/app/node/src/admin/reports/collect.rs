@@ -20,7 +20,7 @@ pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The level of the first build that has events, locks, the history of tables, and copies of its peers' history.
 const NEW_SECTIONS: Level = Level(5);
 /// The level of the first build that has errors, slow steps, contention, links, and a week of history.
-const WEEK_SECTIONS: Level = Level(6);
+const CAUSE_SECTIONS: Level = Level(6);
 /// The longest window of earlier builds. They would answer a longer one on another time axis.
 const DAY_SECS: u32 = 86_400;
 
@@ -81,7 +81,7 @@ impl<W: World> ReportService<W> {
 
     /// Returns whether a node's build keeps time series for the window of a query.
     pub(super) fn has_window(&self, host: HostId, query: &ReportQuery) -> bool {
-        query.window_secs <= DAY_SECS || self.has_level(host, WEEK_SECTIONS)
+        query.window_secs <= DAY_SECS || self.has_level(host, CAUSE_SECTIONS)
     }
 
     fn has_level(&self, host: HostId, level: Level) -> bool {
@@ -120,11 +120,11 @@ impl<W: World> ReportService<W> {
             Some(Section::StatementHistory) => {
                 (hosts, outdated) = hosts
                     .into_iter()
-                    .partition(|host| self.has_level(*host, WEEK_SECTIONS));
+                    .partition(|host| self.has_level(*host, CAUSE_SECTIONS));
             }
             // `doctor` reads these, and would take a missing node for a fault.
             Some(Section::Errors | Section::SlowSteps | Section::Contention | Section::Links) => {
-                hosts.retain(|host| self.has_level(*host, WEEK_SECTIONS));
+                hosts.retain(|host| self.has_level(*host, CAUSE_SECTIONS));
             }
             // A feed can exist only when no node runs a release that lacks this section.
             Some(Section::Feeds) if self.context.peek().feeds.by_table.is_empty() => hosts.clear(),

@@ -2,8 +2,7 @@
 
 use super::ReportService;
 use crate::World;
-use crate::services::reports::LocalReporter;
-use crate::services::reports::stored::{EncodedFile, encode_all, encode_recent};
+use crate::services::reports::stored::{EncodedFile, HistoryFiles};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,23 +18,23 @@ impl<W: World> ReportService<W> {
             if round.is_multiple_of(INTERVALS_PER_FULL_WRITE) {
                 self.write_whole_history().await;
             } else {
-                self.write_history(encode_recent).await;
+                self.write_history(HistoryFiles::encode_recent).await;
             }
         }
     }
 
     pub(super) async fn write_whole_history(&self) {
-        self.write_history(encode_all).await;
+        self.write_history(HistoryFiles::encode_all).await;
     }
 
-    async fn write_history(&self, encode: fn(&LocalReporter<W>) -> Vec<EncodedFile>) {
+    async fn write_history(&self, encode: fn(&HistoryFiles<W>) -> Vec<EncodedFile>) {
         // The last free space is for the metadata and for compactions.
         if self.context.health.is_full(self.context.me()) {
             return;
         }
-        let reporter = self.reporter.clone();
+        let history = HistoryFiles(self.reporter.clone());
         // The panic hook has logged a failure.
-        let Ok(files) = self.table_queue.run(move || encode(&reporter)).await else {
+        let Ok(files) = self.table_queue.run(move || encode(&history)).await else {
             return;
         };
         for (name, json) in files {
