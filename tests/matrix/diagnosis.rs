@@ -1,14 +1,16 @@
 //! Rule 5: under each condition, `doctor` names that condition, and otherwise reports nothing.
 //!
 //! A cell makes one attempt, which is no sustained trouble. Each condition therefore gets a cluster of its own, on
-//! which a client writes until the findings are the expected ones. Those follow from the topology and from the errors
-//! that the client receives.
+//! which a client writes until the findings are the expected ones. It repeats its writes and reads an unusual row if
+//! the condition has either. The findings follow from the topology and from the errors that the client receives.
 
-use crate::condition::{Condition, Plan};
+use crate::condition::{Condition, Data, Plan};
 use crate::conditions::nodes::ONE_DOWN;
 use crate::queries::execute;
+use crate::shape::SHARED;
 use crate::site::{KEYSPACE, Site};
 use crate::topology::Topology;
+use crate::watch;
 use anyhow::{Context, ensure};
 use futures_util::future::join_all;
 use quorate_diagnostics::Report;
@@ -16,18 +18,21 @@ use quorate_diagnostics::doctor::Finding;
 use quorate_tests::proto::{self, Consistency};
 use quorate_tests::{until, with_owned_cluster};
 use std::cell::Cell;
+use std::fmt::Write;
 use std::time::Duration;
 
 /// Long enough for the findings that the set-up may have caused to expire.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_mins(3);
 /// The number of successful writes after which a cluster without findings counts as busy.
 const BUSY_WRITES: usize = 500;
+/// The fewest concurrent writes. They are small, even if the condition has cells take turns.
+const CONCURRENCY_MIN: usize = 16;
 
 /// A finding that must exist.
 #[derive(Debug)]
 enum Expected {
     /// One of these checks has the node as its subject.
-    Outage(&'static [&'static str], String),
+    OfNode(&'static [&'static str], String),
     /// A finding mentions the text.
     Mention(String),
 }
@@ -35,7 +40,7 @@ enum Expected {
 impl Expected {
     fn is_met_by(&self, finding: &Finding) -> bool {
         match self {
-            Self::Outage(checks, node) => {
+            Self::OfNode(checks, node) => {
                 checks.contains(&finding.check.as_str()) && finding.subject == *node
             }
             Self::Mention(text) => finding.subject == *text || finding.message.contains(text),
@@ -61,9 +66,8 @@ async fn diagnose(site: &Site, condition: Condition) -> anyhow::Result<()> {
     let keyspace =
         format!("CREATE KEYSPACE IF NOT EXISTS {KEYSPACE} WITH replication = {replication}");
     execute(site, &keyspace).await?;
-    let table = format!("CREATE TABLE IF NOT EXISTS {KEYSPACE}.probe (k int PRIMARY KEY)");
-    execute(site, &table).await?;
-    site.wait_until_quiet().await?;
+    let table = format!("{KEYSPACE}.probe");
+    Box::pin(create_probe(site, &table)).await?;
     (condition.begin)(site).await?;
     // This step revokes the permissions, but in other conditions it ends the fault.
     if site.plan.role.is_some() {
@@ -78,15 +82,60 @@ async fn diagnose(site: &Site, condition: Condition) -> anyhow::Result<()> {
             let (attempts, failures) = write_round(site, &topology, successes.get()).await?;
             successes.set(successes.get() + attempts - failures);
             let mut expected = expected_findings(site, condition, &topology).await?;
-            if 2 * failures >= attempts {
-                expected.push(Expected::Mention(format!("{KEYSPACE}.probe")));
+            let is_unusual = has_unusual_row(&site.plan.data);
+            if 2 * failures >= attempts || (is_unusual && !can_read_row(site, &table).await?) {
+                expected.push(Expected::Mention(table.clone()));
                 expected.extend(site.plan.role.map(|role| Expected::Mention(role.into())));
             }
             ensure!(!expected.is_empty() || successes.get() >= BUSY_WRITES);
-            compare(&expected, &findings(site).await?)
+            let mut findings = findings(site).await?;
+            if is_unusual && expected.is_empty() {
+                // A row that is large, or slow to read, may be reported before it makes a request fail.
+                let of_row = Expected::Mention(table.clone());
+                findings.retain(|finding| !of_row.is_met_by(finding));
+            }
+            compare(&expected, &findings)
         },
     )
     .await
+}
+
+/// Creates the client's table, with a row of the condition's shape.
+async fn create_probe(site: &Site, table: &str) -> anyhow::Result<()> {
+    let data = &site.plan.data;
+    let mut columns = "k text, c int, w int, b text, s set<int>".to_owned();
+    for number in 0..data.extra_columns {
+        write!(columns, ", x{number} int")?;
+    }
+    let create = format!("CREATE TABLE IF NOT EXISTS {table} ({columns}, PRIMARY KEY (k, c))");
+    execute(site, &create).await?;
+    site.wait_until_quiet().await?;
+    let key = data.key(SHARED);
+    if let Some(ballast) = data.ballast {
+        for write in ballast(table, &key) {
+            execute(site, &write).await?;
+        }
+    }
+    if let Some(shape) = data.shape {
+        // The shape of expired cells waits on the bystander's table.
+        watch::prepare(site).await?;
+        shape.store(site, Consistency::All, table, &key).await?;
+    }
+    Ok(())
+}
+
+const fn has_unusual_row(data: &Data) -> bool {
+    data.ballast.is_some() || data.shape.is_some() || data.extra_columns > 0 || data.key_bytes > 0
+}
+
+async fn can_read_row(site: &Site, table: &str) -> anyhow::Result<bool> {
+    let key = site.plan.data.key(SHARED);
+    let select = format!("SELECT * FROM {table} WHERE k = '{key}'");
+    let client = site.client(site.plan.coordinator, site.plan.role)?;
+    let result = client
+        .execute(&select, Vec::new(), Consistency::Quorum)
+        .await;
+    Ok(result.is_ok())
 }
 
 /// Returns the findings that the condition must cause, whatever happens to the client's writes.
@@ -99,18 +148,21 @@ async fn expected_findings(
     let mut expected = Vec::new();
     for node in topology.down.keys() {
         let address = cluster.internode_address(*node)?;
-        expected.push(Expected::Outage(&["node_down"], address));
+        expected.push(Expected::OfNode(&["node_down"], address));
     }
     for node in &topology.hung {
         let address = cluster.internode_address(*node)?;
-        expected.push(Expected::Outage(&["node_silent", "node_down"], address));
+        expected.push(Expected::OfNode(&["node_silent", "node_down"], address));
     }
     // The client writes across the first cut.
     if let Some((_, callee)) = topology.cuts.first() {
         expected.push(Expected::Mention(cluster.internode_address(*callee)?));
     }
     match condition.name {
-        "slow_link" => expected.push(Expected::Mention(cluster.internode_address(3)?)),
+        "slow_link" => {
+            let address = cluster.internode_address(3)?;
+            expected.push(Expected::OfNode(&["slow_link"], address));
+        }
         "overload" | "three_times_capacity" => {
             expected.push(Expected::Mention("Overloaded".to_owned()));
         }
@@ -130,14 +182,34 @@ async fn write_round(
         None => (site.plan.coordinator, Consistency::Quorum),
     };
     let client = site.client(node, site.plan.role)?;
-    let writes = (first_key..first_key + site.plan.concurrency).map(async |key| {
-        let insert = format!("INSERT INTO {KEYSPACE}.probe (k) VALUES ({key})");
-        let options = proto::Options {
+    let live_nodes = site.live_nodes();
+    let retry = match site.plan.retry {
+        Some(retry) if live_nodes.contains(&retry.coordinator) => {
+            Some((retry, site.client(retry.coordinator, site.plan.role)?))
+        }
+        _ => None,
+    };
+    let count = site.plan.concurrency.max(CONCURRENCY_MIN);
+    let writes = (first_key..first_key + count).map(async |number| {
+        let key = site.plan.data.key(&number.to_string());
+        let insert = format!("INSERT INTO {KEYSPACE}.probe (k, c) VALUES ('{key}', 1)");
+        let mut options = proto::Options {
             consistency: level.into(),
             timestamp: Some(site.timestamp()),
             ..proto::Options::default()
         };
-        client.execute_with(&insert, Vec::new(), options).await
+        let Some((retry, other)) = &retry else {
+            return client.execute_with(&insert, Vec::new(), options).await;
+        };
+        if retry.has_key {
+            options.operation = site.idempotency_key().to_vec().into();
+            options.operation_first = retry.is_marked;
+        }
+        client
+            .execute_with(&insert, Vec::new(), options.clone())
+            .await?;
+        options.operation_repeated = std::mem::take(&mut options.operation_first);
+        other.execute_with(&insert, Vec::new(), options).await
     });
     let results = join_all(writes).await;
     let failures = results.iter().filter(|result| result.is_err()).count();
@@ -190,7 +262,7 @@ fn missing_misdirected_and_false_findings_are_caught() {
         subject: node.to_owned(),
         ..Finding::default()
     };
-    let expected = [Expected::Outage(&["node_down"], "c".to_owned())];
+    let expected = [Expected::OfNode(&["node_down"], "c".to_owned())];
     compare(&expected, &[down("c")]).unwrap();
     for (expected, findings, error) in [
         (&expected[..], vec![], "is not among"),

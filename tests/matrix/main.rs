@@ -88,7 +88,7 @@ mod all_cells {
     );
 }
 
-/// Rule 5. The groups that only change the cells' rows or repeat their requests are omitted.
+/// Rule 5. The extreme shapes are in `real_time`.
 mod findings {
     /// Declares a test for each group of conditions.
     macro_rules! groups {
@@ -107,6 +107,8 @@ mod findings {
         partitions,
         minorities,
         datacenters,
+        retries,
+        data,
         time,
         roles,
         resources
@@ -134,6 +136,12 @@ mod real_time {
         extreme_key: KEY,
         extreme_tables: TABLES
     );
+
+    #[test]
+    #[ignore = "release tier: shapes"]
+    fn findings_under_extreme_shapes() -> anyhow::Result<()> {
+        crate::diagnosis::run(crate::conditions::shapes::CONDITIONS)
+    }
 }
 
 /// The cells that have a cluster to themselves. They mostly wait, so two tests share them.

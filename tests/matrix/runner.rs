@@ -31,8 +31,6 @@ const STALL: Duration = Duration::from_millis(250);
 const MOVEMENT_WAIT: Duration = Duration::from_secs(2);
 /// The time after which a user interrupts a program that may wait for the end of the condition.
 const SHORT_PATIENCE: Duration = Duration::from_secs(6);
-/// The 100-nanosecond intervals between the epochs of time UUIDs and of Unix.
-const UUID_EPOCH_TICKS: u64 = 0x01b2_1dd2_1381_4000;
 
 struct Run<'a> {
     site: &'a Site,
@@ -419,11 +417,9 @@ impl<'a> Run<'a> {
 
     fn new_attempt(&self) -> Attempt {
         let has_key = self.site.plan.retry.is_some_and(|retry| retry.has_key);
-        let ticks = self.site.now_micros() as u64 * 10 + UUID_EPOCH_TICKS;
-        let key = uuid::Builder::from_gregorian_timestamp(ticks, 0, &[1; 6]).into_uuid();
         Attempt {
             timestamp: self.site.timestamp(),
-            key: has_key.then_some(key.into_bytes()),
+            key: has_key.then(|| self.site.idempotency_key()),
             ..Attempt::default()
         }
     }

@@ -122,6 +122,16 @@ impl Site {
         Ok(client)
     }
 
+    /// Returns a new idempotency key.
+    pub(crate) fn idempotency_key(&self) -> [u8; 16] {
+        /// The 100-nanosecond intervals between the epochs of time UUIDs and of Unix.
+        const UUID_EPOCH_TICKS: u64 = 0x01b2_1dd2_1381_4000;
+        let ticks = self.now_micros() as u64 * 10 + UUID_EPOCH_TICKS;
+        uuid::Builder::from_gregorian_timestamp(ticks, 0, &[1; 6])
+            .into_uuid()
+            .into_bytes()
+    }
+
     /// Returns the time in microseconds, which is higher with each call.
     pub(crate) fn now_micros(&self) -> i64 {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as i64;
