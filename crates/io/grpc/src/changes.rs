@@ -7,7 +7,7 @@ use crate::admission::{Caller, Outgoing, Unsent};
 use crate::framing::Chunk;
 use crate::proto::changes_request::Start as ProtoStart;
 use crate::values::ValueFormat;
-use crate::{convert, errors, login, proto};
+use crate::{convert, errors, login, proto, refusals};
 use encoder::PageEncoder;
 use quorate_cluster::{Column, Metadata, TableSchema};
 use quorate_feed::{FeedError, Start};
@@ -44,7 +44,11 @@ pub(crate) async fn serve<F: Frontend>(
         Ok(()) => return,
         // A page may be refused just before the timer fires, with an error after which a consumer would give up.
         Err(_) if time_left().is_some_and(|left| left.is_zero()) => login::expired(),
-        Err(error) => errors::feed_status(&error),
+        Err(error) => {
+            let client = Some(caller.connection.address);
+            refusals::count_consumer(&frontend, &error, caller.login.as_ref(), client);
+            errors::feed_status(&error)
+        }
     };
     // The client may have disconnected.
     let _ = pages.send((Err(status), Unsent::default())).await;

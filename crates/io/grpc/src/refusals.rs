@@ -1,6 +1,7 @@
 //! Passes the errors that the executor never sees to the node's error counts.
 
 use http::HeaderMap;
+use quorate_feed::FeedError;
 use quorate_net::HandshakeError;
 use quorate_request::{Frontend, Login, Refusal};
 use quorate_types::RequestError;
@@ -34,6 +35,26 @@ pub(crate) fn count_unread(frontend: &impl Frontend, status: &Status, client: Op
         _ => return,
     };
     count(frontend, &error, None, client);
+}
+
+/// Counts the error that ends the stream of a feed's consumer.
+pub(crate) fn count_consumer(
+    frontend: &impl Frontend,
+    error: &FeedError,
+    login: Option<&Login>,
+    client: Option<SocketAddr>,
+) {
+    match error {
+        FeedError::Request(error) if error.blames_request() => {
+            count(frontend, error, login, client)
+        }
+        // The consumer resumes by itself, and a feed that stays unreadable has a finding of its own.
+        FeedError::Request(_) => {}
+        other => {
+            let error = RequestError::Invalid(format!("The consumer cannot start: {other}"));
+            count(frontend, &error, login, client);
+        }
+    }
 }
 
 /// Counts a client that has failed to set up TLS.

@@ -39,7 +39,7 @@ const MESSAGES_OF_NAMES: [(&str, &str); 5] = [
     ("No keyspace has been specified", ""),
 ];
 /// Parts of messages that may also contain values, each with the cause that is shown instead.
-const CAUSES: [(&str, &str); 10] = [
+const CAUSES: [(&str, &str); 11] = [
     ("value constraint", "A value violates a constraint"),
     ("Guardrail ", "The request violates a guardrail"),
     ("ALLOW FILTERING", "The query needs ALLOW FILTERING"),
@@ -48,6 +48,10 @@ const CAUSES: [(&str, &str); 10] = [
     ("Request is too big", "The request is too large"),
     ("bind variables", "The values do not match the markers"),
     ("in the future", "A timestamp is too far in the future"),
+    (
+        "The consumer cannot start",
+        "A change feed is disabled, or a cursor has expired or is invalid",
+    ),
     ("decode Protobuf", "The message is not valid protobuf"),
     ("TLS", "The client failed to set up TLS"),
 ];
