@@ -4,7 +4,9 @@ use super::LocalReporter;
 use super::activity::CounterSnapshot;
 use crate::World;
 use quorate_cluster::{Level, Metadata};
-use quorate_diagnostics::{ConnectionError, HintBacklog, NodeReport, NodeStats, SILENT, StorageStats};
+use quorate_diagnostics::{
+    ConnectionError, HintBacklog, NodeReport, NodeStats, SILENT, StorageStats,
+};
 use quorate_engine::HintSummary;
 use quorate_engine::prelude::*;
 use quorate_gossip::ApplicationState;

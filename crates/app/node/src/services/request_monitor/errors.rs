@@ -50,7 +50,7 @@ const CAUSES: [(&str, &str); 11] = [
     ("in the future", "A timestamp is too far in the future"),
     (
         "The consumer cannot start",
-        "A change feed is disabled, or a cursor has expired or is invalid",
+        "A consumer's cursor is invalid or has expired, or its table has no CDC",
     ),
     ("decode Protobuf", "The message is not valid protobuf"),
     ("TLS", "The client failed to set up TLS"),
