@@ -2,13 +2,13 @@
 
 use super::{encoded_response, golden_body, golden_response, hex, to_hex};
 use crate::{
-    Acks, ColumnRef, ColumnSpec, Columns, ErrorBody, ErrorDetail, Event, Prepared, Response,
-    ResponseFrame, Rows, RowsMetadata, RowsRef, SchemaChange, SchemaChangeKind as Kind,
+    Acks, ColumnRef, ColumnSpec, Columns, ErrorBody, ErrorDetail, Event, Failures, Prepared,
+    Response, ResponseFrame, Rows, RowsMetadata, RowsRef, SchemaChange, SchemaChangeKind as Kind,
     SchemaTarget as Target, StatusChange, TopologyChange, Version, encode_rows,
     encode_unsupported_version,
 };
 use bytes::{Bytes, BytesMut};
-use quorate_types::{ConsistencyLevel, FailureReason, RequestError, WriteType};
+use quorate_types::{ConsistencyLevel, FailureCause, FailureReason, RequestError, WriteType};
 use quorate_value::{CqlType, Scalar, UserType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -125,10 +125,10 @@ fn write_failure() -> RequestError {
 
 #[test]
 fn cause_replaces_only_an_unknown_reason() {
-    let overloaded = |_: &str| quorate_types::FailureCause::Overloaded;
-    let body = crate::ErrorBody::with_causes(&read_failure(), overloaded);
-    let crate::ErrorDetail::ReadFailure {
-        failures: crate::Failures::Reasons(reasons),
+    let overloaded = |_: &str| FailureCause::Overloaded;
+    let body = ErrorBody::with_causes(&read_failure(), overloaded);
+    let ErrorDetail::ReadFailure {
+        failures: Failures::Reasons(reasons),
         ..
     } = body.detail
     else {
