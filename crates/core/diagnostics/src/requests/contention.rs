@@ -1,7 +1,7 @@
 //! Adds up, by partition, the time for which requests waited for a transaction's lock or in the queue of LWTs.
 
 use super::windows::Windows;
-use crate::{Partition, ratio};
+use crate::Partition;
 use quorate_types::Monotonic;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -57,7 +57,7 @@ impl ContendedPartition {
 
     /// Returns the mean number of requests that were waiting at once.
     pub fn mean_waiting(&self) -> f64 {
-        ratio(self.wait_micros() as f64 / 1e6, self.window_secs as f64)
+        self.wait_micros() as f64 / 1e6 / self.window_secs.max(1) as f64
     }
 }
 
