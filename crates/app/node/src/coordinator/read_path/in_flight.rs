@@ -357,7 +357,7 @@ impl<W: World> InFlightRead<W> {
             let world = &running.reader.context.world;
             let input = match digest_long(world, running.origin, reply, now).await {
                 Ok(both) => Input::DigestedData(host, both),
-                Err(error) => failed(host, &error.into()),
+                Err(error) => running.failed(host, &error.into()),
             };
             running.on_reply(input, lag);
         });
