@@ -253,13 +253,13 @@ impl Metrics {
         });
     }
 
-    /// Counts a request that a protocol server has refused, so that its kind and its duration are unknown.
-    pub(crate) fn refused(&self, level: ConsistencyLevel, error: &RequestError) {
+    /// Counts requests that a protocol server has refused, so that their kinds and durations are unknown.
+    pub(crate) fn refused(&self, level: ConsistencyLevel, error: &RequestError, requests: u64) {
         let outcome = Outcome::of(error) as usize;
         self.count(|tally| {
             let mut keyed = tally.keyed();
             if let Some(count) = keyed.requests(Operation::Unplanned as usize, level, outcome) {
-                *count += 1;
+                *count += requests;
             }
         });
     }

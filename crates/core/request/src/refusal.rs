@@ -16,4 +16,6 @@ pub struct Refusal<'a> {
     pub client: Option<IpAddr>,
     /// The prepared statement, if the server has read its id.
     pub prepared: Option<&'a StatementId>,
+    /// The number of requests that were refused in this way.
+    pub count: u64,
 }

@@ -21,6 +21,7 @@ pub(crate) fn count(
         login,
         client: client.as_ref().map(SocketAddr::ip),
         prepared: None,
+        count: 1,
     });
 }
 
@@ -46,7 +47,7 @@ pub(crate) fn count_consumer(
 ) {
     match error {
         FeedError::Request(error) if error.blames_request() => {
-            count(frontend, error, login, client)
+            count(frontend, error, login, client);
         }
         // The consumer resumes by itself, and a feed that stays unreadable has a finding of its own.
         FeedError::Request(_) => {}

@@ -25,6 +25,7 @@ use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
 use crate::outcome::ErrorForm;
 use crate::outgoing::Outgoing;
+use crate::refusal_tally::RefusalTally;
 use crate::requests::{Answer, Arrival, Caller, Completed};
 use crate::session::Session;
 use crate::shared::Shared;
@@ -41,8 +42,8 @@ use quorate_net::{
     when_woken,
 };
 use quorate_request::{
-    Backlogged, Frontend, IN_FLIGHT_MAX, LoadShedder, Reservation, ResponseThrottle, SLOW_AFTER,
-    SLOW_BYTES,
+    Frontend, IN_FLIGHT_MAX, LoadShedder, Reservation, ResponseThrottle, SLOW_AFTER, SLOW_BYTES,
+    StatementId,
 };
 use quorate_types::RequestError;
 use std::collections::{BTreeMap, VecDeque};
@@ -129,6 +130,7 @@ pub(crate) async fn run<F: Frontend>(
                     connection.finish(done?, &mut deadline);
                 }
             }
+            connection.refusals.flush(&connection.caller);
             let in_flight = executor.len() + arrived.len();
             if !was_ready {
                 // If STARTUP has completed the handshake, the idle timeout replaces its deadline.
@@ -196,6 +198,7 @@ pub(crate) async fn run<F: Frontend>(
         ended.unwrap_or(Ok(()))
     }
     .await;
+    connection.refusals.flush(&connection.caller);
     // Finish the requests even if the client has disconnected, so that hints are stored for slow
     // replicas.
     while !arrived.is_empty() && executor.begin(&mut arrived, std::iter::empty, drop).is_ok() {
@@ -259,6 +262,7 @@ struct Connection<F> {
     throws_on_overload: bool,
     shedder: LoadShedder,
     last_refusal: LastRefusal,
+    refusals: RefusalTally,
     caller: Arc<Caller<F>>,
     opened_at: Instant,
     registered: Vec<EventKind>,
@@ -294,6 +298,7 @@ impl<F: Frontend> Connection<F> {
             throws_on_overload: false,
             shedder: LoadShedder::default(),
             last_refusal: LastRefusal::default(),
+            refusals: RefusalTally::default(),
             opened_at: Instant::now(),
             registered: Vec::new(),
             incoming: Incoming::new(share.clone()),
@@ -494,11 +499,16 @@ impl<F: Frontend> Connection<F> {
             match next {
                 // A `THROW_ON_OVERLOAD` client gets its error at once, before the request is
                 // decoded.
-                Ok(Some(Received::Frame(header, ..)))
+                Ok(Some(Received::Frame(header, body, _)))
                     if self.shedder.rejects(in_flight, || self.opened_at.elapsed())
                         && is_statement(&header) =>
                 {
-                    self.refuse_undecoded(header.stream, Refusal::TooMany);
+                    let prepared = if header.is_compressed() {
+                        None
+                    } else {
+                        prepared_id(&header, &body)
+                    };
+                    self.refuse_undecoded(header.stream, Refusal::TooMany, prepared);
                 }
                 Ok(Some(Received::Frame(header, body, held))) => {
                     let bytes_max = self.incoming.body_bytes_max() as usize;
@@ -546,8 +556,7 @@ impl<F: Frontend> Connection<F> {
             && is_backlogged(self.pace.share().backlog(), &header, body)
         {
             let prepared = prepared_id(&header, body);
-            self.caller.count_refusal(&Backlogged.into(), prepared);
-            self.refuse_undecoded(header.stream, Refusal::Backlogged);
+            self.refuse_undecoded(header.stream, Refusal::Backlogged, prepared);
             return None;
         }
         match body {
@@ -652,12 +661,13 @@ impl<F: Frontend> Connection<F> {
     #[cold]
     fn refuse_for_memory(&mut self, version: Version, (header, body): (Header, Bytes)) {
         if !header.has_custom_payload() && header.opcode == Opcode::Batch as u8 {
-            return self.refuse_undecoded(header.stream, Refusal::Memory);
+            return self.refuse_undecoded(header.stream, Refusal::Memory, None);
         }
+        let prepared = prepared_id(&header, &body).copied();
         let failure = memory_error().into();
         match decode_request(version, &header, body) {
             Ok(frame) => {
-                self.caller.count_refusal(&memory_error(), None);
+                self.refusals.add(Refusal::Memory, prepared.as_ref());
                 self.answer(header.stream, ErrorForm::of(&frame).response(&failure));
             }
             Err(violation) => self.refuse(header.stream, &violation.into()),
@@ -777,11 +787,12 @@ impl<F: Frontend> Connection<F> {
     }
 
     fn refuse(&mut self, stream: i16, error: &RequestError) {
-        self.caller.count_refusal(error, None);
+        self.caller.count_refusal(error);
         self.answer(stream, convert::error(error));
     }
 
-    fn refuse_undecoded(&mut self, stream: i16, refusal: Refusal) {
+    fn refuse_undecoded(&mut self, stream: i16, refusal: Refusal, prepared: Option<&StatementId>) {
+        self.refusals.add(refusal, prepared);
         let answer = self.last_refusal.answer(refusal, stream);
         self.outgoing.push(answer, Reservation::default());
     }

@@ -25,14 +25,21 @@ pub(crate) fn memory_error() -> RequestError {
 }
 
 impl Refusal {
-    fn response(self) -> Response {
+    pub(crate) fn error(self) -> RequestError {
         match self {
             Self::TooMany => {
                 let message = "Too many requests are in progress on this connection".to_owned();
-                convert::error(&RequestError::Overloaded(message))
+                RequestError::Overloaded(message)
             }
-            Self::Backlogged => ErrorForm::PLAIN.response(&RequestError::from(Backlogged).into()),
-            Self::Memory => ErrorForm::PLAIN.response(&memory_error().into()),
+            Self::Backlogged => Backlogged.into(),
+            Self::Memory => memory_error(),
+        }
+    }
+
+    fn response(self) -> Response {
+        match self {
+            Self::TooMany => convert::error(&self.error()),
+            Self::Backlogged | Self::Memory => ErrorForm::PLAIN.response(&self.error().into()),
         }
     }
 }

@@ -18,6 +18,7 @@ mod outcome;
 mod outgoing;
 mod payload;
 mod receipt;
+mod refusal_tally;
 mod requests;
 mod send_queue;
 mod server;

@@ -82,13 +82,24 @@ pub(crate) struct Caller<F> {
 
 impl<F: Frontend> Caller<F> {
     /// Counts an error that the executor has not seen.
+    pub(crate) fn count_refusal(&self, error: &RequestError) {
+        self.count_refusals(error, None, 1);
+    }
+
+    /// Counts the same error for several requests.
     #[cold]
-    pub(crate) fn count_refusal(&self, error: &RequestError, prepared: Option<&StatementId>) {
+    pub(crate) fn count_refusals(
+        &self,
+        error: &RequestError,
+        prepared: Option<&StatementId>,
+        count: u64,
+    ) {
         self.frontend.count_refusal(Refusal {
             error,
             login: self.session.login().as_ref(),
             client: Some(self.session.address.ip()),
             prepared,
+            count,
         });
     }
 }
@@ -151,7 +162,7 @@ impl<F: Frontend> Arrival<F> {
             }
             Err(violation) => {
                 let error = RequestError::from(violation.clone());
-                self.caller.count_refusal(&error, None);
+                self.caller.count_refusal(&error);
                 Answer::plain(stream, convert::error(&error))
             }
         };
@@ -223,7 +234,7 @@ impl<F: Frontend> RequestContext<'_, F> {
     #[cold]
     fn failed(&self, stream: i16, form: ErrorForm, failure: &Failure) -> Answer {
         if !failure.is_counted {
-            self.caller.count_refusal(&failure.error, None);
+            self.caller.count_refusal(&failure.error);
         }
         Answer::of_failure(stream, form, failure)
     }

@@ -175,6 +175,7 @@ async fn serve_encrypted<F: Frontend>(
             login: None,
             client: Some(peer.ip()),
             prepared: None,
+            count: 1,
         });
     }
     if let HandshakeError::Plaintext(socket) = error {

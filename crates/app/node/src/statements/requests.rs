@@ -562,7 +562,9 @@ impl<W: World> Executor<W> {
 
     pub(crate) fn count_refusal(&self, refusal: Refusal<'_>) {
         let level = self.context.config.default_consistency;
-        self.context.metrics.refused(level, refusal.error);
+        self.context
+            .metrics
+            .refused(level, refusal.error, refusal.count);
         self.reporter.monitor().record_error(&FailedRequest {
             error: refusal.error,
             explanation: None,
@@ -573,6 +575,7 @@ impl<W: World> Executor<W> {
             keyspace: None,
             login: refusal.login,
             client: refusal.client,
+            count: refusal.count,
         });
     }
 

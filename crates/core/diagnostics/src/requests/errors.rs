@@ -139,15 +139,15 @@ struct Entry {
 }
 
 impl Entry {
-    fn count(&mut self, now: Monotonic) {
+    fn count(&mut self, now: Monotonic, errors: u64) {
         if self.count == 0 || now.since(self.last_at) >= EPISODE_GAP {
             self.episode_start = now;
             self.episode_count = 0;
         }
-        self.count += 1;
-        self.episode_count += 1;
+        self.count += errors;
+        self.episode_count += errors;
         self.last_at = self.last_at.max(now);
-        *self.recent.current(now) += 1;
+        *self.recent.current(now) += errors;
     }
 }
 
@@ -159,11 +159,12 @@ pub struct ErrorCounts {
 }
 
 impl ErrorCounts {
-    /// Counts an error. `describe` is called at most once a second for each entry.
+    /// Counts `errors` of one kind. `describe` is called at most once a second for each entry.
     pub fn record(
         &mut self,
         now: Monotonic,
         key: ErrorKey,
+        errors: u64,
         describe: impl FnOnce() -> ErrorDetails,
     ) {
         let has_place = self.entries.contains_key(&key) || self.make_place(now);
@@ -178,7 +179,7 @@ impl ErrorCounts {
             }
         };
         let entry = self.entries.entry(key).or_default();
-        entry.count(now);
+        entry.count(now, errors);
         if is_due(entry.described_at, now) {
             entry.described_at = Some(now);
             let details = describe();
@@ -264,7 +265,7 @@ mod tests {
             role: Some("app".into()),
             statement: statement.into(),
         };
-        counts.record(at(secs), key, || ErrorDetails {
+        counts.record(at(secs), key, 1, || ErrorDetails {
             table: "orders".to_owned(),
             cause: "é".repeat(1_000),
             ..ErrorDetails::default()

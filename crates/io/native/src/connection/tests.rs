@@ -13,6 +13,8 @@ use quorate_request::{
 };
 use quorate_types::{Epoch, HostId};
 use std::net::IpAddr;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use tokio::io::DuplexStream;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -30,8 +32,10 @@ const SUPPORTED: u8 = 6;
 const EVENT: u8 = 12;
 
 /// A node without authentication whose queries never complete, except `USE` and `SELECT`.
-#[derive(Clone)]
-struct FakeNode;
+#[derive(Clone, Default)]
+struct FakeNode {
+    refusals: Arc<AtomicU64>,
+}
 
 fn unsupported<T: Send>() -> impl Future<Output = Result<T, RequestError>> + Send {
     std::future::ready(Err(RequestError::Server("not supported".to_owned())))
@@ -104,6 +108,10 @@ impl Frontend for FakeNode {
         unsupported().await
     }
 
+    fn count_refusal(&self, refusal: quorate_request::Refusal<'_>) {
+        self.refusals.fetch_add(refusal.count, Relaxed);
+    }
+
     fn track_connection(&self, _: Weak<dyn Connected>) {}
 
     fn metadata(&self) -> Arc<Metadata> {
@@ -140,7 +148,7 @@ impl Server {
         let (stop, stops) = watch::channel(false);
         Self {
             shared: Arc::new(Shared {
-                frontend: FakeNode,
+                frontend: FakeNode::default(),
                 config: NativeConfig {
                     idle_timeout,
                     ..NativeConfig::default()
@@ -297,6 +305,10 @@ async fn throw_on_overload_rejects_requests_only_when_a_burst_has_lasted() {
         tokio::time::advance(Duration::from_millis(100)).await;
     }
     assert_eq!(request(&mut client, &probe).await, ERROR);
+    assert_eq!(response(&mut client).await, SUPPORTED);
+    // The connection has finished the turn of the refusal when it answers a later request.
+    assert_eq!(request(&mut client, OPTIONS).await, SUPPORTED);
+    assert_eq!(server.shared.frontend.refusals.load(Relaxed), 1);
 }
 
 /// **NC3**.

@@ -92,6 +92,8 @@ pub(crate) struct FailedRequest<'a> {
     pub(crate) keyspace: Option<&'a str>,
     pub(crate) login: Option<&'a Login>,
     pub(crate) client: Option<IpAddr>,
+    /// The number of requests that have failed in this way.
+    pub(crate) count: u64,
 }
 
 impl<'a> FailedRequest<'a> {
@@ -109,6 +111,7 @@ impl<'a> FailedRequest<'a> {
             keyspace: options.keyspace.as_deref(),
             login: options.login.as_ref(),
             client: options.client,
+            count: 1,
         }
     }
 }
@@ -184,7 +187,7 @@ impl<W: World> RequestMonitor<W> {
             unplanned,
         };
         if let Some(shard) = self.errors.shards.get(thread_number() % SHARDS) {
-            lock(shard).record(now, key, describe);
+            lock(shard).record(now, key, request.count, describe);
         }
     }
 

@@ -77,9 +77,11 @@ fn requests_that_were_not_parsed_or_decoded_are_counted() {
             login: None,
             client: Some([10, 0, 0, 9].into()),
             prepared: Some(&id),
+            count: 40,
         });
         let stats = entry(cluster, "OverloadedErrorMessage");
         assert_eq!((stats.table.as_str(), stats.unplanned), ("t", false));
+        assert_eq!(stats.count, 40);
         assert_eq!(stats.client.as_deref(), Some("10.0.0.9"));
     });
 }
