@@ -124,6 +124,8 @@ pub struct ReplicaReceipt {
     pub alive: bool,
     /// The replica's response by the time the client was answered; `None` if it was outstanding or not requested.
     pub answer: Option<Answer>,
+    /// The cause of a failure whose reason is unknown. The state machines leave it to their callers.
+    pub cause: Option<FailureCause>,
     /// Whether it was asked.
     pub asked: bool,
     /// The time from the start of the request to this replica's response.
@@ -209,6 +211,7 @@ impl ReplicaReceipt {
             replica: replica.clone(),
             alive,
             answer: None,
+            cause: None,
             asked: false,
             took: Duration::ZERO,
             trailer: ReplyTrailer::NONE,
@@ -224,7 +227,8 @@ impl ReplicaReceipt {
             Some(Answer::Data) => "data".to_owned(),
             Some(Answer::Digest) => "digest".to_owned(),
             Some(Answer::Failed(FailureReason::Unknown)) => {
-                format!("failed: {}", FailureCause::ReplicaError.name())
+                let cause = self.cause.unwrap_or(FailureCause::ReplicaError);
+                format!("failed: {}", cause.name())
             }
             Some(Answer::Failed(reason)) => format!("failed: {}", reason.name()),
             Some(Answer::Hinted) => "hinted".to_owned(),

@@ -527,6 +527,7 @@ impl Write {
                         (contact.hint == HintProgress::Stored).then_some(Answer::Hinted)
                     }
                 },
+                cause: None,
                 took: contact.took,
                 trailer: contact.trailer,
             })

@@ -21,7 +21,7 @@ use quorate_engine::{
 use quorate_internode::{
     Answered, CallError, Destination, MessageHeader, PeerReply, PeerRequest, RequestOwner,
 };
-use quorate_types::{Deadline, Epoch, FailureReason, HostId};
+use quorate_types::{Deadline, Epoch, FailureCause, FailureReason, HostId};
 use std::fmt::Display;
 use std::future::Future;
 use std::sync::{Arc, OnceLock, Weak};
@@ -376,6 +376,18 @@ impl PeerFailure {
             || matches!(self.kind, FailureKind::Busy | FailureKind::Overloaded)
     }
 
+    /// Returns the cause that clients get if the reason is unknown.
+    pub(crate) fn cause(&self) -> FailureCause {
+        if self.is_overload() {
+            FailureCause::Overloaded
+        } else if self.is_corruption() || self.message.to_ascii_lowercase().contains("corrupt") {
+            // An entry that cannot be decoded has no kind of its own.
+            FailureCause::CorruptData
+        } else {
+            FailureCause::ReplicaError
+        }
+    }
+
     /// Returns whether the replica failed on a corrupt file.
     pub(crate) fn is_corruption(&self) -> bool {
         self.kind == FailureKind::CorruptFile
@@ -456,6 +468,15 @@ mod tests {
             assert_eq!(failure.kind, kind, "{failure:?}");
             assert_eq!(FailureKind::of_reply(&failure.message), kind, "{failure:?}");
         }
+    }
+
+    #[test]
+    fn write_beyond_the_share_of_its_service_level_is_an_overload() {
+        let failure = PeerFailure {
+            kind: FailureKind::of_reply(SHARE_EXCEEDED),
+            ..PeerFailure::new(FailureReason::Unknown, SHARE_EXCEEDED)
+        };
+        assert_eq!(failure.cause(), FailureCause::Overloaded);
     }
 
     #[test]

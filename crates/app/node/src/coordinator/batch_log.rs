@@ -24,6 +24,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::{AttemptError, wait_for_writes};
 use crate::context::peer_calls::{FailureKind, PeerFailure};
+use crate::coordinator::replica_faults::ReplicaFaults;
 use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::replica::batch_record::{
@@ -236,6 +237,7 @@ impl<W: World> Writer<W> {
         let (mut stored, mut failed) = (Vec::new(), Vec::new());
         // The logs that know a table of the batch to be transactional.
         let mut refused = Vec::new();
+        let mut faults = ReplicaFaults::default();
         let mut contacted = Vec::new();
         let mut sends = FuturesUnordered::new();
         loop {
@@ -263,6 +265,7 @@ impl<W: World> Writer<W> {
                     if failure.kind == FailureKind::BecameTransactional {
                         refused.push(host);
                     }
+                    faults.note(host, &failure);
                     failed.push(host);
                     "failed to log the batch"
                 } else {
@@ -299,9 +302,11 @@ impl<W: World> Writer<W> {
             let is_untried =
                 |others: &Vec<HostId>| !others.iter().any(|host| failed.contains(host));
             let Some(others) = others.and_then(Result::ok).filter(is_untried) else {
-                request
-                    .recorder
-                    .failed(|| self.batch_log_receipt(request, &stored, &failed));
+                let receipt = self.batch_log_receipt(request, &stored, &failed, &faults);
+                if let Some(explanation) = faults.explain(&timeout, &receipt.replicas) {
+                    request.recorder.explain_with(explanation);
+                }
+                request.recorder.failed(|| receipt);
                 // BL1: the batch may be in a log by now, so it must not be reported as rejected.
                 return Err(timeout);
             };

@@ -17,14 +17,10 @@ const MESSAGE_BYTES_MAX: usize = 160;
 pub(crate) struct ReplicaFaults(Vec<(HostId, PeerFailure)>);
 
 impl ReplicaFaults {
-    /// Keeps the first failure of a replica, unless its code says everything.
+    /// Keeps the first failure of a replica.
     #[cold]
     pub(crate) fn note(&mut self, host: HostId, failure: &PeerFailure) {
-        let needs_words = matches!(
-            failure.reason,
-            FailureReason::Unknown | FailureReason::NodeDown
-        );
-        if needs_words && self.of(host).is_none() {
+        if self.of(host).is_none() {
             self.0.push((host, failure.clone()));
         }
     }
@@ -32,6 +28,20 @@ impl ReplicaFaults {
     fn of(&self, host: HostId) -> Option<&PeerFailure> {
         let (_, failure) = self.0.iter().find(|(other, _)| *other == host)?;
         Some(failure)
+    }
+
+    /// Returns the reason of a replica's failure.
+    pub(crate) fn reason_of(&self, host: HostId) -> FailureReason {
+        self.of(host)
+            .map_or(FailureReason::Unknown, |failure| failure.reason)
+    }
+
+    /// Adds the cause of each replica's failure to its entry in a receipt.
+    pub(crate) fn with_causes(&self, mut replicas: Vec<ReplicaReceipt>) -> Vec<ReplicaReceipt> {
+        for receipt in &mut replicas {
+            receipt.cause = self.of(receipt.replica.host_id).map(PeerFailure::cause);
+        }
+        replicas
     }
 
     /// Returns the explanation of a timeout or failure, or `None` if there is nothing to add.
@@ -54,7 +64,11 @@ impl ReplicaFaults {
                 (None | Some(Answer::Failed(FailureReason::Timeout)), _) => {
                     silent.push(address.to_string());
                 }
-                (Some(Answer::Failed(_)), Some(failure)) => {
+                // The other reasons say everything.
+                (
+                    Some(Answer::Failed(FailureReason::Unknown | FailureReason::NodeDown)),
+                    Some(failure),
+                ) => {
                     parts.push(describe(address, failure));
                 }
                 (Some(Answer::Failed(FailureReason::Unknown)), None) => {
@@ -88,17 +102,15 @@ impl ReplicaFaults {
 pub(crate) fn describe(address: impl Display, failure: &PeerFailure) -> Explanation {
     let message = failure.message.as_str();
     let (message, _) = message.split_at(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-    let (cause, details) = if failure.is_overload() {
+    let cause = failure.cause();
+    let details = if cause == FailureCause::Overloaded {
         // The error cannot be `Overloaded`, because other replicas or the hints may still apply a write.
-        (
-            FailureCause::Overloaded,
-            format!("{message}; a retry can succeed"),
-        )
-    } else if failure.is_corruption() || message.to_ascii_lowercase().contains("corrupt") {
+        format!("{message}; a retry can succeed")
+    } else if cause == FailureCause::CorruptData {
         // The description of corrupt data can quote it.
-        (FailureCause::CorruptData, "see that node's log".to_owned())
+        "see that node's log".to_owned()
     } else {
-        (FailureCause::ReplicaError, message.to_owned())
+        message.to_owned()
     };
     let (name, causes) = match failure.reason {
         FailureReason::Unknown => (cause.name(), vec![(address.to_string(), cause)]),

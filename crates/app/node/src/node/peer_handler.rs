@@ -373,6 +373,7 @@ fn refused(request: &PeerRequest, refusal: PeerFailure) -> PeerReply {
 /// Returns the reply to a request that its service level has refused. The coordinator treats it as any overload.
 fn share_exceeded(request: &PeerRequest) -> PeerReply {
     let reason = match request {
+        // The coordinator recognizes the message, and gives its client the reason `OVERLOADED`.
         PeerRequest::Mutate(_) | PeerRequest::MutateChecked(_) => FailureReason::Unknown,
         _ => FailureReason::ReadSize,
     };

@@ -394,9 +394,14 @@ impl Counters {
                 Err(failure) => failure,
             };
             let answer = Answer::Failed(failure.reason);
-            request
-                .recorder
-                .failed(|| service.remote_receipt(request, &planned, &[leader.host_id], answer));
+            request.recorder.failed(|| {
+                let mut receipt =
+                    service.remote_receipt(request, &planned, &[leader.host_id], answer);
+                for entry in receipt.replicas.iter_mut().filter(|entry| entry.asked) {
+                    entry.cause = Some(failure.cause());
+                }
+                receipt
+            });
             let explanation = replica_faults::describe(&leader.address, &failure);
             request.recorder.explain_with(explanation);
             // CO1: it is unknown whether the increment was applied.

@@ -73,6 +73,7 @@ impl Read {
                 Reply::Digest(_) => Some(Answer::Digest),
                 Reply::Failed(reason) => Some(Answer::Failed(reason)),
             },
+            cause: None,
             took: contact.took,
             trailer: contact.trailer,
         });

@@ -3,6 +3,7 @@
 use crate::World;
 use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::{AttemptError, InProgress};
+use crate::coordinator::replica_faults::ReplicaFaults;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::replica::write_group::{GroupOutcome, WriteGroup};
 use futures_util::future::{Either, select};
@@ -98,7 +99,8 @@ impl<'a, W: World> LocalBatch<'a, W> {
             GroupOutcome::Outdated => Err(AttemptError::StalePlan(me, timeout(WriteType::Batch))),
             GroupOutcome::Unknown => {
                 writer.record_wait(request, "batch log", me, "failed to log the batch");
-                let receipt = || writer.batch_log_receipt(request, &[], &[me]);
+                let receipt =
+                    || writer.batch_log_receipt(request, &[], &[me], &ReplicaFaults::default());
                 request.recorder.failed(receipt);
                 Err(AttemptError::Failed(timeout(WriteType::BatchLog)))
             }

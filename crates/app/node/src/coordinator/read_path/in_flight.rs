@@ -252,13 +252,16 @@ impl<W: World> InFlightRead<W> {
         }
         let describe = || {
             let answered_after = self.reader.context.now().since(request.started);
-            receipt::describe(
+            let progress = self.lock();
+            let mut receipt = receipt::describe(
                 request,
                 replicas,
-                &self.lock().machine,
+                &progress.machine,
                 planned_after,
                 answered_after,
-            )
+            );
+            receipt.replicas = progress.faults.with_causes(receipt.replicas);
+            receipt
         };
         match answer {
             Ok(reply) if !request.wants_receipt => Ok((reply, None)),
@@ -304,7 +307,9 @@ impl<W: World> InFlightRead<W> {
         );
         let progress = self.lock();
         let (mut replicas, verdict) = (
-            progress.machine.replica_receipts(),
+            progress
+                .faults
+                .with_causes(progress.machine.replica_receipts()),
             progress.machine.verdict(),
         );
         // An unanswered speculative retry is a result of the delay, not its cause.

@@ -220,7 +220,8 @@ impl<W: World> InFlightWrite<W> {
     fn keep_replies(&self, progress: &mut Progress) {
         if self.wants_receipt {
             let machine = &progress.machine;
-            progress.when_answered = (machine.received(), machine.replica_receipts());
+            let replicas = progress.faults.with_causes(machine.replica_receipts());
+            progress.when_answered = (machine.received(), replicas);
         }
     }
 
@@ -233,7 +234,11 @@ impl<W: World> InFlightWrite<W> {
     #[inline]
     pub(super) fn record_times(&self, request: &WriteRequest, has_succeeded: bool) {
         if self.is_delayed.load(Ordering::Relaxed) {
-            let mut replicas = self.lock().machine.replica_receipts();
+            let progress = self.lock();
+            let mut replicas = progress
+                .faults
+                .with_causes(progress.machine.replica_receipts());
+            drop(progress);
             // A successful write did not wait for the replicas that have yet to answer.
             replicas.retain(|one| !(has_succeeded && one.asked && one.answer.is_none()));
             request

@@ -4,11 +4,12 @@ use super::{InFlightWrite, WriteRequest, Writer};
 use crate::World;
 use crate::context::in_progress::AttemptError;
 use crate::coordinator::recorder::{any_unsynced, unplanned_receipt};
+use crate::coordinator::replica_faults::ReplicaFaults;
 use quorate_cluster::{Access, Metadata, Replica, ReplicaSet};
 use quorate_coordinator::{Answer, Guarantee, Guarantees, Receipt, ReplicaReceipt, Step};
 use quorate_data::ReplyTrailer;
 use quorate_data::change::ChangeId;
-use quorate_types::{FailureReason, HostId, RequestError, TableId, Token};
+use quorate_types::{HostId, RequestError, TableId, Token};
 use quorate_verify::Superseded;
 use std::time::Duration;
 
@@ -123,6 +124,7 @@ impl<W: World> Writer<W> {
         request: &WriteRequest,
         stored: &[HostId],
         failed: &[HostId],
+        faults: &ReplicaFaults,
     ) -> Receipt {
         let nodes = stored
             .iter()
@@ -135,13 +137,14 @@ impl<W: World> Writer<W> {
             answer: Some(if stored.contains(&node.host_id) {
                 Answer::Acknowledged
             } else {
-                Answer::Failed(FailureReason::Unknown)
+                Answer::Failed(faults.reason_of(node.host_id))
             }),
+            cause: None,
             took: Duration::ZERO,
             trailer: ReplyTrailer::NONE,
         });
         Receipt {
-            replicas: replicas.collect(),
+            replicas: faults.with_causes(replicas.collect()),
             timestamp: Some(request.timestamp),
             steps: vec![Step {
                 name: "batch log",

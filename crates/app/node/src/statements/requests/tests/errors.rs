@@ -18,6 +18,7 @@ async fn failure_of(cluster: &TestCluster, statement: Statement) -> Failure {
         names: None,
         options: Options {
             consistency: Some(All),
+            receipt: true,
             ..Options::default()
         },
     };
@@ -119,6 +120,13 @@ fn write_failure_names_the_overload_of_a_replica() {
         assert!(message.contains(&cause), "{message}");
         assert!(!message.contains("UNKNOWN"), "{message}");
         assert!(entry(cluster, "WriteFailure").cause.contains(&cause));
+        let replicas = failure.receipt.unwrap().replicas;
+        assert!(
+            replicas
+                .iter()
+                .any(|replica| replica.answer_text() == "failed: OVERLOADED"),
+            "{replicas:?}"
+        );
 
         let row = LoadRow {
             key: vec![Bytes::from_static(&[0; 4])],
