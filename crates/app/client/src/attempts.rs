@@ -6,7 +6,7 @@
 //! * **ATT1** A request is reported as `Failed` only if none of its attempts can take effect.
 
 use crate::{ClientError, DetailedReceipt, Failure, Outcome, proto};
-use quorate_types::RequestError;
+use quorate_types::{FailureCause, RequestError};
 
 /// A node's report on an attempt that has failed.
 #[derive(Debug)]
@@ -17,6 +17,7 @@ pub(crate) struct AttemptReport {
     covers_retries: bool,
     /// The node's message, which may go on after that of the error.
     message: String,
+    causes: Vec<(String, FailureCause)>,
     receipt: Option<Box<proto::Receipt>>,
 }
 
@@ -33,6 +34,7 @@ impl AttemptReport {
                 outcome,
                 covers_retries,
                 message: error.message.clone(),
+                causes: error.failures.iter().filter_map(cause_of).collect(),
                 receipt,
             })
         })
@@ -44,6 +46,18 @@ impl AttemptReport {
         let rest = self.message.strip_prefix(fixed.trim_end_matches('.'))?;
         rest.strip_prefix(". ")
     }
+}
+
+fn cause_of(replica: &proto::error::Failure) -> Option<(String, FailureCause)> {
+    let cause = FailureCause::from_name(&replica.reason)?;
+    Some((replica.address.clone(), cause))
+}
+
+/// The facts that a node has added to an error.
+#[derive(Debug, Clone)]
+pub(crate) struct Explanation {
+    pub(crate) text: Option<String>,
+    pub(crate) causes: Vec<(String, FailureCause)>,
 }
 
 /// The unsuccessful attempts of one request.
@@ -58,7 +72,7 @@ pub(crate) struct Attempts {
     /// The first receipt with an indeterminate outcome, or else the latest receipt.
     receipt: Option<Box<proto::Receipt>>,
     /// The latest error that a node has explained, and the explanation.
-    explained: Option<Box<(RequestError, String)>>,
+    explained: Option<Box<(RequestError, Explanation)>>,
 }
 
 impl Attempts {
@@ -118,10 +132,14 @@ impl Attempts {
         } else {
             !proves_no_effect(error)
         };
-        if let Some(report) = &report
-            && let Some(explanation) = report.explanation_of(error)
-        {
-            self.explained = Some(Box::new((error.clone(), explanation.to_owned())));
+        if let Some(report) = &report {
+            let explanation = Explanation {
+                text: report.explanation_of(error).map(str::to_owned),
+                causes: report.causes.clone(),
+            };
+            if explanation.text.is_some() || !explanation.causes.is_empty() {
+                self.explained = Some(Box::new((error.clone(), explanation)));
+            }
         }
         if let Some(receipt) = report.and_then(|report| report.receipt)
             && (!self.receipt.as_deref().is_some_and(is_indeterminate)

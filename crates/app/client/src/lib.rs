@@ -188,5 +188,7 @@ pub use values::Values;
 pub use quorate_proto::v1 as proto;
 
 pub use quorate_proto::REQUEST_BYTES_MAX;
-pub use quorate_types::{ConsistencyLevel, FailureReason, HostId, RequestError, Token, WriteType};
+pub use quorate_types::{
+    ConsistencyLevel, FailureCause, FailureReason, HostId, RequestError, Token, WriteType,
+};
 pub use quorate_value::{CqlType, Scalar};

@@ -1,10 +1,11 @@
 //! The results of a statement: a response or a failure, each with its receipt.
 
+use crate::attempts::Explanation;
 use crate::from_row::{at_most_one, check_empty_result, exactly_one, read_rows};
 use crate::session::SessionPosition;
 use crate::{
-    ClientError, DetailedReceipt, FromRow, Operation, Outcome, QueryResult, RequestOptions, Value,
-    convert, proto,
+    ClientError, DetailedReceipt, FailureCause, FromRow, Operation, Outcome, QueryResult,
+    RequestOptions, Value, convert, proto,
 };
 use quorate_types::RequestError;
 use std::fmt;
@@ -128,7 +129,7 @@ pub struct Failure {
 #[derive(Debug, Clone)]
 struct FailureDetails {
     receipt: Option<DetailedReceipt>,
-    explanation: Option<String>,
+    explanation: Option<Explanation>,
 }
 
 impl Failure {
@@ -143,7 +144,7 @@ impl Failure {
     pub(crate) fn with_details(
         mut self,
         receipt: Option<DetailedReceipt>,
-        explanation: Option<String>,
+        explanation: Option<Explanation>,
     ) -> Self {
         if receipt.is_some() || explanation.is_some() {
             self.details = Some(Box::new(FailureDetails {
@@ -202,7 +203,19 @@ impl Failure {
     /// Returns the node's explanation of an error with a fixed message, if it sent one. For example, it names the nodes
     /// that a `TRUNCATE` lacks. It is meant for people, and is also displayed after the error.
     pub fn explanation(&self) -> Option<&str> {
-        self.details.as_ref()?.explanation.as_deref()
+        self.details.as_ref()?.explanation.as_ref()?.text.as_deref()
+    }
+
+    /// Returns the address and the cause of each replica that the error lists with
+    /// [`FailureReason::Unknown`](crate::FailureReason::Unknown). Nodes before release 0.6.0 send none.
+    pub fn causes(&self) -> &[(String, FailureCause)] {
+        match self.details.as_deref() {
+            Some(FailureDetails {
+                explanation: Some(explanation),
+                ..
+            }) => &explanation.causes,
+            _ => &[],
+        }
     }
 }
 

@@ -8,7 +8,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
-use crate::errors::{ShellError, describe};
+use crate::errors::{ShellError, describe, describe_with_causes};
 use crate::format::{printable, width};
 use crate::script::line_of;
 use crate::session::Session;
@@ -31,7 +31,7 @@ struct Diagnosis {
 impl Session {
     /// Formats the error of the last statement or command, which began at line `line` of its input.
     pub(crate) fn format_error(&self, error: &ShellError, line: usize) -> String {
-        let ShellError::Request(ClientError::Request(request_error)) = error else {
+        let ShellError::Request(client_error @ ClientError::Request(request_error)) = error else {
             return error.to_string();
         };
         let view = self.connection.view().unwrap_or_default();
@@ -41,7 +41,7 @@ impl Session {
             diagnose(request_error, cql, &view, keyspace.as_deref())
         } else {
             Diagnosis {
-                message: error.to_string(),
+                message: describe_with_causes(client_error, &self.error_causes),
                 range: None,
                 hint: None,
             }

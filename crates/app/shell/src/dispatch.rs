@@ -30,6 +30,7 @@ impl Session {
     pub(crate) async fn run_unit(&mut self, text: &str, unit: &Unit) -> Result<Flow, ShellError> {
         self.running_cql = None;
         self.error_explanation = None;
+        self.error_causes.clear();
         self.request_time = None;
         self.is_watching = false;
         self.expands_once = false;

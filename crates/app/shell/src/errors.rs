@@ -1,6 +1,6 @@
 //! The shell's error type, and formatting of errors in the style of cqlsh.
 
-use quorate_client::{ClientError, FailureReason, RequestError};
+use quorate_client::{ClientError, FailureCause, FailureReason, RequestError};
 use std::io;
 
 /// The exit code after a failed statement.
@@ -54,8 +54,16 @@ impl ShellError {
 
 /// Formats an error as cqlsh does: its name, then its details.
 pub(crate) fn describe(error: &ClientError) -> String {
+    describe_with_causes(error, &[])
+}
+
+/// Like [`describe`], with the codes of `causes` for the replicas whose reason is unknown.
+pub(crate) fn describe_with_causes(
+    error: &ClientError,
+    causes: &[(String, FailureCause)],
+) -> String {
     let text = match error {
-        ClientError::Request(error) => request_error(error),
+        ClientError::Request(error) => request_error(error, causes),
         ClientError::Transport { .. }
         | ClientError::NoHostAvailable { .. }
         | ClientError::Timeout
@@ -65,7 +73,7 @@ pub(crate) fn describe(error: &ClientError) -> String {
     format!("{}: {text}", error.name())
 }
 
-fn request_error(error: &RequestError) -> String {
+fn request_error(error: &RequestError, causes: &[(String, FailureCause)]) -> String {
     match error {
         // The Python driver prints these messages without the "Error from server" prefix.
         RequestError::Syntax(message)
@@ -95,7 +103,8 @@ fn request_error(error: &RequestError) -> String {
         | RequestError::Authentication(_)
         | RequestError::Invalid(_)
         | RequestError::Unprepared(_) => {
-            let info = info(error).map_or_else(String::new, |info| format!(" info={{{info}}}"));
+            let info =
+                info(error, causes).map_or_else(String::new, |info| format!(" info={{{info}}}"));
             format!(
                 "Error from server: code={:04x} [{}] message=\"{error}\"{info}",
                 error.code(),
@@ -134,7 +143,7 @@ const fn summary(error: &RequestError) -> &'static str {
 }
 
 /// Formats the error's fields as the contents of a Python dictionary.
-fn info(error: &RequestError) -> Option<String> {
+fn info(error: &RequestError, causes: &[(String, FailureCause)]) -> Option<String> {
     Some(match error {
         RequestError::Unavailable {
             level,
@@ -189,7 +198,7 @@ fn info(error: &RequestError) -> Option<String> {
             "'received_responses': {received}, 'required_responses': {block_for}, \
              'consistency': '{level}', 'data_retrieved': {}, {}",
             python_bool(*data_present),
-            failure_map(failures)
+            failure_map(failures, causes)
         ),
         RequestError::WriteFailure {
             level,
@@ -200,7 +209,7 @@ fn info(error: &RequestError) -> Option<String> {
         } => format!(
             "'received_responses': {received}, 'required_responses': {block_for}, \
              'consistency': '{level}', 'write_type': '{write_type}', {}",
-            failure_map(failures)
+            failure_map(failures, causes)
         ),
         RequestError::FunctionFailure {
             keyspace,
@@ -218,10 +227,16 @@ fn info(error: &RequestError) -> Option<String> {
     })
 }
 
-fn failure_map(failures: &[(String, FailureReason)]) -> String {
+fn failure_map(failures: &[(String, FailureReason)], causes: &[(String, FailureCause)]) -> String {
     let each: Vec<String> = failures
         .iter()
-        .map(|(address, reason)| format!("'{address}': '{:#06x}'", *reason as u16))
+        .map(|(address, reason)| {
+            let code = match causes.iter().find(|(other, _)| other == address) {
+                Some((_, cause)) => *cause as u16,
+                None => *reason as u16,
+            };
+            format!("'{address}': '{code:#06x}'")
+        })
         .collect();
     format!(
         "'failures': {}, 'error_code_map': {{{}}}",
@@ -301,6 +316,23 @@ mod tests {
              'consistency': 'ONE', 'data_retrieved': False, 'failures': 1, \
              'error_code_map': {'127.0.0.1:7000': '0x0005'}}",
         );
+    }
+
+    #[test]
+    fn error_code_map_has_the_code_of_a_cause() {
+        let error = RequestError::WriteFailure {
+            level: ConsistencyLevel::All,
+            received: 0,
+            block_for: 2,
+            write_type: WriteType::Simple,
+            failures: vec![
+                ("a".to_owned(), FailureReason::Unknown),
+                ("b".to_owned(), FailureReason::NodeDown),
+            ],
+        };
+        let causes = [("a".to_owned(), FailureCause::Overloaded)];
+        let text = describe_with_causes(&error.into(), &causes);
+        assert!(text.ends_with("{'a': '0x0101', 'b': '0x0005'}}"), "{text}");
     }
 
     #[test]

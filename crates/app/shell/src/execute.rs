@@ -99,6 +99,7 @@ impl Session {
             Ok(response) => response.receipt(),
             Err(failure) => {
                 self.error_explanation = failure.explanation().map(str::to_owned);
+                self.error_causes = failure.causes().to_vec();
                 failure.receipt()
             }
         };

@@ -7,7 +7,9 @@ use crate::format::OutputFormat;
 use crate::interrupt::Interrupts;
 use crate::output::Output;
 use crate::receipt_log::ReceiptLog;
-use quorate_client::{Access, Client, ConsistencyLevel, DetailedReceipt, RequestOptions};
+use quorate_client::{
+    Access, Client, ConsistencyLevel, DetailedReceipt, FailureCause, RequestOptions,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,6 +71,8 @@ pub(crate) struct Session {
     pub(crate) running_cql: Option<String>,
     /// The server's explanation of the current unit's error.
     pub(crate) error_explanation: Option<String>,
+    /// The causes of the replicas' failures in that error.
+    pub(crate) error_causes: Vec<(String, FailureCause)>,
     /// The time that the current unit has waited for the cluster, if it has sent a statement.
     pub(crate) request_time: Option<Duration>,
     /// Whether the current unit is a WATCH, which does not pause between pages.
@@ -130,6 +134,7 @@ impl Session {
             last_statement: String::new(),
             running_cql: None,
             error_explanation: None,
+            error_causes: Vec::new(),
             request_time: None,
             is_watching: false,
             expands_once: false,

@@ -5,6 +5,7 @@
 /// These are not variants of `FailureReason`, because programs match that type exhaustively. It reads each of their
 /// codes and names as `Unknown`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 #[repr(u16)]
 pub enum FailureCause {
     /// The replica had no capacity for the request, so a retry can succeed.
@@ -24,11 +25,18 @@ impl FailureCause {
             Self::ReplicaError => "REPLICA_ERROR",
         }
     }
+
+    /// Returns the cause with this name.
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::Overloaded, Self::CorruptData, Self::ReplicaError]
+            .into_iter()
+            .find(|cause| cause.name() == name)
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::FailureCause::{CorruptData, Overloaded, ReplicaError};
+    use super::FailureCause::{self, CorruptData, Overloaded, ReplicaError};
     use crate::FailureReason;
 
     #[test]
@@ -37,6 +45,7 @@ mod tests {
             let reason = FailureReason::from_code(cause as u16);
             assert_eq!(reason, FailureReason::Unknown);
             assert_eq!(FailureReason::from_name(cause.name()), None);
+            assert_eq!(FailureCause::from_name(cause.name()), Some(cause));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of outcomes over several attempts, typed receipts, and the options of bounded reads and sessions.
 
 use super::*;
-use crate::{Failure, Flag, GuaranteeKind, Outcome, SessionToken};
+use crate::{Failure, FailureCause, FailureReason, Flag, GuaranteeKind, Outcome, SessionToken};
 
 fn refuse(error: &RequestError, outcome: &str) -> Action {
     Action::Answer(Response::Error(proto::Error {
@@ -85,6 +85,28 @@ async fn failure_has_the_explanation_that_follows_a_fixed_message() {
     let cluster = failing_after(refuse(&unavailable(), "failed"));
     let failure = failure_of(&cluster, Query::new("TRUNCATE")).await;
     assert_eq!(failure.explanation(), None);
+}
+
+#[tokio::test]
+async fn failure_has_the_causes_that_are_no_failure_reasons() {
+    let cluster = MockCluster::start(2, |_, _| {
+        let mut error = proto::Error::from(&RequestError::WriteFailure {
+            level: ConsistencyLevel::All,
+            received: 0,
+            block_for: 2,
+            write_type: WriteType::Simple,
+            failures: vec![
+                ("a".to_owned(), FailureReason::Unknown),
+                ("b".to_owned(), FailureReason::NodeDown),
+            ],
+        });
+        "OVERLOADED".clone_into(&mut error.failures[0].reason);
+        "indeterminate".clone_into(&mut error.outcome);
+        Action::Answer(Response::Error(error))
+    });
+    let failure = failure_of(&cluster, Query::new("INSERT")).await;
+    let expected = [("a".to_owned(), FailureCause::Overloaded)];
+    assert_eq!(failure.causes(), expected);
 }
 
 #[tokio::test]

@@ -3,8 +3,8 @@
 use super::open::warning;
 use super::options::CopyOptions;
 use super::retry::outcome_of;
-use crate::errors::{ShellError, describe};
-use quorate_client::ClientError;
+use crate::errors::{ShellError, describe_with_causes};
+use quorate_client::{ClientError, FailureCause};
 use quorate_limiter::{Limiter, Limits, Outcome, Stalled};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,11 +27,12 @@ const STALL_TIMEOUT_MIN: Duration = Duration::from_mins(1);
 pub(super) struct AttemptError {
     pub(super) error: ClientError,
     explanation: Option<String>,
+    causes: Vec<(String, FailureCause)>,
 }
 
 impl AttemptError {
     fn describe(&self) -> String {
-        let text = describe(&self.error);
+        let text = describe_with_causes(&self.error, &self.causes);
         match &self.explanation {
             Some(explanation) => format!("{text} {explanation}"),
             None => text,
@@ -44,6 +45,7 @@ impl From<ClientError> for AttemptError {
         Self {
             error,
             explanation: None,
+            causes: Vec::new(),
         }
     }
 }
@@ -52,6 +54,7 @@ impl From<quorate_client::Failure> for AttemptError {
     fn from(failure: quorate_client::Failure) -> Self {
         Self {
             explanation: failure.explanation().map(str::to_owned),
+            causes: failure.causes().to_vec(),
             error: failure.into(),
         }
     }
