@@ -14,7 +14,8 @@ async fn expect_writes(cluster: &Cluster, section: &str, window: &str) -> anyhow
     let report = report(cluster, 1, &path).await?;
     let history = report.history.or(report.table_history);
     let history = history.context("no history")?;
-    let mut values = history.series[0].values.iter().flatten();
+    let series = history.series.first().context("no series")?;
+    let mut values = series.values.iter().flatten();
     ensure!(values.any(|rate| *rate > 0.0), "{history:?}");
     Ok(())
 }
