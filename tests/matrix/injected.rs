@@ -52,6 +52,14 @@ impl Mistaken {
             Breach::Stalled => return Ok(failure(0x1100)),
             Breach::Unusable | Breach::LimitUnnamed => return Ok(failure(0x2200)),
             Breach::ServerError => return Ok(failure(0x0000)),
+            Breach::CauseUnnamed => {
+                let unnamed = Failure {
+                    code: Some(0x1500),
+                    message: "Operation failed - received 0 responses and 1 failures: /a"
+                        .to_owned(),
+                };
+                return Ok(Reply::failed(unnamed, Receipt::default()));
+            }
             Breach::Starved => Box::pin(starve_bystander(site, cell)).await?,
             Breach::OutOfMemory => kill_unannounced(site).await?,
             Breach::Disclosed | Breach::Unguarded => {
@@ -340,6 +348,29 @@ fn rule_4_catches_each_injected_mistake_and_the_secret_on_every_path() -> anyhow
                 problems.push(format!(
                     "cell {} ({name}): expected {expected:?}, got {violations:?} from {history}",
                     cell.id
+                ));
+            }
+        }
+        problems
+    })
+}
+
+#[test]
+fn rule_5_catches_an_internal_error_and_a_failure_without_a_reason() -> anyhow::Result<()> {
+    let cells = vec![
+        mistaken(0, Breach::ServerError, Consistency::Quorum, false)?,
+        mistaken(1, Breach::CauseUnnamed, Consistency::Quorum, false)?,
+    ];
+    suite::run_cells(&[ONE_DOWN], cells, &|_, histories| {
+        let mut problems = Vec::new();
+        for history in histories {
+            let violations = rules::check(history);
+            let is_caught = violations
+                .iter()
+                .any(|violation| violation.breach == Breach::CauseUnnamed);
+            if !is_caught && !history.is_inconclusive() {
+                problems.push(format!(
+                    "expected CauseUnnamed, got {violations:?} from {history}"
                 ));
             }
         }
