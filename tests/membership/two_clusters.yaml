@@ -118,6 +118,16 @@ tests:
       - expr: count by (cluster) (ALERTS{alertname="QuorateRepairOld",alertstate="firing"})
         eval_time: 1h
         exp_samples: [{labels: '{cluster="bad"}', value: 1}]
+  - name: WritesLost
+    interval: 30m
+    input_series:
+      - {series: 'quorate_tables_with_losses{job="quorate",cluster="bad",instance="a",pod="a"}', values: 1x2}
+      - {series: 'quorate_tables_with_losses{job="quorate",cluster="bad",instance="b",pod="b"}', values: 1x2}
+      - {series: 'quorate_tables_with_losses{job="quorate",cluster="good",instance="a",pod="a"}', values: 0x2}
+    promql_expr_test:
+      - expr: count by (cluster) (ALERTS{alertname="QuorateWritesLost",alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{cluster="bad"}', value: 1}]
   - name: Refusing
     interval: 1m
     input_series:
