@@ -6,7 +6,7 @@ use quorate_client::proto::Consistency;
 use quorate_tests::native::{
     ERROR, Native, QUERY, REGISTER, RESULT, Response, frame, query, startup,
 };
-use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, wire};
+use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, wire, with_cluster};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 
@@ -247,6 +247,34 @@ fn throw_on_overload_returns_errors_instead_of_backpressure() -> anyhow::Result<
             "{refused:?}"
         );
         Ok(native)
+    })
+}
+
+/// Each of these reads completes as soon as it starts, so their only queue is that of their connection.
+#[test]
+fn reads_that_wait_too_long_on_their_connection_are_refused() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let keys: Vec<_> = (0..30).map(|key| key.to_string()).collect();
+        let keys = keys.join(", ");
+        let node = cluster.direct(1)?;
+        for cql in [
+            "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+            "CREATE TABLE ks.t (k int, c int, v int, PRIMARY KEY (k, c))",
+            &format!("UPDATE ks.t SET v = 1 WHERE k IN ({keys}) AND c IN ({keys})"),
+        ] {
+            node.execute(cql, Vec::new(), Consistency::One).await?;
+        }
+        let sum = format!("SELECT sum(v) FROM ks.t WHERE k IN ({keys}) USING TIMEOUT 100ms");
+        let reads: Vec<u8> = (0..2_000).flat_map(|stream| query(stream, &sum)).collect();
+        let mut native = Native::open(&cluster.host(1)).await?;
+        native.send(&reads).await?;
+        let mut refused = 0;
+        for _ in 0..2_000 {
+            let error = native.answer().await?.error();
+            refused += usize::from(error.is_some_and(|(code, _)| code == 0x1001));
+        }
+        ensure!((1..2_000).contains(&refused), "{refused} were refused");
+        Ok(())
     })
 }
 

@@ -86,6 +86,8 @@ pub struct Options {
     pub receipt: bool,
     /// The client's timeout for this request.
     pub timeout: Option<Duration>,
+    /// The time for which the request has waited on its connection for earlier ones to start.
+    pub waited_millis: u32,
     /// The consistency level of the Paxos phase of a lightweight transaction (LWT).
     pub serial_consistency: Option<ConsistencyLevel>,
     /// The current time for evaluating expiry and computing TTLs; `None` selects the node's clock.

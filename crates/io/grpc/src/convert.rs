@@ -107,6 +107,7 @@ pub(crate) fn options(
         header => TraceParent::parse(header).map(Box::new),
     };
     Ok(Options {
+        waited_millis: 0,
         consistency: consistency.level(),
         page_size: (options.page_size > 0).then_some(options.page_size),
         paging_state: (!options.paging_state.is_empty()).then_some(options.paging_state),

@@ -26,7 +26,7 @@ use crate::login::AUTHENTICATOR;
 use crate::outcome::ErrorForm;
 use crate::outgoing::Outgoing;
 use crate::refusal_tally::RefusalTally;
-use crate::requests::{Answer, Arrival, Caller, Completed};
+use crate::requests::{Answer, Arrival, Caller, Completed, note_waiting};
 use crate::session::Session;
 use crate::shared::Shared;
 use bytes::Bytes;
@@ -123,6 +123,7 @@ pub(crate) async fn run<F: Frontend>(
                 connection.finish(done, &mut deadline);
             })?;
             if !arrived.is_empty() || executor.is_flooded() {
+                note_waiting(&mut arrived);
                 // Other tasks, and the requests that have started, go before the next slice.
                 tokio::task::yield_now().await;
                 connection.send_at_once(&mut writer, &mut sending)?;
@@ -654,6 +655,7 @@ impl<F: Frontend> Connection<F> {
             number: self.session.count_request(),
             frame,
             held,
+            waits_since: None,
         })
     }
 

@@ -21,9 +21,10 @@ use quorate_request::{
     Statement, StatementId,
 };
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem::{replace, take};
 use std::sync::Arc;
+use std::time::Instant;
 use uuid::Uuid;
 
 /// A response to the client.
@@ -116,6 +117,17 @@ pub(crate) struct Arrival<F> {
     pub(crate) frame: (Header, Bytes),
     /// The reservation for the frame.
     pub(crate) held: Reservation,
+    /// The end of the first turn of its connection in which the request did not start.
+    pub(crate) waits_since: Option<Instant>,
+}
+
+/// Notes the time in the requests that have not started in their first turn. Those that complete at once fill no other
+/// queue, so only this time shows their backlog.
+pub(crate) fn note_waiting<F>(arrived: &mut VecDeque<Arrival<F>>) {
+    let (mut now, newest_first) = (None, arrived.iter_mut().rev());
+    for request in newest_first.take_while(|request| request.waits_since.is_none()) {
+        request.waits_since = Some(*now.get_or_insert_with(Instant::now));
+    }
 }
 
 /// A completed request.
@@ -153,6 +165,9 @@ impl<F: Frontend> Arrival<F> {
                     version: self.version,
                     keyspace: self.keyspace.as_deref(),
                     number: self.number,
+                    waited_millis: self
+                        .waits_since
+                        .map_or(0, |since| since.elapsed().as_millis() as u32),
                     tracing: frame.tracing,
                     wants_receipt: false,
                     operation: None,
@@ -184,6 +199,7 @@ struct RequestContext<'a, F> {
     /// The session's keyspace when the request arrived.
     keyspace: Option<&'a str>,
     number: u64,
+    waited_millis: u32,
     /// Whether the client wants the request traced.
     tracing: bool,
     /// Whether the client asked for a receipt.
@@ -387,6 +403,7 @@ impl<F: Frontend> RequestContext<'_, F> {
             max_staleness: payload.and_then(|options| options.max_staleness),
             session_token: payload.and_then(|options| options.session_token.clone()),
             marker_digest: 0,
+            waited_millis: self.waited_millis,
             traceparent: payload.and_then(|options| options.traceparent.map(Box::new)),
             client: Some(self.caller.session.address.ip()),
             login: self.caller.session.login(),

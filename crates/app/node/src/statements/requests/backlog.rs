@@ -12,6 +12,7 @@ use quorate_cluster::{SERVICE_LEVELS_MAX, Setting, is_system_keyspace};
 use quorate_query::RowPlan;
 use quorate_request::{
     Backlog, BacklogEntry, Backlogged, Bounds, Outcome, RequestKind, Response, Share, StatementId,
+    start_within,
 };
 use quorate_types::{ConsistencyLevel, Monotonic, RequestError};
 use std::sync::Arc;
@@ -104,6 +105,10 @@ impl<W: World> RequestBacklog<W> {
         let (options, started) = (request.options, request.started);
         let node_timeout = self.context.live.duration(setting);
         let timeout = request.timeout.unwrap_or(node_timeout).min(node_timeout);
+        let waited = options.waited_millis;
+        if waited > 0 && Duration::from_millis(waited.into()) >= start_within(timeout) {
+            return Err(Backlogged.into());
+        }
         let mut own = None;
         if let Some(backlog) = options.share.as_ref().map(Share::backlog) {
             for _ in 0..backlog.take_unreported(kind) {
