@@ -128,6 +128,8 @@ fn write_failure_names_the_overload_of_a_replica() {
             "{replicas:?}"
         );
 
+        // After a refusal, the coordinator briefly sends no such write.
+        cluster.sleep(std::time::Duration::from_millis(200)).await;
         let row = LoadRow {
             key: vec![Bytes::from_static(&[0; 4])],
             cells: vec![LoadCell {
