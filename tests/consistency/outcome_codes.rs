@@ -115,9 +115,8 @@ fn every_error_of_a_write_states_its_outcome() -> anyhow::Result<()> {
             cluster.pause(3)?;
             let timeout = error(send(cluster, 1, insert, &[]).await?)?;
             ensure!(
-                timeout
-                    .message
-                    .ends_with("responses. [outcome=indeterminate]"),
+                timeout.message.contains("responses. The request waited")
+                    && timeout.message.ends_with(":7000. [outcome=indeterminate]"),
                 "{timeout:?}"
             );
             cluster.kill(3)?;
