@@ -28,6 +28,7 @@ const PARSED_PER_SECOND: u64 = 100;
 const NO_STATEMENT: &str = "(a login, or a request that was not read)";
 const NOT_PARSED: &str = "(a statement that was not parsed)";
 const NOT_CQL: &str = "(a text that is not valid CQL)";
+const UNKNOWN_COLUMN: &str = "(a statement with an unknown column)";
 const NOT_PREPARED: &str = "(an unknown prepared statement)";
 
 /// The start and a later part of the messages that contain only names, and are shown whole.
@@ -154,7 +155,11 @@ impl<W: World> RequestMonitor<W> {
     pub(crate) fn record_error(&self, request: &FailedRequest<'_>) {
         let now = self.context.now();
         let error = request.error;
-        let shown = self.show_statement(request, now);
+        let mut shown = self.show_statement(request, now);
+        let names_unknown_column = self.names_unknown_column(error, shown.table_id);
+        if names_unknown_column {
+            shown.text = UNKNOWN_COLUMN.into();
+        }
         let is_wrong = error.blames_request() || matches!(error, RequestError::Authentication(_));
         let unplanned = is_wrong && !matches!(request.statement, FailedStatement::Planned(_));
         // The statistics sample only planned requests, so a statement that can no longer be planned would show no
@@ -182,7 +187,11 @@ impl<W: World> RequestMonitor<W> {
         let describe = || ErrorDetails {
             keyspace: shown.keyspace,
             table: shown.table,
-            cause: cause_of(error, request.explanation),
+            cause: if names_unknown_column {
+                "The table has no column of that name".to_owned()
+            } else {
+                cause_of(error, request.explanation)
+            },
             client: request.client.map(|address| address.to_string()),
             unplanned,
         };
@@ -200,6 +209,21 @@ impl<W: World> RequestMonitor<W> {
             .collect();
         ErrorStats::consolidate(&mut errors);
         errors
+    }
+
+    /// Returns whether an error is about an undefined column other than a dropped one. Its name may be a value that
+    /// lacks its quotes.
+    fn names_unknown_column(&self, error: &RequestError, table: Option<TableId>) -> bool {
+        let RequestError::Invalid(message) = error else {
+            return false;
+        };
+        let rest = message.strip_prefix("Undefined column name ");
+        let Some((name, _)) = rest.and_then(|rest| rest.rsplit_once(" in table ")) else {
+            return false;
+        };
+        let (metadata, name) = (self.context.peek(), name.trim_matches('"'));
+        let table = table.and_then(|id| metadata.table_by_id(id));
+        !table.is_some_and(|table| table.dropped_columns.iter().any(|one| one.name == name))
     }
 
     fn show_statement(&self, request: &FailedRequest<'_>, now: Monotonic) -> ShownStatement {
