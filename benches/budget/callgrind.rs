@@ -96,6 +96,8 @@ pub(crate) fn launcher(folder: &Path) -> Vec<String> {
         // Suppress jemalloc's thread cache GC. It runs every 10 ms, which under callgrind is every few
         // requests, so its share would depend on the machine's speed.
         "MALLOC_CONF=tcache_gc_incr_bytes:1073741824".to_owned(),
+        // Lengthen the time slices of connections by about as much as callgrind slows a request down.
+        "PROFILER_SLOWDOWN=200".to_owned(),
         "valgrind".to_owned(),
         "--tool=callgrind".to_owned(),
         "--instr-atstart=no".to_owned(),

@@ -17,6 +17,7 @@ use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -29,6 +30,12 @@ const OFFLOAD_AFTER: Duration = Duration::from_micros(200);
 /// The time for which a connection starts requests before it lets other work run. Without it, a burst of thousands
 /// would pass through each stage as a whole, while the others idle, and its state would not fit into the caches.
 const SLICE: Duration = Duration::from_millis(1);
+/// The factor by which a profiler slows the process down. Under callgrind, a single request would use up a [`SLICE`], so
+/// that its cost would include a turn of the connection and a commit of its own.
+static SLOWDOWN: LazyLock<u32> = LazyLock::new(|| {
+    let factor = std::env::var("PROFILER_SLOWDOWN").ok();
+    factor.and_then(|text| text.parse().ok()).unwrap_or(1)
+});
 /// The most work that another worker is given at once, for the same reason.
 const OFFLOADED_MAX: Duration = Duration::from_millis(2);
 /// With this many requests, a connection yields after [`OFFLOAD_AFTER`] already. Its batches are large in any case, and
@@ -51,6 +58,7 @@ type Offloaded<T> = Map<oneshot::Receiver<T>, fn(Result<T, RecvError>) -> io::Re
 pub(crate) struct Executor<R: IntoFuture> {
     pending: Pending<Started<R::IntoFuture, R::Output>>,
     load: WorkerLoad,
+    slice: Duration,
 }
 
 impl<R> Executor<R>
@@ -61,6 +69,7 @@ where
         Self {
             pending: Pending::new(),
             load: WorkerLoad::default(),
+            slice: SLICE * *SLOWDOWN,
         }
     }
 
@@ -122,7 +131,7 @@ where
             }
             let is_flood = self.len() + arrived.len() >= FLOOD_REQUESTS;
             if is_flood
-                || slice_start.is_some_and(|start| now.saturating_duration_since(start) >= SLICE)
+                || slice_start.is_some_and(|start| now.saturating_duration_since(start) >= self.slice)
             {
                 break;
             }
