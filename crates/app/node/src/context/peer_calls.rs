@@ -30,6 +30,8 @@ use std::sync::{Arc, OnceLock, Weak};
 pub(crate) const BUSY: &str = "the replica is busy with other hints or repairs";
 /// The message for a read or write that found no room in its service level's share of a replica.
 pub(crate) const SHARE_EXCEEDED: &str = "the service level has exceeded its share of the replica";
+/// The message of a counter's leader that has failed for lack of capacity.
+pub(crate) const LEADER_OVERLOADED: &str = "the counter's leader or another replica is overloaded";
 
 /// The causes of a failure that callers act on, and for which a reply has no code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +67,7 @@ impl FailureKind {
         match message {
             BUSY | LOG_QUEUE_FULL => Self::Busy,
             FLUSHES_BEHIND | COMPACTIONS_BEHIND => Self::Behind,
-            MEMORY_LOW | SHARE_EXCEEDED => Self::Overloaded,
+            MEMORY_LOW | SHARE_EXCEEDED | LEADER_OVERLOADED => Self::Overloaded,
             _ if message.contains("Corruption") => Self::CorruptFile,
             _ if message.contains(BECAME_TRANSACTIONAL) => Self::BecameTransactional,
             _ => Self::Other,

@@ -303,9 +303,7 @@ impl<W: World> Writer<W> {
                 |others: &Vec<HostId>| !others.iter().any(|host| failed.contains(host));
             let Some(others) = others.and_then(Result::ok).filter(is_untried) else {
                 let receipt = self.batch_log_receipt(request, &stored, &failed, &faults);
-                if let Some(explanation) = faults.explain(&timeout, &receipt.replicas) {
-                    request.recorder.explain_with(explanation);
-                }
+                faults.explain_to(&request.recorder, &timeout, &receipt.replicas);
                 request.recorder.failed(|| receipt);
                 // BL1: the batch may be in a log by now, so it must not be reported as rejected.
                 return Err(timeout);

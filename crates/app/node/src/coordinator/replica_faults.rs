@@ -3,7 +3,8 @@
 //! [`FailureReason`] cannot gain variants, so the other causes travel in the [`Explanation`] of the error. Reports show
 //! its text, so a replica's message must not contain a key, a token or a value, unless it describes corruption.
 
-use crate::context::peer_calls::PeerFailure;
+use crate::context::peer_calls::{LEADER_OVERLOADED, PeerFailure};
+use crate::coordinator::recorder::Recorder;
 use quorate_coordinator::{Answer, ReplicaReceipt};
 use quorate_request::Explanation;
 use quorate_types::{FailureCause, FailureReason, HostId, RequestError};
@@ -44,13 +45,21 @@ impl ReplicaFaults {
         replicas
     }
 
-    /// Returns the explanation of a timeout or failure, or `None` if there is nothing to add.
+    /// Tells the client which replicas have failed a request and why, or have not replied.
     #[cold]
-    pub(crate) fn explain(
+    pub(crate) fn explain_to(
         &self,
+        recorder: &Recorder,
         error: &RequestError,
         replicas: &[ReplicaReceipt],
-    ) -> Option<Explanation> {
+    ) {
+        if let Some(explanation) = self.explain(error, replicas) {
+            recorder.explain_with(explanation);
+        }
+    }
+
+    /// Returns the explanation of a timeout or failure, or `None` if there is nothing to add.
+    fn explain(&self, error: &RequestError, replicas: &[ReplicaReceipt]) -> Option<Explanation> {
         let is_timeout = match error {
             RequestError::ReadTimeout { .. } | RequestError::WriteTimeout { .. } => true,
             RequestError::ReadFailure { .. } | RequestError::WriteFailure { .. } => false,
@@ -123,6 +132,24 @@ pub(crate) fn describe(address: impl Display, failure: &PeerFailure) -> Explanat
     }
 }
 
+/// Returns the reply of a node that has failed to carry out a write for its coordinator.
+pub(crate) fn failure_of_leader(
+    error: &RequestError,
+    explanation: Option<&Explanation>,
+) -> PeerFailure {
+    if matches!(error, RequestError::WriteTimeout { .. }) {
+        return PeerFailure::new(FailureReason::Timeout, &error.to_string());
+    }
+    let causes = explanation.map_or(&[][..], |explanation| &explanation.causes);
+    let is_overload = |(_, cause): &(String, FailureCause)| *cause == FailureCause::Overloaded;
+    let message = match explanation.and_then(Explanation::public_text) {
+        _ if !causes.is_empty() && causes.iter().all(is_overload) => LEADER_OVERLOADED.to_owned(),
+        Some(text) => text.trim_end_matches('.').to_owned(),
+        None => error.to_string(),
+    };
+    PeerFailure::new(FailureReason::Unknown, &message)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -153,5 +180,15 @@ mod tests {
         assert!(of(EngineError::Io("é".repeat(9_000))).len() < 2 * MESSAGE_BYTES_MAX);
         let full_queue = describe("a", &EngineError::LogQueueFull.into());
         assert_eq!(full_queue.cause_of("a"), Some(FailureCause::Overloaded));
+    }
+
+    #[test]
+    fn leader_passes_on_the_cause_of_its_failure() {
+        let error = RequestError::Server("failed".to_owned());
+        let of = |cause: EngineError| {
+            failure_of_leader(&error, Some(&describe("b", &cause.into()))).message
+        };
+        assert_eq!(of(EngineError::LogQueueFull), LEADER_OVERLOADED);
+        assert!(of(EngineError::DiskFault("bad sector".to_owned())).contains("/b: bad sector"));
     }
 }

@@ -5,6 +5,7 @@ use super::admission::AdmittedPlan;
 use super::batch_record::batch_record;
 use super::write_kind::WriteKind;
 use crate::World;
+use crate::context::peer_calls::PeerFailure;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_cluster::Access;
@@ -35,8 +36,8 @@ pub(crate) enum GroupOutcome {
     Applied(Vec<Option<Superseded>>),
     /// The group is applied, but a metadata change has invalidated its plan meanwhile.
     Outdated,
-    /// The engine has failed, and may have logged the group.
-    Unknown,
+    /// The engine has failed or is late, and may have logged the group.
+    Unknown(PeerFailure),
 }
 
 impl<W: World> WriteGroup<W> {
@@ -59,11 +60,10 @@ impl<W: World> WriteGroup<W> {
         };
         let results = applied.await;
         if results.iter().all(Result::is_err) {
-            let mut errors = results.iter().filter_map(|result| result.as_ref().err());
-            return if errors.all(has_no_effect) {
-                GroupOutcome::Refused
-            } else {
-                GroupOutcome::Unknown
+            let mut errors = results.into_iter().filter_map(Result::err);
+            return match errors.find(|error| !has_no_effect(error)) {
+                Some(error) => GroupOutcome::Unknown(error.into()),
+                None => GroupOutcome::Refused,
             };
         }
         let is_valid = admitted.into_iter().all(|one| replica.is_still_valid(one));

@@ -37,7 +37,7 @@ use crate::context::peer_calls::{FailureKind, PeerFailure};
 use crate::context::world::{BlobError, random_bytes};
 use crate::context::{NodeContext, state_files};
 use crate::coordinator::recorder::Recorder;
-use crate::coordinator::replica_faults;
+use crate::coordinator::replica_faults::{self, failure_of_leader};
 use crate::coordinator::session::Session;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::membership::metadata_log::MetadataService;
@@ -466,6 +466,9 @@ impl Counters {
             .metadata_service
             .wait_for_plan_epoch(from, increment.epoch, None)
             .await?;
+        // It keeps the explanation of a failure.
+        let recorder = Recorder::enabled();
+        recorder.begin(false, 0);
         let request = WriteRequest {
             metadata: context.current_metadata(),
             level,
@@ -475,7 +478,7 @@ impl Counters {
             deadline: Deadline(context.now().after(timeout)),
             service_level: None,
             wants_receipt: wants_holders,
-            recorder: Recorder::default(),
+            recorder,
             session: Session::default(),
         };
         let replicas = request
@@ -505,11 +508,7 @@ impl Counters {
             })
         };
         lead.await.map_err(|error| {
-            let reason = match error {
-                RequestError::WriteTimeout { .. } => FailureReason::Timeout,
-                _ => FailureReason::Unknown,
-            };
-            PeerFailure::new(reason, &error.to_string())
+            failure_of_leader(&error, request.recorder.take().explanation.as_deref())
         })
     }
 }

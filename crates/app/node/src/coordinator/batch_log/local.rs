@@ -3,13 +3,14 @@
 use crate::World;
 use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::{AttemptError, InProgress};
+use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::replica_faults::ReplicaFaults;
 use crate::coordinator::write_path::{PlannedWrite, WriteRequest, Writer, combine_outcomes};
 use crate::replica::write_group::{GroupOutcome, WriteGroup};
 use futures_util::future::{Either, select};
 use quorate_cluster::Level;
 use quorate_coordinator::Receipt;
-use quorate_types::{ConsistencyLevel, HostId, Monotonic, RequestError, WriteType};
+use quorate_types::{ConsistencyLevel, FailureReason, HostId, Monotonic, RequestError, WriteType};
 use quorate_verify::Superseded;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -82,7 +83,10 @@ impl<'a, W: World> LocalBatch<'a, W> {
         let left = request.deadline.remaining(context.now());
         let outcome = match select(pin!(applied), pin!(context.world.request_timer(left))).await {
             Either::Left((Some(outcome), _)) => outcome,
-            Either::Left((None, _)) | Either::Right(_) => GroupOutcome::Unknown,
+            Either::Left((None, _)) | Either::Right(_) => GroupOutcome::Unknown(PeerFailure::new(
+                FailureReason::Timeout,
+                "the write has timed out",
+            )),
         };
         let timeout = |write_type| RequestError::WriteTimeout {
             level: ConsistencyLevel::One,
@@ -97,12 +101,14 @@ impl<'a, W: World> LocalBatch<'a, W> {
                 Ok(Some(superseded))
             }
             GroupOutcome::Outdated => Err(AttemptError::StalePlan(me, timeout(WriteType::Batch))),
-            GroupOutcome::Unknown => {
+            GroupOutcome::Unknown(failure) => {
                 writer.record_wait(request, "batch log", me, "failed to log the batch");
-                let receipt =
-                    || writer.batch_log_receipt(request, &[], &[me], &ReplicaFaults::default());
-                request.recorder.failed(receipt);
-                Err(AttemptError::Failed(timeout(WriteType::BatchLog)))
+                let (mut faults, error) = (ReplicaFaults::default(), timeout(WriteType::BatchLog));
+                faults.note(me, &failure);
+                let receipt = writer.batch_log_receipt(request, &[], &[me], &faults);
+                faults.explain_to(&request.recorder, &error, &receipt.replicas);
+                request.recorder.failed(|| receipt);
+                Err(AttemptError::Failed(error))
             }
         }
     }

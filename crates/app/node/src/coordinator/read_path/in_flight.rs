@@ -621,11 +621,9 @@ impl<W: World> InFlightRead<W> {
     fn explain_failure(&self, request: &ReadRequest, error: &RequestError) {
         let progress = self.lock();
         let replicas = progress.machine.replica_receipts();
-        let explanation = progress.faults.explain(error, &replicas);
-        drop(progress);
-        if let Some(explanation) = explanation {
-            request.recorder.explain_with(explanation);
-        }
+        progress
+            .faults
+            .explain_to(&request.recorder, error, &replicas);
     }
 }
 

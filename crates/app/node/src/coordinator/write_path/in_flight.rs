@@ -252,11 +252,9 @@ impl<W: World> InFlightWrite<W> {
     pub(super) fn explain_failure(&self, request: &WriteRequest, error: &RequestError) {
         let progress = self.lock();
         let replicas = progress.machine.replica_receipts();
-        let explanation = progress.faults.explain(error, &replicas);
-        drop(progress);
-        if let Some(explanation) = explanation {
-            request.recorder.explain_with(explanation);
-        }
+        progress
+            .faults
+            .explain_to(&request.recorder, error, &replicas);
     }
 
     /// Handles a replica's reply to a client's write.
