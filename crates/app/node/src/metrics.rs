@@ -253,12 +253,18 @@ impl Metrics {
         });
     }
 
-    /// Counts requests that a protocol server has refused, so that their kinds and durations are unknown.
-    pub(crate) fn refused(&self, level: ConsistencyLevel, error: &RequestError, requests: u64) {
+    /// Counts requests that a protocol server has refused, and that therefore have no duration.
+    pub(crate) fn refused(
+        &self,
+        operation: Operation,
+        level: ConsistencyLevel,
+        error: &RequestError,
+        requests: u64,
+    ) {
         let outcome = Outcome::of(error) as usize;
         self.count(|tally| {
             let mut keyed = tally.keyed();
-            if let Some(count) = keyed.requests(Operation::Unplanned as usize, level, outcome) {
+            if let Some(count) = keyed.requests(operation as usize, level, outcome) {
                 *count += requests;
             }
         });

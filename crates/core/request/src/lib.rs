@@ -34,7 +34,7 @@ pub use memory::{
 pub use quorate_cluster::Login;
 pub use quorate_diagnostics::trace_context::TraceParent;
 pub use quorate_system::{ClientView, SslView, keyspaces_in as system_keyspaces};
-pub use refusal::Refusal;
+pub use refusal::{Glimpse, Refusal};
 pub use role_limits::{Assignment, LimitReached, RoleConnection, RoleLimits};
 pub use scheduler::{Admission, Priority, Scheduler, Stage, Ticket};
 pub use shedding::{IN_FLIGHT_MAX, LoadShedder};

@@ -14,8 +14,17 @@ pub struct Refusal<'a> {
     pub login: Option<&'a Login>,
     /// The client's address.
     pub client: Option<IpAddr>,
-    /// The prepared statement, if the server has read its id.
-    pub prepared: Option<&'a StatementId>,
+    /// What the server has read of the request.
+    pub request: Glimpse,
     /// The number of requests that were refused in this way.
     pub count: u64,
+}
+
+/// The facts that a protocol server can read from a request without decoding it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Glimpse {
+    /// The id of the statement, or of the first statement of a batch, if that is prepared.
+    pub prepared: Option<StatementId>,
+    /// Whether the request is a batch.
+    pub is_batch: bool,
 }

@@ -3,7 +3,7 @@
 use http::HeaderMap;
 use quorate_feed::FeedError;
 use quorate_net::HandshakeError;
-use quorate_request::{Frontend, Login, Refusal};
+use quorate_request::{Frontend, Glimpse, Login, Refusal};
 use quorate_types::RequestError;
 use std::net::SocketAddr;
 use tonic::{Code, Status};
@@ -20,7 +20,7 @@ pub(crate) fn count(
         error,
         login,
         client: client.as_ref().map(SocketAddr::ip),
-        prepared: None,
+        request: Glimpse::default(),
         count: 1,
     });
 }

@@ -19,7 +19,7 @@
 
 use crate::convert;
 use crate::decompression::{Decompressor, PlainFrame};
-use crate::early_refusal::{LastRefusal, Refusal, is_backlogged, memory_error, prepared_id};
+use crate::early_refusal::{LastRefusal, Refusal, glimpse, is_backlogged, memory_error};
 use crate::executor::Executor;
 use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
@@ -43,7 +43,6 @@ use quorate_net::{
 };
 use quorate_request::{
     Frontend, IN_FLIGHT_MAX, LoadShedder, Reservation, ResponseThrottle, SLOW_AFTER, SLOW_BYTES,
-    StatementId,
 };
 use quorate_types::RequestError;
 use std::collections::{BTreeMap, VecDeque};
@@ -504,12 +503,12 @@ impl<F: Frontend> Connection<F> {
                     if self.shedder.rejects(in_flight, || self.opened_at.elapsed())
                         && is_statement(&header) =>
                 {
-                    let prepared = if header.is_compressed() {
-                        None
+                    let plain = if header.is_compressed() {
+                        &[][..]
                     } else {
-                        prepared_id(&header, &body)
+                        &body
                     };
-                    self.refuse_undecoded(header.stream, Refusal::TooMany, prepared);
+                    self.refuse_undecoded(&header, plain, Refusal::TooMany);
                 }
                 Ok(Some(Received::Frame(header, body, held))) => {
                     let bytes_max = self.incoming.body_bytes_max() as usize;
@@ -556,8 +555,7 @@ impl<F: Frontend> Connection<F> {
         if let Ok(body) = &body
             && is_backlogged(self.pace.share().backlog(), &header, body)
         {
-            let prepared = prepared_id(&header, body);
-            self.refuse_undecoded(header.stream, Refusal::Backlogged, prepared);
+            self.refuse_undecoded(&header, body, Refusal::Backlogged);
             return None;
         }
         match body {
@@ -663,13 +661,13 @@ impl<F: Frontend> Connection<F> {
     #[cold]
     fn refuse_for_memory(&mut self, version: Version, (header, body): (Header, Bytes)) {
         if !header.has_custom_payload() && header.opcode == Opcode::Batch as u8 {
-            return self.refuse_undecoded(header.stream, Refusal::Memory, None);
+            return self.refuse_undecoded(&header, &body, Refusal::Memory);
         }
-        let prepared = prepared_id(&header, &body).copied();
+        let request = glimpse(&header, &body);
         let failure = memory_error().into();
         match decode_request(version, &header, body) {
             Ok(frame) => {
-                self.refusals.add(Refusal::Memory, prepared.as_ref());
+                self.refusals.add(Refusal::Memory, request);
                 self.answer(header.stream, ErrorForm::of(&frame).response(&failure));
             }
             Err(violation) => self.refuse(header.stream, &violation.into()),
@@ -793,9 +791,9 @@ impl<F: Frontend> Connection<F> {
         self.answer(stream, convert::error(error));
     }
 
-    fn refuse_undecoded(&mut self, stream: i16, refusal: Refusal, prepared: Option<&StatementId>) {
-        self.refusals.add(refusal, prepared);
-        let answer = self.last_refusal.answer(refusal, stream);
+    fn refuse_undecoded(&mut self, header: &Header, body: &[u8], refusal: Refusal) {
+        self.refusals.add(refusal, glimpse(header, body));
+        let answer = self.last_refusal.answer(refusal, header.stream);
         self.outgoing.push(answer, Reservation::default());
     }
 

@@ -4,8 +4,11 @@ use crate::convert;
 use crate::outcome::ErrorForm;
 use crate::requests::Answer;
 use quorate_frame::{Header, Opcode, Response};
-use quorate_request::{Backlog, Backlogged, StatementId};
+use quorate_request::{Backlog, Backlogged, Glimpse, StatementId};
 use quorate_types::RequestError;
+
+/// The kind of a batch's statement that is given by its id.
+const PREPARED_IN_BATCH: u8 = 1;
 
 /// The reason for a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,12 +78,21 @@ pub(crate) fn is_backlogged(backlog: &Backlog, header: &Header, body: &[u8]) -> 
     }
 }
 
-/// Returns the id of the prepared statement that a frame executes, if the frame has no custom payload.
-pub(crate) fn prepared_id<'a>(header: &Header, body: &'a [u8]) -> Option<&'a StatementId> {
-    if header.has_custom_payload() || header.opcode != Opcode::Execute as u8 {
-        return None;
+/// Reads the start of a request, for the error counts. `body` is empty if it is still compressed.
+pub(crate) fn glimpse(header: &Header, body: &[u8]) -> Glimpse {
+    let is_batch = header.opcode == Opcode::Batch as u8;
+    // An id follows its length, which takes two bytes. A batch begins with its type, the number of its statements, and
+    // the kind of the first one.
+    let id = match body {
+        _ if header.has_custom_payload() => None,
+        [_, _, id @ ..] if header.opcode == Opcode::Execute as u8 => id.first_chunk(),
+        [_, _, _, PREPARED_IN_BATCH, _, _, id @ ..] if is_batch => id.first_chunk(),
+        _ => None,
+    };
+    Glimpse {
+        prepared: id.copied(),
+        is_batch,
     }
-    body.get(2..)?.first_chunk()
 }
 
 #[cfg(test)]
@@ -118,10 +130,23 @@ mod tests {
             ] {
                 assert_eq!(is_refused(0, opcode), opcode == refused);
                 assert!(!is_refused(0x04, opcode), "with a custom payload");
-                let header = Header::decode(&[4, 0, 0, 1, opcode as u8, 0, 0, 0, 18]);
-                let id = (opcode == Opcode::Execute).then_some(&ID);
-                assert_eq!(prepared_id(&header, &body), id);
             }
+        }
+    }
+
+    #[test]
+    fn glimpse_has_the_id_of_the_first_statement() {
+        for (opcode, start, prepared) in [
+            (Opcode::Execute, &[0_u8, 16][..], Some(ID)),
+            (Opcode::Batch, &[1, 0, 9, 1, 0, 16], Some(ID)),
+            (Opcode::Batch, &[1, 0, 9, 0, 0, 0, 0, 16], None),
+            (Opcode::Query, &[0, 0, 0, 16], None),
+        ] {
+            let header = Header::decode(&[4, 0, 0, 1, opcode as u8, 0, 0, 0, 18]);
+            let is_batch = opcode == Opcode::Batch;
+            let body = [start, &ID[..]].concat();
+            assert_eq!(glimpse(&header, &body), Glimpse { prepared, is_batch });
+            assert_eq!(glimpse(&header, start).prepared, None);
         }
     }
 

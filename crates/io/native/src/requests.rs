@@ -17,8 +17,8 @@ use quorate_frame::{
 };
 use quorate_query::ResultSet;
 use quorate_request::{
-    Execute, Failure, Frontend, Operation, Options, Outcome, Refusal, Reservation, Share,
-    Statement, StatementId,
+    Execute, Failure, Frontend, Glimpse, Operation, Options, Outcome, Refusal, Reservation, Share,
+    Statement,
 };
 use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use std::collections::{BTreeMap, VecDeque};
@@ -84,22 +84,17 @@ pub(crate) struct Caller<F> {
 impl<F: Frontend> Caller<F> {
     /// Counts an error that the executor has not seen.
     pub(crate) fn count_refusal(&self, error: &RequestError) {
-        self.count_refusals(error, None, 1);
+        self.count_refusals(error, Glimpse::default(), 1);
     }
 
     /// Counts the same error for several requests.
     #[cold]
-    pub(crate) fn count_refusals(
-        &self,
-        error: &RequestError,
-        prepared: Option<&StatementId>,
-        count: u64,
-    ) {
+    pub(crate) fn count_refusals(&self, error: &RequestError, request: Glimpse, count: u64) {
         self.frontend.count_refusal(Refusal {
             error,
             login: self.session.login().as_ref(),
             client: Some(self.session.address.ip()),
-            prepared,
+            request,
             count,
         });
     }

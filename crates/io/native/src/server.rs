@@ -11,7 +11,7 @@ use quorate_net::{
     ConnectionLimiter, ConnectionPermit, Cores, HandshakeError, Identity, LOGIN_TIMEOUT, part,
     refuse_calls,
 };
-use quorate_request::{Frontend, Memory, Refusal, Reservation, SslView};
+use quorate_request::{Frontend, Glimpse, Memory, Refusal, Reservation, SslView};
 use quorate_types::RequestError;
 use std::future::Future;
 use std::net::SocketAddr;
@@ -174,7 +174,7 @@ async fn serve_encrypted<F: Frontend>(
             error: &RequestError::Protocol(error.to_string()),
             login: None,
             client: Some(peer.ip()),
-            prepared: None,
+            request: Glimpse::default(),
             count: 1,
         });
     }

@@ -144,7 +144,7 @@ catalogue! {
         MEMORY_LIMIT: Gauge "quorate_memory_limit_bytes" [] "The node's effective memory limit.";
     }
     Requests {
-        REQUESTS: Counter "quorate_requests_total" ["operation", "level", "result"] "Client requests that this node coordinated. refused is a client error; overloaded and unavailable requests were not executed; not_serving means that the node was starting or stopping. Failed logins and undecoded requests are unplanned.";
+        REQUESTS: Counter "quorate_requests_total" ["operation", "level", "result"] "Client requests that this node coordinated. refused is a client error; overloaded and unavailable requests were not executed; not_serving means that the node was starting or stopping. Failed logins and unknown statements are unplanned.";
         GUARDRAILS: Counter "quorate_guardrails_total" ["name", "action"] "Violations of guardrails and per-partition rate limits. The action is `warn` or `fail`.";
         REQUEST_DURATION: Histogram "quorate_request_duration_seconds" ["operation"] "Coordinator latency, from receiving the complete request to producing the response.";
         TABLE_DURATION: Histogram "quorate_table_duration_seconds" ["keyspace", "table", "operation"] "Coordinator latency by table. Writes include LWTs and transactions. A batch or a transaction is attributed to its first table.";

@@ -562,16 +562,21 @@ impl<W: World> Executor<W> {
 
     pub(crate) fn count_refusal(&self, refusal: Refusal<'_>) {
         let level = self.context.config.default_consistency;
+        let (monitor, glimpse) = (self.reporter.monitor(), refusal.request);
+        let id = glimpse.prepared.as_ref();
+        let operation = match id.and_then(|id| monitor.prepared_statement(id)) {
+            Some(cached) => route::operation_of(&cached.prepared.plan),
+            None if glimpse.is_batch => Operation::Write,
+            None => Operation::Unplanned,
+        };
         self.context
             .metrics
-            .refused(level, refusal.error, refusal.count);
-        self.reporter.monitor().record_error(&FailedRequest {
+            .refused(operation, level, refusal.error, refusal.count);
+        monitor.record_error(&FailedRequest {
             error: refusal.error,
             explanation: None,
-            statement: refusal
-                .prepared
-                .map_or(FailedStatement::Unknown, FailedStatement::Prepared),
-            is_batch: false,
+            statement: id.map_or(FailedStatement::Unknown, FailedStatement::Prepared),
+            is_batch: glimpse.is_batch,
             keyspace: None,
             login: refusal.login,
             client: refusal.client,

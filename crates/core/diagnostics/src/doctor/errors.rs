@@ -121,9 +121,12 @@ fn report_group(
 fn share_of_requests(group: &[&ErrorStats], report: &Report) -> f64 {
     let errors: f64 = group.iter().map(|stats| stats.per_second).sum();
     let requests: f64 = measured(report)
-        .map(|(_, stats)| stats.last_minute.per_second(stats.last_minute.requests))
+        // The errors' rate covers only the time since they began, and so must the requests' if they began together.
+        .map(|(_, stats)| {
+            let minute = stats.last_minute.per_second(stats.last_minute.requests);
+            minute.max(stats.recent.per_second(stats.recent.requests))
+        })
         .sum();
-    // The errors' rate can cover a shorter period, and so exceed that of the requests.
     crate::ratio(errors, requests).min(1.0)
 }
 

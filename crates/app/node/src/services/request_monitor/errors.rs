@@ -29,6 +29,8 @@ const NO_STATEMENT: &str = "(a login, or a request that was not read)";
 const NOT_PARSED: &str = "(a statement that was not parsed)";
 const NOT_CQL: &str = "(a text that is not valid CQL)";
 const UNKNOWN_COLUMN: &str = "(a statement with an unknown column)";
+const UNKNOWN_TABLE: &str = "(a statement with an unknown table)";
+const UNREAD_BATCH: &str = "(a batch that was not read)";
 const NOT_PREPARED: &str = "(an unknown prepared statement)";
 
 /// The start and a later part of the messages that contain only names, and are shown whole.
@@ -159,6 +161,10 @@ impl<W: World> RequestMonitor<W> {
         let names_unknown_column = self.names_unknown_column(error, shown.table_id);
         if names_unknown_column {
             shown.text = UNKNOWN_COLUMN.into();
+        } else if names_unknown_table(error) && shown.table_id.is_none() && !shown.table.is_empty()
+        {
+            // Its other names have not been checked.
+            shown.text = UNKNOWN_TABLE.into();
         }
         let is_wrong = error.blames_request() || matches!(error, RequestError::Authentication(_));
         let unplanned = is_wrong && !matches!(request.statement, FailedStatement::Planned(_));
@@ -198,6 +204,11 @@ impl<W: World> RequestMonitor<W> {
         if let Some(shard) = self.errors.shards.get(thread_number() % SHARDS) {
             lock(shard).record(now, key, request.count, describe);
         }
+    }
+
+    /// Returns a prepared statement, if this node knows it.
+    pub(crate) fn prepared_statement(&self, id: &StatementId) -> Option<Arc<CachedStatement>> {
+        self.prepared.get(id)
     }
 
     /// Returns the error counts, with one entry for each kind, statement and role.
@@ -245,6 +256,9 @@ impl<W: World> RequestMonitor<W> {
                     ShownStatement::without_table(NOT_PARSED)
                 }
             }
+            FailedStatement::Unknown if request.is_batch => {
+                ShownStatement::without_table(UNREAD_BATCH)
+            }
             FailedStatement::Unknown => ShownStatement::without_table(NO_STATEMENT),
         }
     }
@@ -255,9 +269,9 @@ impl<W: World> RequestMonitor<W> {
             return ShownStatement::without_table(NOT_CQL);
         };
         let mut shown = ShownStatement::without_table(&statement.redacted());
-        if let Some(name) = table_name(&statement)
-            && let Some(keyspace) = name.keyspace.as_deref().or(default_keyspace)
-        {
+        if let Some(name) = table_name(&statement) {
+            let keyspace = name.keyspace.as_deref().or(default_keyspace);
+            let keyspace = keyspace.unwrap_or_default();
             let metadata = self.context.peek();
             let table = metadata.table(keyspace, &name.name).ok();
             shown.table_id = table.map(|table| table.id);
@@ -266,6 +280,11 @@ impl<W: World> RequestMonitor<W> {
         }
         shown
     }
+}
+
+fn names_unknown_table(error: &RequestError) -> bool {
+    matches!(error, RequestError::Invalid(message)
+        if message.ends_with(" does not exist") || message.starts_with("No keyspace has been specified"))
 }
 
 /// Returns the first table of a read, a write, a batch or a truncation.

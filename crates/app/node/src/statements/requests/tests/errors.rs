@@ -4,7 +4,7 @@ use crate::testing::{Faults, TestCluster, with_nodes};
 use bytes::Bytes;
 use quorate_diagnostics::requests::ErrorStats;
 use quorate_query::{LoadCell, LoadElement, LoadRow};
-use quorate_request::{Execute, Failure, Frontend, Load, Options, Refusal, Statement};
+use quorate_request::{Execute, Failure, Frontend, Glimpse, Load, Options, Refusal, Statement};
 use quorate_types::ConsistencyLevel::All;
 use quorate_types::{FailureCause, RequestError};
 
@@ -73,18 +73,43 @@ fn requests_that_were_not_parsed_or_decoded_are_counted() {
         let node = cluster.node(1);
         let prepared = node.prepare(WRITE.to_owned(), Options::default()).await;
         let id = prepared.unwrap().id;
-        node.count_refusal(Refusal {
-            error: &RequestError::Overloaded("too many requests".to_owned()),
-            login: None,
-            client: Some([10, 0, 0, 9].into()),
-            prepared: Some(&id),
-            count: 40,
-        });
+        let refuse = |error: RequestError, is_batch| {
+            let prepared = Some(id);
+            node.count_refusal(Refusal {
+                error: &error,
+                login: None,
+                client: Some([10, 0, 0, 9].into()),
+                request: Glimpse { prepared, is_batch },
+                count: 40,
+            });
+        };
+        refuse(RequestError::Bootstrapping("starting".to_owned()), true);
+        let batch = entry(cluster, "IsBootstrappingErrorMessage");
+        assert!(
+            batch.table == "t" && batch.statement.contains("BATCH"),
+            "{batch:?}"
+        );
+        refuse(
+            RequestError::Overloaded("too many requests".to_owned()),
+            false,
+        );
         let stats = entry(cluster, "OverloadedErrorMessage");
         assert_eq!((stats.table.as_str(), stats.unplanned), ("t", false));
         assert_eq!(stats.count, 40);
         assert_eq!(stats.client.as_deref(), Some("10.0.0.9"));
     });
+}
+
+#[test]
+fn value_without_quotes_is_not_shown_as_a_name() {
+    for table in ["ks.t", "ks.missing", "missing.t", "t"] {
+        with_nodes(1, async |cluster| {
+            cluster.create_table(1, 86_400);
+            let update = format!("UPDATE {table} SET v = x4711 WHERE k = 1");
+            let failure = failure_of(cluster, text(&update)).await;
+            assert_eq!(entry(cluster, failure.error.name()).count, 1);
+        });
+    }
 }
 
 #[test]
