@@ -529,6 +529,12 @@ impl<F: Frontend> Connection<F> {
                     self.refuse(header.stream, &error);
                 }
                 Ok(None) => break,
+                Err(error)
+                    if self.phase == Phase::Starting
+                        && self.incoming.unknown_version().is_some() =>
+                {
+                    self.refuse_version(0, &error);
+                }
                 Err(error) => self.refuse_and_close(0, &error),
             }
         }
@@ -545,10 +551,8 @@ impl<F: Frontend> Connection<F> {
     fn take(&mut self, (header, body, held): PlainFrame) -> Option<Arrival<F>> {
         let version = match self.version_of(&header) {
             Ok(version) => version,
-            // Drivers find a version by trial, so this is not counted as an error.
             Err(error) => {
-                self.answer(header.stream, convert::error(&error));
-                self.phase = Phase::Closing;
+                self.refuse_version(header.stream, &error);
                 return None;
             }
         };
@@ -800,6 +804,12 @@ impl<F: Frontend> Connection<F> {
     /// Sends an error and closes the connection, for errors after which it cannot continue.
     fn refuse_and_close(&mut self, stream: i16, error: &RequestError) {
         self.refuse(stream, error);
+        self.phase = Phase::Closing;
+    }
+
+    /// Drivers find a version by trial, so this is not counted as an error.
+    fn refuse_version(&mut self, stream: i16, error: &RequestError) {
+        self.answer(stream, convert::error(error));
         self.phase = Phase::Closing;
     }
 

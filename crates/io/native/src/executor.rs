@@ -131,7 +131,8 @@ where
             }
             let is_flood = self.len() + arrived.len() >= FLOOD_REQUESTS;
             if is_flood
-                || slice_start.is_some_and(|start| now.saturating_duration_since(start) >= self.slice)
+                || slice_start
+                    .is_some_and(|start| now.saturating_duration_since(start) >= self.slice)
             {
                 break;
             }

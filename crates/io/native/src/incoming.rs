@@ -146,6 +146,12 @@ impl Incoming {
             })
     }
 
+    /// Returns the version of the next frame outside a segment, if it is not supported.
+    pub(crate) fn unknown_version(&self) -> Option<u8> {
+        let version = self.received.first().map(|first| first & 0x7f);
+        version.filter(|version| Version::from_byte(*version).is_none())
+    }
+
     /// Returns the next complete or rejected frame, or `None` if more bytes are needed. Errors are
     /// fatal for the connection.
     pub(crate) fn next(&mut self) -> Result<Option<Received>, RequestError> {
@@ -155,8 +161,7 @@ impl Incoming {
         self.skip();
         // Check the version first: the oldest versions have shorter headers, so a full header may
         // never arrive.
-        let version = self.received.first().map(|first| first & 0x7f);
-        if let Some(version) = version.filter(|version| Version::from_byte(*version).is_none()) {
+        if let Some(version) = self.unknown_version() {
             return Err(ProtocolViolation::UnsupportedVersion(version).into());
         }
         let head = self.received.first_chunk().map(Header::decode);

@@ -229,6 +229,15 @@ async fn idle_connection_stays_open_after_startup() {
 }
 
 #[tokio::test]
+async fn trial_of_an_unknown_version_is_not_counted_as_an_error() {
+    let server = Server::new(None);
+    let mut client = server.connect().await;
+    let trial = [66, 0, 0, 0, 5, 0, 0, 0, 0];
+    assert_eq!(request(&mut client, &trial).await, ERROR);
+    assert_eq!(server.shared.frontend.refusals.load(Relaxed), 0);
+}
+
+#[tokio::test]
 async fn configured_idle_timeout_starts_at_startup() {
     let server = Server::new(Some(Duration::from_hours(3)));
     let mut client = server.connect().await;
