@@ -27,17 +27,21 @@ impl Expiry {
     ) -> Option<Self> {
         let (own, intermediates) = chain.split_first()?;
         let (_, own_end) = subject_and_end(own)?;
-        let earlier_end = first_end(intermediates).filter(|end| *end < own_end);
+        // A peer uses its own certificate of a trusted CA, and not a copy in the chain.
+        let trusted = ends_by_subject(authorities);
+        let mut ends = ends_by_subject(intermediates);
+        ends.retain(|subject, _| !trusted.contains_key(subject));
+        let earlier_end = ends.into_values().min().filter(|end| *end < own_end);
         Some(Self {
             chain: UnixTime::since_unix_epoch(earlier_end.unwrap_or(own_end)),
             is_intermediate: earlier_end.is_some(),
-            authority: first_end(authorities).map(UnixTime::since_unix_epoch),
+            authority: trusted.into_values().min().map(UnixTime::since_unix_epoch),
         })
     }
 }
 
-/// Returns the time at which the first CA has no valid certificate left. A renewed CA may stand beside its old one.
-fn first_end(certificates: &[CertificateDer<'_>]) -> Option<Duration> {
+/// Returns the time at which each CA has no valid certificate left. A renewed CA may stand beside its old one.
+fn ends_by_subject<'a>(certificates: &'a [CertificateDer<'_>]) -> BTreeMap<&'a [u8], Duration> {
     let mut ends = BTreeMap::<&[u8], Duration>::new();
     for certificate in certificates {
         if let Some((subject, end)) = subject_and_end(certificate) {
@@ -45,7 +49,7 @@ fn first_end(certificates: &[CertificateDer<'_>]) -> Option<Duration> {
             *latest = end.max(*latest);
         }
     }
-    ends.into_values().min()
+    ends
 }
 
 /// Returns a certificate's subject, and the end of its validity as the time since 1970.
@@ -103,6 +107,13 @@ mod tests {
         let expiry = Expiry::of(&chain, &[]).unwrap();
         assert_eq!(expiry.chain, start_of(2040));
         assert_eq!((expiry.is_intermediate, expiry.authority), (false, None));
+    }
+
+    #[test]
+    fn old_copy_of_a_trusted_ca_in_the_chain_is_ignored() {
+        let chain = [certificate("node", 2040), certificate("root", 2020)];
+        let expiry = Expiry::of(&chain, &[certificate("root", 2060)]).unwrap();
+        assert_eq!(expiry.chain, start_of(2040));
     }
 
     #[test]
