@@ -167,6 +167,9 @@ def check_unfinished_input(shell):
     shell.run("COMMIT;", "End it with COMMIT TRANSACTION;")
     shell.run("ROLLBACK;", "discarded")
     shell.run(f"{ONE_ROW}; SELEC 1; {ONE_ROW}; {ONE_ROW};", "(1 rows)", "Skipped the remaining 2 statements")
+    # Some terminals paste lines as if they were typed at once.
+    shell.run("\\echo first\r\\echo second", "first")
+    assert "second" in shell.expect(PROMPT)
 
 
 def check_confirmation(shell):

@@ -457,6 +457,7 @@ fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
         | "DROP_MATERIALIZED_VIEW" => "CREATE_VIEW",
         "FUNCTION" | "FUNCTIONS" | "DROP_FUNCTION" => "CREATE_FUNCTION",
         "AGGREGATE" | "AGGREGATES" | "DROP_AGGREGATE" => "CREATE_AGGREGATE",
+        other if other.starts_with('\\') => "PSQL",
         other => other,
     };
     TOPICS.iter().find(|(topic, _)| *topic == name)

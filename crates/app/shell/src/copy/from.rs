@@ -111,6 +111,7 @@ impl Session {
             insert_errors: 0,
             retries: 0,
             bytes: position,
+            unfinished: 0,
             progress: Progress::new(size, options.report_every),
             stopped_by: None,
             interruption: None,
@@ -298,6 +299,7 @@ async fn load(
                 Some((Event::Rows(rows), permit)) => {
                     let loader = Arc::clone(&loader);
                     let position = order.enqueue(&rows);
+                    outcome.unfinished += rows.len() as u64;
                     requests.spawn(async move { (permit, loader.write(rows, position).await) });
                 }
                 Some((Event::Invalid { index, raw, reason }, _permit)) => {

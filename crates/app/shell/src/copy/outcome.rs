@@ -21,6 +21,8 @@ pub(super) struct Outcome {
     pub(super) retries: u64,
     /// The number of bytes read from the source.
     pub(super) bytes: Arc<AtomicU64>,
+    /// The number of rows that are being written.
+    pub(super) unfinished: u64,
     pub(super) progress: Progress,
     /// The reason for stopping early, if an error limit was exceeded.
     pub(super) stopped_by: Option<String>,
@@ -65,6 +67,7 @@ impl Outcome {
 
     pub(super) fn add_result(&mut self, result: WriteResult) -> io::Result<()> {
         self.imported += result.written.len() as u64;
+        self.unfinished -= (result.written.len() + result.failed.len()) as u64;
         for index in result.written {
             self.prefix.complete(index);
         }
@@ -92,9 +95,12 @@ impl Outcome {
     }
 
     pub(super) fn show_progress(&mut self) -> io::Result<()> {
+        // The reader is ahead of the writes, in a small file by all of it.
+        let finished = self.imported + self.insert_errors;
+        let share = finished as f64 / (finished + self.unfinished).max(1) as f64;
         self.progress.show(Point {
             rows: self.imported,
-            position: self.bytes.load(Ordering::Relaxed),
+            position: (self.bytes.load(Ordering::Relaxed) as f64 * share) as u64,
             failed: self.rejects.count(),
             retries: self.retries,
         })

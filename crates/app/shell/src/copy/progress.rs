@@ -66,7 +66,8 @@ impl Progress {
         match &self.bar {
             Some(bar) => {
                 bar.set_position(point.position);
-                bar.set_message(bar_text(point, rate));
+                // The rate of one short interval would jump between zero and a whole group.
+                bar.set_message(bar_text(point, mean));
                 Ok(())
             }
             None => writeln!(io::stderr(), "{}", text(point, rate, mean)),
