@@ -27,6 +27,12 @@ impl Statement {
     /// Returns the statement with `?` in place of each literal. Consecutive equal items of an `IN` list, a
     /// collection, a batch or a transaction appear once, so that the text does not depend on their number.
     pub fn redacted(&self) -> String {
+        self.redacted_unless(|_| true)
+    }
+
+    /// Like [`Self::redacted`], but also replaces each name for which `is_known` is false, except that of a function or
+    /// a marker. In a statement that was not planned, such a name may be a value with the wrong quotes.
+    pub fn redacted_unless(&self, is_known: impl Fn(&str) -> bool) -> String {
         let redactor = Redactor {
             keeps_booleans: matches!(self, Self::Roles(_)),
             keeps_next_string: matches!(
@@ -47,14 +53,14 @@ impl Statement {
             ),
             ..Redactor::default()
         };
-        redactor.run(&self.to_string())
+        redactor.run(&self.to_string(), is_known)
     }
 }
 
 impl TransactionCondition {
     /// Returns the condition with `?` in place of each literal.
     pub fn redacted(&self) -> String {
-        Redactor::default().run(&self.to_string())
+        Redactor::default().run(&self.to_string(), |_| true)
     }
 }
 
@@ -84,13 +90,14 @@ struct List {
 const SEPARATOR_BYTES: usize = 2;
 
 impl Redactor {
-    fn run(mut self, printed: &str) -> String {
+    fn run(mut self, printed: &str, is_known: impl Fn(&str) -> bool) -> String {
         let (mut end, mut last, mut is_batch) = (0, "", false);
         for token in tokens(printed) {
             // A repeated item at the end may still be dropped, which at most halves the output.
             if self.output.len() > 4 * REDACTED_BYTES_MAX {
                 break;
             }
+            let is_marker = last == ":" && token.range.start == end;
             if token.range.start > end {
                 self.output.push(' ');
             }
@@ -108,7 +115,19 @@ impl Redactor {
                 }
                 _ => {}
             }
-            self.push(token.kind, text);
+            let is_function = printed.as_bytes().get(end) == Some(&b'(');
+            let name = match token.kind {
+                TokenKind::Identifier => Some(text.to_owned()),
+                TokenKind::QuotedIdentifier => text
+                    .get(1..text.len() - 1)
+                    .map(|name| name.replace("\"\"", "\"")),
+                _ => None,
+            };
+            if name.is_some_and(|name| !is_function && !is_marker && !is_known(&name)) {
+                self.output.push('?');
+            } else {
+                self.push(token.kind, text);
+            }
             if matches!(text, "(" | "[" | "{") {
                 self.open_list(text != "(" || last == "IN", false);
             }

@@ -102,13 +102,48 @@ fn requests_that_were_not_parsed_or_decoded_are_counted() {
 
 #[test]
 fn value_without_quotes_is_not_shown_as_a_name() {
-    for table in ["ks.t", "ks.missing", "missing.t", "t"] {
+    for statement in [
+        "UPDATE ks.t SET v = x4711 WHERE k = 1",
+        "UPDATE ks.missing SET v = x4711 WHERE k = 1",
+        "UPDATE t SET v = \"4711\" WHERE k = 1",
+        "INSERT INTO ks.t (k, v) VALUES (1, {\"4711@example.com\": 1})",
+        "SELECT v[\"4711\"] FROM ks.t",
+    ] {
         with_nodes(1, async |cluster| {
             cluster.create_table(1, 86_400);
-            let update = format!("UPDATE {table} SET v = x4711 WHERE k = 1");
-            let failure = failure_of(cluster, text(&update)).await;
+            let failure = failure_of(cluster, text(statement)).await;
             assert_eq!(entry(cluster, failure.error.name()).count, 1);
         });
+    }
+}
+
+#[test]
+fn error_of_a_batch_or_transaction_names_the_table_at_fault() {
+    for (begin, end) in [
+        ("BATCH", "APPLY BATCH"),
+        ("TRANSACTION", "COMMIT TRANSACTION"),
+    ] {
+        for (table, cause) in [
+            ("u", "Undefined column name added in table ks.u"),
+            ("missing", "table missing does not exist"),
+        ] {
+            with_nodes(1, async |cluster| {
+                cluster.create_table(1, 86_400);
+                let create = "CREATE TABLE ks.u (k int PRIMARY KEY)";
+                cluster.publish(&cluster.changed(create));
+                let second = format!("INSERT INTO ks.{table} (k, added) VALUES (4711, 4711)");
+                let statement = format!("BEGIN {begin} {WRITE}; {second}; {end}");
+                let failure = failure_of(cluster, text(&statement)).await;
+                let stats = entry(cluster, failure.error.name());
+                assert!(stats.statement.contains("(k, added)"), "{stats:?}");
+                // The tables are not transactional, which may be found first.
+                if begin == "BATCH" {
+                    assert_eq!(stats.cause, cause);
+                }
+                assert!(stats.table == table || stats.cause != cause, "{stats:?}");
+                assert_eq!(stats.keyspace, "ks");
+            });
+        }
     }
 }
 
