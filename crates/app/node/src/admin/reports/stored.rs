@@ -13,7 +13,8 @@ const INTERVALS_PER_FULL_WRITE: u64 = 10;
 
 impl<W: World> ReportService<W> {
     pub(super) async fn persist_history(self: Arc<Self>) {
-        for round in 1_u64.. {
+        // The first write is a full one, so that a node that keeps crashing still extends its history.
+        for round in 0_u64.. {
             self.context.world.sleep(RECENT_INTERVAL).await;
             if round.is_multiple_of(INTERVALS_PER_FULL_WRITE) {
                 self.write_whole_history().await;
