@@ -1,7 +1,8 @@
 //! The list of each table's largest partitions.
 //!
 //! A sweep measures every partition that it scans (`meter`). Sweeps are rare, so writes are also sampled by size, and a
-//! background thread measures the partitions that are sampled repeatedly (`crate::partition_sampler`).
+//! background thread measures the partitions that are sampled repeatedly (`crate::partition_sampler`), and
+//! those in which a read meets many tombstones.
 
 mod meter;
 
@@ -15,7 +16,7 @@ use std::time::Instant;
 /// The number of partitions that are listed for their size, and again for their tombstones.
 const LISTED_MAX: usize = 10;
 const BYTES_MIN: u64 = 1 << 20;
-const TOMBSTONES_MIN: u64 = 1_000;
+pub(crate) const TOMBSTONES_MIN: u64 = 1_000;
 
 /// A listed partition.
 #[derive(Debug, Clone)]

@@ -10,6 +10,7 @@ pub(crate) mod route;
 
 pub(crate) use dispatch::{Readers, read};
 
+use crate::large_partitions::TOMBSTONES_MIN;
 use crate::operands;
 use crate::pairs::{ReadStop, Skipping, StoredPairs, Tier};
 use crate::state::State;
@@ -131,6 +132,13 @@ fn read_table(
             .counters
             .tombstones_read
             .fetch_add(u64::from(tombstones), Relaxed);
+        // Tombstones in a collection, and expired cells, escape the sampling of writes.
+        if let ReadTarget::Partition(key) = &command.target
+            && u64::from(tombstones) >= TOMBSTONES_MIN
+        {
+            let measurements = &state.backlog.measurements;
+            measurements.push(table.id, Token::of_key(key), 1);
+        }
     }
     if let (ReadTarget::Growth(key, _), Ok(())) = (&command.target, &outcome)
         && RowGrowth::all_in(reply).any(|growth| growth.shadowed >= SHADOWED_BYTES_MAX)

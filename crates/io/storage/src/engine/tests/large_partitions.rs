@@ -61,6 +61,18 @@ fn new_partition_is_listed_without_a_sweep_until_it_is_deleted() {
 }
 
 #[test]
+fn partition_is_listed_once_a_read_has_met_its_tombstones() {
+    let (engine, _dir) = start();
+    let rows = (0..1_001).map(|row| row_suffix(&clustering(row)));
+    delete(&engine, b"queue", rows);
+    let target = ReadTarget::Partition(Bytes::from_static(b"queue"));
+    block_on(engine.read(command(1, target, vec![Slice::everything()]))).unwrap();
+    until("the partition is measured", || {
+        listed(&engine) == [(0, 1_001)]
+    });
+}
+
+#[test]
 fn sweep_lists_the_ten_largest_and_those_with_many_tombstones() {
     let (engine, _dir) = start();
     engine.inner.state.backlog.measurements.signal.stop();
