@@ -33,13 +33,15 @@ pub struct RoleConnection {
 
 /// The error for a connection or a request that its role's service level does not allow now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("Role {role} has reached the limit {} = {limit} of its service level on this node; retry later", .option.name())]
+#[error("Role {role} has reached the limit {} = {limit} of service level {origin} on this node; retry later", .option.name())]
 pub struct LimitReached {
     /// The level in which the refusal is counted.
     pub level: ServiceLevelId,
     role: Arc<str>,
     option: ServiceLevelOption,
     limit: u32,
+    /// The level that sets the limit, and the role from which it is inherited.
+    origin: String,
 }
 
 impl From<LimitReached> for RequestError {
@@ -84,12 +86,33 @@ impl RoleOptions {
         }
     }
 
-    fn refusal(&self, login: &Login, option: ServiceLevelOption, limit: u32) -> LimitReached {
+    #[cold]
+    fn refusal(
+        &self,
+        metadata: &Metadata,
+        login: &Login,
+        option: ServiceLevelOption,
+        limit: u32,
+    ) -> LimitReached {
+        let levels = &metadata.service_levels;
+        let source = levels
+            .of_role(&metadata.roles, &login.role)
+            .source_of(option);
+        let name = source.map_or("", |level| &level.name);
+        let is_attached = |role: &str| levels.attached.get(role).is_some_and(|level| level == name);
+        let roles = metadata.roles.roles_of(&login.role);
+        let origin = match roles.iter().find(|role| is_attached(&role.name)) {
+            Some(role) if !is_attached(&login.role) => {
+                format!("{name} (inherited from {})", role.name)
+            }
+            _ => name.to_owned(),
+        };
         LimitReached {
             level: self.assignment.level,
             role: Arc::clone(&login.role),
             option,
             limit,
+            origin,
         }
     }
 }
@@ -124,7 +147,7 @@ impl RoleLimits {
         match state.options.connections_max {
             Some(limit) if open >= limit as usize && !metadata.roles.is_superuser(&login.role) => {
                 let option = ServiceLevelOption::MaxConnections;
-                Err(state.options.refusal(login, option, limit))
+                Err(state.options.refusal(metadata, login, option, limit))
             }
             _ => Ok(RoleConnection {
                 _count: Arc::clone(&state.connections),
@@ -145,7 +168,7 @@ impl RoleLimits {
             let paid_until = state.paid_until.max(now_nanos) + NANOS_PER_SECOND / u64::from(limit);
             if paid_until > now_nanos + NANOS_PER_SECOND {
                 let option = ServiceLevelOption::MaxRequestsPerSecond;
-                return Err(state.options.refusal(login, option, limit));
+                return Err(state.options.refusal(metadata, login, option, limit));
             }
             state.paid_until = paid_until;
         }
