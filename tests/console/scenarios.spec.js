@@ -233,7 +233,11 @@ test("a chart shows each node and its PromQL", async ({ page }) => {
   await button(page, "By node").click();
   await expect(page.locator(".legend").first().locator("li")).toContainText(["10.0.0.1", "10.0.0.2", "10.0.0.3"]);
   await button(page, "Show PromQL").first().click();
-  await expect(page.locator(".command")).toHaveText(["sum(example_reads)", "sum(example_writes)"]);
+  await expect(page.locator(".command")).toHaveText([
+    "sum(example_reads)",
+    "sum(example_writes)",
+    "sum(example_requests)",
+  ]);
 });
 
 test("a copied command quotes its arguments", async ({ page, context }) => {

@@ -20,7 +20,7 @@ const USES = {
   Snapshots: (usage) => usage.snapshots_bytes,
   "Commit log": (usage) => usage.commit_log_bytes,
   Hints: (usage) => usage.hints_bytes,
-  "Node's other files": (usage) => usage.quarantine_bytes + usage.state_bytes,
+  Other: (usage) => usage.quarantine_bytes + usage.state_bytes,
 };
 
 /** Returns the figures of a node's disk, or nothing if it did not reply. @param {NodeReport} node */
@@ -47,7 +47,7 @@ function disk({ address, disk_full, stats }) {
 function diskTable(nodes) {
   return table({
     title: "Disk use",
-    note: "Snapshots count only the files that no table has any more. Growth is that of up to the last hour.",
+    note: "Snapshots count only the files that no table has any more. Growth is measured over the last hour.",
     rows: nodes.flatMap(disk).sort((a, b) => b.share - a.share),
     id: (row) => row.address,
     pageRows: 15,
@@ -70,15 +70,15 @@ function diskTable(nodes) {
         value: (/** @type {{ usage: DiskUsage | null }} */ { usage }) => usage && bytes(usage),
         format: format.bytes,
       })),
-      { title: "Not the node's", value: (row) => row.foreign, format: format.bytes },
-      { title: "Growth per hour", value: (row) => row.growth, format: format.bytes },
+      { title: "Other programs", value: (row) => row.foreign, format: format.bytes },
+      { title: "Growth/h", value: (row) => row.growth, format: format.bytes },
       { title: "Full in", value: (row) => row.secsLeft, format: format.seconds },
     ],
   });
 }
 
 export function Disks() {
-  const charts = useHistoryCharts({ title: "Trend", panels: PANELS, startsByNode: true, secondsMin: 3600 });
+  const charts = useHistoryCharts({ title: "Trend", panels: PANELS, startsByNode: true, secondsMin: 900 });
   return liveReport("nodes", ({ nodes, missing }) => [
     missingNotice(missing.map(({ node }) => node)),
     diskTable(nodes),

@@ -51,9 +51,13 @@ export const PARTITION_COLUMNS = [
 /** @param {Report} report */
 function hotTable({ hot_partitions: rows, tables }) {
   const rates = new Map(tables.map((row) => [format.tableName(row), requestRate(row)]));
+  const rate = (/** @type {HotPartition} */ row) => row.reads_per_second + row.writes_per_second;
   const share = (/** @type {HotPartition} */ row) => {
-    const total = rates.get(format.tableName(row.partition));
-    return total ? Math.min((row.reads_per_second + row.writes_per_second) / total, 1) : null;
+    const name = format.tableName(row.partition);
+    const total = rates.get(name);
+    // The partitions' rates are estimates, whose sum can exceed the table's rate.
+    const listed = rows.filter((other) => format.tableName(other.partition) === name).map(rate);
+    return total ? rate(row) / Math.max(total, listed.reduce((a, b) => a + b, 0)) : null;
   };
   return table({
     title: "Hot partitions",
