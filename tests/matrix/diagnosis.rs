@@ -163,6 +163,9 @@ async fn expected_findings(
             let address = cluster.internode_address(3)?;
             expected.push(Expected::OfNode(&["slow_link"], address));
         }
+        name if name.starts_with("timestamps_") => {
+            expected.push(Expected::Mention("with timestamps that are".to_owned()));
+        }
         "overload" | "three_times_capacity" => {
             expected.push(Expected::Mention("Overloaded".to_owned()));
         }

@@ -4,6 +4,7 @@
 //! uncertain measurement causes no finding, but a node that could not be examined does. A finding quotes a partition
 //! key if the report has it, so keys must be hidden before the checks run.
 
+mod clients;
 mod cluster;
 mod contention;
 mod disk_usage;
@@ -75,6 +76,7 @@ pub fn examine(report: &Report) -> Vec<Finding> {
     cluster::check(report, &mut findings);
     outages::check(report, &mut findings);
     nodes::check(report, &mut findings);
+    clients::check(report, &mut findings);
     errors::check(report, &mut findings);
     workload::check(report, &mut findings);
     locks::check(report, &mut findings);

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 /// The time for which requests must have avoided a node before it is reported. A busy node is often silent for less.
 const SILENCE_MIN: Duration = Duration::from_secs(2);
+/// The period in which the silences of a member are counted.
+pub(crate) const SILENCES_PERIOD: Duration = Duration::from_mins(2);
 
 /// The state of a member at one time.
 #[derive(Debug, Clone)]
@@ -60,6 +62,8 @@ struct Member {
     is_up: Option<bool>,
     misses_probes_since: Option<Monotonic>,
     is_silent: bool,
+    /// The beginnings of its recent silences.
+    silences: Vec<Monotonic>,
     conditions: Vec<&'static str>,
 }
 
@@ -82,6 +86,10 @@ impl Member {
             (false, true) => transitions.push(Transition::Silent),
             (true, false) if observed.is_up => transitions.push(Transition::Answering),
             _ => {}
+        }
+        self.silences.retain(|at| now.since(*at) < SILENCES_PERIOD);
+        if is_silent && !self.is_silent {
+            self.silences.push(now);
         }
         self.is_silent = is_silent;
         let entered = observed
@@ -124,6 +132,13 @@ impl MemberWatch {
     /// Returns whether a member is up, but has not answered probes for some seconds.
     pub fn is_silent(&self, host: HostId) -> bool {
         self.0.get(&host).is_some_and(|member| member.is_silent)
+    }
+
+    /// Returns the members that have recently gone silent, and how often.
+    pub fn silences(&self) -> Vec<(HostId, u64)> {
+        let all = self.0.iter();
+        let counts = all.map(|(host, member)| (*host, member.silences.len() as u64));
+        counts.filter(|(_, count)| *count > 0).collect()
     }
 }
 

@@ -30,9 +30,9 @@ pub use history::{History, Series};
 pub use latency::Latency;
 pub use lock::{HeldPartition, LockReport};
 pub use node::{
-    Activity, CertificateExpiry, ClientReport, ConnectionError, Encryption, HintBacklog, NodeLog,
-    NodeLogFilter, NodeMetrics, NodeReport, NodeStats, ProcessStats, SILENT, StorageStats,
-    Supervisor, WorkerStats,
+    Activity, CertificateExpiry, ClientReport, ConnectionError, ConnectionUse, Encryption,
+    HintBacklog, NodeLog, NodeLogFilter, NodeMetrics, NodeReport, NodeStats, ProcessStats, SILENT,
+    StorageStats, Supervisor, WorkerStats,
 };
 pub use partition::{LargePartition, Partition};
 pub use peer::{PartRequest, PeerCall};

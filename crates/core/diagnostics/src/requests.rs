@@ -1,5 +1,6 @@
 //! Diagnostics of client requests: the slow-query log, statement statistics, error counts, hot partitions and contention.
 
+mod client_clocks;
 mod contention;
 mod errors;
 mod hot_partitions;
@@ -12,6 +13,7 @@ mod timeline;
 mod windows;
 mod work;
 
+pub use client_clocks::{ClientClock, ClientClocks};
 pub use contention::{ContendedPartition, Contention};
 pub use errors::{ErrorCounts, ErrorDetails, ErrorKey, ErrorStats};
 pub use hot_partitions::{HotKey, HotPartition, HotPartitions, PartitionSample};

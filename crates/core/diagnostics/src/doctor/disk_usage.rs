@@ -29,9 +29,9 @@ pub(super) fn explain(stats: Option<&NodeStats>) -> Explanation {
     let uses = [
         (
             foreign,
-            "files that are not the node's",
-            "Delete or move the other files on that file system, or enlarge it. To find them, run in its mount point:",
-            "sudo du -xh --max-depth=3 . | sort -h | tail",
+            "other programs' files",
+            "Delete or move the other files on that file system, or enlarge it. To find them, run in the data directory:",
+            "sudo du -xh --max-depth=3 \"$(stat -c %m .)\" | sort -h | tail",
         ),
         (
             usage.snapshots_bytes,

@@ -1,6 +1,6 @@
 //! The check for sustained errors. It starts from the errors that clients receive, so it needs no model of their cause.
 
-use super::text::{period, shortened};
+use super::text::{period, sender, shortened};
 use super::{ERROR_SHARE, Findings, measured};
 use crate::Report;
 use crate::logs::escape;
@@ -12,6 +12,15 @@ const ERRORS_MIN: u64 = 20;
 const SECS_MIN: u64 = 10;
 /// The share of its calls from which a statement is reported, however rare it is among all requests.
 const STATEMENT_SHARE: f64 = 0.5;
+/// The same for errors that are the cluster's, which may affect only a few of its partitions.
+const FAILURE_SHARE: f64 = 0.05;
+const FAILURE_KINDS: [&str; 5] = [
+    "ReadFailure",
+    "WriteFailure",
+    "ReadTimeout",
+    "WriteTimeout",
+    "Unavailable",
+];
 /// The share of all requests from which errors on a table are critical.
 const CRITICAL_SHARE: f64 = 0.5;
 /// The errors that drivers handle by themselves after each restart, and the share from which they are reported.
@@ -19,6 +28,8 @@ const RETRIED_KINDS: [&str; 2] = ["Unprepared", "IsBootstrappingErrorMessage"];
 const RETRIED_SHARE: f64 = 0.25;
 /// The pause after which those errors count as ended, so that a completed start is no finding.
 const RETRIED_PAUSE_SECS: u64 = 3;
+/// The time without errors from which the finding says that they may have ended.
+const NOTABLE_PAUSE_SECS: u64 = 10;
 /// Drivers detect the kind of server by reading tables of these keyspaces that may not exist.
 const PROBED_KEYSPACES: [&str; 3] = ["system", "system_schema", "system_virtual_schema"];
 
@@ -78,25 +89,39 @@ fn report_group(
     let share = share_of_requests(group, report);
     let broken = group
         .iter()
-        .filter(|stats| is_broken_statement(stats, report))
+        .filter(|stats| fails_at_least(STATEMENT_SHARE, stats, report))
         .max_by_key(|stats| stats.ongoing);
+    let failing = group.iter().find(|stats| {
+        FAILURE_KINDS.contains(&stats.kind.as_str()) && fails_at_least(FAILURE_SHARE, stats, report)
+    });
     let commonest = group.iter().max_by_key(|stats| stats.ongoing);
     let share_min = if group.iter().all(|stats| is_retried(stats)) {
         RETRIED_SHARE
     } else {
         ERROR_SHARE
     };
-    let example = if share > share_min { commonest } else { broken };
+    let example = if share > share_min {
+        commonest
+    } else {
+        broken.or(failing)
+    };
     let Some(example) = example else {
         return false;
     };
     let amount = if share > ERROR_SHARE {
         format!("about {:.0}% of all requests", 100.0 * share)
+    } else if broken.is_none() {
+        "many calls of one statement".to_owned()
     } else {
         "most calls of one statement".to_owned()
     };
+    let pause = group.iter().map(|stats| stats.last_secs_ago).min();
+    let ending = match pause.filter(|secs| *secs >= NOTABLE_PAUSE_SECS) {
+        Some(secs) => format!(" The last error was {} ago.", period(secs)),
+        None => String::new(),
+    };
     let message = format!(
-        "{count} requests have failed in {}, {amount}. {}",
+        "{count} requests have failed in {}, {amount}. {}{ending}",
         period(secs),
         describe(example)
     );
@@ -130,9 +155,9 @@ fn share_of_requests(group: &[&ErrorStats], report: &Report) -> f64 {
     crate::ratio(errors, requests).min(1.0)
 }
 
-/// Returns whether most calls of a statement have failed for some time. An application can fail completely while others
+/// Returns whether this share of a statement's calls has failed for some time. An application can fail completely while others
 /// send nearly all requests.
-fn is_broken_statement(errors: &ErrorStats, report: &Report) -> bool {
+fn fails_at_least(share: f64, errors: &ErrorStats, report: &Report) -> bool {
     if errors.ongoing < ERRORS_MIN || errors.ongoing_secs < SECS_MIN || is_retried(errors) {
         return false;
     }
@@ -142,18 +167,13 @@ fn is_broken_statement(errors: &ErrorStats, report: &Report) -> bool {
             && stats.table == errors.table
     });
     statistics.map_or(errors.unplanned, |stats| {
-        stats.errors > 0 && stats.errors as f64 >= stats.calls.count as f64 * STATEMENT_SHARE
+        stats.errors > 0 && stats.errors as f64 >= stats.calls.count as f64 * share
     })
 }
 
 /// Returns sentences on who gets which error for which statement, and why.
 fn describe(stats: &ErrorStats) -> String {
-    let sender = match (&stats.role, &stats.client) {
-        (Some(role), Some(client)) => format!("Role {} at {client}", shortened(role)),
-        (Some(role), None) => format!("Role {}", shortened(role)),
-        (None, Some(client)) => format!("The client at {client}"),
-        (None, None) => "A client".to_owned(),
-    };
+    let sender = sender(stats.role.as_deref(), stats.client.as_deref());
     let cause = match stats.cause.trim_end_matches('.') {
         "" => String::new(),
         cause => format!(" Cause: {cause}."),
@@ -167,6 +187,14 @@ fn describe(stats: &ErrorStats) -> String {
 
 fn remedy(stats: &ErrorStats) -> (&'static str, &'static str) {
     match stats.kind.as_str() {
+        _ if stats.cause.contains(" of service level ") => (
+            "Raise the limit of that service level, or detach the level. To see recent changes:",
+            "quorate admin events",
+        ),
+        _ if stats.cause.starts_with("Too many clients") => (
+            "Close the connections of the client that holds the most, or raise the limit. To see the remedies:",
+            "quorate admin runbook cannot-connect",
+        ),
         "Unauthorized" => (
             "Grant the permission, or correct the application's role. To see recent changes:",
             "quorate admin events",

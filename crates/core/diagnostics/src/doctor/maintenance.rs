@@ -28,7 +28,7 @@ fn hints(report: &Report, findings: &mut Findings) {
                 "The node discarded hints {} ago, so only repair can deliver those writes.",
                 period(secs)
             );
-            let advice = "When the node that missed them is up again, repair it, or wait for automatic repair.";
+            let advice = "When the node that missed them accepts writes, repair it, or wait for automatic repair.";
             findings
                 .warning("hints_expired", &node.address, message)
                 .fix(advice, "quorate admin repair");

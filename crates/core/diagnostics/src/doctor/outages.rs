@@ -3,11 +3,13 @@
 use super::text::{listed, period, quoted, shortened};
 use super::{Findings, has_condition, measured, setting};
 use crate::logs::escape;
+use crate::members::SILENCES_PERIOD;
 use crate::{ConnectionError, NodeReport, Report, SILENT, Supervisor};
 use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 
 const PAUSE_REPORTED_SECS: u64 = 600;
+const REPEATED_SILENCES_MIN: u64 = 3;
 
 pub(super) fn check(report: &Report, findings: &mut Findings) {
     let namesakes: BTreeSet<&String> = measured(report)
@@ -64,6 +66,22 @@ fn silent(report: &Report, node: &NodeReport, findings: &mut Findings) {
         None => return,
     };
     let message = format!("The node is not marked down, but its state is unknown: {reason}.");
+    let silences = measured(report).filter_map(|(_, stats)| stats.peer_silences.get(&node.address));
+    if let Some(count) = silences
+        .max()
+        .filter(|count| **count >= REPEATED_SILENCES_MIN)
+    {
+        let message = format!(
+            "{message} It has gone silent {count} times in {}, and has answered small probes in between.",
+            period(SILENCES_PERIOD.as_secs())
+        );
+        let advice = "Unless its log reports pauses, the network loses packets, often only large ones because of a wrong MTU. To check the path, run on another node:";
+        let (host, _) = node.address.rsplit_once(':').unwrap_or((&node.address, ""));
+        let command = format!("tracepath {}", quoted(host.trim_matches(['[', ']'])));
+        return findings
+            .warning("node_silent", &node.address, message)
+            .fix(advice, command);
+    }
     let advice =
         "Check whether it is paused, overloaded or cut off from the network. To ask it directly:";
     let command = format!("quorate admin info --host {}", quoted(&node.client_address));

@@ -19,12 +19,12 @@ pub(super) fn path(check: &str) -> Option<String> {
         "failing_requests" | "failing_statement" | "low_memory" | "audit_failing" => {
             "failing-requests"
         }
-        "open_files" | "certificate" | "revocation_list" => "cannot-connect",
+        "open_files" | "connections" | "certificate" | "revocation_list" => "cannot-connect",
         "lock_stuck" => "stuck-lock",
         "feed_stalled" | "feed_backlog" | "feed_outbox_full" | "feed_consumer_lagging" => {
             "stalled-feed"
         }
-        "data_lost" => "lost-writes",
+        "data_lost" | "client_clock" => "lost-writes",
         "movement_stuck" | "handover_owed" | "change_blocked" => "stuck-movement",
         "backup_overdue" | "backup_failed" | "archive_lagging" => "backup-failed",
         "too_few_nodes" | "too_few_racks" | "settings_differ" | "upgrade_unfinished"

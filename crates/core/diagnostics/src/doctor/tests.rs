@@ -77,6 +77,9 @@ cluster_conflict   /nodes/0/up=false /nodes/0/stats=null /nodes/1/stats/namesake
 node_down          /nodes/0/up=false /nodes/0/stats=null /nodes/1/stats/sees_down=["a"]
 node_silent        /nodes/0/stats=null /missing=[{"node":"a"}]
 node_silent        /nodes/0/stats=null /nodes/0/conditions=["silent"]
+node_silent        /nodes/0/stats=null /nodes/0/conditions=["silent"] /nodes/1/stats/peer_silences={"a":3}
+connections        /nodes/0/stats/connection_use=[{"protocol":"cql","open":190}] /settings=[{"name":"native_connections_max","value":"200"}]
+client_clock       /nodes/0/stats/client_clocks=[{"client":"c","offset_ms":9000}] /nodes/1/stats/client_clocks=[{"client":"c"}]
 node_paused        /nodes/0/stats/pause_secs_ago=5
 cpu_starved        /nodes/0/stats/last_minute/cpu_wait_share=0.9
 tombstone_scan     /statements/0/tombstones_max=1001
@@ -107,6 +110,8 @@ unencrypted_node   /nodes/0/stats/process/encryption="on" /nodes/1/stats/process
 unencrypted_node   /nodes/0/stats/process/encryption="pending" /nodes/1/stats=null /nodes/2/stats=null /hot_partitions=[]
 failing_requests   /nodes/0/stats/last_minute/errors=700
 failing_statement  /errors/0/per_second=31
+failing_statement  /errors/0/per_second=31 /nodes/0/stats/last_minute/errors=700 /nodes/1/stats/last_minute/errors=700 /nodes/2/stats/last_minute/errors=700
+failing_statement  /errors/0/kind="ReadFailure" /statements/0/statement="INSERT" /statements/0/keyspace="shop" /statements/0/table="orders" /statements/0/errors=1
 failing_statement  /errors/0/unplanned=true
 failing_statement  /errors/0/unplanned=true /errors/0/table="" /errors/0/kind="AuthenticationFailed"
 failing_statement  /statements/0/statement="INSERT" /statements/0/keyspace="shop" /statements/0/table="orders" /statements/0/errors=5
@@ -148,6 +153,7 @@ feed_consumer_lagging /feeds/0/consumer_lag_secs=751
 /// On each line, a situation that resembles a fault.
 const HEALTHY: &str = r#"
 not_asked          /nodes/0/stats=null /nodes/0/clock_offset_ms=null
+few_connections    /nodes/0/stats/connection_use=[{"protocol":"cql","open":170}] /settings=[{"name":"native_connections_max","value":"200"}]
 old_pause          /nodes/0/stats/pause_secs_ago=700
 brief_cpu_wait     /nodes/0/stats/last_minute={"secs":10,"cpu_wait_share":0.9}
 few_tombstones     /statements/0/tombstones_max=1000 /statements/0/tombstones=10000
@@ -244,6 +250,8 @@ fn application_that_fails_completely_is_critical_on_a_busy_cluster() {
         "60 requests have failed in 60 s, most calls of one statement. \
          Role app at 10.0.0.9 gets InvalidRequest for INSERT. Cause: Undefined\\n."
     );
+    let paused = examine_with("/errors/0/unplanned=true /errors/0/last_secs_ago=40");
+    assert!(paused[0].message.ends_with("The last error was 40 s ago."));
     let logins = examine_with(r#"/errors/0/per_second=9000 /errors/0/table="""#);
     assert_eq!(logins[0].severity, Severity::Warning);
 }

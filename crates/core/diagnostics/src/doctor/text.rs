@@ -65,3 +65,13 @@ pub(super) fn partition_name(partition: &Partition) -> String {
         None => format!("a partition of {table}"),
     }
 }
+
+/// Returns the subject of a sentence about a client.
+pub(super) fn sender(role: Option<&str>, client: Option<&str>) -> String {
+    match (role, client) {
+        (Some(role), Some(client)) => format!("Role {} at {client}", shortened(role)),
+        (Some(role), None) => format!("Role {}", shortened(role)),
+        (None, Some(client)) => format!("The client at {client}"),
+        (None, None) => "A client".to_owned(),
+    }
+}

@@ -5,7 +5,7 @@ use super::{
     ERROR_SHARE, Findings, LARGE_PARTITION_BYTES, LARGE_PARTITION_TOMBSTONES, measured, setting,
 };
 use crate::requests::HotPartition;
-use crate::{Partition, Report};
+use crate::{NodeStats, Partition, Report};
 
 /// Fewer failures in a minute are not reported, whatever their share.
 const ERRORS_MIN: u64 = 10;
@@ -27,9 +27,21 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
 }
 
 fn errors(report: &Report, findings: &mut Findings) {
+    let is_failing = |stats: &NodeStats| {
+        let (errors, requests) = (stats.last_minute.errors, stats.last_minute.requests);
+        errors >= ERRORS_MIN && errors as f64 > requests as f64 * ERROR_SHARE
+    };
+    // Beside a finding that names the errors, this one would only show which nodes return them.
+    let is_named = findings
+        .0
+        .iter()
+        .any(|one| one.check == "failing_statement");
+    if is_named && measured(report).all(|(_, stats)| is_failing(stats)) {
+        return;
+    }
     for (node, stats) in measured(report) {
         let (errors, requests) = (stats.last_minute.errors, stats.last_minute.requests);
-        if errors >= ERRORS_MIN && errors as f64 > requests as f64 * ERROR_SHARE {
+        if is_failing(stats) {
             let message = format!(
                 "In the last minute, {errors} of {requests} requests failed, timed out, or were rejected as unavailable or overloaded."
             );
@@ -161,14 +173,12 @@ fn tombstones(report: &Report, findings: &mut Findings) {
                 latency(stats.calls.mean_micros),
                 shortened(&stats.statement)
             );
-            let advice = "Start the read after the deleted rows, or delete ranges or whole partitions instead of single rows. To watch the statement:";
+            let advice = "Reads fail above tombstone_failure_threshold. Start them after the deleted rows, or delete ranges or whole partitions instead of single rows or elements. To list the partitions:";
+            let table = format!("{}.{}", stats.keyspace, stats.table);
+            let command = format!("quorate admin toppartitions {}", quoted(&table));
             findings
-                .warning(
-                    "tombstone_scan",
-                    &format!("{}.{}", stats.keyspace, stats.table),
-                    message,
-                )
-                .fix(advice, "quorate admin top statements --once");
+                .warning("tombstone_scan", &table, message)
+                .fix(advice, command);
         }
     }
 }

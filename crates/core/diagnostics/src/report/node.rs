@@ -2,8 +2,10 @@
 
 use super::{DiskUsage, Latency, ServiceLevelReport};
 use crate::logs::{LogEntry, LogFilter};
+use crate::requests::ClientClock;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// The condition of a node that is not marked down, but does not answer.
 pub const SILENT: &str = "silent";
@@ -68,12 +70,18 @@ pub struct NodeStats {
     pub peers_down_secs: BTreeMap<String, u64>,
     /// Its last error in connecting to each of them, if that is recent.
     pub connection_errors: BTreeMap<String, ConnectionError>,
+    /// The number of times that each peer has gone silent in the last two minutes, if it has.
+    pub peer_silences: BTreeMap<String, u64>,
     /// The addresses of the nodes of another cluster with the same name that it met in the last minute.
     pub namesakes: Vec<String>,
     /// The client requests in progress.
     pub requests_in_flight: u64,
     /// The open client connections.
     pub connections: u64,
+    /// Their distribution, for each protocol that has any.
+    pub connection_use: Vec<ConnectionUse>,
+    /// The clients whose recent writes had wrong timestamps.
+    pub client_clocks: Vec<ClientClock>,
     /// The replica lag, if known.
     pub replica_lag_ms: Option<f64>,
     /// The interval of background repair, or `None` if that is off.
@@ -319,6 +327,44 @@ pub struct ClientReport {
     pub tls: bool,
     /// The number of requests since the connection was opened.
     pub requests: u64,
+}
+
+/// The connections of one protocol to a node, and the client that has the most of them.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConnectionUse {
+    /// `cql` or `grpc`.
+    pub protocol: String,
+    /// The number of all connections.
+    pub open: u64,
+    /// The client's IP address.
+    pub client: String,
+    /// Its role.
+    pub role: Option<String>,
+    /// The number of its connections.
+    pub held: u64,
+}
+
+impl ConnectionUse {
+    /// Summarizes connections, each given by its protocol, client and role.
+    pub fn of(
+        connections: impl Iterator<Item = (&'static str, IpAddr, Option<String>)>,
+    ) -> Vec<Self> {
+        let mut counts = BTreeMap::<_, u64>::new();
+        for connection in connections {
+            *counts.entry(connection).or_default() += 1;
+        }
+        let mut uses = BTreeMap::<&str, Self>::new();
+        for ((protocol, client, role), held) in counts {
+            let sum = uses.entry(protocol).or_default();
+            sum.open += held;
+            if held > sum.held {
+                protocol.clone_into(&mut sum.protocol);
+                (sum.client, sum.role, sum.held) = (client.to_string(), role, held);
+            }
+        }
+        uses.into_values().collect()
+    }
 }
 
 /// The end of a node's log.

@@ -4,7 +4,7 @@ use super::ReportService;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use bytes::Bytes;
-use quorate_diagnostics::{ClientReport, PartRequest, PeerCall, Report, Section};
+use quorate_diagnostics::{ClientReport, ConnectionUse, PartRequest, PeerCall, Report, Section};
 use quorate_request::ClientView;
 use quorate_types::{FailureReason, RequestError};
 use std::sync::Arc;
@@ -71,6 +71,10 @@ impl<W: World> ReportService<W> {
             .filter_map(|node| node.stats.as_mut())
         {
             stats.connections = self.connections();
+            let views = self.system_tables.clients().views().into_iter();
+            stats.connection_use = ConnectionUse::of(
+                views.map(|view| (protocol_of(&view), view.address.ip(), view.username)),
+            );
         }
         if request.query.sections.contains(&Section::Clients) {
             let views = self.system_tables.clients().views().into_iter();
@@ -90,22 +94,26 @@ impl<W: World> ReportService<W> {
     }
 }
 
+const fn protocol_of(view: &ClientView) -> &'static str {
+    // Native protocol versions start at 3.
+    if view.protocol_version >= 3 {
+        "cql"
+    } else {
+        "grpc"
+    }
+}
+
 fn client_report(node: &str, view: ClientView) -> ClientReport {
     let shortened = |mut name: String| {
         name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
         name
     };
+    let protocol = protocol_of(&view);
     let driver = view.driver_name.into_iter().chain(view.driver_version);
     ClientReport {
         node: node.to_owned(),
         address: view.address.to_string(),
-        // Native protocol versions start at 3.
-        protocol: if view.protocol_version >= 3 {
-            "cql"
-        } else {
-            "grpc"
-        }
-        .to_owned(),
+        protocol: protocol.to_owned(),
         role: view.username.map(shortened),
         driver: driver
             .reduce(|name, version| format!("{name} {version}"))

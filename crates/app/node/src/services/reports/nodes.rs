@@ -115,6 +115,8 @@ impl<W: World> LocalReporter<W> {
             namesakes: context.namesakes.addresses(context.now()),
             peers_down_secs: down.into_iter().collect(),
             connection_errors: self.connection_errors(metadata),
+            peer_silences: self.peer_silences(),
+            client_clocks: self.request_monitor.client_clocks(),
             requests_in_flight: context.requests.in_flight.load(Relaxed) as u64,
             replica_lag_ms: context
                 .lag

@@ -8,6 +8,7 @@ use quorate_diagnostics::events::Event;
 use quorate_diagnostics::members::{MemberWatch, Observation};
 use quorate_types::sync::lock;
 use quorate_types::{HostId, Monotonic};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The interval between two observations.
@@ -118,6 +119,14 @@ impl<W: World> LocalReporter<W> {
                 .context
                 .health
                 .has_condition(host, Condition::DiskStalled)
+    }
+
+    /// Returns how often each peer has recently gone silent, by address.
+    pub(super) fn peer_silences(&self) -> BTreeMap<String, u64> {
+        let silences = lock(&self.watched).members.silences().into_iter();
+        silences
+            .map(|(host, count)| (self.shown_address(host), count))
+            .collect()
     }
 
     pub(crate) fn silent_nodes(&self) -> Vec<HostId> {

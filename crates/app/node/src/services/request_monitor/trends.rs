@@ -3,17 +3,19 @@
 use super::RequestMonitor;
 use crate::World;
 use quorate_diagnostics::requests::{
-    ContendedPartition, Contention, SlowQuery, SlowStep, SlowSteps, StatementHistory,
-    StatementStats,
+    ClientClock, ClientClocks, ContendedPartition, Contention, SlowQuery, SlowStep, SlowSteps,
+    StatementHistory, StatementStats,
 };
 use quorate_types::Monotonic;
 use quorate_types::sync::lock;
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard};
 
 #[derive(Debug, Default)]
 pub(super) struct Trends {
     slow_steps: Mutex<SlowSteps>,
     contention: Mutex<Contention>,
+    client_clocks: Mutex<ClientClocks>,
     /// No request takes this lock.
     statement_history: Mutex<StatementHistory>,
 }
@@ -26,6 +28,15 @@ impl<W: World> RequestMonitor<W> {
 
     pub(crate) fn record_contention(&self, now: Monotonic, waits: ContendedPartition) {
         lock(&self.trends.contention).record(now, waits);
+    }
+
+    pub(crate) fn record_clock(&self, now: Monotonic, client: IpAddr, clock: ClientClock) {
+        lock(&self.trends.client_clocks).record(now, client, clock);
+    }
+
+    /// Returns the clients whose recent writes had wrong timestamps.
+    pub(crate) fn client_clocks(&self) -> Vec<ClientClock> {
+        lock(&self.trends.client_clocks).report(self.context.now())
     }
 
     /// Returns the time of the recent slow requests by step, largest first.

@@ -134,7 +134,7 @@ fn slow_links_in_both_directions_are_one_finding_for_their_common_node() {
 #[test]
 fn full_disk_names_its_largest_use_and_the_remedy_for_that() {
     for (field, name, command) in [
-        ("future_bytes", "files that are not the node's", "du -xh"),
+        ("future_bytes", "other programs' files", "du -xh"),
         ("snapshots_bytes", "snapshots", "snapshot list"),
         ("hints_bytes", "hints", "listpendinghints"),
         ("tables_bytes", "tables", "tablestats"),
@@ -157,5 +157,32 @@ fn filling_disk_says_how_long_its_space_lasts() {
             .message
             .ends_with("growth of 1.0 GiB an hour, the space lasts 4 hours."),
         "{finding:?}"
+    );
+}
+
+#[test]
+fn node_that_keeps_going_silent_points_to_the_network() {
+    let finding = only_finding(&[
+        r#"/nodes/0/conditions=["silent"]"#,
+        r#"/nodes/1/stats/peer_silences={"a":4}"#,
+    ]);
+    assert!(finding.message.contains("4 times in 2 min"), "{finding:?}");
+    assert_eq!(finding.command, "tracepath a");
+}
+
+#[test]
+fn exhausted_connections_name_their_holder() {
+    let connection = |host: u8, role: &str| ("cql", [10, 0, 0, host].into(), Some(role.to_owned()));
+    let leaked = std::iter::repeat_n(connection(5, "insights"), 9);
+    let uses = crate::ConnectionUse::of(leaked.chain([connection(6, "web")]));
+    let uses = serde_json::to_string(&uses).unwrap();
+    let finding = only_finding(&[
+        &format!("/nodes/0/stats/connection_use={uses}"),
+        r#"/settings=[{"name":"native_connections_max","value":"10"}]"#,
+    ]);
+    assert_eq!(
+        finding.message,
+        "The node has 10 connections, and refuses clients at native_connections_max (10). \
+         Role insights at 10.0.0.5 holds 9 of them."
     );
 }

@@ -3,6 +3,7 @@
 use super::{RequestReporter, RequestSummary, UNPLANNED};
 use crate::World;
 use crate::coordinator::recorder::{PartitionWait, ReplicaWait};
+use crate::metrics::Operation;
 use crate::services::prepared::CachedStatement;
 use crate::services::reports::keys::describe_partition;
 use crate::services::request_monitor::{first_table, redacted_text, table_names};
@@ -12,7 +13,8 @@ use quorate_cluster::Setting;
 use quorate_data::{ReadCommand, ReadTarget, ScanCounts};
 use quorate_diagnostics::Partition;
 use quorate_diagnostics::requests::{
-    ContendedPartition, PartitionSample, ReplicaTime, SlowQuery, StatementSample, waiting_micros,
+    ClientClock, ClientClocks, ContendedPartition, PartitionSample, ReplicaTime, SlowQuery,
+    StatementSample, waiting_micros,
 };
 use quorate_query::{Plan, RowPlan};
 use quorate_request::{Options, Outcome};
@@ -51,6 +53,9 @@ impl<W: World> RequestReporter<W> {
     ) {
         let took = Duration::from_micros(micros);
         let (now, scanned) = (summary.started.after(took), summary.recorder.scanned());
+        if summary.operation == Operation::Write && result.is_ok() {
+            self.check_clock(summary, options, took);
+        }
         let wait = summary.recorder.take_contention();
         let contended = wait.as_ref().and_then(|wait| self.partition_of(wait));
         let describe = || {
@@ -58,12 +63,11 @@ impl<W: World> RequestReporter<W> {
                 contended: contended.clone(),
                 ..self.slow_query(summary, options, took, result)
             };
-            // Schema changes, password hashes and bulk loads are slow by design.
-            if summary
-                .statement
-                .as_ref()
-                .is_some_and(|first| first.prepared.plan.rows().is_some())
-            {
+            // Schema changes, password hashes and bulk loads are slow by design. A read of a feed's log waits for the
+            // end of its window.
+            let first = summary.statement.as_ref();
+            let plan = first.and_then(|first| first.prepared.plan.rows());
+            if plan.is_some() && !summary.table.is_some_and(TableId::is_feed_log) {
                 self.monitor.record_steps(now, &query);
             }
             query
@@ -107,6 +111,27 @@ impl<W: World> RequestReporter<W> {
             not_token_aware: summary.recorder.is_misrouted(),
         };
         self.monitor.record_statement(now, sample);
+    }
+
+    /// Records the timestamp that a driver has given to a write, if it is far from the time of the write.
+    fn check_clock(&self, summary: &RequestSummary<'_>, options: &Options, took: Duration) {
+        let (Some(timestamp), Some(client)) = (options.timestamp, options.client) else {
+            return;
+        };
+        let arrived_millis = self.context.clock.unix_millis() as i64 - took.as_millis() as i64;
+        let offset_ms = timestamp.micros() / 1_000 - arrived_millis;
+        if ClientClocks::is_wrong(offset_ms)
+            && let Some(table) = summary.statement.as_deref().and_then(first_table)
+        {
+            let clock = ClientClock {
+                client: client.to_string(),
+                role: options.login.as_ref().map(|login| login.role.to_string()),
+                table: format!("{}.{}", table.keyspace, table.name),
+                offset_ms,
+            };
+            self.monitor
+                .record_clock(summary.started.after(took), client, clock);
+        }
     }
 
     fn slow_query(
