@@ -152,7 +152,10 @@ fn clock(node: &NodeReport, findings: &mut Findings) {
 fn links(report: &Report, node: &NodeReport, stats: &NodeStats, findings: &mut Findings) {
     let unreachable: Vec<_> = measured(report)
         .filter(|(peer, theirs)| {
-            peer.up && theirs.uptime_secs >= STARTUP_SECS && stats.sees_down.contains(&peer.address)
+            // A peer whose own gossip still arrives stays up, although no request reaches it.
+            let is_avoided = stats.sees_down.contains(&peer.address)
+                || stats.sees_silent.contains(&peer.address);
+            peer.up && theirs.uptime_secs >= STARTUP_SECS && is_avoided
         })
         .map(|(peer, _)| &peer.address)
         .collect();

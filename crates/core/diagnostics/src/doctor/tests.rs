@@ -85,6 +85,7 @@ cpu_starved        /nodes/0/stats/last_minute/cpu_wait_share=0.9
 tombstone_scan     /statements/0/tombstones_max=1001
 tombstone_scan     /statements/0/tombstones=600000
 peer_unreachable   /nodes/1/stats/sees_down=["a"]
+peer_unreachable   /nodes/1/stats/sees_silent=["a"]
 disk_full          /nodes/0/disk_full=true /nodes/0/stats/storage/writable_bytes=0
 disk_space         /nodes/0/stats/storage/writable_bytes=5000000000
 disk_space         /nodes/0/data_bytes=80000000000

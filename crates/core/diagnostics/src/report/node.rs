@@ -70,6 +70,8 @@ pub struct NodeStats {
     pub peers_down_secs: BTreeMap<String, u64>,
     /// Its last error in connecting to each of them, if that is recent.
     pub connection_errors: BTreeMap<String, ConnectionError>,
+    /// The addresses of the peers that it considers up, but that do not answer its probes.
+    pub sees_silent: Vec<String>,
     /// The number of times that each peer has gone silent in the last two minutes, if it has.
     pub peer_silences: BTreeMap<String, u64>,
     /// The addresses of the nodes of another cluster with the same name that it met in the last minute.

@@ -103,6 +103,7 @@ impl<W: World> LocalReporter<W> {
             bytes: backlog.bytes,
             oldest_millis: backlog.oldest_millis,
         });
+        let silent = self.silent_nodes().into_iter();
         let unarchived = self.backups.archive.archive_state().pending_since_secs;
         let mut stats = NodeStats {
             epoch: metadata.epoch.0,
@@ -115,6 +116,7 @@ impl<W: World> LocalReporter<W> {
             namesakes: context.namesakes.addresses(context.now()),
             peers_down_secs: down.into_iter().collect(),
             connection_errors: self.connection_errors(metadata),
+            sees_silent: silent.map(|host| self.shown_address(host)).collect(),
             peer_silences: self.peer_silences(),
             client_clocks: self.request_monitor.client_clocks(),
             requests_in_flight: context.requests.in_flight.load(Relaxed) as u64,
