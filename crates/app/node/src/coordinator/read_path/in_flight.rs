@@ -389,7 +389,9 @@ impl<W: World> InFlightRead<W> {
             let waiver = Input::Waiver(self.freshness.waive(&self.reader));
             effects.extend(progress.machine.on(elapsed, waiver));
         }
-        if let Some(local) = self.execute_effects(progress, effects) {
+        if !effects.is_empty()
+            && let Some(local) = self.execute_effects(progress, effects)
+        {
             let running = Arc::clone(self);
             self.reader.context.world.spawn(async move {
                 if running.freshness.is_required() {
@@ -477,7 +479,8 @@ impl<W: World> InFlightRead<W> {
         if let Some(waker) = waker {
             waker.wake();
         }
-        for (host, request) in asked {
+        // Consuming the list would copy all of its slots.
+        for (host, request) in asked.drain(..) {
             self.ask(host, request);
         }
         for (host, mutations) in repairs {

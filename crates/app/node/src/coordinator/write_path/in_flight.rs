@@ -22,6 +22,7 @@ use quorate_types::{
     Deadline, Epoch, HostId, Monotonic, ProtocolBug, RequestError, TableId, TokenRange,
 };
 use quorate_verify::Superseded;
+use smallvec::SmallVec;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -142,8 +143,7 @@ impl<W: World> InFlightWrite<W> {
         if let Some(routes) = routes {
             forwarded::send(&running, routes, &mut effects);
         }
-        running.execute_effects(running.lock(), &mut effects, Some(planned.mutation));
-        running.lock().machine.reuse(effects);
+        running.execute_effects(running.lock(), effects, Some(planned.mutation));
         running
     }
 
@@ -161,31 +161,44 @@ impl<W: World> InFlightWrite<W> {
         }
         let elapsed = now.since(self.started);
         let mut progress = self.lock();
-        let mut effects = progress.machine.on(elapsed, input);
-        self.execute_effects(progress, &mut effects, None);
+        let effects = progress.machine.on(elapsed, input);
+        self.execute_effects(progress, effects, None);
     }
 
     /// Executes the effects of the state machine. `own` is the mutation for the local replica.
     fn execute_effects(
         self: &Arc<Self>,
         mut progress: MutexGuard<'_, Progress>,
-        effects: &mut Vec<Effect>,
+        mut effects: Vec<Effect>,
         mut own: Option<EncodedMutation>,
     ) {
         let context = &self.writer.context;
-        let ends = |effect: &mut Effect| matches!(effect, Effect::Answer(_) | Effect::PlanAgain(_));
-        for effect in effects.extract_if(.., ends) {
-            progress.is_planned_again |= matches!(effect, Effect::PlanAgain(_));
-            let machine = &progress.machine;
-            if effect == Effect::Answer(Ok(())) && !matches!(self.kind, WriteKind::Late) {
-                context.metrics.wrote(machine.coverage());
-            }
-            progress.answer = Some(match effect {
+        let mut sends = SmallVec::<[HostId; 4]>::new();
+        let mut hints = Vec::new();
+        for effect in effects.drain(..) {
+            let answer = match effect {
+                Effect::Send(host) => {
+                    sends.push(host);
+                    continue;
+                }
+                Effect::Hint(host) => {
+                    hints.push(host);
+                    continue;
+                }
                 Effect::Answer(outcome) => outcome.map_err(AttemptError::Failed),
-                Effect::PlanAgain(host) => Err(AttemptError::StalePlan(host, machine.timeout())),
-                Effect::Send(_) | Effect::Hint(_) => continue,
-            });
+                Effect::PlanAgain(host) => {
+                    progress.is_planned_again = true;
+                    Err(AttemptError::StalePlan(host, progress.machine.timeout()))
+                }
+            };
+            if answer.is_ok() && !matches!(self.kind, WriteKind::Late) {
+                context.metrics.wrote(progress.machine.coverage());
+            }
+            progress.answer = Some(answer);
             self.keep_replies(&mut progress);
+        }
+        if !sends.is_empty() {
+            progress.machine.reuse(effects);
         }
         let machine = &progress.machine;
         let is_over = machine.is_over();
@@ -206,12 +219,11 @@ impl<W: World> InFlightWrite<W> {
         if let Some(waker) = waker {
             waker.wake();
         }
-        for effect in &*effects {
-            match *effect {
-                Effect::Send(host) => self.send(host, own.take_if(|_| host == context.me())),
-                Effect::Hint(host) => self.write_hint(host),
-                Effect::Answer(_) | Effect::PlanAgain(_) => {}
-            }
+        for &host in &sends {
+            self.send(host, own.take_if(|_| host == context.me()));
+        }
+        for &host in &hints {
+            self.write_hint(host);
         }
     }
 
