@@ -36,4 +36,7 @@ for server in kubernetes-server{-1.{30..33},}; do
     in_cluster "--api-server=$cache/$server/bin/kube-apiserver" \
         python3 -m unittest --verbose --failfast test_api_server test_updates
 done
-[[ $1 == --no-image ]] || in_cluster "$image" python3 -m unittest --verbose --failfast test_release
+[[ $1 != --no-image ]] || exit 0
+for tests in test_release test_security; do
+    in_cluster "$image" python3 -m unittest --verbose --failfast "$tests"
+done
