@@ -1,5 +1,12 @@
 # These defaults run three small nodes on any cluster, even on one machine. For production, add
-# production.yaml. Every object is named after the release. See docs/operate/kubernetes.md.
+# production.yaml. See docs/operate/kubernetes.md.
+
+# The name of the StatefulSet, written NAME below, begins the name of every object. It is the release name,
+# or RELEASE-quorate (RELEASE-ALIAS) for a dependency of another chart. It cannot change after the installation.
+nameOverride: "" # makes it RELEASE-nameOverride
+fullnameOverride: "" # replaces it
+
+commonLabels: {} # for all objects and pods, but not for selectors and volume claims
 
 image:
   repository: quorate
@@ -22,7 +29,7 @@ datacenter: dc1
 # and never creates one.
 join: []
 
-# A node advertises POD.RELEASE.NAMESPACE followed by this suffix. To be reached from another Kubernetes
+# A node advertises POD.NAME.NAMESPACE followed by this suffix. To be reached from another Kubernetes
 # cluster, add the cluster's domain, as in svc.east.example. It cannot change after the installation.
 dnsSuffix: svc
 
@@ -47,16 +54,16 @@ storage:
 # Any other node setting, such as {monitor_role: monitors}. See docs/reference/settings.md.
 settings: {}
 
-# The secret RELEASE-superuser has the keys username and password. They create the first role, and the
+# The secret NAME-superuser has the keys username and password. They create the first role, and the
 # commands in a pod log in with them.
 superuser:
   generate: true # creates the secret with a random password, unless it exists
   name: admin
   secretName: ""
 
-# The secret RELEASE-tls has the keys tls.crt, tls.key and ca.crt.
+# The secret NAME-tls has the keys tls.crt, tls.key and ca.crt.
 tls:
-  # helm: the chart issues a certificate, from the CA in the secret RELEASE-authority if that exists.
+  # helm: the chart issues a certificate, from the CA in the secret NAME-authority if that exists.
   # cert-manager: cert-manager issues and renews it.
   # secret: you create the secret.
   source: helm
@@ -98,7 +105,7 @@ logins:
     audience: ""
     claim: sub
 
-# The files of the secret RELEASE-backup, such as keys and credentials, appear in /etc/quorate/backup.
+# The files of the secret NAME-backup, such as keys and credentials, appear in /etc/quorate/backup.
 backup:
   # As in docs/reference/backups.md. If empty, the key "repositories" of the secret is used.
   repositories: {}
@@ -107,12 +114,12 @@ backup:
 
 # Encryption at rest, for new volumes. See docs/operate/encryption.md.
 encryption:
-  keys: [] # entries of the secret RELEASE-encryption, which you create; any one of them opens a volume
+  keys: [] # entries of the secret NAME-encryption, which you create; any one of them opens a volume
   secretName: ""
 
 console:
   enabled: true
-  # The Service RELEASE-console, which keeps each client on one node. It also leads to the metrics.
+  # The Service NAME-console, which keeps each client on one node. It also leads to the metrics.
   service:
     enabled: false
     type: ClusterIP
@@ -126,7 +133,7 @@ console:
     tlsSecretName: ""
     annotations: {}
 
-# The Service RELEASE-external, for the shell, quorate admin and gRPC clients outside Kubernetes.
+# The Service NAME-external, for the shell, quorate admin and gRPC clients outside Kubernetes.
 external:
   enabled: false
   type: LoadBalancer
@@ -139,7 +146,7 @@ monitoring:
   repositoryUrl: "" # the URL of your copy of Quorate's repository, which makes each alert's runbook_url a link
   dashboard: false # a ConfigMap for Grafana's sidecar; enable it in one release for each Grafana
   labels: {} # for the ServiceMonitor and the PrometheusRule, if your Prometheus selects by label
-  cluster: "" # the label "cluster" of the metrics; NAMESPACE/RELEASE if empty
+  cluster: "" # the label "cluster" of the metrics; NAMESPACE/NAME if empty
   loginSecretName: "" # a secret with username and password, for the setting metrics_login
 
 # Each list holds NetworkPolicy peers. An empty list admits no one besides the release's own pods.

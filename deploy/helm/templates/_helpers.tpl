@@ -1,8 +1,3 @@
-{{/* The label of all objects, which also selects the nodes' pods. */}}
-{{- define "quorate.label" -}}
-app.kubernetes.io/name: {{ .Release.Name | quote }}
-{{- end }}
-
 {{- define "quorate.image" -}}
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 {{- with .Values.image.pullPolicy }}
@@ -11,19 +6,19 @@ imagePullPolicy: {{ . }}
 {{- end }}
 
 {{- define "quorate.tlsSecret" -}}
-{{ .Values.tls.secretName | default (printf "%s-tls" .Release.Name) }}
+{{ .Values.tls.secretName | default (printf "%s-tls" (include "quorate.name" .)) }}
 {{- end }}
 
 {{- define "quorate.superuserSecret" -}}
-{{ .Values.superuser.secretName | default (printf "%s-superuser" .Release.Name) }}
+{{ .Values.superuser.secretName | default (printf "%s-superuser" (include "quorate.name" .)) }}
 {{- end }}
 
 {{- define "quorate.backupSecret" -}}
-{{ .Values.backup.secretName | default (printf "%s-backup" .Release.Name) }}
+{{ .Values.backup.secretName | default (printf "%s-backup" (include "quorate.name" .)) }}
 {{- end }}
 
 {{- define "quorate.encryptionSecret" -}}
-{{ .Values.encryption.secretName | default (printf "%s-encryption" .Release.Name) }}
+{{ .Values.encryption.secretName | default (printf "%s-encryption" (include "quorate.name" .)) }}
 {{- end }}
 
 {{/* The setting encryption_key_files. With --reuse-values, the values of an older chart lack the section. */}}
@@ -33,17 +28,17 @@ imagePullPolicy: {{ . }}
 
 {{/* The DNS name below which the pods have theirs. */}}
 {{- define "quorate.domain" -}}
-{{ .Release.Name }}.{{ .Release.Namespace }}.{{ .Values.dnsSuffix }}
+{{ include "quorate.name" . }}.{{ .Release.Namespace }}.{{ .Values.dnsSuffix }}
 {{- end }}
 
 {{/* The contact point of drivers. */}}
 {{- define "quorate.clientName" -}}
-{{ .Release.Name }}-client.{{ .Release.Namespace }}.svc
+{{ include "quorate.name" . }}-client.{{ .Release.Namespace }}.svc
 {{- end }}
 
 {{/* The DNS names of the certificate, separated by commas. */}}
 {{- define "quorate.certificateNames" -}}
-{{- $own := list (printf "*.%s" (include "quorate.domain" .)) (include "quorate.clientName" .) (printf "%s-client" .Release.Name) -}}
+{{- $own := list (printf "*.%s" (include "quorate.domain" .)) (include "quorate.clientName" .) (printf "%s-client" (include "quorate.name" .)) -}}
 {{ concat $own .Values.tls.extraNames | join "," }}
 {{- end }}
 
@@ -102,7 +97,7 @@ terminationMessagePolicy: FallbackToLogsOnError # `kubectl describe` shows why t
 
 {{/* The installed StatefulSet as JSON if this upgrade lowers its replica count, and otherwise nothing. */}}
 {{- define "quorate.shrinkingSet" -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) -}}
 {{- if gt (int .spec.replicas) (int $.Values.replicas) }}{{ toJson . }}{{ end -}}
 {{- end -}}
 {{- end }}
@@ -110,9 +105,9 @@ terminationMessagePolicy: FallbackToLogsOnError # `kubectl describe` shows why t
 {{/* The installed pods that remain after this upgrade and are missing or not ready, separated by spaces. */}}
 {{- define "quorate.unreadyPods" -}}
 {{- $names := list -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) -}}
   {{- range until (int (min .spec.replicas $.Values.replicas)) -}}
-    {{- $name := printf "%s-%d" $.Release.Name . -}}
+    {{- $name := printf "%s-%d" (include "quorate.name" $) . -}}
     {{- $pod := lookup "v1" "Pod" $.Release.Namespace $name -}}
     {{- $isReady := false -}}
     {{- range dig "status" "conditions" list $pod -}}

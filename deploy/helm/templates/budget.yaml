@@ -2,9 +2,9 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ quote .Release.Name }}
-  labels: { {{- include "quorate.label" . -}} }
+  name: {{ include "quorate.name" . | quote }}
+  labels: {{ include "quorate.labels" . }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: { {{- include "quorate.label" . -}} }
+    matchLabels: { {{- include "quorate.selector" . -}} }

@@ -1,11 +1,12 @@
 {{- if eq .Values.tls.source "cert-manager" }}
-{{- $name := .Release.Name }}
+{{- $name := include "quorate.name" . }}
 {{- if not .Values.tls.issuerRef }}
 # A dedicated CA for this cluster, because any certificate that it signs is trusted as a node's.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   name: {{ $name }}-self-signed
+  {{- include "quorate.commonLabels" . }}
 spec:
   selfSigned: {}
 ---
@@ -13,6 +14,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ $name }}-authority
+  {{- include "quorate.commonLabels" . }}
 spec:
   secretName: {{ $name }}-authority
   issuerRef: {name: {{ $name }}-self-signed}
@@ -25,6 +27,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   name: {{ quote $name }}
+  {{- include "quorate.commonLabels" . }}
 spec:
   ca: {secretName: {{ $name }}-authority}
 {{- end }}
@@ -34,6 +37,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ quote $name }}
+  {{- include "quorate.commonLabels" . }}
 spec:
   secretName: {{ include "quorate.tlsSecret" . | quote }}
   issuerRef: {{ .Values.tls.issuerRef | default (dict "name" $name) | toJson }}

@@ -1,11 +1,9 @@
 {{- /* Refuses values that the schema cannot judge. This file creates no object. */ -}}
-{{- $name := .Release.Name -}}
+{{- $name := include "quorate.name" . -}}
 {{- $replicas := int .Values.replicas -}}
 {{- $zones := .Values.zones -}}
 
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,39}$" $name) -}}
-  {{- fail "the release name becomes part of DNS names: use at most 40 letters, digits and hyphens, and begin with a letter" -}}
-{{- end -}}
+{{- include "quorate.checkName" . -}}
 
 {{- if and (not $zones.rack) (not $zones.topologyLabels) (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version) -}}
   {{- fail "Kubernetes before 1.35 does not tell a pod its zone: enable the feature gate PodTopologyLabelsAdmission and set zones.topologyLabels=true, or run three nodes with zones.rack=all" -}}
@@ -31,8 +29,10 @@
   {{- fail "tls.revocation.clientKey needs logins.certificates.authoritySecretName, or the nodes would refuse to start" -}}
 {{- end -}}
 
-{{- if hasKey .Values.podLabels "app.kubernetes.io/name" -}}
-  {{- fail "podLabels must not change app.kubernetes.io/name, which selects the pods" -}}
+{{- range $labels := list "podLabels" "commonLabels" -}}
+  {{- if hasKey (get $.Values $labels | default dict) "app.kubernetes.io/name" -}}
+    {{- fail (printf "%s must not change app.kubernetes.io/name, which selects the pods" $labels) -}}
+  {{- end -}}
 {{- end -}}
 {{- if and .Values.join (eq .Values.tls.source "cert-manager") (not .Values.tls.issuerRef) -}}
   {{- fail "the nodes of all datacenters need the same CA: set tls.issuerRef to an issuer of that CA" -}}

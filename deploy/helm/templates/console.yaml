@@ -3,13 +3,13 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $.Release.Name }}-console
-  labels: { {{- include "quorate.label" $ -}} }
+  name: {{ include "quorate.name" $ }}-console
+  labels: {{ include "quorate.labels" $ }}
   annotations: {{ toJson .service.annotations }}
 spec:
   type: {{ .service.type }}
   sessionAffinity: ClientIP # a session exists only on the node that created it
-  selector: { {{- include "quorate.label" $ -}} }
+  selector: { {{- include "quorate.selector" $ -}} }
   ports:
     - {name: https, appProtocol: https, port: 443, targetPort: monitoring}
 {{- end }}
@@ -19,8 +19,8 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
-  name: {{ $.Release.Name }}-console
-  labels: { {{- include "quorate.label" $ -}} }
+  name: {{ include "quorate.name" $ }}-console
+  labels: {{ include "quorate.labels" $ }}
   annotations: {{ toJson .ingress.annotations }}
 spec:
   {{- with .ingress.className }}
@@ -39,7 +39,7 @@ spec:
           - path: {{ . }}
             pathType: Prefix
             backend:
-              service: {name: {{ $.Release.Name }}-console, port: {name: https}}
+              service: {name: {{ include "quorate.name" $ }}-console, port: {name: https}}
           {{- end }}
 {{- end }}
 {{- end }}

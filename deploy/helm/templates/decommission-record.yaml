@@ -25,6 +25,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   {{- include "quorate.recordMetadata" $set | nindent 2 }}
+  {{- include "quorate.commonLabels" $ }}
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -35,12 +36,14 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   {{- include "quorate.recordMetadata" $set | replace "hook: pre-upgrade" "hook: pre-rollback" | nindent 2 }}
+  {{- include "quorate.commonLabels" $ }}
 rules: []
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   {{- include "quorate.recordMetadata" $set | nindent 2 }}
+  {{- include "quorate.commonLabels" $ }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $set.name }}-decommission}
 subjects:
   - {kind: ServiceAccount, name: {{ $set.name }}-decommission, namespace: {{ quote $set.namespace }}}

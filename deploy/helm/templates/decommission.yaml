@@ -1,12 +1,12 @@
 {{- with include "quorate.shrinkingSet" . }}
-{{- $name := $.Release.Name }}
+{{- $name := include "quorate.name" $ }}
 # Decommissions the nodes whose pods this upgrade deletes. If the job fails, Helm changes nothing else.
 # A rollback must not run it: the nodes that it names may have been added again since.
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-decommission
-  labels: { {{- include "quorate.label" $ -}} }
+  labels: {{ include "quorate.labels" $ }}
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -15,7 +15,7 @@ spec:
   backoffLimit: 0
   template:
     metadata:
-      labels: {app.kubernetes.io/name: {{ $name }}-decommission}
+      labels: {{ set (include "quorate.labels" $ | fromJson) "app.kubernetes.io/name" (printf "%s-decommission" $name) | toJson }}
     spec:
       restartPolicy: Never
       {{- include "quorate.pod" $ | nindent 6 }}

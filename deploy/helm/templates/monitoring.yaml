@@ -1,13 +1,13 @@
-{{- $labels := merge (include "quorate.label" . | fromYaml) .Values.monitoring.labels }}
+{{- $labels := merge (include "quorate.selector" . | fromYaml) .Values.monitoring.labels (.Values.commonLabels | default dict) }}
 {{- if .Values.monitoring.serviceMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "quorate.name" . | quote }}
   labels: {{ toJson $labels }}
 spec:
   selector:
-    matchLabels: { {{- include "quorate.label" . -}} }
+    matchLabels: { {{- include "quorate.selector" . -}} }
   endpoints:
     - port: monitoring
       scheme: https
@@ -25,7 +25,7 @@ spec:
         - {action: replace, targetLabel: job, replacement: quorate}
         - action: replace
           targetLabel: cluster
-          replacement: {{ .Values.monitoring.cluster | default (printf "%s/%s" .Release.Namespace .Release.Name) | replace "$" "$$" | quote }}
+          replacement: {{ .Values.monitoring.cluster | default (printf "%s/%s" .Release.Namespace (include "quorate.name" .)) | replace "$" "$$" | quote }}
         # The default, the pod's address, changes at each restart.
         - action: replace
           sourceLabels: [__meta_kubernetes_pod_name, __meta_kubernetes_namespace]
@@ -37,7 +37,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "quorate.name" . | quote }}
   labels: {{ toJson $labels }}
 spec:
   {{- $rules := .Files.Get "files/alerts.yaml" }}
@@ -51,10 +51,8 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}-dashboard
-  labels:
-    {{- include "quorate.label" . | nindent 4 }}
-    grafana_dashboard: "1"
+  name: {{ include "quorate.name" . }}-dashboard
+  labels: {{ set (include "quorate.labels" . | fromJson) "grafana_dashboard" "1" | toJson }}
 data:
   quorate.json: {{ .Files.Get "files/dashboard.json" | toJson }}
 {{- end }}

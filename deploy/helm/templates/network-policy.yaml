@@ -3,20 +3,20 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ quote $.Release.Name }}
-  labels: { {{- include "quorate.label" $ -}} }
+  name: {{ include "quorate.name" $ | quote }}
+  labels: {{ include "quorate.labels" $ }}
 spec:
   podSelector:
-    matchLabels: { {{- include "quorate.label" $ -}} }
+    matchLabels: { {{- include "quorate.selector" $ -}} }
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
-            matchLabels: { {{- include "quorate.label" $ -}} }
+            matchLabels: { {{- include "quorate.selector" $ -}} }
       ports: [{port: 7000}, {port: 9160}]
     - from:
         - podSelector:
-            matchLabels: {app.kubernetes.io/name: {{ $.Release.Name }}-decommission}
+            matchLabels: {app.kubernetes.io/name: {{ include "quorate.name" $ }}-decommission}
       ports: [{port: 9160}]
     {{- /* A rule with an empty list of peers would admit everyone. */}}
     {{- with .nodes }}

@@ -1,5 +1,5 @@
 {{- if .Values.scaleGuard }}
-{{- $policy := printf "%s.%s.revision-guard" .Release.Name .Release.Namespace }}
+{{- $policy := printf "%s.%s.revision-guard" (include "quorate.name" .) .Release.Namespace }}
 # Limits the record of a decommission job to the upgrade that ran the job. If that upgrade fails, the nodes may
 # join again, and `helm rollback --no-hooks` would repeat its request while the record still exists.
 # The parameters are the secrets in which Helm stores the revisions. Each of them must pass.
@@ -7,6 +7,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $policy }}
+  {{- include "quorate.commonLabels" . }}
 spec:
   paramKind: {apiVersion: v1, kind: Secret}
   matchConstraints:
@@ -17,7 +18,7 @@ spec:
         apiVersions: [v1]
         operations: [UPDATE]
         resources: [statefulsets]
-        resourceNames: [{{ quote .Release.Name }}]
+        resourceNames: [{{ include "quorate.name" . | quote }}]
   variables:
     - name: declared # "job", the generation and the revision
       expression: object.metadata.?annotations[?'quorate/decommissioned'].orValue('').split('-')
@@ -36,6 +37,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: {{ $policy }}
+  {{- include "quorate.commonLabels" . }}
 spec:
   policyName: {{ $policy }}
   paramRef:

@@ -1,5 +1,5 @@
 {{- if .Values.scaleGuard }}
-{{- $policy := printf "%s.%s.scale-guard" .Release.Name .Release.Namespace }}
+{{- $policy := printf "%s.%s.scale-guard" (include "quorate.name" .) .Release.Namespace }}
 # Refuses to lower the replica count unless the same request declares the nodes decommissioned. The declaration
 # is the StatefulSet's generation, so it is valid only once, and a rollback cannot reuse it. The chart declares
 # "job-GENERATION-REVISION", which counts only with the Role that Helm creates after the decommission job.
@@ -7,6 +7,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $policy }}
+  {{- include "quorate.commonLabels" . }}
 spec:
   matchConstraints:
     namespaceSelector:
@@ -16,7 +17,7 @@ spec:
         apiVersions: [v1]
         operations: [UPDATE]
         resources: [statefulsets, statefulsets/scale]
-        resourceNames: [{{ quote .Release.Name }}]
+        resourceNames: [{{ include "quorate.name" . | quote }}]
   variables:
     - name: declared
       expression: object.metadata.?annotations[?'quorate/decommissioned'].orValue('')
@@ -42,6 +43,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: {{ $policy }}
+  {{- include "quorate.commonLabels" . }}
 spec:
   policyName: {{ $policy }}
   validationActions: [Deny]

@@ -8,7 +8,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ quote .name }}
-  labels: { {{- include "quorate.label" .top -}} }
+  labels: {{ include "quorate.labels" .top }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
@@ -26,7 +26,7 @@ data:
 {{- $superuser := include "quorate.superuserSecret" . }}
 {{- if and .Values.superuser.generate (not (lookup "v1" "Secret" $namespace $superuser)) }}
   {{- /* A new password would not be that of the existing role. */}}
-  {{- if or (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" .Release.Name)) .Values.join }}
+  {{- if or (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" (include "quorate.name" .))) .Values.join }}
     {{- fail (printf "the cluster has its roles already: create the secret %s with the username and password of a superuser" $superuser) }}
   {{- end }}
   {{- $data := dict "username" .Values.superuser.name "password" (randAlphaNum 32) }}
@@ -42,7 +42,7 @@ data:
     {{- fail (printf "the chart did not create the secret %s: set tls.source to secret or cert-manager" $name) }}
   {{- end }}
   {{- if ne $issuedFor $names }}
-    {{- $authorityName := printf "%s-authority" .Release.Name }}
+    {{- $authorityName := printf "%s-authority" (include "quorate.name" .) }}
     {{- $authority := dict }}
     {{- with lookup "v1" "Secret" $namespace $authorityName }}
       {{- $authority = buildCustomCert (get .data "tls.crt") (get .data "tls.key") }}

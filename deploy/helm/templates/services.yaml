@@ -2,12 +2,12 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ quote .Release.Name }}
-  labels: { {{- include "quorate.label" . -}} }
+  name: {{ include "quorate.name" . | quote }}
+  labels: {{ include "quorate.labels" . }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # nodes must reach each other before they can become ready
-  selector: { {{- include "quorate.label" . -}} }
+  selector: { {{- include "quorate.selector" . -}} }
   ports:
     - {name: internode, port: 7000, targetPort: internode}
     - {name: monitoring, port: 9180, targetPort: monitoring}
@@ -16,11 +16,11 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-client
-  labels: { {{- include "quorate.label" . -}} }
+  name: {{ include "quorate.name" . }}-client
+  labels: {{ include "quorate.labels" . }}
 spec:
   clusterIP: None # headless, because a driver would mistake a load-balanced cluster IP for a single node
-  selector: { {{- include "quorate.label" . -}} }
+  selector: { {{- include "quorate.selector" . -}} }
   ports:
     - {name: cql, port: 9042, targetPort: cql}
     - {name: client, port: 9160, targetPort: client}
@@ -31,15 +31,15 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $.Release.Name }}-external
-  labels: { {{- include "quorate.label" $ -}} }
+  name: {{ include "quorate.name" $ }}-external
+  labels: {{ include "quorate.labels" $ }}
   annotations: {{ toJson .annotations }}
 spec:
   type: {{ .type }}
   {{- with .sourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
-  selector: { {{- include "quorate.label" $ -}} }
+  selector: { {{- include "quorate.selector" $ -}} }
   ports:
     - {name: client, port: 9160, targetPort: client}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- $name := .Release.Name -}}
+{{- $name := include "quorate.name" . -}}
 {{- $domain := printf "%s.$(POD_NAMESPACE).%s" $name .Values.dnsSuffix -}}
 {{- /* After an upgrade with --reuse-values from an earlier chart, there is no value "logins". */ -}}
 {{- $clientAuthority := dig "certificates" "authoritySecretName" "" (.Values.logins | default dict) -}}
@@ -12,9 +12,12 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ quote $name }}
-  labels: { {{- include "quorate.label" . -}} }
+  labels: {{ include "quorate.labels" . }}
   annotations:
     quorate/replicas: {{ .Values.replicas | int | quote }}
+    {{- if not .Chart.IsRoot }}
+    quorate/dependency: {{ quote .Chart.Name }} # tells the aliases of one release apart
+    {{- end }}
     {{- with include "quorate.shrinkingSet" . }}
     # Without scaleGuard, the job leaves no record, but a guard that was installed earlier may still be in effect.
     {{- $generation := (fromJson .).metadata.generation | int }}
@@ -26,12 +29,10 @@ spec:
   podManagementPolicy: Parallel # creating the cluster requires all seeds; updates are still rolling
   minReadySeconds: 0 # readiness already gates the rollout, and pods within this period would be replaced together
   selector:
-    matchLabels: { {{- include "quorate.label" . -}} }
+    matchLabels: { {{- include "quorate.selector" . -}} }
   template:
     metadata:
-      labels:
-        {{- include "quorate.label" . | nindent 8 }}
-        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      labels: {{ mergeOverwrite (include "quorate.labels" . | fromJson) .Values.podLabels | toJson }}
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
       {{- end }}
@@ -49,14 +50,14 @@ spec:
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor # ignore zones whose machines are all tainted
           labelSelector:
-            matchLabels: { {{- include "quorate.label" . -}} }
+            matchLabels: { {{- include "quorate.selector" . -}} }
         {{- end }}
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway # a full machine must not block scheduling on the others
           nodeTaintsPolicy: Honor
           labelSelector:
-            matchLabels: { {{- include "quorate.label" . -}} }
+            matchLabels: { {{- include "quorate.selector" . -}} }
       containers:
         - name: quorate
           {{- include "quorate.container" . | nindent 10 }}

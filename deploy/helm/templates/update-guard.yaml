@@ -1,5 +1,5 @@
 {{- if .Values.scaleGuard }}
-{{- $policy := printf "%s.%s.update-guard" .Release.Name .Release.Namespace }}
+{{- $policy := printf "%s.%s.update-guard" (include "quorate.name" .) .Release.Namespace }}
 # Keeps a rolling update from deleting a ready pod while another pod is not ready. With podManagementPolicy:
 # Parallel, the controller waits only for pods with higher ordinals, and ignores the disruption budget.
 #
@@ -9,6 +9,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $policy }}
+  {{- include "quorate.commonLabels" . }}
   annotations: {helm.sh/resource-policy: keep}
 spec:
   paramKind: {apiVersion: apps/v1, kind: StatefulSet}
@@ -16,7 +17,7 @@ spec:
     namespaceSelector:
       matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}
     objectSelector:
-      matchLabels: { {{- include "quorate.label" . -}} }
+      matchLabels: { {{- include "quorate.selector" . -}} }
     resourceRules:
       - apiGroups: [""]
         apiVersions: [v1]
@@ -49,9 +50,10 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: {{ $policy }}
+  {{- include "quorate.commonLabels" . }}
   annotations: {helm.sh/resource-policy: keep}
 spec:
   policyName: {{ $policy }}
-  paramRef: {name: {{ quote .Release.Name }}, parameterNotFoundAction: Allow}
+  paramRef: {name: {{ include "quorate.name" . | quote }}, parameterNotFoundAction: Allow}
   validationActions: [Deny]
 {{- end }}
