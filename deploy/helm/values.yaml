@@ -11,6 +11,7 @@ commonLabels: {} # for all objects and pods, but not for selectors and volume cl
 image:
   repository: quorate
   tag: "" # the chart's appVersion if empty
+  digest: "" # sha256:..., which replaces the tag
   pullPolicy: ""
   pullSecrets: [] # names of secrets
 
@@ -96,9 +97,15 @@ audit:
 # Logins without a password. See docs/operate/logins.md. Nodes reload the CA and the keys when they change.
 logins:
   certificates:
-    # A secret whose key ca.crt has the CA of the clients' certificates. Clients without a certificate
-    # can still use passwords, as the commands in a pod do.
+    # A secret whose key ca.crt has the CA of the clients' certificates. It must not be the nodes' CA, whose
+    # certificates can join the cluster.
     authoritySecretName: ""
+    # Refuses clients and browsers without a certificate. Otherwise, they can use passwords. Set it in a
+    # later upgrade than the CA, once all clients present one.
+    required: false
+    # A secret with the keys tls.crt and tls.key, from that CA, for the commands in a pod and the job that
+    # decommissions nodes. Map no identity to it: they log in with the superuser's password.
+    toolsSecretName: ""
   tokens:
     keysConfigMapName: "" # a ConfigMap whose key keys.json has the provider's public keys (JWKS)
     issuer: ""
@@ -163,3 +170,16 @@ tolerations: []
 affinity: {}
 podLabels: {}
 podAnnotations: {}
+
+# Pods run as user and group 7000. Fields such as runAsUser, runAsGroup and fsGroup replace those of the chart.
+# Choose the user before the installation, because a node's files are private.
+podSecurityContext: {}
+platformAssignsUser: false # omits the three IDs, as OpenShift's default policy requires
+
+# Additions to the nodes' pods, in the syntax of Kubernetes.
+extraEnv: [] # a node setting needs valueFrom here; plain values belong in settings
+extraEnvFrom: [] # the chart cannot check these variables
+extraVolumes: []
+extraVolumeMounts: [] # of the node's container
+initContainers: []
+sidecars: [] # while one is not ready, drivers do not find its node, and a rolling update waits

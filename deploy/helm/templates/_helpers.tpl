@@ -1,5 +1,7 @@
 {{- define "quorate.image" -}}
-image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- $version := printf ":%s" (.Values.image.tag | default .Chart.AppVersion) -}}
+{{- with .Values.image.digest }}{{ $version = printf "@%s" . }}{{ end -}}
+image: {{ print .Values.image.repository $version | quote }}
 {{- with .Values.image.pullPolicy }}
 imagePullPolicy: {{ . }}
 {{- end }}
@@ -66,13 +68,7 @@ imagePullPolicy: {{ . }}
 {{- define "quorate.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false # service link variables would have the same QUORATE_ prefix as settings
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 7000
-  runAsGroup: 7000
-  fsGroup: 7000
-  fsGroupChangePolicy: OnRootMismatch # avoids changing the ownership of every file at each start
-  seccompProfile: {type: RuntimeDefault}
+securityContext: {{ include "quorate.podSecurityContext" . }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}

@@ -18,7 +18,15 @@
     {{- fail (printf "settings.%s is managed by the chart; see values.yaml" $setting) -}}
   {{- end -}}
 {{- end -}}
+{{- include "quorate.checkExtensions" (dict "top" . "reserved" $reserved) -}}
 
+{{- $certificates := dig "certificates" dict (.Values.logins | default dict) -}}
+{{- if and (or $certificates.required $certificates.toolsSecretName) (not $certificates.authoritySecretName) -}}
+  {{- fail "logins.certificates.required and toolsSecretName need authoritySecretName" -}}
+{{- end -}}
+{{- if and $certificates.required (not $certificates.toolsSecretName) -}}
+  {{- fail "logins.certificates.required needs toolsSecretName, or the commands in a pod and the decommission job could not connect" -}}
+{{- end -}}
 {{- $tokens := dig "tokens" dict (.Values.logins | default dict) -}}
 {{- if and (or $tokens.keysConfigMapName $tokens.issuer $tokens.audience) (not (and $tokens.keysConfigMapName $tokens.issuer $tokens.audience)) -}}
   {{- fail "logins.tokens needs keysConfigMapName, issuer and audience together" -}}
@@ -40,7 +48,9 @@
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
   {{- $installed := dict "QUORATE_CLUSTER_NAME" "quorate" "QUORATE_DATACENTER" "dc1" -}}
+  {{- $references := list -}}
   {{- range (first .spec.template.spec.containers).env -}}
+    {{- if .valueFrom }}{{ $references = append $references .name }}{{ end -}}
     {{- $_ := set $installed .name (.value | default "" | replace "$$" "$") -}}
   {{- end -}}
   {{- range $variable, $value := dict "QUORATE_CLUSTER_NAME" $.Values.clusterName "QUORATE_DATACENTER" $.Values.datacenter "QUORATE_RACK" $zones.rack -}}
@@ -71,7 +81,13 @@
   {{- $alternate := dig "internode_secret_alternate" "" $.Values.settings | toString -}}
   {{- $oldSecret := get $installed "QUORATE_INTERNODE_SECRET" -}}
   {{- $isSwap := and (eq $alternate $oldSecret) (eq $secret (get $installed "QUORATE_INTERNODE_SECRET_ALTERNATE")) $secret $oldSecret -}}
-  {{- if and .spec.replicas (ne $secret $oldSecret) (not $isSwap) -}}
+  {{- $isCompatible := or (eq $secret $oldSecret) $isSwap -}}
+  {{- /* The value of a reference is unknown, so only its presence can be compared. */ -}}
+  {{- $wasReference := has "QUORATE_INTERNODE_SECRET" $references -}}
+  {{- $isReference := false -}}
+  {{- range $.Values.extraEnv }}{{ if eq .name "QUORATE_INTERNODE_SECRET" }}{{ $isReference = true }}{{ end }}{{ end -}}
+  {{- if or $wasReference $isReference }}{{ $isCompatible = and (or $wasReference $oldSecret) (or $isReference $secret) }}{{ end -}}
+  {{- if and .spec.replicas (not $isCompatible) -}}
     {{- fail "with this settings.internode_secret, old and new pods would reject each other: see \"Changing secrets and the CA\" in docs/reference/kubernetes.md" -}}
   {{- end -}}
 
@@ -83,6 +99,13 @@
   {{- end -}}
   {{- if not $keepsKey -}}
     {{- fail "encryption.keys must keep one of the installed keys, or the pods could not open their volumes: see \"Changing the key\" in docs/operate/encryption.md" -}}
+  {{- end -}}
+
+  {{- /* Pods that never became ready, as under a policy that forbids the user, have no files to lose. */ -}}
+  {{- $oldUser := dig "securityContext" "runAsUser" -1 .spec.template.spec | int -}}
+  {{- $user := include "quorate.podSecurityContext" $ | fromJson | dig "runAsUser" -1 | int -}}
+  {{- if and (dig "status" "readyReplicas" 0 .) (ne $user $oldUser) -}}
+    {{- fail "the user cannot change while nodes run, because only the old user can read their files: keep podSecurityContext.runAsUser and platformAssignsUser, or stop the cluster and change the owner of its files" -}}
   {{- end -}}
 
   {{- $claim := (first .spec.volumeClaimTemplates).spec -}}

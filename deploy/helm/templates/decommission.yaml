@@ -1,5 +1,6 @@
 {{- with include "quorate.shrinkingSet" . }}
 {{- $name := include "quorate.name" $ }}
+{{- $toolsSecret := include "quorate.toolsSecret" $ }}
 # Decommissions the nodes whose pods this upgrade deletes. If the job fails, Helm changes nothing else.
 # A rollback must not run it: the nodes that it names may have been added again since.
 apiVersion: batch/v1
@@ -24,6 +25,10 @@ spec:
           secret:
             secretName: {{ include "quorate.tlsSecret" $ | quote }}
             items: [{key: ca.crt, path: ca.crt}]
+        {{- with $toolsSecret }}
+        - name: client-certificate
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
       {{- $last := int $.Values.replicas }}
       {{- $first := sub (int (fromJson .).spec.replicas) 1 | int }}
       {{- /* The image has no shell, so each node gets a container. Init containers run one at a time. */}}
@@ -46,11 +51,17 @@ spec:
             - name: QUORATE_PASSWORD
               valueFrom:
                 secretKeyRef: {name: {{ include "quorate.superuserSecret" $ | quote }}, key: password}
+            {{- if $toolsSecret }}
+            {{- include "quorate.toolsCertificateVariables" $ | nindent 12 }}
+            {{- end }}
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {memory: 256Mi}
           volumeMounts:
             - {name: authority, mountPath: /etc/quorate/tls, readOnly: true}
+            {{- if $toolsSecret }}
+            - {name: client-certificate, mountPath: /etc/quorate/client-certificate, readOnly: true}
+            {{- end }}
       {{- end }}
       {{- end }}
 {{- end }}

@@ -2,6 +2,8 @@
 {{- $domain := printf "%s.$(POD_NAMESPACE).%s" $name .Values.dnsSuffix -}}
 {{- /* After an upgrade with --reuse-values from an earlier chart, there is no value "logins". */ -}}
 {{- $clientAuthority := dig "certificates" "authoritySecretName" "" (.Values.logins | default dict) -}}
+{{- $requiresCertificate := dig "certificates" "required" false (.Values.logins | default dict) -}}
+{{- $toolsSecret := include "quorate.toolsSecret" . -}}
 {{- $tokens := dig "tokens" dict (.Values.logins | default dict) -}}
 {{- $seeds := list -}}
 {{- range until (int (min 3 .Values.replicas)) -}}
@@ -58,6 +60,9 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: { {{- include "quorate.selector" . -}} }
+      {{- with .Values.initContainers }}
+      initContainers: {{ toJson . }}
+      {{- end }}
       containers:
         - name: quorate
           {{- include "quorate.container" . | nindent 10 }}
@@ -113,7 +118,7 @@ spec:
             {{- with include "quorate.keyFiles" . }}{{ $_ := set $settings "encryption_key_files" . }}{{ end }}
             {{- if $clientAuthority }}
             {{- $_ := set $settings "certificate_logins" true }}
-            {{- $_ := set $settings "client_certificate_required" false }}
+            {{- $_ := set $settings "client_certificate_required" $requiresCertificate }}
             {{- $_ := set $settings "client_tls_authority" "/etc/quorate/client-authority/ca.crt" }}
             {{- end }}
             {{- if $tokens.keysConfigMapName }}
@@ -130,6 +135,15 @@ spec:
             - {name: QUORATE_TLS_AUTHORITY, value: /etc/quorate/tls/ca.crt}
             - {name: QUORATE_USERNAME, value: $(QUORATE_INITIAL_SUPERUSER)}
             - {name: QUORATE_PASSWORD, value: $(QUORATE_INITIAL_SUPERUSER_PASSWORD)}
+            {{- if $toolsSecret }}
+            {{- include "quorate.toolsCertificateVariables" . | nindent 12 }}
+            {{- end }}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{ toJson . }}
+          {{- end }}
           startupProbe: # /live also responds during commit log replay and bootstrap
             httpGet: {scheme: HTTPS, port: monitoring, path: /live}
             periodSeconds: 2
@@ -168,6 +182,16 @@ spec:
             {{- if .Values.backup.claimName }}
             - {name: repository, mountPath: /var/backups/quorate}
             {{- end }}
+            {{- if $toolsSecret }}
+            - {name: client-certificate, mountPath: /etc/quorate/client-certificate, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+        {{- /* The node comes first: `kubectl exec` and checks.yaml take the first container. */}}
+        {{- range .Values.sidecars }}
+        - {{ toJson . }}
+        {{- end }}
       volumes:
         - name: backup
           secret: {secretName: {{ include "quorate.backupSecret" . | quote }}, defaultMode: 288, optional: true} # mode 0440
@@ -195,6 +219,13 @@ spec:
         {{- with .Values.backup.claimName }}
         - name: repository
           persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- with $toolsSecret }}
+        - name: client-certificate
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
