@@ -55,6 +55,10 @@ storage:
 # Any other node setting, such as {monitor_role: monitors}. See docs/reference/settings.md.
 settings: {}
 
+# `helm template` and Argo CD cannot see existing secrets, so the chart generates none for them. If true, each
+# rendering has a new CA and password: apply only one, to a new cluster.
+generateSecretsOffline: false
+
 # The secret NAME-superuser has the keys username and password. They create the first role, and the
 # commands in a pod log in with them.
 superuser:

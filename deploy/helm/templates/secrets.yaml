@@ -1,6 +1,9 @@
 {{- /*
 The secrets are hooks, and are rendered only if they are missing or outdated. Helm therefore leaves them
 alone in a rollback or an uninstallation, as it does the volumes that need them.
+
+Without access to the cluster, as under Argo CD, they always seem to be missing, and each rendering would replace
+the CA and the password. They are therefore left out, and the pods wait until they exist.
 */ -}}
 {{- define "quorate.secret" }}
 ---
@@ -24,7 +27,16 @@ data:
 
 {{- $namespace := .Release.Namespace }}
 {{- $superuser := include "quorate.superuserSecret" . }}
-{{- if and .Values.superuser.generate (not (lookup "v1" "Secret" $namespace $superuser)) }}
+{{- $mayGenerate := or .Values.generateSecretsOffline (include "quorate.canLookUp" .) }}
+{{- $needed := list }}
+{{- if .Values.superuser.generate }}{{ $needed = append $needed $superuser }}{{ end }}
+{{- if eq .Values.tls.source "helm" }}{{ $needed = append $needed (include "quorate.tlsSecret" .) }}{{ end }}
+{{- if and $needed (not $mayGenerate) }}
+# Create these secrets, which the pods wait for: {{ join ", " $needed }}.
+# The chart cannot see whether they exist. See "Argo CD and helm template" in docs/reference/kubernetes.md.
+{{- end }}
+
+{{- if and $mayGenerate .Values.superuser.generate (not (lookup "v1" "Secret" $namespace $superuser)) }}
   {{- /* A new password would not be that of the existing role. */}}
   {{- if or (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" (include "quorate.name" .))) .Values.join }}
     {{- fail (printf "the cluster has its roles already: create the secret %s with the username and password of a superuser" $superuser) }}
@@ -33,7 +45,7 @@ data:
   {{- include "quorate.secret" (dict "top" . "name" $superuser "type" "Opaque" "data" $data) }}
 {{- end }}
 
-{{- if eq .Values.tls.source "helm" }}
+{{- if and $mayGenerate (eq .Values.tls.source "helm") }}
   {{- $name := include "quorate.tlsSecret" . }}
   {{- $names := include "quorate.certificateNames" . }}
   {{- $existing := lookup "v1" "Secret" $namespace $name }}

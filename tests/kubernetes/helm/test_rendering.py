@@ -79,8 +79,8 @@ class Rendering(unittest.TestCase):
             ("logins.tokens.keysConfigMapName=keys,logins.tokens.issuer=a", "issuer and audience together"),
             ("console.ingress.enabled=true", "console.ingress.host"),
             ("zones.spread=true,replicas=6", "could share a zone"),
-            ("join={a}", "username and password of a superuser"),
-            ("join={a},superuser.generate=false", "the same CA"),
+            ("join={a},generateSecretsOffline=true", "username and password of a superuser"),
+            ("join={a},generateSecretsOffline=true,superuser.generate=false", "the same CA"),
             ("join={a},superuser.generate=false,tls.source=cert-manager", "the same CA"),
         ]:
             with self.subTest(values), self.assertRaisesRegex(CommandError, reason):
