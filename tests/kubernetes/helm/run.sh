@@ -30,7 +30,7 @@ if (($# > 1)); then
     in_cluster "$image" "${@:2}"
     exit
 fi
-python3 -m unittest --verbose test_rendering
+python3 -m unittest --verbose test_rendering test_embedding
 for server in kubernetes-server{-1.{30..33},}; do
     "$cache/$server/bin/kube-apiserver" --version
     in_cluster "--api-server=$cache/$server/bin/kube-apiserver" \

@@ -2,8 +2,11 @@
 
 import base64
 import json
+import tempfile
 import unittest
+from pathlib import Path
 
+from charts import parent_chart, released_chart
 from tools import CHART, REPOSITORY, CommandError, Object, apply, get, kubectl, run, until, upgrade
 
 MANIFESTS = REPOSITORY / "deploy/kubernetes"
@@ -191,6 +194,31 @@ class Updates(unittest.TestCase):
         after = get("secret/quorate-tls")["data"]
         self.assertEqual(after["ca.crt"], bundle)
         self.assertNotEqual(after["tls.crt"], before["tls.crt"])
+
+    def test_installation_of_0_5_0_upgrades_alone_and_as_a_dependency(self) -> None:
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        released = released_chart(directory)
+        for namespace, old, new in [
+            ("alone", released, CHART),
+            ("dependency", parent_chart(directory, released), parent_chart(directory)),
+        ]:
+            enter_namespace(namespace)
+            run("helm", "install", "quorate", old)
+            self.start(unready=None)
+            kept = ["statefulset/quorate", "service/quorate-client", "secret/quorate-tls", "secret/quorate-superuser"]
+            before = [get(name)["metadata"]["uid"] for name in kept]
+            run("helm", "upgrade", "quorate", new)
+            self.expect_rollout(2, 1, 0)
+            self.assertEqual(before, [get(name)["metadata"]["uid"] for name in kept])
+
+    def test_new_dependency_gets_its_own_name_and_secrets(self) -> None:
+        enter_namespace("parent")
+        parent = parent_chart(Path(self.enterContext(tempfile.TemporaryDirectory())))
+        run("helm", "install", "shop", parent)
+        self.assertEqual(get("service/shop-quorate")["spec"]["selector"], {"app.kubernetes.io/name": "shop-quorate"})
+        self.assertIn("ca.crt", get("secret/shop-quorate-tls")["data"])
+        with self.assertRaisesRegex(CommandError, "set fullnameOverride=shop-quorate"):
+            run("helm", "upgrade", "shop", parent, "--set=quorate.nameOverride=db")
 
     def test_manifests_wait_for_an_unready_pod(self) -> None:
         enter_namespace("quorate")
