@@ -77,9 +77,11 @@ app.kubernetes.io/name: {{ include "quorate.name" . | quote }}
 {{- end -}}
 
 {{- if not (or .Chart.IsRoot .Values.fullnameOverride .Values.nameOverride (eq $name .Release.Name)) -}}
-  {{- /* Without access to the cluster, chart 0.5.0 needed secrets that it did not generate. */ -}}
-  {{- $hasOwnSecrets := or (not .Values.superuser.generate) (ne .Values.tls.source "helm") -}}
-  {{- if or (include "quorate.hasOldNodes" .) (and $hasOwnSecrets (not (include "quorate.canLookUp" .))) -}}
+  {{- /* Argo CD passes the kinds that its cluster serves. By itself, `helm template` knows only API groups. */ -}}
+  {{- $isForCluster := or .Release.IsUpgrade (.Capabilities.APIVersions.Has "apps/v1/StatefulSet") -}}
+  {{- $hasSecrets := or .Values.generateSecretsOffline (not .Values.superuser.generate) (ne .Values.tls.source "helm") -}}
+  {{- /* What remains is a preview with default values, whose pods cannot start. */ -}}
+  {{- if or (include "quorate.hasOldNodes" .) (and (or $isForCluster $hasSecrets) (not (include "quorate.canLookUp" .))) -}}
     {{- fail (printf "the dependency %s cannot tell whether chart 0.5.0 installed it: set its fullnameOverride to %s if so, and otherwise to %s" .Chart.Name .Release.Name $name) -}}
   {{- end -}}
 {{- end -}}

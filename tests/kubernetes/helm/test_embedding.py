@@ -10,6 +10,8 @@ from tools import CHART, CommandError, Object, run
 
 NAME_LABEL = "app.kubernetes.io/name"
 OWN_SECRETS = {"superuser": {"generate": False}, "tls": {"source": "cert-manager"}}
+# Argo CD runs `helm template` with the API groups and kinds of its cluster.
+ARGO_CD = ["--api-versions=apps/v1", "--api-versions=apps/v1/StatefulSet"]
 # Values of 0.5.0 that create every optional object.
 ALL_OBJECTS: Object = {
     "tls": {"source": "cert-manager"},
@@ -161,10 +163,18 @@ class UpgradeFrom050(ChartTest):
     def test_dependency_without_access_to_the_cluster_must_be_named(self) -> None:
         old = parent_chart(self.directory, released_chart(self.directory), name="app")
         new = parent_chart(self.directory, name="app")
-        with self.assertRaisesRegex(CommandError, "fullnameOverride to shop if so, and otherwise to shop-quorate"):
-            template(new, {"quorate": OWN_SECRETS})
-        after = objects(new, {"quorate": OWN_SECRETS | {"fullnameOverride": "shop"}})
-        self.assert_upgrades(objects(old, {"quorate": OWN_SECRETS}), after)
+        advice = "fullnameOverride to shop if so, and otherwise to shop-quorate"
+        for values, options in [({}, ARGO_CD), ({}, ["--is-upgrade"]), (OWN_SECRETS, []), (OWN_SECRETS, ARGO_CD)]:
+            with self.subTest(values=values, options=options):
+                with self.assertRaisesRegex(CommandError, advice):
+                    template(new, {"quorate": values}, *options)
+                after = objects(new, {"quorate": values | {"fullnameOverride": "shop"}}, *options)
+                self.assert_upgrades(objects(old, {"quorate": values}, *options), after)
+        with self.assertRaisesRegex(CommandError, advice):
+            template(new, {"quorate": {"generateSecretsOffline": True}})
+
+    def test_argo_cd_needs_no_name_for_the_chart_alone(self) -> None:
+        self.assert_upgrades(objects(released_chart(self.directory), {}, *ARGO_CD), objects(CHART, {}, *ARGO_CD))
 
 
 class Secrets(ChartTest):
