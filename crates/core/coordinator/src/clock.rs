@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 /// Generates write timestamps. Shared by all requests of a node without a lock.
 #[derive(Debug)]
 pub struct HybridClock {
+    /// A thread that gets a later timestamp also sees what another did before it got an earlier one.
     last: AtomicI64,
     /// The offset of the followed peer's wall clock from the local one, in microseconds.
     ahead: AtomicI64,
@@ -40,7 +41,7 @@ impl HybridClock {
             let next = wall_micros.max(last.saturating_add(1));
             match self
                 .last
-                .compare_exchange_weak(last, next, Ordering::Relaxed, Ordering::Relaxed)
+                .compare_exchange_weak(last, next, Ordering::AcqRel, Ordering::Relaxed)
             {
                 Ok(_) => return WriteTimestamp::saturating(next),
                 Err(seen) => last = seen,
@@ -53,12 +54,12 @@ impl HybridClock {
     #[inline]
     pub fn read(&self, wall_micros: i64) -> WriteTimestamp {
         let wall = wall_micros.saturating_add(self.ahead.load(Ordering::Relaxed));
-        WriteTimestamp::saturating(wall.max(self.last.load(Ordering::Relaxed)))
+        WriteTimestamp::saturating(wall.max(self.last.load(Ordering::Acquire)))
     }
 
     /// Returns the latest issued or observed timestamp, which is sent to other nodes.
     pub fn latest(&self) -> WriteTimestamp {
-        WriteTimestamp::saturating(self.last.load(Ordering::Relaxed))
+        WriteTimestamp::saturating(self.last.load(Ordering::Acquire))
     }
 
     /// Follows a peer's wall clock that is `ahead_micros` ahead of the local one: later timestamps are never
@@ -81,7 +82,7 @@ impl HybridClock {
     pub fn observe(&self, timestamp: WriteTimestamp, wall_micros: i64, trusted_micros: i64) {
         let followed = wall_micros.saturating_add(self.ahead.load(Ordering::Relaxed));
         if timestamp.micros() <= followed.saturating_add(trusted_micros) {
-            self.last.fetch_max(timestamp.micros(), Ordering::Relaxed);
+            self.last.fetch_max(timestamp.micros(), Ordering::AcqRel);
         }
     }
 }

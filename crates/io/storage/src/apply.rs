@@ -40,7 +40,7 @@ use quorate_commitlog::{Applied, CommitLog, LogError, LogObserver, LogPosition, 
 use quorate_engine::EngineError;
 use rocksdb::{ErrorKind, WriteBatch, WriteOptions};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::thread;
 
 /// Larger mutations take so long to sync that request threads leave them to the writer thread.
@@ -263,7 +263,7 @@ impl ApplySink {
         };
         if result.is_ok() && !self.touched.is_empty() {
             let acknowledged = self.last_staged.ordinal();
-            self.state.log.acknowledged.store(acknowledged, Relaxed);
+            self.state.log.acknowledged.store(acknowledged, Release);
             for touched in &self.touched {
                 note_dirty(&mut self.dirty, &touched.table, touched.first, end);
                 touched.table.publish_changes();

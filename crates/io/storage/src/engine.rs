@@ -43,7 +43,7 @@ use quorate_engine::{
 use quorate_types::sync::lock;
 use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
 use std::cell::Cell;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -726,7 +726,7 @@ impl quorate_engine::Health for DiskEngine {
     }
 
     fn log_position(&self) -> u64 {
-        self.inner.state.log.acknowledged.load(Relaxed)
+        self.inner.state.log.acknowledged.load(Acquire)
     }
 
     fn lost_writes(&self) -> Option<String> {

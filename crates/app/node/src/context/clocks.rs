@@ -185,7 +185,7 @@ impl<W: World> Clock<W> {
     /// Fails while the time is disputed. By the wrong time, a write would be lost or a lease granted twice.
     #[inline]
     pub(crate) fn check_time_is_known(&self) -> Result<(), RequestError> {
-        if self.is_disputed.load(Ordering::Relaxed) {
+        if self.is_disputed() {
             let message = "the clocks of the live nodes differ by more than 30 seconds, and neither time has a majority; correct the wrong clock or start another node";
             return Err(RequestError::Overloaded(message.to_owned()));
         }
@@ -195,7 +195,7 @@ impl<W: World> Clock<W> {
     /// Returns the time by which background work expires data, in microseconds since 1970: the cluster time, or the
     /// earlier one of a dispute.
     pub(crate) fn expiry_micros(&self) -> i64 {
-        if !self.is_disputed.load(Ordering::Relaxed) {
+        if !self.is_disputed() {
             return self.unix_micros();
         }
         self.time()
@@ -287,8 +287,7 @@ impl<W: World> Clock<W> {
             };
             self.hybrid.rewind(self.unix_micros(), lead_max);
         }
-        self.is_disputed
-            .store(time.is_disputed(), Ordering::Relaxed);
+        self.set_disputed(time.is_disputed());
         self.hybrid.follow(time.fastest_lead());
         if time.is_outvoted() && !was_outvoted {
             let ahead_ms = wall.saturating_sub(time.offset()) / 1_000;
@@ -300,9 +299,14 @@ impl<W: World> Clock<W> {
         time.offset().abs_diff(previous) > STEP_MIN
     }
 
-    #[cfg(test)]
+    #[inline]
+    fn is_disputed(&self) -> bool {
+        self.is_disputed.load(Ordering::Acquire)
+    }
+
+    /// Must follow the change of the offset, or a request could see the end of a dispute and still use the wrong time.
     pub(crate) fn set_disputed(&self, is_disputed: bool) {
-        self.is_disputed.store(is_disputed, Ordering::Relaxed);
+        self.is_disputed.store(is_disputed, Ordering::Release);
     }
 
     /// Returns a unique version 1 UUID. Its time comes from the hybrid clock, which never repeats, and its

@@ -141,7 +141,7 @@ impl Requests {
     /// Waits until all requests in progress are answered, or until `timeout` expires.
     pub(crate) async fn wait_until_answered(&self, world: &impl World, timeout: Duration) {
         let ends = world.monotonic().after(timeout);
-        while self.in_flight.load(Ordering::Relaxed) > 0 && world.monotonic() < ends {
+        while self.in_flight.load(Ordering::Acquire) > 0 && world.monotonic() < ends {
             world.sleep(Duration::from_millis(10)).await;
         }
     }

@@ -53,7 +53,7 @@ use quorate_types::{
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Release};
 use std::time::Duration;
 
 /// The interval at which a node looks for batches whose coordinator did not finish.
@@ -423,13 +423,13 @@ impl<W: World> BatchReplayer<W> {
                 .inspect_err(|_| open.invalidate())?
                 .min(oldest_millis);
         }
-        self.finished_before.store(oldest_millis, Relaxed);
+        self.finished_before.store(oldest_millis, Release);
         Ok(())
     }
 
     /// Returns a time such that the last pass has left no earlier batch, in milliseconds since 1970.
     pub(crate) fn finished_before_millis(&self) -> u64 {
-        self.finished_before.load(Relaxed)
+        self.finished_before.load(Acquire)
     }
 
     /// Replays the batches in a part of the log, and lists those that remain as open. Returns the creation time of the

@@ -19,7 +19,7 @@ use quorate_types::{Deadline, Epoch, FailureReason, RequestError, TableId};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::{Arc, Mutex};
 
 /// The age from which a hint or a logged batch holds back all watermarks. Even a new one can repeat an old change of an LWT.
@@ -167,12 +167,12 @@ impl<W: World> LateWrites<W> {
         let Some(loss) = self.observe_loss(table) else {
             return Ok(());
         };
-        if !loss.has_replayed.load(Relaxed) {
+        if !loss.has_replayed.load(Acquire) {
             let (batches, loss) = (self.batch_replayer.clone(), loss.clone());
             // A search that outlasts this request serves the next one.
             let search = async move {
                 let found = batches.has_write_before(table, loss.epoch).await;
-                found.map(|found| loss.has_replayed.fetch_or(!found, Relaxed))
+                found.map(|found| loss.has_replayed.fetch_or(!found, Release))
             };
             if let Some(Err(error)) = context.on_own_task(search).await {
                 let message = format!("it cannot read its batch log: {error}");
@@ -199,7 +199,7 @@ impl<W: World> LateWrites<W> {
                     || context.cluster.has_left(queue.target)
                     || is_replica(queue.target))
         });
-        if has_hints || !loss.has_replayed.load(Relaxed) {
+        if has_hints || !loss.has_replayed.load(Acquire) {
             let message = "it is still delivering hints or logged batches from before a replica was lost or a range movement was aborted";
             return Err(PeerFailure::new(FailureReason::Unknown, message));
         }

@@ -50,7 +50,8 @@ pub(super) struct RequestGuard<'a>(&'a AtomicUsize);
 
 impl Drop for RequestGuard<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        // A stopping node that counts no request must also see the changes that this one has left pending.
+        self.0.fetch_sub(1, Ordering::Release);
     }
 }
 
