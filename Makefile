@@ -157,6 +157,7 @@ fmt-check:
 fmt: ## format the Rust code, and group its imports by module
 	@cargo fmt --all -- --config imports_granularity=Module $(RUSTFMT_FLAGS)
 	@cargo fmt --manifest-path tests/fuzz/Cargo.toml -- --config imports_granularity=Module $(RUSTFMT_FLAGS)
+	@cargo fmt --manifest-path tests/loom/Cargo.toml -- --config imports_granularity=Module $(RUSTFMT_FLAGS)
 
 tidy:
 	@$(IN_MIRROR) cargo run --quiet -p quorate-tidy
@@ -164,6 +165,7 @@ tidy:
 clippy:
 	@$(ROCKSDB) debug >/dev/null
 	@$(IN_MIRROR) scripts/progress.sh 'Running clippy' 10 cargo clippy --workspace --all-targets -- $(CLIPPY_FLAGS)
+	@$(IN_MIRROR) cargo clippy --quiet --locked --manifest-path tests/loom/Cargo.toml --all-targets -- $(CLIPPY_FLAGS)
 
 # With the examples, cargo selects the same features as for clippy and reuses its work on the dependencies.
 doc:
