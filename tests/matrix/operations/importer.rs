@@ -42,6 +42,9 @@ const ROW: Evidence = Returns(
     "SELECT to_json(l), maxwritetime(l) FROM $o.t WHERE k = 0",
     "[1] 7",
 );
+// A fix sends each row to its own coordinator, so each of its effects can be on a different majority.
+const COPIED: Evidence = Returns("SELECT k FROM $o.t WHERE k = 0", "0");
+const DELETED: Evidence = Returns("SELECT count(*) FROM $o.t WHERE k = 1", "0");
 const COUNTER: Evidence = Counts("SELECT v FROM $o.c WHERE k = 0");
 const TABLES: &str = "SELECT table_name FROM system_schema.tables WHERE keyspace_name = '$o'";
 
@@ -84,7 +87,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: Action::Run(line!(
             "--consistency QUORUM --verify --fix --recheck-delay 1s --retry-for 3"
         )),
-        effects: &[Returns("SELECT k FROM $o.t", "0")],
+        effects: &[COPIED, DELETED],
         conditions: DISTURBED,
         ..IMPORT
     },
@@ -94,7 +97,11 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         action: Action::Run(line!(
             "--consistency QUORUM --verify --fix --overwrite-newer --recheck-delay 1s"
         )),
-        effects: &[Returns("SELECT k FROM $o.t", "0")],
+        effects: &[
+            COPIED,
+            DELETED,
+            Returns("SELECT count(*) FROM $o.t WHERE k = 2", "0"),
+        ],
         ..IMPORT
     },
     Procedure {
