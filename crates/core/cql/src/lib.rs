@@ -30,6 +30,7 @@ mod error;
 mod keywords;
 mod lexer;
 mod markers;
+mod names;
 mod parser;
 mod printer;
 mod quote;
@@ -39,6 +40,7 @@ mod script;
 pub use error::SyntaxError;
 pub use keywords::{KEYWORDS, RESERVED_KEYWORDS};
 pub use lexer::{Token, TokenKind, Unterminated, tokenize, tokens};
+pub use names::Names;
 pub use parser::{
     Expected, NESTING_MAX, OPERATORS_MAX, TOKENS_MAX, count_tokens, expected_after,
     parse_statement, parse_type,

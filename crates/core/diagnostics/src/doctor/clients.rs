@@ -4,6 +4,7 @@ use super::text::{period, sender};
 use super::{Findings, measured, setting};
 use crate::Report;
 use crate::logs::escape;
+use crate::requests::ClientClock;
 use std::collections::BTreeMap;
 
 /// The share of a limit on connections from which it is reported.
@@ -11,7 +12,8 @@ const CONNECTIONS_PERCENT: u64 = 90;
 
 pub(super) fn check(report: &Report, findings: &mut Findings) {
     connections(report, findings);
-    clocks(report, findings);
+    let all = measured(report).flat_map(|(_, stats)| &stats.client_clocks);
+    clocks(all, findings);
 }
 
 fn connections(report: &Report, findings: &mut Findings) {
@@ -44,8 +46,7 @@ fn connections(report: &Report, findings: &mut Findings) {
     }
 }
 
-fn clocks(report: &Report, findings: &mut Findings) {
-    let clocks = measured(report).flat_map(|(_, stats)| &stats.client_clocks);
+fn clocks<'a>(clocks: impl Iterator<Item = &'a ClientClock>, findings: &mut Findings) {
     let by_client: BTreeMap<_, _> = clocks.map(|clock| (&clock.client, clock)).collect();
     for (client, clock) in by_client {
         let effect = if clock.offset_ms > 0 {

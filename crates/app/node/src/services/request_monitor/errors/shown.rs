@@ -3,16 +3,12 @@
 use crate::services::prepared::CachedStatement;
 use crate::services::request_monitor::{first_table, redacted_text};
 use quorate_cluster::{Metadata, TableSchema};
-use quorate_cql::ast::{
-    Insert, InsertSource, Modification, QualifiedName, Returning, RowStatement, Statement, Update,
-};
+use quorate_cql::Names;
+use quorate_cql::ast::Statement;
 use quorate_types::{RequestError, TableId};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const NOT_CQL: &str = "(a text that is not valid CQL)";
-/// The number of different tables of a statement whose columns are shown.
-const TABLES_MAX: usize = 16;
 
 /// A statement as reports show it.
 #[derive(Default)]
@@ -122,68 +118,4 @@ fn undefined_column(error: &RequestError) -> Option<(&str, &str)> {
 
 fn has_or_had_column(table: &TableSchema, name: &str) -> bool {
     table.column(name).is_some() || table.dropped_columns.iter().any(|one| one.name == name)
-}
-
-/// The names of a statement that stand where no value can.
-#[derive(Default)]
-struct Names<'a> {
-    tables: Vec<&'a QualifiedName>,
-    /// The columns that it writes, and the rows of a transaction.
-    others: BTreeSet<&'a str>,
-}
-
-impl<'a> Names<'a> {
-    fn of(statement: &'a Statement) -> Self {
-        let mut names = Self::default();
-        match statement {
-            Statement::Rows(RowStatement::Select(select)) => names.add_table(&select.table),
-            Statement::Rows(RowStatement::Insert(insert)) => names.add_insert(insert),
-            Statement::Rows(RowStatement::Update(update)) => names.add_update(update),
-            Statement::Rows(RowStatement::Delete(delete)) => names.add_table(&delete.table),
-            Statement::Rows(RowStatement::Batch(batch)) => names.add_writes(&batch.statements),
-            Statement::Rows(RowStatement::Transaction(transaction)) => {
-                names.add_writes(&transaction.statements);
-                for row in &transaction.lets {
-                    names.add_table(&row.select.table);
-                    names.others.insert(&row.name);
-                }
-                if let Some(Returning::Rows(select)) = &transaction.returning {
-                    names.add_table(&select.table);
-                }
-            }
-            Statement::Truncate(name) => names.add_table(name),
-            _ => {}
-        }
-        names
-    }
-
-    fn add_table(&mut self, name: &'a QualifiedName) {
-        if self.tables.len() < TABLES_MAX && !self.tables.contains(&name) {
-            self.tables.push(name);
-        }
-    }
-
-    fn add_writes(&mut self, writes: &'a [Modification]) {
-        for write in writes {
-            match write {
-                Modification::Insert(insert) => self.add_insert(insert),
-                Modification::Update(update) => self.add_update(update),
-                Modification::Delete(delete) => self.add_table(&delete.table),
-            }
-        }
-    }
-
-    fn add_insert(&mut self, insert: &'a Insert) {
-        self.add_table(&insert.table);
-        if let InsertSource::Values { columns, .. } = &insert.source {
-            self.others.extend(columns.iter().map(String::as_str));
-        }
-    }
-
-    fn add_update(&mut self, update: &'a Update) {
-        self.add_table(&update.table);
-        for assignment in &update.assignments {
-            self.others.insert(assignment.column());
-        }
-    }
 }
