@@ -9,13 +9,21 @@
 #
 # PGO_PROFILE names an archive of the profile. If the file exists, it is used although the source may have changed:
 # functions that differ are then compiled without a profile. Otherwise the profile is written to it.
+#
+# On x86-64, the build is for glibc 2.28 (scripts/portable.sh). With PORTABLE=0, it uses this machine's C++ compiler.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+case ${PORTABLE:-1}:$(uname -m) in
+    1:x86_64) with_compilers=(scripts/portable.sh amd64) && scripts/setup.sh dev ;;
+    [01]:*) with_compilers=() ;;
+    *) echo "pgo: PORTABLE is '$PORTABLE'; set it to 0 or 1" >&2 && exit 2 ;;
+esac
+
 build() { # description, command
     # Cargo would run this script too, but would hide its progress.
-    crates/io/storage/rocksdb/library.sh release >/dev/null
-    scripts/progress.sh "$1" 26 "${@:2}"
+    "${with_compilers[@]}" crates/io/storage/rocksdb/library.sh release >/dev/null
+    "${with_compilers[@]}" scripts/progress.sh "$1" 26 "${@:2}"
 }
 
 scripts/setup.sh
@@ -46,7 +54,8 @@ build_instrumented() ( # command; by default, one that builds the server
 # Describes the inputs that the symbols of all functions depend on.
 toolchain() {
     rustc --version
-    echo "$target, c++ $("${CXX:-c++}" -dumpversion)"
+    # shellcheck disable=SC2016 # the inner shell has the compiler's name
+    echo "$target, c++ $("${with_compilers[@]}" sh -c '"${CXX:-c++}" -dumpversion')"
     {
         sed -n '/^\[profile\.release]/,$p' Cargo.toml
         # Without the paths of our crates, and the marks of repeated ones.

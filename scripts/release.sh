@@ -15,11 +15,11 @@ mkdir -p "$folder"
 partial=$(mktemp -d "$folder.partial.XXXXXX")
 trap 'rm -rf "$partial"' EXIT
 cd "$partial"
-objcopy --only-keep-debug "$program" quorate.debug
-objcopy --strip-all --add-gnu-debuglink=quorate.debug "$program" quorate
+"${OBJCOPY:-objcopy}" --only-keep-debug "$program" quorate.debug
+"${OBJCOPY:-objcopy}" --strip-all --add-gnu-debuglink=quorate.debug "$program" quorate
 
 needed=$(readelf --dynamic --wide quorate | sed -n 's/.*(NEEDED).*\[\(.*\)\]/\1/p')
-if foreign=$(grep -vE '^(libc|libm|ld-linux[a-z0-9_-]*)\.so\.[0-9]+$' <<<"$needed"); then
+if foreign=$(grep -vE '^(libc|libm|libdl|libpthread|librt|libutil|ld-linux[a-z0-9_-]*)\.so\.[0-9]+$' <<<"$needed"); then
     echo "release: quorate needs more than glibc: ${foreign//$'\n'/, }" >&2
     exit 1
 fi

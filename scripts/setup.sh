@@ -9,8 +9,11 @@
 #   budget       make budget
 #   pgo          profile-guided optimization
 #   image        make image
+#   arm64        make arm64
+#   dist         make dist
 #   kubernetes   make kubernetes
 #   containers   the tests of the Dockerfile and the Compose file
+#   namespaces   the tests that install the files of a release
 #   fresh        the README's commands on a minimal Debian system
 #   console      the browser tests
 #   drivers      the tests with the Go, Java and Node.js drivers
@@ -18,7 +21,7 @@
 #   migration    the tests that import from three versions of Cassandra
 #   porcupine    the checker of transaction histories
 #   wasm         the WebAssembly examples
-#   processor    the tests on emulated processors
+#   processor    the tests on emulated processors, including Arm
 #   s3           the tests with an S3 server and an Azure emulator
 #   go, java, node, openssl, python, shellcheck   these tools alone
 #
@@ -99,6 +102,10 @@ rustup_add() { # kind, names...
     fi
 }
 
+has_rust_target() { # compiler, target
+    [[ -d $("$1" --print target-libdir --target "$2" 2>/dev/null) ]]
+}
+
 check() { # job
     case $1 in
         build)
@@ -138,6 +145,23 @@ check() { # job
         image)
             check build
             need_program umoci umoci "assembles the container image"
+            ;;
+        arm64)
+            check dev
+            need_program aarch64-linux-gnu-gcc gcc-aarch64-linux-gnu "links the static binary for Arm"
+            [[ -e /usr/aarch64-linux-gnu/lib/libc.a ]] || need libc6-dev-arm64-cross "is a part of that binary"
+            target=aarch64-unknown-linux-gnu
+            if ! has_rust_target rustc $target && ! has_rust_target /usr/bin/rustc $target &&
+                ! rustup target add $target 2>/dev/null; then
+                need rustc-web "compiles Rust for Arm, because rustup could not add $target"
+                need libstd-rust-web-dev:arm64 "has its standard library; needs dpkg --add-architecture arm64"
+            fi
+            ;;
+        dist)
+            check image
+            check python
+            need_program rpmbuild rpm "builds the RPM"
+            python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "installs the wheel in its test"
             ;;
         kubernetes)
             check image
@@ -200,6 +224,7 @@ check() { # job
             need_program wasm-ld lld "links the C example"
             ;;
         fresh) need_program debootstrap debootstrap "installs a minimal Debian system" ;;
+        namespaces) need_program ip iproute2 "sets up the network namespace of the test" ;;
         porcupine) check go ;;
         processor) need_program qemu-x86_64 qemu-user "emulates older processors" ;;
         s3)
@@ -235,6 +260,7 @@ install_packages() {
         die "please install ${why%, }: sudo apt-get install -y ${packages[*]}"
     fi
     echo "setup: installing ${packages[*]}" >&2
+    [[ ${packages[*]} != *:arm64* ]] || "${as_root[@]}" dpkg --add-architecture arm64
     "${as_root[@]}" apt-get update -qq
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
         apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null

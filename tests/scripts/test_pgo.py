@@ -5,7 +5,10 @@ from toy_project import ToyProject
 FAKES = {
     "scripts/setup.sh": "",
     "crates/io/storage/rocksdb/library.sh": "",
+    "scripts/portable.sh": 'shift; CXX=portable-c++ exec "$@"',
+    "fakes/uname": "echo x86_64",
     "fakes/c++": "echo 12",
+    "fakes/portable-c++": "echo 14",
     "fakes/rustc": 'case $1 in -vV) echo "LLVM version: 0.1" ;; *) echo fake ;; esac',
     "fakes/llvm-profdata-0": 'cp "$4" "$3"',
     "fakes/cargo": """
@@ -39,6 +42,12 @@ class Profile(ToyProject):
         self.assertEqual(self.build(), ["first", "first"])
         self.write("crates/source", "second\n")
         self.assertEqual(self.build(), ["trained", "second", "second"])
+
+    def test_profile_belongs_to_its_compiler(self):
+        compiler = ["scripts/env.sh", "scripts/pgo.sh", "sh", "-c", '"${CXX:-c++}" -dumpversion']
+        self.assertEqual(self.run_command(*compiler).split(), ["trained", "14"])
+        self.environment["PORTABLE"] = "0"
+        self.assertEqual(self.run_command(*compiler).split(), ["trained", "12"])
 
     def test_archive_serves_another_machine_until_the_dependencies_change(self):
         self.environment["PGO_PROFILE"] = str(self.folder / "profile.tar.zst")

@@ -42,7 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Ok(());
     }
     let folder = PathBuf::from(std::env::var("OUT_DIR")?);
-    let linker = std::env::var("RUSTC_LINKER").unwrap_or_else(|_| "cc".to_owned());
+    let linker = linker();
     for (name, archive) in [("stdc++", "libstdc++.a"), ("gcc_s", "libgcc_eh.a")] {
         let place = Command::new(&linker)
             .arg(format!("-print-file-name={archive}"))
@@ -55,11 +55,22 @@ fn main() -> Result<(), Box<dyn Error>> {
     let malloc_conf = format!("const char *malloc_conf = \"{MALLOC_CONF}\";\n");
     link_c(&linker, &folder.join("malloc_conf.c"), &malloc_conf)?;
     link_c(&linker, &folder.join("processor_check.c"), PROCESSOR_CHECK)?;
-    if std::env::var("PROFILE")? == "release" {
-        // Saves a megabyte. Requires glibc 2.36 or later.
-        println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
+    if std::env::var("CARGO_CFG_TARGET_ARCH")? == "aarch64" {
+        // Both archives call its helpers for atomic operations and long doubles.
+        println!("cargo::rustc-link-arg-bins=-lgcc");
     }
     Ok(())
+}
+
+/// Returns the C compiler that links the program. `scripts/portable.sh` names it in the compiler's flags.
+fn linker() -> String {
+    let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    flags
+        .rsplit('\x1f')
+        .find_map(|flag| flag.strip_prefix("-Clinker="))
+        .map(str::to_owned)
+        .or_else(|| std::env::var("RUSTC_LINKER").ok())
+        .unwrap_or_else(|| "cc".to_owned())
 }
 
 /// Returns `QUORATE_COMMIT`, or else the abbreviated commit of the checkout, or `unknown` if there is no checkout.

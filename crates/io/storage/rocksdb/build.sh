@@ -29,7 +29,7 @@
 # each other; an interrupted one leaves `<key>.partial`, whose finished chunks the
 # next one takes over; the final name appears by one rename.
 #
-# Environment: CXX (c++), CXXFLAGS (appended), QUORATE_CACHE,
+# Environment: CXX (c++), AR (ar), CXXFLAGS (appended), QUORATE_CACHE,
 # QUORATE_ROCKSDB_JOBS (one per processor, at most one per 2 GiB of free memory),
 # QUORATE_ROCKSDB_PGO (generate:FOLDER or use:FOLDER, for the profiles of scripts/pgo.sh),
 # QUORATE_ROCKSDB_MANIFEST (a Cargo.toml to take the crate versions from; ours).
@@ -255,7 +255,7 @@ build() {
         die "the build failed; the compiler's words are above"
 
     rm -f "$partial/lib/librocksdb.a"
-    ar crs "$partial/lib/librocksdb.a" "$partial"/chunk-*.o
+    "${AR:-ar}" crs "$partial/lib/librocksdb.a" "$partial"/chunk-*.o
     rm -rf "$partial/include"
     cp -R "$sys/rocksdb/include" "$partial/include"
     printf '%s\n' "$recipe" >"$partial/recipe.txt"
