@@ -15,7 +15,7 @@ ARG PGO=0
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/cache \
-    export QUORATE_CACHE=/cache && scripts/env.sh scripts/pgo.sh scripts/static.sh && \
+    export QUORATE_CACHE=/cache PORTABLE=0 && scripts/env.sh scripts/pgo.sh scripts/static.sh && \
     cp /cache/target/dist/static/quorate /quorate
 
 FROM scratch AS compiled

@@ -14,7 +14,9 @@ if [[ $headers == *INTERP* ]]; then
     echo "image: $program is dynamically linked, and the image has no libraries: \`make image\` builds a static one" >&2
     exit 1
 fi
-version=$("$(realpath "$program")" --version | cut -d ' ' -f 2)
+version=$(sed -n 's/^version = "\(.*\)"$/\1/p' "$(dirname "${BASH_SOURCE[0]}")/../Cargo.toml")
+architecture=amd64
+[[ $(readelf --file-header "$program") != *AArch64* ]] || architecture=arm64
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -34,7 +36,7 @@ if [[ ! -e $folder/oci-layout ]]; then
 fi
 umoci new --image "$image"
 umoci raw add-layer --image "$image" "$work/layer.tar"
-umoci config --image "$image" --no-history \
+umoci config --image "$image" --no-history --os linux --architecture "$architecture" \
     --config.user 7000:7000 --config.env PATH=/usr/bin \
     --config.entrypoint /usr/bin/quorate --config.cmd serve \
     --config.exposedports 7000/tcp --config.exposedports 9042/tcp \

@@ -2,9 +2,11 @@
 # Builds the last stage of deploy/Dockerfile with buildah, and runs the commands of docs/operate/containers.md
 # with podman and Compose. Needs root and `scripts/setup.sh containers`.
 #
-#   run.sh PROGRAM     a quorate binary; if it is dynamically linked, its libraries become the base image
+#   run.sh PROGRAM           a quorate binary; if it is dynamically linked, its libraries become the base image
+#   run.sh PROGRAM ARCHIVE   tests the image in an archive of `make dist` instead, which must hold the same version
 set -euo pipefail
 program=$(realpath -- "${1:?the path of the quorate binary}")
+archive=${2:+$(realpath -- "$2")}
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}
 python=$cache/containers-python/bin/python
@@ -18,7 +20,7 @@ if (($$ != 1)); then
     export QUORATE_CGROUP=quorate-containers-$$
     trap 'find /sys/fs/cgroup -depth -type d -path "*/$QUORATE_CGROUP*" -delete 2>/dev/null || true' EXIT
     # Processes, addresses and mounts in these namespaces end with this script, however it ends.
-    setpriv --pdeathsig KILL unshare --net --mount --pid --fork --kill-child --mount-proc tests/containers/run.sh "$program"
+    setpriv --pdeathsig KILL unshare --net --mount --pid --fork --kill-child --mount-proc tests/containers/run.sh "$program" "$archive"
     exit
 fi
 
@@ -80,18 +82,27 @@ driver() {
     "$python" tests/containers/driver.py "$@"
 }
 
+build_image() {
+    local base=scratch libraries container
+    cp "$program" /run/context/quorate
+    libraries=$(ldd "$program" 2>/dev/null | grep -o '/[^ ]*' || true)
+    if [[ $libraries ]]; then
+        xargs cp --dereference --parents --target-directory /run/base <<<"$libraries"
+        container=$(buildah from scratch)
+        buildah copy --quiet "$container" /run/base /
+        base=localhost/libraries
+        buildah commit --quiet --rm "$container" "$base" >/dev/null
+    fi
+    buildah build --quiet --pull-never -f deploy/Dockerfile -t quorate --build-arg PROGRAM=prebuilt --build-arg "BASE=$base" /run/context
+}
+
 echo "containers: the image"
-cp "$program" /run/context/quorate
-base=scratch
-libraries=$(ldd "$program" 2>/dev/null | grep -o '/[^ ]*' || true)
-if [[ $libraries ]]; then
-    xargs cp --dereference --parents --target-directory /run/base <<<"$libraries"
-    container=$(buildah from scratch)
-    buildah copy --quiet "$container" /run/base /
-    base=localhost/libraries
-    buildah commit --quiet --rm "$container" "$base" >/dev/null
+if [[ $archive ]]; then
+    image=$(podman pull --quiet "oci-archive:$archive")
+    podman tag "$image" quorate
+else
+    build_image
 fi
-buildah build --quiet --pull-never -f deploy/Dockerfile -t quorate --build-arg PROGRAM=prebuilt --build-arg "BASE=$base" /run/context
 [[ $(docker run --rm quorate --version) == "$("$program" --version)" ]]
 
 echo "containers: quorate dev"
@@ -112,6 +123,24 @@ wait_until_ready 127.0.0.1
 driver read 1 127.0.0.1
 "$program" admin status
 docker rm --force --time 0 quorate
+
+echo "containers: a test database with an initial script, as the manual starts it"
+mkdir /run/application
+install -m 644 /dev/stdin /run/application/schema.cql <<END
+CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1};
+CREATE TABLE shop.rows (n int PRIMARY KEY);
+INSERT INTO shop.rows (n) VALUES (7);
+END
+command=$(sed -n '/^docker run --rm/,/[^\\]$/p' docs/operate/containers.md)
+(cd /run/application && eval "${command:?the manual has no command for quorate dev}") &>/run/dev.log &
+database=$!
+until_true sh -c 'cat /run/dev.log && grep -q "open a shell" /run/dev.log'
+driver read 1 127.0.0.1
+docker stop --time 120 quorate-dev
+wait "$database"
+rows=$(docker run --rm --volume /run/application/schema.cql:/schema.cql:ro quorate \
+    dev 3 --temporary --init /schema.cql -- quorate shell --format csv -e 'SELECT n FROM shop.rows')
+[[ $(tail -n 1 <<<"$rows") == 7 ]]
 
 echo "containers: three nodes with Compose"
 # Without systemd, podman logs that it cannot schedule the health checks. One is run by hand below.
