@@ -7,7 +7,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo dev tour server test test-programs test-optimized other-targets test-release qualify check build optimized install package image kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
+.PHONY: help demo dev tour server test test-programs test-optimized other-targets test-release qualify check build optimized install package image arm64 dist kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
 IN_MIRROR := scripts/mirror.sh
@@ -19,12 +19,14 @@ CLIPPY_FLAGS := -D warnings --cfg mirror
 ROCKSDB := crates/io/storage/rocksdb/library.sh
 DEVELOPMENT_NOTE := echo 'This is a development build. For production or benchmarks, use `make install` or `make package`.'
 RELEASE_STEP := $(IN_MIRROR) scripts/progress.sh 'Compiling the release build' 22
+BUILD_ARM64 := scripts/portable.sh arm64 $(ROCKSDB) release >/dev/null && DIST_DIR=$(DIST)/arm64 scripts/portable.sh arm64 \
+	scripts/progress.sh "Compiling for Arm" 22 sh -c "scripts/release.sh && scripts/static.sh"
 
 # Without the right to write there: make install PREFIX=~/.local
 PREFIX ?= /usr/local
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-13s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-13s %s\n", $$1, $$2 }' Makefile
 
 demo: server ## three nodes load real flights at QUORUM, while one is killed and returns
 	@$(DEVELOPMENT_NOTE)
@@ -59,6 +61,14 @@ package: ## a Debian package and a tarball, with PGO unless PGO=0; prints where
 image: ## a container image with the static binary alone, as an OCI layout; prints where
 	@scripts/setup.sh image
 	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/static.sh && scripts/image.sh "$(DIST)/static/quorate" "$(DIST)/image"'
+
+arm64: ## on x86-64, the binaries for Arm, without PGO: one for packages, and a static one for the image; prints where
+	@scripts/setup.sh arm64
+	@$(IN_MIRROR) bash -c '$(BUILD_ARM64)'
+
+dist: ## the files of a release, for x86-64 and Arm: tarballs, packages, wheels, an image, and their checksums; prints where
+	@scripts/setup.sh arm64 dist
+	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/release.sh && scripts/pgo.sh scripts/static.sh && $(BUILD_ARM64) && scripts/dist.sh'
 
 kubernetes: image ## the Helm chart in a real cluster of one machine, and under simulated failures (root, Go)
 	@scripts/setup.sh kubernetes
@@ -121,7 +131,7 @@ bench: rocksdb ## all benchmarks of benches/
 
 budget: ## what a request costs in instructions, allocations and context switches; fails at 2% over budget; PGO=1 measures the binary with PGO
 	@scripts/setup.sh budget
-	@PGO=$(or $(PGO),0) $(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/static.sh && QUORATE_BENCH_BIN=$(DIST)/static/quorate.full exec \
+	@PGO=$(or $(PGO),0) PORTABLE=$(or $(PGO),0) $(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/static.sh && QUORATE_BENCH_BIN=$(DIST)/static/quorate.full exec \
 		cargo bench --profile dev --workspace --bench budget'
 
 compare: optimized ## Quorate and Cassandra under the same requests (several hours; Cassandra needs Java 17 and Maven)

@@ -20,9 +20,11 @@ done
 install -D -m 644 "$here/../LICENSE" "$root/usr/share/doc/quorate/copyright"
 # Not in /usr/share/doc, which minimal images exclude.
 install -D -m 644 "$here/../config/quorate.toml" "$root/usr/share/quorate/quorate.toml"
-(umask 022 && "$root/usr/bin/quorate" man "$root/usr/share/man/man1")
+# A package for another architecture gets these files from a binary that runs here.
+generator=${NATIVE_PROGRAM:-$root/usr/bin/quorate}
+(umask 022 && "$generator" man "$root/usr/share/man/man1")
 for completion in bash:bash-completion/completions/quorate zsh:zsh/vendor-completions/_quorate fish:fish/vendor_completions.d/quorate.fish; do
-    "$root/usr/bin/quorate" completions "${completion%%:*}" | install -D -m 644 /dev/stdin "$root/usr/share/${completion#*:}"
+    "$generator" completions "${completion%%:*}" | install -D -m 644 /dev/stdin "$root/usr/share/${completion#*:}"
 done
 if [[ -z $root ]]; then
     sh "$here/debian/postinst" configure

@@ -1,12 +1,16 @@
 #!/usr/bin/env bash
 # Makes a Debian package and a tarball of the release binary, and prints their paths. Called by `make package` inside scripts/env.sh.
+#
+#   package.sh [arm64]     the argument selects the binary of `make arm64`
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 folder=${DIST_DIR:-$CARGO_TARGET_DIR/dist}
 version=$("$folder/quorate" --version | cut -d ' ' -f 2)
-architecture=$(dpkg --print-architecture)
+architecture=${1:-$(dpkg --print-architecture)}
+export NATIVE_PROGRAM=$folder/quorate
+[[ $architecture == "$(dpkg --print-architecture)" ]] || folder=$folder/$architecture
 # The newest symbol version that the binary needs depends on the machine that built it.
-glibc=$(objdump -p "$folder/quorate" | sed 's/GLIBC_ABI_DT_RELR/GLIBC_2.36/' | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1)
+glibc=$(readelf --version-info --wide "$folder/quorate" | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1)
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 
