@@ -34,6 +34,7 @@ FAST_TIER = "fast"
 # The parts of tests/qualification/units.toml that consist of Rust tests.
 PARTS = [
     "stress",
+    "arm64",
     "process",
     "porcupine",
     "console",

@@ -1,5 +1,7 @@
 //! Tests of snapshots, backups and restores on real nodes.
 
+#[cfg(target_arch = "x86_64")]
+mod architectures;
 mod archive_gaps;
 mod backups;
 mod changes;
