@@ -1,0 +1,38 @@
+"""Safe retries, receipts, sessions and change feeds for Quorate, over the Cassandra driver."""
+
+from ._retries import new_key
+from .client import Client, Result, Session, connect
+from .errors import FeedError, FeedReason, Outcome, QuorateError, RequestError
+from .events import Bound, Cell, Change, Event, Notice, Page, Partition, Range, RowChange, Stored
+from .feed import Feed
+from .receipt import Decision, Guarantee, PartitionReceipt, Receipt, Replica, TransactionReceipt
+
+__all__ = [
+    "Bound",
+    "Cell",
+    "Change",
+    "Client",
+    "Decision",
+    "Event",
+    "Feed",
+    "FeedError",
+    "FeedReason",
+    "Guarantee",
+    "Notice",
+    "Outcome",
+    "Page",
+    "Partition",
+    "PartitionReceipt",
+    "QuorateError",
+    "Range",
+    "Receipt",
+    "Replica",
+    "RequestError",
+    "Result",
+    "RowChange",
+    "Session",
+    "Stored",
+    "TransactionReceipt",
+    "connect",
+    "new_key",
+]
