@@ -13,6 +13,7 @@ mod forwarding;
 mod go;
 mod java;
 mod latte;
+mod libraries;
 mod logins;
 mod manual;
 mod native_python;
