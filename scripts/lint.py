@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Lints the Python, JavaScript, Go and shell files of the repository in the current directory.
+"""Lints the Python, JavaScript, Go and shell files, and the Java library, of the repository in the current directory.
 
 Tests are linted; other files are also type-checked. Files listed in scripts/lint-exempt.txt and
 the console's vendored libraries are skipped. The tools for a language are installed when there is a
@@ -11,16 +11,20 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
 SCRIPTS = Path(__file__).resolve().parent
 EXEMPT = Path("scripts/lint-exempt.txt")
 VENDORED = Path("crates/app/console/assets/vendor")
+JAVA_LIBRARY = Path("clients/java")
 DEFAULT_CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "quorate"
 CACHE = Path(os.environ.get("QUORATE_CACHE", DEFAULT_CACHE))
 
 PYTHON_TOOLS = ["ruff==0.17.8", "mypy==2.5.0"]
+# The Python library is checked against the types of these.
+PYTHON_TOOLS += ["pytest==8.4.2", "types-grpcio==1.86.1.20261226", "types-protobuf==7.37.0.20261227"]
 NODE_TOOLS = ["eslint@9.39.1", "@eslint/js@9.39.1", "globals@16.5.0", "typescript@5.9.3", "@types/node@18.19.130"]
 # The console is checked against the types of the versions in scripts/vendor-console.sh.
 NODE_TOOLS += ["preact@10.27.3", "uplot@1.6.32"]
@@ -41,6 +45,7 @@ SUFFIXES = {
     ".mjs": "JavaScript",
     ".cjs": "JavaScript",
     ".go": "Go",
+    ".java": "Java",
     ".sh": "shell",
 }
 INTERPRETERS = {b"python": "Python", b"node": "JavaScript", b"bash": "shell", b"sh": "shell"}
@@ -131,12 +136,27 @@ def check_go(files: list[Path]) -> bool:
     return clean
 
 
+def check_java(files: list[Path]) -> bool:
+    """Compiles the library and its tests with all warnings as errors. Tests compile the other Java files."""
+    if not any(path.is_relative_to(JAVA_LIBRARY) for path in files):
+        return True
+    subprocess.run([SCRIPTS / "setup.sh", "java"], check=True)
+    with tempfile.TemporaryDirectory() as output:
+        return passes("mvn", "-q", "-B", "-f", JAVA_LIBRARY, f"-Dbuild.root={output}", "test-compile")
+
+
 def check_shell(files: list[Path]) -> bool:
     subprocess.run([SCRIPTS / "setup.sh", "shellcheck"], check=True)
     return passes("shellcheck", *files)
 
 
-CHECKS = {"Python": check_python, "JavaScript": check_javascript, "Go": check_go, "shell": check_shell}
+CHECKS = {
+    "Python": check_python,
+    "JavaScript": check_javascript,
+    "Go": check_go,
+    "Java": check_java,
+    "shell": check_shell,
+}
 
 
 def exempt_files() -> set[Path]:
