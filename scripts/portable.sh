@@ -18,8 +18,11 @@ sysroot=$toolchain/$machine-conda-linux-gnu/sysroot
 export CARGO_BUILD_TARGET=$machine-unknown-linux-gnu
 export CC=$tools-gcc CXX=$tools-g++ AR=$tools-ar NM=$tools-nm RANLIB=$tools-ranlib OBJCOPY=$tools-objcopy STRIP=$tools-strip
 export BINDGEN_EXTRA_CLANG_ARGS=--sysroot=$sysroot
+# In the toolchain, its path is the same for all checkouts.
+linker=$toolchain/bin/portable-gcc
+install --compare "$here/portable-gcc.sh" "$linker"
 # Cargo's own setting for the linker would also apply to build scripts and macros, which other builds share.
-export RUSTFLAGS="${RUSTFLAGS:-} -Clinker=$CC"
+export RUSTFLAGS="${RUSTFLAGS:-} -Clinker=$linker"
 # The static binary needs glibc 2.34 or later, which resolves names without loading libraries.
 export STATIC_LINKER=$system_linker
 

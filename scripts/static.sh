@@ -8,7 +8,6 @@ folder=${DIST_DIR:-$CARGO_TARGET_DIR/dist}/static
 
 flags=(-C target-feature=+crt-static)
 if [[ -n ${STATIC_LINKER:-} ]]; then
-    flags+=("-Clinker=$STATIC_LINKER")
     # C++ code for glibc 2.28 refers to these weakly, so a static link would leave them out and call null pointers.
     for function in pthread_{create,detach,equal,join,once,self,getspecific,setspecific,key_create,key_delete} \
         pthread_mutex_{init,destroy,lock,timedlock,trylock,unlock} pthread_mutexattr_{init,destroy,settype} \
