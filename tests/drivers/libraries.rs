@@ -35,10 +35,13 @@ fn check(command: &mut Command) -> anyhow::Result<()> {
     let mut path = directory.path().as_os_str().to_owned();
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
-    let output = command
-        .env("PATH", path)
-        .env_remove("QUORATE_BIN")
-        .output()?;
+    // The server would read the test runner's variables as settings.
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("QUORATE_") {
+            command.env_remove(name);
+        }
+    }
+    let output = command.env("PATH", path).output()?;
     ensure!(
         output.status.success(),
         "{command:?}: {}\n{}\n{}",
