@@ -26,6 +26,11 @@ two variables with one name, and prefers a claim template to a volume. "reserved
     {{- fail (printf "extraVolumes: the chart uses the name %s" .name) -}}
   {{- end -}}
 {{- end -}}
+{{- range $values.extraVolumeMounts -}}
+  {{- if regexMatch "^/var/lib/quorate($|/node($|/))" (printf "/%s" (toString .mountPath) | clean) -}}
+    {{- fail (printf "extraVolumeMounts: %s would hide the node's files on the data volume" .mountPath) -}}
+  {{- end -}}
+{{- end -}}
 {{- range concat ($values.sidecars | default list) ($values.initContainers | default list) -}}
   {{- if eq .name "quorate" }}{{ fail "sidecars and initContainers: the node's container has the name quorate" }}{{ end -}}
 {{- end -}}

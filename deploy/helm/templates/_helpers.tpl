@@ -44,11 +44,14 @@ imagePullPolicy: {{ . }}
 {{ concat $own .Values.tls.extraNames | join "," }}
 {{- end }}
 
+{{/* The value of a setting as a node reads it. toString would give a large number an exponent. */}}
+{{- define "quorate.text" -}}
+{{- if kindIs "slice" . }}{{ join "," . }}{{ else if kindIs "string" . }}{{ . }}{{ else }}{{ toJson . }}{{ end -}}
+{{- end }}
+
 {{/* The value of an environment variable. Kubernetes would expand $(NAME) in it. */}}
 {{- define "quorate.literal" -}}
-{{- $text := . -}}
-{{- if kindIs "slice" . }}{{ $text = join "," . }}{{ else if not (kindIs "string" .) }}{{ $text = toJson . }}{{ end -}}
-{{ $text | replace "$" "$$" | toJson }}
+{{ include "quorate.text" . | replace "$" "$$" | toJson }}
 {{- end }}
 
 {{/* The setting "repositories", as an inline TOML table. JSON strings and lists are valid TOML. */}}

@@ -69,10 +69,20 @@ app.kubernetes.io/name: {{ include "quorate.name" . | quote }}
 {{- end -}}
 
 {{- if and .Release.IsUpgrade (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) -}}
+  {{- $others := list -}}
   {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
     {{- if include "quorate.ownsSet" (dict "top" $ "set" .) -}}
       {{- fail (printf "the name cannot change to %s, because new nodes would replace the installed ones: set fullnameOverride=%s. Add a second cluster in a later upgrade" $name .metadata.name) -}}
     {{- end -}}
+    {{- /* A dependency cannot see its siblings, so a changed alias looks like a second cluster. */ -}}
+    {{- $annotations := .metadata.annotations | default dict -}}
+    {{- $isSibling := and (hasKey $annotations "quorate/dependency") (eq (get $annotations "meta.helm.sh/release-name") $.Release.Name) -}}
+    {{- if and $isSibling (not (or $.Values.fullnameOverride $.Values.nameOverride)) (not (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-0" $name))) -}}
+      {{- $others = append $others .metadata.name -}}
+    {{- end -}}
+  {{- end -}}
+  {{- with $others -}}
+    {{- fail (printf "the dependency %s would start an empty cluster: set its fullnameOverride to %s if its alias has changed, and otherwise to %s" $.Chart.Name (join " or " .) $name) -}}
   {{- end -}}
 {{- end -}}
 

@@ -27,6 +27,9 @@
 {{- if and $certificates.required (not $certificates.toolsSecretName) -}}
   {{- fail "logins.certificates.required needs toolsSecretName, or the commands in a pod and the decommission job could not connect" -}}
 {{- end -}}
+{{- if has $certificates.authoritySecretName (list (include "quorate.tlsSecret" .) (printf "%s-authority" $name)) -}}
+  {{- fail "logins.certificates.authoritySecretName must not name the nodes' CA, because a client with its certificate could join the cluster" -}}
+{{- end -}}
 {{- $tokens := dig "tokens" dict (.Values.logins | default dict) -}}
 {{- if and (or $tokens.keysConfigMapName $tokens.issuer $tokens.audience) (not (and $tokens.keysConfigMapName $tokens.issuer $tokens.audience)) -}}
   {{- fail "logins.tokens needs keysConfigMapName, issuer and audience together" -}}
@@ -77,8 +80,8 @@
   {{- end -}}
 
   {{- /* During the update, old and new pods must accept each other's secret. */ -}}
-  {{- $secret := dig "internode_secret" "" $.Values.settings | toString -}}
-  {{- $alternate := dig "internode_secret_alternate" "" $.Values.settings | toString -}}
+  {{- $secret := dig "internode_secret" "" $.Values.settings | include "quorate.text" -}}
+  {{- $alternate := dig "internode_secret_alternate" "" $.Values.settings | include "quorate.text" -}}
   {{- $oldSecret := get $installed "QUORATE_INTERNODE_SECRET" -}}
   {{- $isSwap := and (eq $alternate $oldSecret) (eq $secret (get $installed "QUORATE_INTERNODE_SECRET_ALTERNATE")) $secret $oldSecret -}}
   {{- $isCompatible := or (eq $secret $oldSecret) $isSwap -}}

@@ -111,9 +111,20 @@ class Dependency(ChartTest):
         installed = as_installed(objects(parent_chart(self.directory, name="app", aliases=["orders"]), values))
         chart = chart_that_sees(self.directory, installed)
         parent = parent_chart(self.directory, chart, name="app", aliases=["orders", "users"])
-        self.assertLess(
-            {"StatefulSet/shop", "StatefulSet/shop-users"}, set(by_key(objects(parent, values, "--is-upgrade")))
-        )
+        after = objects(parent, values | {"users": {"fullnameOverride": "shop-users"}}, "--is-upgrade")
+        self.assertLess({"StatefulSet/shop", "StatefulSet/shop-users"}, set(by_key(after)))
+
+    def test_changed_alias_does_not_replace_the_nodes(self) -> None:
+        installed = as_installed(objects(parent_chart(self.directory)))
+        parent = parent_chart(self.directory, chart_that_sees(self.directory, installed), aliases=["db"])
+        with self.assertRaisesRegex(CommandError, "fullnameOverride to shop-quorate if its alias has changed"):
+            template(parent, {}, "--is-upgrade")
+        after = objects(parent, {"db": {"fullnameOverride": "shop-quorate"}}, "--is-upgrade")
+        self.assertIn("StatefulSet/shop-quorate", by_key(after))
+        # While its volumes grow, a second cluster has only its claims.
+        chart = chart_that_sees(self.directory, [*installed, claim("data-shop-db-0", {NAME_LABEL: "shop-db"})])
+        parent = parent_chart(self.directory, chart, aliases=["db"])
+        template(parent, {"db": OWN_SECRETS}, "--is-upgrade")
 
     def test_claims_of_the_parent_are_not_taken_for_old_nodes(self) -> None:
         theirs = claim("data-shop-0", {NAME_LABEL: "shop", "app.kubernetes.io/instance": "shop"})
@@ -263,6 +274,23 @@ class Values(ChartTest):
         for name in names:
             with self.subTest(name), self.assertRaisesRegex(CommandError, f"uses the name {name}"):
                 template(CHART, {"extraVolumes": [{"name": name}]})
+
+    def test_no_mount_hides_the_data(self) -> None:
+        for path in ["/var/lib/quorate/", "/var/lib/quorate/node", "/var/lib/quorate/node/commitlog"]:
+            with self.subTest(path), self.assertRaisesRegex(CommandError, "would hide the node's files"):
+                template(CHART, {"extraVolumeMounts": [{"name": "scratch", "mountPath": path}]})
+        template(CHART, {"extraVolumeMounts": [{"name": "scratch", "mountPath": "/var/lib/quorate/exports"}]})
+
+    def test_clients_cannot_share_the_authority_of_the_nodes(self) -> None:
+        for name in ["shop-tls", "shop-authority"]:
+            with self.subTest(name), self.assertRaisesRegex(CommandError, "could join the cluster"):
+                template(CHART, {"logins": {"certificates": {"authoritySecretName": name}}})
+
+    def test_numeric_internode_secret_does_not_prevent_an_upgrade(self) -> None:
+        first, second = 1234567890123456, 6543210987654321
+        before = {"settings": {"internode_secret": first, "internode_secret_alternate": second}}
+        self.upgraded(before, before)
+        self.upgraded(before, {"settings": {"internode_secret": second, "internode_secret_alternate": first}})
 
     def test_internode_secret_can_move_into_a_reference_but_not_appear_or_vanish(self) -> None:
         plain, reference = {"settings": {"internode_secret": "a"}}, {"extraEnv": [SECRET_REFERENCE]}
