@@ -3,6 +3,7 @@
 import uuid
 from datetime import date, datetime, timedelta
 from decimal import Decimal
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -52,6 +53,19 @@ def test_session_pages_and_bounded_reads_have_their_guarantees(quorate):
     bound = timedelta(milliseconds=200)
     receipt = quorate.execute(select, max_staleness=bound, **options).receipt
     assert receipt.guarantee("bounded_staleness").staleness <= bound
+
+
+def test_values_are_bound_with_the_types_of_the_current_schema(quorate):
+    quorate.execute("CREATE TYPE u (a int)")
+    insert = "INSERT INTO t (k, v, u) VALUES (1, ?, ?)"
+    for kind in ["int", "float"]:
+        quorate.execute("DROP TABLE IF EXISTS t")
+        quorate.execute(f"CREATE TABLE t (k int PRIMARY KEY, v {kind}, u frozen<u>)")
+        quorate.execute(insert, [7, None])
+        assert quorate.execute("SELECT v FROM t").one().v == 7
+    quorate.execute("ALTER TYPE u ADD b int")
+    quorate.execute(insert, [7, SimpleNamespace(a=1, b=2)])
+    assert quorate.execute("SELECT u FROM t").one().u == (1, 2)
 
 
 def test_bad_requests_fail_without_retries(quorate):

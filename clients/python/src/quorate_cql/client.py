@@ -3,17 +3,17 @@
 # mypy: disable-error-code="import-not-found, import-untyped"
 
 import copy
-import functools
 import itertools
 import random
 import re
 import threading
 import time
 import uuid
+from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
-from typing import Any, Self, Unpack
+from typing import Any, NamedTuple, Self, Unpack
 
 import grpc
 from cassandra import ConsistencyLevel, DriverException, InvalidRequest, RequestValidationException
@@ -95,7 +95,7 @@ class _Statements:
         repeated after an unknown outcome only if it is `idempotent`. Raises `RequestError`.
         """
         client = self._client
-        prepared, mode = client._prepare(client.driver.keyspace, cql)
+        prepared, mode, _ = client._prepare(cql)
         statement = _Statement(prepared, retry_policy=FallthroughRetryPolicy()).bind(values)
         statement.consistency_level = consistency
         statement.serial_consistency_level = serial_consistency
@@ -117,6 +117,12 @@ class _Statements:
 
     def _send(self, statement: Any, attempts: Attempts, payload: dict[str, bytes], paging_state: bytes | None) -> Any:
         return self._client._retry(statement, attempts, payload, paging_state)
+
+
+class _Prepared(NamedTuple):
+    statement: Any
+    mode: Mode
+    schema: list[Any]
 
 
 class _Statement(BoundStatement):  # type: ignore[misc]
@@ -155,7 +161,8 @@ class Client(_Statements):
         self._grpc_addresses = list(grpc_addresses)
         self._grpc_credentials = grpc_credentials
         self._authorization = authorization
-        self._prepare = functools.lru_cache(_PREPARED_MAX)(self._prepare_uncached)
+        self._prepared: OrderedDict[tuple[str | None, str], _Prepared] = OrderedDict()
+        self._prepared_lock = threading.Lock()
         with suppress(ValueError):
             driver.remove_request_init_listener(_keep_timestamp)
         driver.add_request_init_listener(_keep_timestamp)
@@ -220,7 +227,29 @@ class Client(_Statements):
     def _connected_hosts(self) -> list[Any]:
         return [pool.host for pool in list(self.driver.get_pools()) if not pool.is_shutdown]
 
-    def _prepare_uncached(self, _keyspace: str | None, cql: str) -> tuple[Any, Mode]:
+    def _schema_of(self, statement: Any) -> list[Any]:
+        """Returns the driver's objects for the tables and types of the markers. A schema change replaces them."""
+        schema = []
+        markers = statement.column_metadata or []
+        for name, table in dict.fromkeys((marker.keyspace_name, marker.table_name) for marker in markers):
+            if keyspace := self.driver.cluster.metadata.keyspaces.get(name):
+                schema += [keyspace.tables.get(table) or keyspace.views.get(table), *keyspace.user_types.values()]
+        return schema
+
+    def _prepare(self, cql: str) -> _Prepared:
+        text = (self.driver.keyspace, cql)
+        prepared = self._prepared.get(text)
+        # The driver never updates the types of markers, and a node would misread values that have the old types.
+        if prepared is None or prepared.schema != self._schema_of(prepared.statement):
+            prepared = self._prepare_uncached(cql)
+        with self._prepared_lock:
+            self._prepared[text] = prepared
+            self._prepared.move_to_end(text)
+            if len(self._prepared) > _PREPARED_MAX:
+                self._prepared.popitem(last=False)
+        return prepared
+
+    def _prepare_uncached(self, cql: str) -> _Prepared:
         deadline = time.monotonic() + self.retry_timeout
         pauses = backoff()
         while True:
@@ -240,7 +269,8 @@ class Client(_Statements):
             with suppress(KeyError):
                 table = self.driver.cluster.metadata.keyspaces[marker.keyspace_name].tables[marker.table_name]
                 columns = list(table.columns.values())
-        return prepared, classify(cql, any(column.cql_type == "counter" for column in columns))
+        mode = classify(cql, any(column.cql_type == "counter" for column in columns))
+        return _Prepared(prepared, mode, self._schema_of(prepared))
 
     def _retry(self, statement: Any, attempts: Attempts, payload: dict[str, bytes], paging_state: bytes | None) -> Any:
         deadline = time.monotonic() + self.retry_timeout

@@ -10,9 +10,13 @@ import com.datastax.oss.driver.api.core.cql.SimpleStatement;
 import com.datastax.oss.driver.api.core.cql.Statement;
 import com.datastax.oss.driver.api.core.loadbalancing.NodeDistance;
 import com.datastax.oss.driver.api.core.metadata.Node;
+import com.datastax.oss.driver.api.core.metadata.schema.KeyspaceMetadata;
 import com.datastax.oss.driver.api.core.servererrors.InvalidQueryException;
 import com.datastax.oss.driver.api.core.servererrors.QueryValidationException;
 import com.datastax.oss.driver.api.core.type.DataTypes;
+import com.datastax.oss.driver.internal.core.context.InternalDriverContext;
+import com.datastax.oss.driver.internal.core.cql.CqlPrepareAsyncProcessor;
+import com.datastax.oss.driver.internal.core.cql.DefaultPrepareRequest;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.LinkedHashMap;
@@ -24,15 +28,17 @@ import java.util.concurrent.ThreadLocalRandom;
 
 /** Prepares statements, and carries out the retries that {@link Attempts} allows. */
 final class Executor {
-    record Prepared(PreparedStatement statement, Attempts.Mode mode) {}
+    record Prepared(PreparedStatement statement, Attempts.Mode mode, long generation) {}
 
-    private record Text(Optional<CqlIdentifier> keyspace, String cql) {}
-
-    private static final int PREPARED_MAX = 1000;
+    static final int PREPARED_MAX = 1000;
 
     final CqlSession driver;
     private final Duration retryTimeout;
-    private final Map<Text, Prepared> cache = new LinkedHashMap<>(16, 0.75f, true);
+    // The cache's monitor also guards the fields below it.
+    private final Map<String, Prepared> cache = new LinkedHashMap<>(16, 0.75f, true);
+    private Map<CqlIdentifier, KeyspaceMetadata> schema;
+    private Optional<CqlIdentifier> keyspace;
+    private long generation;
 
     Executor(CqlSession driver, Duration retryTimeout) {
         this.driver = driver;
@@ -40,21 +46,51 @@ final class Executor {
     }
 
     Prepared prepare(String cql) {
-        var text = new Text(driver.getKeyspace(), cql);
+        long current;
         synchronized (cache) {
-            if (cache.containsKey(text)) {
-                return cache.get(text);
+            current = updateGeneration();
+            Prepared cached = cache.get(cql);
+            if (cached != null && cached.generation() == current) {
+                return cached;
+            }
+            if (cached != null) {
+                // A node would misread values that have the old types, or use the old keyspace.
+                evict(cql);
             }
         }
         PreparedStatement statement = prepareWithRetries(cql);
-        var prepared = new Prepared(statement, Attempts.classify(cql, isCounterTable(statement)));
+        var prepared = new Prepared(statement, Attempts.classify(cql, isCounterTable(statement)), current);
         synchronized (cache) {
-            cache.put(text, prepared);
+            cache.put(cql, prepared);
             if (cache.size() > PREPARED_MAX) {
-                cache.remove(cache.keySet().iterator().next());
+                evict(cache.keySet().iterator().next());
             }
         }
         return prepared;
+    }
+
+    /** Returns a number that changes with the schema and the current keyspace. */
+    private long updateGeneration() {
+        // The map is immutable, and the driver replaces it when it refreshes the schema.
+        Map<CqlIdentifier, KeyspaceMetadata> latestSchema = driver.getMetadata().getKeyspaces();
+        Optional<CqlIdentifier> latestKeyspace = driver.getKeyspace();
+        if (latestSchema != schema || !latestKeyspace.equals(keyspace)) {
+            schema = latestSchema;
+            keyspace = latestKeyspace;
+            generation++;
+        }
+        return generation;
+    }
+
+    /** Also removes the statement from the driver's cache, which has no limit and is keyed by the text alone. */
+    private void evict(String cql) {
+        cache.remove(cql);
+        var context = (InternalDriverContext) driver.getContext();
+        for (var processor : context.getRequestProcessorRegistry().getProcessors()) {
+            if (processor instanceof CqlPrepareAsyncProcessor preparer) {
+                preparer.getCache().invalidate(new DefaultPrepareRequest(cql));
+            }
+        }
     }
 
     private PreparedStatement prepareWithRetries(String cql) {
@@ -80,7 +116,7 @@ final class Executor {
         }
         var marker = statement.getVariableDefinitions().get(0);
         return driver.getMetadata().getKeyspace(marker.getKeyspace())
-                .flatMap(keyspace -> keyspace.getTable(marker.getTable())).stream()
+                .flatMap(metadata -> metadata.getTable(marker.getTable())).stream()
                 .flatMap(table -> table.getColumns().values().stream())
                 .anyMatch(column -> column.getType().equals(DataTypes.COUNTER));
     }

@@ -2,10 +2,12 @@ package quorate.cql;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.datastax.oss.driver.api.core.ConsistencyLevel;
+import com.datastax.oss.driver.api.core.cql.PreparedStatement;
 import com.datastax.oss.driver.api.core.cql.Row;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -72,6 +74,30 @@ class ClusterTest {
         Receipt bounded = db.request(select).maxStaleness(Duration.ofMillis(200)).withReceipt().execute()
                 .receipt().orElseThrow();
         assertTrue(bounded.guarantee("bounded_staleness").orElseThrow().staleness().orElseThrow().toMillis() <= 200);
+    }
+
+    @Test
+    void statementsFollowTheCurrentSchemaAndKeyspace(Quorate db) {
+        String insert = "INSERT INTO t (k, v) VALUES (1, ?)";
+        db.execute("CREATE TABLE t (k int PRIMARY KEY, v int)");
+        db.execute(insert, 7);
+        db.execute("DROP TABLE t");
+        db.execute("CREATE TABLE t (k int PRIMARY KEY, v float)");
+        db.execute(insert, 7f);
+        assertEquals(7f, db.execute("SELECT v FROM t").one().getFloat(0));
+        db.execute("USE system");
+        assertThrows(RequestException.class, () -> db.execute("SELECT v FROM t"));
+    }
+
+    @Test
+    void driverDoesNotKeepEvictedStatements(Quorate db) {
+        String select = "SELECT key FROM system.local LIMIT ";
+        db.request(select + 1);
+        PreparedStatement first = db.driver().prepare(select + 1);
+        for (int limit = 2; limit <= Executor.PREPARED_MAX + 1; limit++) {
+            db.request(select + limit);
+        }
+        assertNotSame(first, db.driver().prepare(select + 1));
     }
 
     @Test
