@@ -90,6 +90,17 @@ def test_bad_requests_fail_without_retries(quorate):
         TemporaryCluster(0)
 
 
+@pytest.mark.parametrize(("options", "text"), [({}, "decoding"), ({"consistency": "ONE"}, "integer")])
+def test_error_of_the_drivers_codecs_is_not_retried(quorate, monkeypatch, options, text):
+    quorate.retry_timeout = 5
+    quorate.execute("CREATE TABLE t (k int PRIMARY KEY, v timestamp)")
+    quorate.execute("INSERT INTO t (k, v) VALUES (1, ?)", [2**60])
+    with monkeypatch.context() as patch, pytest.raises(RequestError, match=text):
+        patch.setattr(quorate.driver, "execute_async", send := Mock(wraps=quorate.driver.execute_async))
+        quorate.execute("SELECT v FROM t", **options)
+    assert send.call_count == 1
+
+
 def test_feed_has_the_drivers_values_and_resumes(quorate):
     quorate.execute('CREATE TYPE "A b" (x int, "Y" frozen<list<text>>)')
     columns = {
@@ -124,6 +135,13 @@ def test_feed_has_the_drivers_values_and_resumes(quorate):
     quorate.execute("DELETE FROM t WHERE k = 1 AND c > 1")
     [change] = changes(quorate.changes(quorate.driver.keyspace, "t", cursor=pages[-1].cursor, stop_at_end=True))
     assert (change.partition.ranges[0].start, change.partition.ranges[0].end) == (Bound({"c": 1}, False), None)
+
+
+def test_value_that_the_driver_cannot_decode_does_not_stop_a_feed(quorate):
+    quorate.execute("CREATE TABLE t (k int PRIMARY KEY, v timestamp) WITH cdc = true")
+    quorate.execute("INSERT INTO t (k, v) VALUES (1, ?)", [2**60])
+    [change] = changes(quorate.changes(quorate.driver.keyspace, "t", start="oldest", stop_at_end=True))
+    assert change.partition.rows[0].cells[0].value == (2**60).to_bytes(8)
 
 
 def test_feed_logs_in_with_the_drivers_password(pytestconfig, monkeypatch):

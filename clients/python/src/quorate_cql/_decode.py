@@ -10,6 +10,7 @@ from uuid import UUID
 
 from cassandra import cqltypes
 
+from ._rpc import log
 from .events import Bound, Cell, Change, Event, Notice, Page, Partition, Range, RowChange, Stored
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -58,7 +59,12 @@ def _codec_of(column: Any) -> Any:
 
 
 def _value(codec: Any, value: Any) -> Any:
-    return codec.from_binary(value.wire, _PROTOCOL_VERSION) if value.HasField("wire") else None
+    try:
+        return codec.from_binary(value.wire, _PROTOCOL_VERSION) if value.HasField("wire") else None
+    except ArithmeticError as error:
+        # CQL has a wider range of timestamps than Python. A change cannot be corrected, so an error would recur.
+        log.warning("a %s in a change feed is out of range, and is returned as bytes: %s", codec.typename, error)
+        return value.wire
 
 
 def _optional(message: Any, field: str) -> Any:

@@ -6,6 +6,7 @@ import copy
 import itertools
 import random
 import re
+import struct
 import threading
 import time
 import uuid
@@ -133,6 +134,14 @@ def _keep_timestamp(future: Any) -> None:
     """Gives each attempt the same timestamp, so that a retry cannot overwrite a later write."""
     if isinstance(future.query, _Statement) and future.query.timestamp is not None:
         future.message.timestamp = future.query.timestamp
+
+
+def _is_codec_error(error: BaseException | None) -> bool:
+    """Returns whether the driver could not encode the request or decode the response, which no retry would change."""
+    if isinstance(error, NoHostAvailable):
+        return any(isinstance(cause, TypeError | struct.error) for cause in error.errors.values())
+    # The driver also closes the connection, so retries would disconnect the client from every node.
+    return type(error) is DriverException
 
 
 class Client(_Statements):
@@ -293,7 +302,7 @@ class Client(_Statements):
                     is_first = "quorate-operation-repeated" not in attempt.custom_payload
                     if is_first and attempts.mode is not Mode.IDEMPOTENT:
                         error.outcome = Outcome.FAILED
-            should_retry = attempts.should_retry(error)
+            should_retry = attempts.should_retry(error) and not _is_codec_error(error.__cause__)
             if attempts.mode is Mode.ONCE and error.outcome is Outcome.INDETERMINATE and error.ticket:
                 # A write to a transactional table. Only this attempt is in doubt, so its ticket decides.
                 with suppress(RequestError):
