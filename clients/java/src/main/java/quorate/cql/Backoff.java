@@ -2,6 +2,7 @@ package quorate.cql;
 
 import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
 
 /** The pauses between attempts, and the time after which there are no more. */
 final class Backoff {
@@ -9,7 +10,7 @@ final class Backoff {
     private long pauseMillis = 50;
 
     Backoff(Duration timeout) {
-        deadline = System.nanoTime() + timeout.toNanos();
+        deadline = System.nanoTime() + TimeUnit.NANOSECONDS.convert(timeout);
     }
 
     /** Pauses, or returns false if the time is over or the thread is interrupted. */

@@ -83,9 +83,17 @@ public final class Request {
         BoundStatement first = statement;
         if (mode == Attempts.Mode.IDEMPOTENT && first.getQueryTimestamp() == Statement.NO_DEFAULT_TIMESTAMP) {
             // With a new timestamp, a retry could overwrite a later write.
-            first = first.setQueryTimestamp(ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now()));
+            first = first.setQueryTimestamp(nextTimestamp());
         }
         return fetch(first);
+    }
+
+    /** Uses the driver's generator, which orders this write with the session's others, unless the nodes choose. */
+    private long nextTimestamp() {
+        long timestamp = executor.driver.getContext().getTimestampGenerator().next();
+        return timestamp == Statement.NO_DEFAULT_TIMESTAMP
+                ? ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now())
+                : timestamp;
     }
 
     private Result fetch(BoundStatement page) {

@@ -7,9 +7,15 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.datastax.oss.driver.api.core.ConsistencyLevel;
+import com.datastax.oss.driver.api.core.CqlSession;
+import com.datastax.oss.driver.api.core.config.DefaultDriverOption;
+import com.datastax.oss.driver.api.core.config.DriverConfigLoader;
+import com.datastax.oss.driver.api.core.context.DriverContext;
 import com.datastax.oss.driver.api.core.cql.PreparedStatement;
 import com.datastax.oss.driver.api.core.cql.Row;
+import com.datastax.oss.driver.api.core.time.TimestampGenerator;
 import java.time.Duration;
+import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -98,6 +104,41 @@ class ClusterTest {
             db.request(select + limit);
         }
         assertNotSame(first, db.driver().prepare(select + 1));
+    }
+
+    @Test
+    void idempotentWriteHasATimestampOfTheDriversGenerator(Quorate db) {
+        db.execute("CREATE TABLE t (k int PRIMARY KEY, v int)");
+        var configuration = DriverConfigLoader.programmaticBuilder()
+                .withClass(DefaultDriverOption.TIMESTAMP_GENERATOR_CLASS, FixedTimestamps.class);
+        try (CqlSession driver = CqlSession.builder()
+                .withConfigLoader(configuration.build())
+                .addContactEndPoint(db.driver().getMetadata().getNodes().values().iterator().next().getEndPoint())
+                .withLocalDatacenter("dc1")
+                .withKeyspace(db.driver().getKeyspace().orElseThrow())
+                .build()) {
+            Quorate.of(driver).request("INSERT INTO t (k, v) VALUES (1, 1)")
+                    .consistency(ConsistencyLevel.QUORUM)
+                    .idempotent()
+                    .execute();
+        }
+        assertEquals(42, db.execute("SELECT WRITETIME(v) FROM t").one().getLong(0));
+    }
+
+    public record FixedTimestamps(DriverContext context) implements TimestampGenerator {
+        @Override
+        public long next() {
+            return 42;
+        }
+
+        @Override
+        public void close() {}
+    }
+
+    @Test
+    void retryTimeoutMayBeUnlimited(Quorate db) {
+        Quorate unlimited = Quorate.builder(db.driver()).retryTimeout(ChronoUnit.FOREVER.getDuration()).build();
+        assertTrue(unlimited.execute("SELECT key FROM system.local").applied());
     }
 
     @Test
