@@ -9,7 +9,7 @@ use quorate_data::EncodedMutation;
 use quorate_engine::EngineError;
 use quorate_types::sync::lock;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -53,6 +53,8 @@ impl OpenBatches {
     pub(crate) fn begin_submission(&self, key: &[u8]) -> Submission<'_> {
         let shard = self.shard(key);
         shard.submissions.fetch_add(1, Ordering::SeqCst);
+        // Either a waiter sees the submission, or the caller's checks see the waiter's metadata.
+        fence(Ordering::SeqCst);
         Submission(shard)
     }
 

@@ -16,7 +16,6 @@ use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TokenRange;
 use quorate_verify::Superseded;
 use std::sync::Arc;
-use std::sync::atomic::{Ordering, fence};
 
 /// The mutations of a batch, whose only replica is this node. Their writes are therefore not diverted.
 pub(crate) struct WriteGroup<W: World> {
@@ -48,8 +47,6 @@ impl<W: World> WriteGroup<W> {
             // BL4, BL6: a search of the batch log and a repair wait for this group.
             let key = self.mutations.first().map_or(&[][..], |one| &one.key[..]);
             let _submission = replica.open_batches.begin_submission(key);
-            // Either they see the submission, or the checks below see their metadata.
-            fence(Ordering::SeqCst);
             let admitted: Option<Vec<_>> =
                 self.mutations.iter().map(|one| self.admit(one)).collect();
             let Some(admitted) = admitted else {
