@@ -30,6 +30,8 @@ set -- configure
 %preun
 # The argument is the number of versions that stay installed.
 [ "$1" = 0 ] || exit 0
+# RPM has no purge, which would do this.
+rm -f /etc/systemd/system/multi-user.target.wants/quorate.service
 set -- remove
 %include %{quorate_scripts}/prerm
 
