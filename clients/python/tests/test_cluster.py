@@ -1,8 +1,11 @@
 """The library on real nodes. The tests with faults are in tests/drivers/libraries."""
 
+import subprocess
+import sys
 import uuid
 from datetime import date, datetime, timedelta
 from decimal import Decimal
+from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -158,6 +161,15 @@ def test_feed_logs_in_with_the_drivers_password(pytestconfig, monkeypatch):
         with pytest.raises(FeedError) as caught:
             unknown.changes("k", "t")
         assert caught.value.reason is FeedReason.REFUSED
+
+
+def test_cluster_is_deleted_when_its_owner_is_killed(pytestconfig):
+    settings = dict(line.split("=", 1) for line in pytestconfig.getini("quorate_settings"))
+    owner = f"""import os; from quorate_cql.testing import TemporaryCluster
+cluster = TemporaryCluster(1, settings={settings}); print(cluster.directory, flush=True); os.kill(os.getpid(), 9)"""
+    # The cluster inherits the standard error, so this also waits for its end.
+    result = subprocess.run([sys.executable, "-c", owner], capture_output=True, text=True, timeout=120, check=False)
+    assert result.stdout and not Path(result.stdout.strip()).exists(), result.stderr
 
 
 @pytest.fixture

@@ -47,10 +47,12 @@ class TemporaryCluster:
     ) -> None:
         self._program = _program()
         self._timeout = timeout
-        command = [self._program, "dev", str(nodes), "--temporary", "--free-ports", "--output=json"]
+        command = [self._program, "dev", str(nodes), "--temporary", "--free-ports"]
         command += [f"--init={script}" for script in init]
         command += [f"--set={name}={value}" for name, value in (settings or {}).items()]
-        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+        # The cluster ends with `cat`, whose input closes even if this process is killed.
+        command += ["--", "sh", "-c", "printenv QUORATE_DEV_JSON && exec cat"]
+        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         try:
             output = self._process.stdout
             if output is None or not select.select([output], [], [], timeout)[0]:

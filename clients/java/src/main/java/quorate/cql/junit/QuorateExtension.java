@@ -74,9 +74,10 @@ public final class QuorateExtension implements BeforeAllCallback, AfterAllCallba
             return;
         }
         owner = context;
-        var command = new ArrayList<>(
-                List.of(program, "dev", "" + nodes, "--temporary", "--free-ports", "--output=json"));
+        var command = new ArrayList<>(List.of(program, "dev", "" + nodes, "--temporary", "--free-ports"));
         command.addAll(options);
+        // The cluster ends with cat, whose input closes even if this process is killed.
+        command.addAll(List.of("--", "sh", "-c", "printenv QUORATE_DEV_JSON && exec cat"));
         try {
             process = new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.INHERIT).start();
         } catch (IOException error) {
