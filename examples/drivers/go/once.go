@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"regexp"
 	"time"
@@ -12,7 +13,8 @@ import (
 
 var outcomeCode = regexp.MustCompile(`\[outcome=(\w+)`)
 
-// executeOnce returns "ok", or an error with "failed", "applied" or "indeterminate".
+// executeOnce returns "ok", or an error with "failed", "applied" or "indeterminate". It stops when the
+// context that run uses has ended.
 func executeOnce(query *gocql.Query, run func(*gocql.Query) error) (string, error) {
 	key := gocql.TimeUUID().Bytes()
 	mark := "quorate-operation-first"
@@ -34,7 +36,7 @@ func executeOnce(query *gocql.Query, run func(*gocql.Query) error) (string, erro
 				return outcome, err
 			}
 		}
-		if time.Now().After(deadline) {
+		if time.Now().After(deadline) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 			return "indeterminate", err
 		}
 		mark = "quorate-operation-repeated"

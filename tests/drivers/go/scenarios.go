@@ -34,6 +34,19 @@ func transfer(driver *gocql.Session, payer, amount int) {
 	fmt.Println("=", payer, outcome)
 }
 
+func checkCancellation(driver *gocql.Session) {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	attempts := 0
+	outcome, err := executeOnce(driver.Query(os.Getenv("QTEST_TRANSFER"), 0, 1, 0, 100), func(query *gocql.Query) error {
+		attempts++
+		return query.ExecContext(ctx)
+	})
+	if attempts != 1 || outcome != "indeterminate" {
+		panic(fmt.Sprintf("a cancelled request made %d attempts, and is %s: %v", attempts, outcome, err))
+	}
+}
+
 func readOwnWrites(driver *gocql.Session) {
 	var state session
 	for value := 1; value <= 20; value++ {
@@ -86,7 +99,9 @@ func main() {
 			go transfer(driver, payer, amount)
 		}
 	case "session":
-		readOwnWrites(must(config.CreateSession()))
+		driver := must(config.CreateSession())
+		checkCancellation(driver)
+		readOwnWrites(driver)
 	case "follow":
 		cursor := os.Getenv("QTEST_CURSOR")
 		panic(follow(context.Background(), "bank.accounts", cursor, report, "--from=oldest", "--request-timeout=6"))
