@@ -11,6 +11,10 @@ use quorate_types::{ConsistencyLevel, HostId, RequestError};
 pub const KEY_NEEDS_REPLICAS: &str = "The idempotency key needs these replicas to rule out an earlier attempt. A client \
     that flags its retries can avoid this by marking its first attempt (quorate-operation-first or operation_first).";
 
+/// The explanation of [`Claim::forgotten`].
+pub const KEY_PRECEDES_CRASH: &str = "The idempotency key is older than a crash of the other replicas, which may have \
+    lost its record. Repeat the update with a new key.";
+
 /// The client's mark, which states whether the key has had earlier attempts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AttemptMark {
@@ -46,6 +50,7 @@ pub struct Claim {
     granted: Vec<HostId>,
     lost_records: usize,
     is_contested: bool,
+    mark: AttemptMark,
 }
 
 impl Claim {
@@ -80,6 +85,7 @@ impl Claim {
             granted: Vec::new(),
             lost_records: 0,
             is_contested: false,
+            mark,
         }
     }
 
@@ -97,6 +103,24 @@ impl Claim {
             alive: alive as u32,
             datacenter: None,
         })
+    }
+
+    /// Returns the error for a first attempt that has lost its claim only to replicas that may have lost records. They
+    /// would refuse every retry too, so an unknown outcome would never be decided.
+    pub fn forgotten(&self, level: ConsistencyLevel) -> Option<RequestError> {
+        let required = if self.is_exclusive {
+            self.replicas / 2 + 1
+        } else {
+            1
+        };
+        (self.mark == AttemptMark::First && self.lost_records > 0 && !self.is_contested).then_some(
+            RequestError::Unavailable {
+                level,
+                required: required as u32,
+                alive: self.granted.len() as u32,
+                datacenter: None,
+            },
+        )
     }
 
     /// Returns the replicas that have yet to answer.

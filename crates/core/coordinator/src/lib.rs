@@ -35,7 +35,7 @@ mod write_pace;
 
 pub use batch::batch_log_replicas;
 pub use block_for::{BlockFor, Tally, one_partition_only};
-pub use claim::{AttemptMark, Claim, ClaimAnswer, KEY_NEEDS_REPLICAS};
+pub use claim::{AttemptMark, Claim, ClaimAnswer, KEY_NEEDS_REPLICAS, KEY_PRECEDES_CRASH};
 pub use clock::HybridClock;
 pub use cluster_time::{ClockFault, ClockTrust, ClockVote, ClusterTime};
 pub use error_budget::ErrorBudget;

@@ -24,6 +24,7 @@ pub const BLOBS: &[&str] = &[
     "history",
     "history-recent",
     "host-id",
+    "key-horizon",
     "lag",
     "leaving",
     "lineage",

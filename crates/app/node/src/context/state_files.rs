@@ -105,6 +105,11 @@ catalogue! {
     OUTCOMES = required("outcomes");
     WATERMARKS = required("proofs");
     COUNTER_SHARD = required("counter-shard");
+    KEY_HORIZON = with_warning(
+        "key-horizon",
+        "the time of the latest idempotency key",
+        "after a crash, counter updates with a key are refused for ten seconds",
+    );
     MOVEMENT = with_warning(
         "movement",
         "the record of cleared ranges",

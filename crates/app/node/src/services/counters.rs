@@ -26,6 +26,7 @@ mod batches;
 mod cache;
 mod catch_up;
 mod errors;
+mod key_horizon;
 mod receipt;
 
 use crate::World;
@@ -48,6 +49,7 @@ use bytes::Bytes;
 use cache::ShardCache;
 use errors::IncrementError;
 use futures_util::future::{Either, join_all, select};
+use key_horizon::KeyHorizon;
 use quorate_cluster::{Level, Replica, ReplicaSet};
 use quorate_coordinator::{Answer, Receipt, Tally};
 use quorate_data::counter::Increments;
@@ -70,6 +72,7 @@ pub(crate) struct Counters {
     /// The id of this node's shards (**CO3**).
     shard: ArcSwap<[u8; 16]>,
     records: Records,
+    key_horizon: KeyHorizon,
     /// When this node last found that it had lost writes, in microseconds since 1970.
     lost_writes_at: AtomicI64,
     /// Shards that were last updated before this timestamp may have been deleted elsewhere (**CO4**).
@@ -160,6 +163,7 @@ impl Counters {
         Ok(Self {
             shard: ArcSwap::from_pointee(kept.unwrap_or_else(|| random_bytes(world))),
             records,
+            key_horizon: KeyHorizon::open(world, was_killed).await,
             lost_writes_at: AtomicI64::new(i64::MIN),
             suspect_before: AtomicI64::new(world.unix_micros()),
             suspected_pause: AtomicU64::new(0),
@@ -171,13 +175,15 @@ impl Counters {
     /// Returns the time, in microseconds since 1970, before which the records of operation ids may have been
     /// lost.
     fn remembers_since<W: World>(&self, context: &NodeContext<W>) -> i64 {
-        let lost_at = match self.records {
+        let since_start = match self.records {
             Records::All => i64::MIN,
-            Records::SinceStart(begun) => context.clock.unix_micros_at(begun),
+            Records::SinceStart(begun) => self
+                .key_horizon
+                .of_earlier_runs(context.clock.unix_micros_at(begun)),
             Records::None => i64::MAX,
         };
-        let lost_at = lost_at.max(self.lost_writes_at.load(Ordering::Acquire));
-        lost_at.saturating_add(AHEAD_MAX_MICROS)
+        let lost_at = self.lost_writes_at.load(Ordering::Acquire);
+        since_start.max(lost_at.saturating_add(AHEAD_MAX_MICROS))
     }
 
     /// Stores the shard id at a clean shutdown, when every shard that was sent is durable locally.

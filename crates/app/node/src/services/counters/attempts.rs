@@ -10,7 +10,7 @@ use crate::coordinator::write_path::{PlannedWrite, WriteRequest};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorate_cluster::Level;
-use quorate_coordinator::{Claim, ClaimAnswer, KEY_NEEDS_REPLICAS};
+use quorate_coordinator::{Claim, ClaimAnswer, KEY_NEEDS_REPLICAS, KEY_PRECEDES_CRASH};
 use quorate_data::Mutation;
 use quorate_data::counter::operation::{AHEAD_MAX_MICROS, Attempt, clustering, named_at};
 use quorate_data::key::row_suffix;
@@ -148,7 +148,13 @@ impl<W: World> CounterService<W> {
                 }
                 Some((host, Ok(false))) => claim.on_answer(host, ClaimAnswer::Granted),
                 Some((host, Err(failure))) => claim.on_answer(host, answer_in(&failure)),
-                None => return Ok(None),
+                None => {
+                    let Some(error) = claim.forgotten(request.level) else {
+                        return Ok(None);
+                    };
+                    request.recorder.explain(KEY_PRECEDES_CRASH);
+                    return Err(error);
+                }
             }
         }
         drop(answers);

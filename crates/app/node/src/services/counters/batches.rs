@@ -307,6 +307,14 @@ async fn count<W: World>(
     let schema = metadata.table_by_id(*table);
     let schema = schema.ok_or(BatchError::Failed(IncrementError::TableDropped))?;
     let counters = &service.counters;
+    for attempt in requests.iter().filter_map(IncrementRequest::attempt) {
+        let now = context.clock.unix_micros();
+        if let Ok(named_at) = operation::check_id(attempt.operation, now)
+            && !counters.key_horizon.covers(named_at, now)
+        {
+            Box::pin(counters.key_horizon.extend(&context.world, named_at)).await;
+        }
+    }
     counters.suspect_after_pause(context);
     let known = &counters.known;
     let current_era = || known.era(**counters.shard.load(), schema.truncated);
@@ -400,9 +408,8 @@ fn decide<W: World>(
         let Some(attempt) = request.attempt() else {
             return Decision::Count;
         };
-        let Ok(named_at) =
-            operation::check_id(attempt.operation, service.context.clock.unix_micros())
-        else {
+        let now = service.context.clock.unix_micros();
+        let Ok(named_at) = operation::check_id(attempt.operation, now) else {
             return Decision::Refuse(Refusal::KeyOutOfRange);
         };
         let suffix = row_suffix(&operation::clustering(attempt.operation));
@@ -419,6 +426,9 @@ fn decide<W: World>(
             }
             _ if named_at < service.counters.remembers_since::<W>(&service.context) => {
                 Decision::Refuse(Refusal::RecordLost)
+            }
+            _ if !service.counters.key_horizon.covers(named_at, now) => {
+                Decision::Refuse(Refusal::KeyOutOfRange)
             }
             IncrementRequest::Count(..) if attempt.is_latest(&record) => Decision::Count,
             IncrementRequest::Count(..) => Decision::Refuse(Refusal::Superseded),

@@ -767,3 +767,58 @@ fn node_that_no_one_reaches_is_no_reason_to_fetch_deletions() {
         assert!(!is_cut());
     });
 }
+
+/// Returns a marked first attempt whose key is `ahead_micros` ahead of the clock.
+fn first_attempt(cluster: &TestCluster, ahead_micros: i64) -> Operation {
+    let micros = (cluster.node(1).world().unix_micros() + ahead_micros) as u64;
+    let nanos = (micros % 1_000_000) as u32 * 1_000;
+    let time = Timestamp::from_unix(NoContext, micros / 1_000_000, nanos);
+    Operation {
+        id: Uuid::new_v1(time, &[0; 6]),
+        is_first: true,
+        ..operation(cluster, 0)
+    }
+}
+
+async fn crash_all(cluster: &TestCluster) {
+    for number in 1..=3 {
+        cluster.restart(number).await;
+    }
+    cluster.sleep(Duration::from_millis(200)).await;
+}
+
+#[test]
+fn new_key_is_counted_soon_after_all_replicas_have_crashed() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
+        cluster.finalize();
+        let quorum = ConsistencyLevel::Quorum;
+        let old = Some(first_attempt(cluster, 0));
+        crash_all(cluster).await;
+        let refused = cluster.execute_named(1, ADD, quorum, old).await;
+        assert!(
+            matches!(refused, Err(RequestError::Unavailable { .. })),
+            "{refused:?}"
+        );
+        let new = Some(first_attempt(cluster, 0));
+        cluster.execute_named(1, ADD, quorum, new).await.unwrap();
+        assert_eq!(value(cluster).await, Some(1));
+    });
+}
+
+#[test]
+fn crash_may_lose_the_record_of_a_key_from_the_future() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
+        cluster.finalize();
+        let (key, all) = (first_attempt(cluster, 8_000_000), ConsistencyLevel::All);
+        cluster.execute_named(1, ADD, all, Some(key)).await.unwrap();
+        let named_at = quorate_data::counter::operation::named_at(key.id).unwrap();
+        for _ in 0..2 {
+            crash_all(cluster).await;
+            let node = cluster.node(1);
+            let counters = node.counter_service().counters();
+            assert!(counters.remembers_since(node.context()) > named_at, "OP3");
+        }
+    });
+}
