@@ -213,3 +213,10 @@ def test_write_without_a_key_is_settled_by_its_ticket(quorate, lose_reply):
         quorate.execute("INSERT INTO t (k) VALUES (1)")
     assert caught.value.outcome is Outcome.APPLIED
     quorate.settle.assert_called_once_with("0x01")
+
+
+def test_oversized_request_has_failed(quorate):
+    quorate.execute("CREATE TABLE t (k int PRIMARY KEY, v blob)")
+    with pytest.raises(RequestError, match="too big") as refusal:
+        quorate.execute("INSERT INTO t (k, v) VALUES (1, ?)", [bytes(17 << 20)])
+    assert refusal.value.outcome is Outcome.FAILED

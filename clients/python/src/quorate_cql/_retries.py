@@ -46,12 +46,14 @@ def classify(cql: str, is_counter_table: bool) -> Mode:
     return Mode.KEYED if is_increment or "IF" in words else Mode.ONCE
 
 
-def parse_error(message: str) -> RequestError:
+def parse_error(message: str, is_in_doubt: bool = False) -> RequestError:
     """Converts the message of an `Invalid` response, the form in which `quorate-outcome` returns every error."""
     # The message can quote the statement, so only the last code is the node's.
     codes = _CODE.findall(message)
     kind = _KIND.search(message)
-    error = RequestError(message, Outcome(codes[-1][0]) if codes else Outcome.INDETERMINATE)
+    # An error without a code is for a request that the node did not decode, and so had no effect.
+    undecoded = Outcome.INDETERMINATE if is_in_doubt else Outcome.FAILED
+    error = RequestError(message, Outcome(codes[-1][0]) if codes else undecoded)
     error.kind = kind[1] if kind and codes else "Invalid"
     error.ticket = (codes[-1][1] or None) if codes else None
     return error
@@ -65,14 +67,14 @@ class Attempts:
         self._key = key or new_key()
         self._is_callers_key = key is not None
         # An earlier process may have sent the caller's key.
-        self._is_in_doubt = self._is_callers_key
+        self.is_in_doubt = self._is_callers_key
         self._failures = 0
 
     def payload(self) -> dict[str, bytes]:
         """Returns the custom payload of the next attempt."""
         payload = {"quorate-outcome": b""}
         if self.mode is Mode.KEYED:
-            mark = "quorate-operation-repeated" if self._is_in_doubt else "quorate-operation-first"
+            mark = "quorate-operation-repeated" if self.is_in_doubt else "quorate-operation-first"
             payload |= {"quorate-operation": self._key.bytes, mark: b""}
         return payload
 
@@ -81,18 +83,18 @@ class Attempts:
         is_definite = error.outcome is Outcome.FAILED and error.kind is not None
         if self.mode is Mode.READ:
             error.outcome = Outcome.FAILED
-        elif self.mode is Mode.IDEMPOTENT and self._is_in_doubt and is_definite:
+        elif self.mode is Mode.IDEMPOTENT and self.is_in_doubt and is_definite:
             # Without a key, the node knows nothing of the earlier attempts.
             error.outcome = Outcome.INDETERMINATE
         if error.outcome is Outcome.APPLIED or (error.kind or "").startswith(_PERMANENT):
             return False
         if error.outcome is Outcome.INDETERMINATE:
-            self._is_in_doubt = True
+            self.is_in_doubt = True
             return self.mode is not Mode.ONCE
         if self._is_callers_key:
             return False
         # The node may have recorded that the old key must never be applied.
         self._key = new_key()
-        self._is_in_doubt = False
+        self.is_in_doubt = False
         self._failures += is_definite
         return self._failures < _FAILURES_MAX

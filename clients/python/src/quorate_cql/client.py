@@ -294,14 +294,13 @@ class Client(_Statements):
             try:
                 return future.result()
             except _DRIVER_ERRORS as cause:
-                error = parse_error(str(cause)) if isinstance(cause, InvalidRequest) else RequestError(str(cause))
+                is_answer = isinstance(cause, InvalidRequest)
+                error = parse_error(str(cause), attempts.is_in_doubt) if is_answer else RequestError(str(cause))
                 error.__cause__ = cause
                 if error.kind is not None:
                     error.receipt = parse_receipt(future.custom_payload or {})
-                elif isinstance(cause, NoHostAvailable) and not future.attempted_hosts:
-                    is_first = "quorate-operation-repeated" not in attempt.custom_payload
-                    if is_first and attempts.mode is not Mode.IDEMPOTENT:
-                        error.outcome = Outcome.FAILED
+                elif isinstance(cause, NoHostAvailable) and not future.attempted_hosts and not attempts.is_in_doubt:
+                    error.outcome = Outcome.FAILED
             should_retry = attempts.should_retry(error) and not _is_codec_error(error.__cause__)
             if attempts.mode is Mode.ONCE and error.outcome is Outcome.INDETERMINATE and error.ticket:
                 # A write to a transactional table. Only this attempt is in doubt, so its ticket decides.

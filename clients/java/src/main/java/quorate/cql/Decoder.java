@@ -158,7 +158,12 @@ final class Decoder {
         Map<String, Object> row = new LinkedHashMap<>();
         int column = firstColumn;
         for (var value : values) {
-            row.put(schema.getColumns(column).getName(), value(types.get(column), value));
+            // As in a row of the driver, a collection without a value is empty.
+            DataType type = types.get(column);
+            Object decoded = value.hasWire()
+                    ? value(type, value)
+                    : context.getCodecRegistry().codecFor(type).decode(null, context.getProtocolVersion());
+            row.put(schema.getColumns(column).getName(), decoded);
             column++;
         }
         return Collections.unmodifiableMap(row);

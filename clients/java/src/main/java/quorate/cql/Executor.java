@@ -155,7 +155,7 @@ final class Executor {
                 Throwable cause = failure.getCause();
                 boolean isUnsent = cause instanceof NoNodeAvailableException && !attempts.isInDoubt();
                 error = cause instanceof InvalidQueryException
-                        ? RequestException.parse(cause)
+                        ? RequestException.parse(cause, attempts.isInDoubt())
                         : new RequestException(cause, isUnsent ? Outcome.FAILED : Outcome.INDETERMINATE);
             }
             boolean shouldRetry = attempts.shouldRetry(error);

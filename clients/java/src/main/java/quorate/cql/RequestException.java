@@ -21,8 +21,9 @@ public final class RequestException extends RuntimeException {
     }
 
     /** Converts an {@code Invalid} response, the form in which {@code quorate-outcome} returns every error. */
-    static RequestException parse(Throwable cause) {
-        var error = new RequestException(cause, Outcome.INDETERMINATE);
+    static RequestException parse(Throwable cause, boolean isInDoubt) {
+        // An error without a code is for a request that the node did not decode, and so had no effect.
+        var error = new RequestException(cause, isInDoubt ? Outcome.INDETERMINATE : Outcome.FAILED);
         error.kind = "InvalidRequest";
         // The message can quote the statement, so only the last code is the node's.
         Matcher code = CODE.matcher(cause.getMessage());

@@ -11,7 +11,7 @@ import org.junit.jupiter.api.Test;
 /** The retry decisions, without a cluster. */
 class AttemptsTest {
     private static RequestException answer(String kind, String outcome) {
-        return RequestException.parse(new Exception(kind + ": '[outcome=applied]' [outcome=" + outcome + "]"));
+        return RequestException.parse(new Exception(kind + ": '[outcome=applied]' [outcome=" + outcome + "]"), false);
     }
 
     private static RequestException lost() {
