@@ -45,7 +45,8 @@ settings=(CARGO_PROFILE_RELEASE_LTO=thin "CARGO_BUILD_TARGET=$target" RUSTC_WORK
 
 build_instrumented() ( # command; by default, one that builds the server
     # With instrumentation, rustc keeps unused code, which refers to the parts of RocksDB that are not compiled.
-    (($#)) || set -- cargo rustc --release -p quorate --bin quorate -- -Clink-arg=-Wl,--gc-sections
+    # GNU ld also needs the second option, or the profile's records keep that code.
+    (($#)) || set -- cargo rustc --release -p quorate --bin quorate -- -Clink-arg=-Wl,--gc-sections,-z,start-stop-gc
     export "${settings[@]}" "QUORATE_ROCKSDB_PGO=generate:$folder/rocksdb"
     export "RUSTFLAGS=${RUSTFLAGS:-} -Cprofile-generate=$folder/raw -Clink-arg=-lgcov"
     build 'Compiling the instrumented build' "$@"
