@@ -35,7 +35,7 @@ use quorate_gossip::{EndpointState, Gossip, Verdict};
 use quorate_internode::{
     AdmissionError, Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
 };
-use quorate_request::{
+use quorate_request::{ConsumerReply, ConsumerRequest, 
     Batch, ChangePage, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options,
     PreparedStatement, Refusal, Response, RoleConnection, Subscription,
 };
@@ -348,6 +348,13 @@ impl<W: World> Frontend for Node<W> {
         subscription: &mut Subscription,
     ) -> impl Future<Output = Result<ChangePage, FeedError>> + Send {
         Box::pin(self.0.executor.feed_reader().next_changes(subscription))
+    }
+
+    fn consumers(
+        &self,
+        request: ConsumerRequest,
+    ) -> impl Future<Output = Result<ConsumerReply, FeedError>> + Send {
+        Box::pin(self.0.executor.feed_reader().consumers(request))
     }
 
     fn load_rows(&self, request: Load) -> impl Future<Output = Result<Loaded, Failure>> + Send {

@@ -98,6 +98,8 @@ impl Level {
     pub const FEED_RESCANS: Self = Self(6);
     /// The first level at which nodes wake the sequencer of an idle stream, and offer it stubs for large changes.
     pub const FEED_WAKEUPS: Self = Self(6);
+    /// The first level at which the log of a change feed stores named consumers.
+    pub const FEED_CONSUMERS: Self = Self(6);
     /// The first level at which the read of a view entry's base row is sent as a client's read, not as maintenance.
     pub const VIEW_LOOKUPS_FOR_CLIENTS: Self = Self(6);
     /// The first level with the records of [`Protection`](crate::Protection), and with encrypted positions.

@@ -5,6 +5,7 @@
 //! their defaults, so fields may be added but never renamed.
 
 mod cluster;
+mod consumer;
 mod disk;
 mod feed;
 mod history;
@@ -24,6 +25,7 @@ pub use cluster::{
     BlockedChange, ClusterSummary, DatacenterReplication, KeyspaceSummary, Margin, OwedHandover,
     RepositorySummary, RingToken,
 };
+pub use consumer::{ConsumerReport, MemberReport};
 pub use disk::DiskUsage;
 pub use feed::{FeedBlocker, FeedReport, OutboxAge};
 pub use history::{History, Series};

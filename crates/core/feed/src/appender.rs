@@ -20,7 +20,7 @@ const SEGMENT_BYTES: usize = 256 << 10;
 const INLINE_BYTES_MAX: usize = 2 << 10;
 /// Segments outlive the retention period by this much, so that a consumer can start at the oldest. Bodies outlive their
 /// segments by as much.
-const GRACE_SECS: u32 = 15;
+pub(crate) const GRACE_SECS: u32 = 15;
 /// A retry does not write a part again for this long. It is less than [`GRACE_SECS`], so the part outlives its segment.
 const REUSE_MICROS: u64 = 10_000_000;
 /// The size at which a group of parts ends.

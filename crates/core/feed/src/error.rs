@@ -44,6 +44,11 @@ pub enum FeedError {
     /// The table with this name has no feed.
     #[error("table {0} has no change feed; enable one with: ALTER TABLE {0} WITH cdc = true")]
     Disabled(String),
+    /// A member no longer belongs to the named consumer with this name.
+    #[error(
+        "this member of the consumer {0} has lost its lease, because it did not renew it in time or the consumer was reset; its unacknowledged changes are delivered again"
+    )]
+    LeaseLost(String),
     /// Any other error.
     #[error(transparent)]
     Request(#[from] RequestError),

@@ -22,6 +22,10 @@ struct Lane {
     head: Option<Head>,
     /// The first head whose horizon has reached the end of the subscription.
     goal: Option<Head>,
+    /// The head whose horizon becomes the resolved time when the cursor reaches it.
+    milestone: Option<Head>,
+    /// The horizon of the last head that the cursor has reached.
+    resolved: u64,
     /// The segments that continue the cursor (**CF5**).
     queue: VecDeque<Segment>,
 }
@@ -33,6 +37,8 @@ pub struct Follower {
     pub cursor: Cursor,
     /// Whether all replicas have passed the barrier for the cursor's rescans, and have answered since.
     pub is_rescanning: bool,
+    /// Whether a TRUNCATE is withheld, because other members of a named consumer have some of the streams.
+    pub waits_at_truncate: bool,
     /// One for each stream of the cursor.
     lanes: Vec<Lane>,
 }
@@ -44,6 +50,7 @@ impl Follower {
             lanes: vec![Lane::default(); cursor.streams.len()],
             cursor,
             is_rescanning: false,
+            waits_at_truncate: false,
         }
     }
 
@@ -160,6 +167,7 @@ impl Follower {
         if let Some(epoch) = truncations
             .min()
             .filter(|epoch| *epoch > self.cursor.truncated)
+            && !self.waits_at_truncate
         {
             return Next::Truncate(epoch);
         }
@@ -256,6 +264,31 @@ impl Follower {
                         && goal.truncation.epoch <= self.cursor.truncated
                 })
             })
+    }
+
+    /// Returns the *resolved time*, before which every write that a quorum has acknowledged has been delivered, if one is
+    /// known. It also advances for a consumer that never catches up.
+    pub fn resolve(&mut self) -> Option<u64> {
+        let cursor = &self.cursor;
+        for ((_, place), lane) in cursor.streams.iter().zip(&mut self.lanes) {
+            let is_reached = |head: &Head| {
+                head.end.offset <= place.offset && head.truncation.epoch <= cursor.truncated
+            };
+            for head in [lane.milestone, lane.head].into_iter().flatten() {
+                if is_reached(&head) {
+                    lane.resolved = lane.resolved.max(head.horizon);
+                }
+            }
+            if lane.milestone.is_none_or(|head| is_reached(&head)) {
+                lane.milestone = lane.head;
+            }
+        }
+        // Earlier writes can still arrive as stored rows.
+        if cursor.scan.is_some() || !cursor.rescans.0.is_empty() {
+            return None;
+        }
+        let time = self.lanes.iter().map(|lane| lane.resolved).min()?;
+        (time > 0).then_some(time)
     }
 
     /// Returns the approximate feed time of the oldest change that is known and has not been delivered.

@@ -13,6 +13,8 @@
 //! * **CF5** A consumer gets only the segment that continues its cursor.
 //! * **CF6** The feed time of a stream increases with every append.
 //! * **CF7** The log keeps the ID of a change until no node has a copy of that change ([`Survey`]).
+//! * **CF8** No two members of a named consumer hold the same stream ([`Group`]).
+//! * **CF9** Only a reset moves the acknowledged position of a stream back.
 
 mod appender;
 pub mod change_entries;
@@ -21,9 +23,12 @@ mod cursor;
 mod drain;
 mod error;
 mod follower;
+mod group;
+pub mod hold;
 pub mod log;
 mod message;
 mod page_budget;
+mod registry;
 mod repairs;
 pub mod stub;
 mod succession;
@@ -37,10 +42,12 @@ pub use cursor::{Cursor, Rescan, Resume, SealedCursor, Start};
 pub use drain::Drain;
 pub use error::FeedError;
 pub use follower::{Follower, Next};
+pub use group::{Assignment, Group, MemberSync, check_name};
 pub use log::{Head, Place, Record, Segment, Truncation};
 pub use message::{Announcement, Extension, Offer, Pull, Reply, Request};
 pub use page_budget::PageBudget;
 pub use quorate_data::change::{ChangeId, TransactionTag};
+pub use registry::Registry;
 pub use repairs::Repairs;
 pub use succession::Succession;
 pub use survey::Survey;

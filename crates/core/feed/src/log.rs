@@ -152,6 +152,10 @@ pub enum RowName {
     },
     /// A part of a body.
     Part(u32),
+    /// The slot of a named consumer.
+    Consumer(u8),
+    /// The hold of a stream.
+    Hold(u8),
 }
 
 impl RowName {
@@ -161,6 +165,8 @@ impl RowName {
             Self::Segment(time) => (1, 0, time),
             Self::Ids { second, time } => (2, second, time),
             Self::Part(index) => (3, 0, index.into()),
+            Self::Consumer(slot) => (4, 0, slot.into()),
+            Self::Hold(stream) => (5, 0, stream.into()),
         };
         hidden_clustering(&(kind << 120 | u128::from(high) << 64 | u128::from(low)).to_be_bytes())
     }

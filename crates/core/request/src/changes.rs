@@ -7,6 +7,7 @@ use quorate_query::changes::{ChangeDecoder, Lookup, PartitionChange, RawPartitio
 use quorate_types::{HostId, RequestError};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 /// The request of a consumer, with the state that the node keeps between its pages.
 #[derive(Debug)]
@@ -27,6 +28,10 @@ pub struct Subscription {
     pub wants_rows_once: bool,
     /// Whether the subscription ends after the writes that were acknowledged before it began.
     pub stops_at_end: bool,
+    /// The named consumer for which a member reads.
+    pub consumer: Option<String>,
+    /// The interval at which the resolved time must advance, even if the feed is idle.
+    pub resolved_interval: Option<Duration>,
     /// The position, from the first page on.
     pub follower: Option<Follower>,
     /// A time that is later than the change ID of every write that preceded the first page, in microseconds since 1970.
@@ -73,6 +78,8 @@ impl Subscription {
             wants_rows: false,
             wants_rows_once: false,
             stops_at_end: false,
+            consumer: None,
+            resolved_interval: None,
             follower: None,
             opened_micros: 0,
             delivered_micros: Arc::default(),
@@ -97,6 +104,8 @@ pub struct ChangePage {
     pub is_caught_up: bool,
     /// Whether the subscription has ended.
     pub is_last: bool,
+    /// The time before which every write that a quorum has acknowledged has been delivered, in microseconds since 1970.
+    pub resolved_micros: Option<u64>,
     /// The memory of the events.
     pub held: Reservation,
 }

@@ -8,6 +8,7 @@
 
 mod backlog;
 mod changes;
+mod consumers;
 mod cursor_text;
 mod explanation;
 mod failure;
@@ -23,6 +24,7 @@ mod wait_limit;
 
 pub use backlog::{Backlog, BacklogEntry, Backlogged, RequestKind};
 pub use changes::{ChangeEvent, ChangePage, LoggedChange, RowLookups, Subscription};
+pub use consumers::{ConsumerAction, ConsumerReply, ConsumerRequest};
 pub use cursor_text::{decode_cursor, encode_cursor};
 pub use explanation::Explanation;
 pub use failure::Failure;
@@ -385,6 +387,12 @@ pub trait Frontend: Clone + Send + Sync + 'static {
         &self,
         subscription: &mut Subscription,
     ) -> impl Future<Output = Result<ChangePage, quorate_feed::FeedError>> + Send;
+
+    /// Answers a request about the named consumers of a change feed.
+    fn consumers(
+        &self,
+        request: ConsumerRequest,
+    ) -> impl Future<Output = Result<ConsumerReply, quorate_feed::FeedError>> + Send;
 
     /// Returns the reason why a starting node cannot serve clients yet, or `None` once it can.
     fn waits_for(&self) -> Option<Arc<String>>;

@@ -378,6 +378,27 @@ impl Quorate for MockService {
         Err(Status::unimplemented("the mock has no change feed"))
     }
 
+    async fn sync_consumer(
+        &self,
+        _: tonic::Request<proto::SyncConsumerRequest>,
+    ) -> Result<tonic::Response<proto::SyncConsumerResponse>, Status> {
+        Err(Status::unimplemented("the mock has no change feed"))
+    }
+
+    async fn list_consumers(
+        &self,
+        _: tonic::Request<proto::ListConsumersRequest>,
+    ) -> Result<tonic::Response<proto::ListConsumersResponse>, Status> {
+        Err(Status::unimplemented("the mock has no change feed"))
+    }
+
+    async fn alter_consumer(
+        &self,
+        _: tonic::Request<proto::AlterConsumerRequest>,
+    ) -> Result<tonic::Response<proto::Void>, Status> {
+        Err(Status::unimplemented("the mock has no change feed"))
+    }
+
     async fn watch(
         &self,
         _request: tonic::Request<proto::WatchRequest>,

@@ -10,11 +10,12 @@ use crate::values::ValueFormat;
 use crate::{convert, errors, login, proto, refusals};
 use encoder::PageEncoder;
 use quorate_cluster::{Column, Metadata, TableSchema};
-use quorate_feed::{FeedError, Start};
+use quorate_feed::{FeedError, Start, check_name};
 use quorate_query::ColumnSpec;
 use quorate_request::{ChangePage, Frontend, Subscription, decode_cursor, encode_cursor};
 use quorate_types::RequestError;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use writer::{CHUNK_BYTES, Measured, MessageWriter};
 
@@ -80,6 +81,7 @@ async fn send_pages<F: Frontend>(
             cursor: encode_cursor(&frontend.metadata(), &page.table, &page.cursor),
             caught_up: page.is_caught_up,
             last: page.is_last,
+            resolved: page.resolved_micros.unwrap_or(0),
         };
         let is_last = page.is_last;
         // Boxed, so that an idle subscription does not pay for it.
@@ -124,6 +126,14 @@ fn subscription_of(
     metadata: &Metadata,
     request: proto::ChangesRequest,
 ) -> Result<Subscription, FeedError> {
+    if !request.consumer.is_empty() {
+        check_name("consumer", &request.consumer)?;
+        // Such a call would read streams that other members hold.
+        if !matches!(request.start, Some(ProtoStart::Cursor(_))) {
+            let message = "a member of a named consumer must start at a cursor from SyncConsumer";
+            return Err(RequestError::Invalid(message.to_owned()).into());
+        }
+    }
     let start = match request.start {
         None => Start::Now,
         Some(ProtoStart::Cursor(text)) => Start::Cursor(decode_cursor(metadata, &text)?.into()),
@@ -136,6 +146,9 @@ fn subscription_of(
         wants_rows: request.rows,
         wants_rows_once: request.rows_once,
         stops_at_end: request.stop_at_end,
+        consumer: (!request.consumer.is_empty()).then_some(request.consumer),
+        resolved_interval: (request.resolved_interval_secs > 0)
+            .then_some(Duration::from_secs(request.resolved_interval_secs.into())),
         ..Subscription::new(request.keyspace, request.table, start)
     })
 }

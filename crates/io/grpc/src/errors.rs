@@ -40,6 +40,7 @@ pub(crate) fn feed_status(error: &FeedError) -> Status {
         FeedError::ForeignCursor => (Code::FailedPrecondition, FeedReason::ForeignCursor),
         FeedError::Diverged => (Code::FailedPrecondition, FeedReason::Diverged),
         FeedError::Disabled(_) => (Code::FailedPrecondition, FeedReason::NoFeed),
+        FeedError::LeaseLost(_) => (Code::Aborted, FeedReason::LeaseLost),
     };
     let mut detail = detail(&RequestError::Invalid(message));
     detail.set_feed_reason(reason);

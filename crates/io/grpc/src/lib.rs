@@ -8,6 +8,7 @@ mod admin_access;
 mod admission;
 mod changes;
 mod connection;
+mod consumers;
 mod convert;
 mod early_refusal;
 mod errors;

@@ -4,7 +4,9 @@ use crate::admission::{Caller, Outgoing, Unsent, UnsentResponses};
 use crate::framing::{MessageBody, MessageReader, Outbound, RawBody};
 use crate::proto::quorate_server::Quorate;
 use crate::values::{ValueFormat, decoded_bytes, parts_bytes};
-use crate::{changes, convert, early_refusal, errors, load, login, proto, refusals, snapshot};
+use crate::{
+    changes, consumers, convert, early_refusal, errors, load, login, proto, refusals, snapshot,
+};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
@@ -220,6 +222,33 @@ impl<F: Frontend> Quorate for Service<F> {
             self.stops.clone(),
         ));
         Ok(streaming_response(outgoing))
+    }
+
+    async fn sync_consumer(
+        &self,
+        request: Request<proto::SyncConsumerRequest>,
+    ) -> Result<Response<proto::SyncConsumerResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let reply = consumers::sync(&self.frontend, request.into_inner(), &caller).await;
+        reply.map(Response::new).map_err(|error| errors::feed_status(&error))
+    }
+
+    async fn list_consumers(
+        &self,
+        request: Request<proto::ListConsumersRequest>,
+    ) -> Result<Response<proto::ListConsumersResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let reply = consumers::list(&self.frontend, request.into_inner(), &caller).await;
+        reply.map(Response::new).map_err(|error| errors::feed_status(&error))
+    }
+
+    async fn alter_consumer(
+        &self,
+        request: Request<proto::AlterConsumerRequest>,
+    ) -> Result<Response<proto::Void>, Status> {
+        let caller = Caller::of(&request)?;
+        let reply = consumers::alter(&self.frontend, request.into_inner(), &caller).await;
+        reply.map(Response::new).map_err(|error| errors::feed_status(&error))
     }
 
     async fn watch(

@@ -200,6 +200,9 @@ catalogue! {
         FEED_CONSUMERS: Gauge "quorate_feed_consumers" ["keyspace", "table"] "Consumers that are connected to this node over gRPC.";
         FEED_CONSUMER_LAG: Gauge "quorate_feed_consumer_lag_seconds" ["keyspace", "table"] "Approximate age of the position of this node's slowest gRPC consumer, or 0 if it has none. A few seconds are normal for an idle feed.";
         FEED_CONSUMER_LAG_SHARE: Gauge "quorate_feed_consumer_lag_ratio" ["keyspace", "table"] "Lag of this node's slowest gRPC consumer, divided by the shortest ttl of the changes that it has yet to read. Its cursor expires at about 1.";
+        FEED_NAMED_LAG: Gauge "quorate_feed_named_consumer_lag_seconds" ["keyspace", "table", "consumer"] "Age of a named consumer's oldest unacknowledged change. One node reports each feed.";
+        FEED_NAMED_LAG_SHARE: Gauge "quorate_feed_named_consumer_lag_ratio" ["keyspace", "table", "consumer"] "That lag, divided by the consumer's retention period.";
+        FEED_NAMED_STOPPED: Gauge "quorate_feed_named_consumer_stopped" ["keyspace", "table", "consumer"] "1 if a named consumer is behind and has no member.";
     }
 }
 
@@ -459,6 +462,15 @@ pub const ALERTS: &[Alert] = &[
         pages: false,
         meaning: "A consumer of the change feed of {{ $labels.keyspace }}.{{ $labels.table }} is behind by more than three quarters of the ttl, so its cursor may soon expire.",
         cure: "Speed the consumer up. `quorate admin doctor` names the node to which it is connected.",
+        runbook: "stalled-feed",
+    },
+    Alert {
+        name: "FeedNamedConsumerBehind",
+        when: "max by (job, namespace, cluster, keyspace, table, consumer) (quorate_feed_named_consumer_stopped > 0 or quorate_feed_named_consumer_lag_ratio > 0.75)",
+        lasting: "1m",
+        pages: false,
+        meaning: "The consumer {{ $labels.consumer }} of {{ $labels.keyspace }}.{{ $labels.table }} has stopped, or its changes will soon expire.",
+        cure: "Start a member, or drop the consumer.",
         runbook: "stalled-feed",
     },
     Alert {

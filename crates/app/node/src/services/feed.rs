@@ -3,8 +3,10 @@
 //! [`FeedService`] constructs the parts, and has the steps that other services need. The sequencer and the consumers reach
 //! it through a [`Log`](log::Log).
 
+mod backlogs;
 mod base_reads;
 pub(crate) mod consumer;
+mod custodian;
 pub(crate) mod drain;
 mod heads;
 mod id_watermark;
@@ -43,6 +45,7 @@ use crate::services::lwt::LwtService;
 use crate::services::movement::LeaveListener;
 use crate::services::recovery::LossListener;
 use consumer::waiter::PageWaiter;
+use custodian::Custodian;
 use drain::OutboxDrain;
 use futures_util::future::BoxFuture;
 use heads::Heads;
@@ -86,7 +89,6 @@ pub(crate) struct FeedService<W: World> {
     losses: Arc<LossNotes>,
     records: Arc<FeedRecords<W>>,
     upkeep: Arc<FeedUpkeep<W>>,
-    id_watermarks: Arc<IdWatermarks<W>>,
     limits: limits::PublishLimits,
     summaries: Mutex<lookback::SummaryCache>,
     runs: Mutex<runs::RunCache>,
@@ -128,7 +130,6 @@ impl<W: World> FeedService<W> {
             drain: OutboxDrain::new(context, &peers, &status),
             waiter: PageWaiter::new(context, metadata_service, &heads),
             upkeep: FeedUpkeep::new(context, &heads, &status, &outboxes, &late_writes),
-            id_watermarks: IdWatermarks::new(context, &peers, &records),
             peers,
             heads,
             status,
@@ -155,11 +156,12 @@ impl<W: World> FeedService<W> {
     }
 
     /// Starts the jobs of a node that has joined.
-    pub(crate) fn start_maintenance(&self) {
+    pub(crate) fn start_maintenance(self: &Arc<Self>) {
         let jobs = self.context.jobs();
         jobs.spawn("feed records", &self.records, FeedRecords::run);
         jobs.spawn("feed cleanup", &self.upkeep, FeedUpkeep::remove_old_data);
-        jobs.spawn("feed ID watermarks", &self.id_watermarks, IdWatermarks::run);
+        jobs.spawn("feed ID watermarks", self, IdWatermarks::run);
+        jobs.spawn("feed consumers", self, Custodian::run);
     }
 
     /// Returns this node's part of the feeds' section of a report. `node` is the address under which it appears there.

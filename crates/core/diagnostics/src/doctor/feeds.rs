@@ -2,7 +2,7 @@
 
 use super::text::{listed, period, shortened, size};
 use super::{CONSUMER_LAG_SHARE, Findings, OUTBOX_AGE_SECS};
-use crate::{FeedBlocker, FeedReport, Report};
+use crate::{ConsumerReport, FeedBlocker, FeedReport, Report};
 
 /// The age from which an outbox is reported if a stream is known to be blocked.
 const BLOCKED_AGE_SECS: u64 = 10;
@@ -12,6 +12,9 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
         let table = format!("{}.{}", feed.keyspace, feed.table);
         backlog(feed, &table, findings);
         consumers(feed, &table, findings);
+        for consumer in &feed.named_consumers {
+            named_consumer(feed, consumer, &table, findings);
+        }
     }
 }
 
@@ -95,5 +98,44 @@ fn consumers(feed: &FeedReport, table: &str, findings: &mut Findings) {
         findings
             .warning("feed_consumer_lagging", table, message)
             .fix(advice, "quorate admin top clients --once");
+    }
+}
+
+fn named_consumer(
+    feed: &FeedReport,
+    consumer: &ConsumerReport,
+    table: &str,
+    findings: &mut Findings,
+) {
+    let name = &consumer.name;
+    let subject = format!("{table} {name}");
+    let command = format!("quorate admin consumers list {table}");
+    let lag = format!(
+        "is {} behind. Its changes expire when it is {} behind.",
+        period(consumer.lag_secs),
+        period(consumer.retention_secs)
+    );
+    if consumer.expired {
+        let message =
+            format!("Changes that the consumer {name} had not acknowledged have expired.");
+        let advice = "Rebuild its output, and reset it to an initial scan. If it is no longer needed, drop it. To reset it:";
+        findings
+            .critical("feed_consumer_expired", &subject, message)
+            .fix(
+                advice,
+                format!("quorate admin consumers reset {table} {name} --initial-scan"),
+            );
+    } else if consumer.is_stopped(feed.ttl_secs) {
+        let message = format!("The consumer {name} has no running member, and {lag}");
+        let advice = "Start a member. If the consumer is no longer needed, drop it, because its changes take disk space. To list the consumers:";
+        findings
+            .warning("feed_consumer_stopped", &subject, message)
+            .fix(advice, command);
+    } else if consumer.lag_share() > CONSUMER_LAG_SHARE {
+        let message = format!("The consumer {name} {lag}");
+        let advice = "Start more members, speed them up, or keep its changes for longer with `quorate admin consumers retain`. To list the members:";
+        findings
+            .warning("feed_consumer_lagging", &subject, message)
+            .fix(advice, command);
     }
 }

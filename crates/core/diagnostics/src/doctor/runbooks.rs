@@ -21,7 +21,7 @@ pub(super) fn path(check: &str) -> Option<String> {
         }
         "open_files" | "connections" | "certificate" | "revocation_list" => "cannot-connect",
         "lock_stuck" => "stuck-lock",
-        "feed_stalled" | "feed_backlog" | "feed_outbox_full" | "feed_consumer_lagging" => {
+        "feed_stalled" | "feed_backlog" | "feed_outbox_full" | "feed_consumer_lagging" | "feed_consumer_stopped" | "feed_consumer_expired" => {
             "stalled-feed"
         }
         "data_lost" | "client_clock" => "lost-writes",

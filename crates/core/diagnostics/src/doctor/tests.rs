@@ -149,6 +149,8 @@ feed_backlog       /feeds/0/outbox_age_secs=61
 feed_stalled       /feeds/0/outbox_age_secs=10 /feeds/0/blocked_by="no_log_majority"
 feed_outbox_full   /feeds/0/outbox_age_secs=900 /feeds/0/full_nodes=["a"]
 feed_consumer_lagging /feeds/0/consumer_lag_secs=751
+feed_consumer_stopped /feeds/0/named_consumers=[{"name":"search","lag_secs":500,"retention_secs":7000}]
+feed_consumer_expired /feeds/0/named_consumers=[{"name":"search","expired":true}]
 "#;
 
 /// On each line, a situation that resembles a fault.
@@ -156,6 +158,7 @@ const HEALTHY: &str = r#"
 not_asked          /nodes/0/stats=null /nodes/0/clock_offset_ms=null
 few_connections    /nodes/0/stats/connection_use=[{"protocol":"cql","open":170}] /settings=[{"name":"native_connections_max","value":"200"}]
 old_pause          /nodes/0/stats/pause_secs_ago=700
+idle_consumer      /feeds/0/named_consumers=[{"name":"search","lag_secs":499,"retention_secs":7000}]
 brief_cpu_wait     /nodes/0/stats/last_minute={"secs":10,"cpu_wait_share":0.9}
 few_tombstones     /statements/0/tombstones_max=1000 /statements/0/tombstones=10000
 warning_off        /statements/0/tombstones_max=60000 /settings/0/value="-1"

@@ -1,6 +1,7 @@
 //! The backlog and the consumers of a change feed.
 
 use super::ratio;
+use super::consumer::ConsumerReport;
 use crate::finding::CONSUMER_LAG_SHARE;
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +44,8 @@ pub struct FeedReport {
     pub consumer_ttl_secs: u64,
     /// The address of the node that serves the slowest consumer.
     pub consumer_node: Option<String>,
+    /// The named consumers, which one node checks every few seconds.
+    pub named_consumers: Vec<ConsumerReport>,
 }
 
 /// The reason why a stream cannot publish.
@@ -98,13 +101,19 @@ impl FeedReport {
             self.consumer_node.clone_from(&other.consumer_node);
         }
         self.consumers += other.consumers;
+        if self.named_consumers.is_empty() {
+            self.named_consumers.clone_from(&other.named_consumers);
+        }
     }
 
     /// Returns a key that is highest for the feeds that need attention, so that a limit does not remove them.
     pub(super) fn rank(&self) -> impl Ord + use<> {
         (
             !self.full_nodes.is_empty(),
-            self.consumer_lag_share() > CONSUMER_LAG_SHARE,
+            self.consumer_lag_share() > CONSUMER_LAG_SHARE
+                || self.named_consumers.iter().any(|consumer| {
+                    consumer.lag_share() > CONSUMER_LAG_SHARE || consumer.is_stopped(self.ttl_secs)
+                }),
             self.outbox_age_secs,
         )
     }

@@ -7,7 +7,7 @@ use quorate_feed::FeedError;
 use quorate_frame::StatusChange;
 use quorate_net::{ConnectionLimiter, Cores};
 use quorate_query::{EncodedRows, ResultSet};
-use quorate_request::{
+use quorate_request::{ConsumerReply, ConsumerRequest, 
     Batch, ChangePage, Connected, Execute, Failure, Load, Loaded, Login, Memory, Options, Outcome,
     PreparedStatement, Statement, Subscription,
 };
@@ -93,6 +93,10 @@ impl Frontend for FakeNode {
     }
 
     async fn next_changes(&self, _: &mut Subscription) -> Result<ChangePage, FeedError> {
+        Ok(unsupported().await?)
+    }
+
+    async fn consumers(&self, _: ConsumerRequest) -> Result<ConsumerReply, FeedError> {
         Ok(unsupported().await?)
     }
 

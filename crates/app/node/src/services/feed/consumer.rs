@@ -1,5 +1,6 @@
 //! Opens a consumer's subscription, and waits for and builds its pages.
 
+pub(crate) mod named;
 mod page;
 mod round;
 #[cfg(test)]
@@ -93,11 +94,13 @@ async fn build_page<W: World>(
     let is_caught_up = complete_before.is_some() && is_settled;
     let is_last =
         subscription.stops_at_end && follower.has_reached(subscription.opened_micros) && is_settled;
+    let resolved_micros = follower.resolve();
     let cursor = follower.cursor.clone();
     keep(subscription, follower);
     Ok(ChangePage {
         is_caught_up,
         is_last,
+        resolved_micros,
         ..page.finish(cursor)
     })
 }
@@ -225,6 +228,9 @@ async fn open<W: World>(
         start => new_cursor(log, start, streams).await?,
     };
     let mut follower = Follower::new(cursor);
+    // The consumer gives all streams to one member, which then reports the TRUNCATE once for the whole table.
+    follower.waits_at_truncate = subscription.consumer.is_some()
+        && follower.cursor.streams.len() < usize::from(log.feed.id.streams);
     // An expired cursor fails here. Other failures are reported with the next page.
     refresh(log, &mut follower).await?;
     subscription.delivered_micros.store(

@@ -1,10 +1,8 @@
 //! Raises the ID watermarks of the feeds, after [surveys](Survey) of all nodes (**CF7**). `surveys.rs` answers them.
 
-use super::first_feed;
-use super::peers::FeedPeers;
-use super::records::FeedRecords;
+use super::log::Log;
+use super::{FeedService, backlogs, first_feed};
 use crate::World;
-use crate::context::NodeContext;
 use futures_util::future::try_join_all;
 use quorate_cluster::{FeedChange, Level, Metadata};
 use quorate_feed::{Request, Survey};
@@ -18,37 +16,24 @@ const INTERVAL_MIN: Duration = Duration::from_mins(2);
 
 /// The job that lets the logs delete old change IDs.
 pub(super) struct IdWatermarks<W: World> {
-    context: Arc<NodeContext<W>>,
-    peers: Arc<FeedPeers<W>>,
-    records: Arc<FeedRecords<W>>,
+    service: Arc<FeedService<W>>,
 }
 
 impl<W: World> IdWatermarks<W> {
-    pub(super) fn new(
-        context: &Arc<NodeContext<W>>,
-        peers: &Arc<FeedPeers<W>>,
-        records: &Arc<FeedRecords<W>>,
-    ) -> Arc<Self> {
-        Arc::new(Self {
-            context: context.clone(),
-            peers: peers.clone(),
-            records: records.clone(),
-        })
-    }
-
     /// Runs until the node stops.
-    pub(super) async fn run(self: Arc<Self>) {
-        let context = &self.context;
+    pub(super) async fn run(service: Arc<FeedService<W>>) {
+        let job = Self { service };
+        let context = &job.service.context;
         first_feed(context).await;
         let mut earlier: Option<Survey> = None;
         loop {
             let interval = context.config.sweep_interval.max(INTERVAL_MIN);
             context.world.sleep(interval).await;
-            let current = self.survey().await;
+            let current = job.survey().await;
             if let (Some(earlier), Some(current)) = (&earlier, &current) {
                 let watermarks = raised(&context.current_metadata(), earlier, current);
                 if !watermarks.is_empty() {
-                    self.records
+                    job.service.records
                         .commit(FeedChange::RaiseIdWatermarks { watermarks })
                         .await;
                 }
@@ -59,22 +44,27 @@ impl<W: World> IdWatermarks<W> {
 
     /// Asks all members about the feeds that have expired changes. Returns `None` unless all of them answer.
     async fn survey(&self) -> Option<Survey> {
-        let metadata = self.context.current_metadata();
+        let metadata = self.service.context.current_metadata();
         // A node that has left is not asked, but may still hand over its outboxes.
         if metadata.level < Level::FEED_TIMES
             || !metadata.feeds.departed.is_empty()
-            || !self.records.is_keeper(&metadata)
+            || !self.service.records.is_keeper(&metadata)
         {
             return None;
         }
-        let now_micros = self.context.clock.expiry_micros().unsigned_abs();
+        let now_micros = self.service.context.clock.expiry_micros().unsigned_abs();
         let mut bounds = BTreeMap::new();
         let mut bases = BTreeMap::new();
         for (base, feed) in &metadata.feeds.by_table {
             // The tombstone that deletes the IDs covers the segments of the same time too.
-            let retention = feed.retention(metadata.table_by_id(*base)?);
-            let bound = retention.expired_before(now_micros);
-            if bound > feed.id_watermark.max(feed.id.began_micros.unwrap_or(0)) {
+            let log = Log::of(&self.service, &metadata, *base)?;
+            let floor = feed.id_watermark.max(feed.id.began_micros.unwrap_or(0));
+            let mut bound = log.retention().expired_before(now_micros);
+            if bound > floor {
+                // A named consumer can need older segments. If the consumers cannot be read, nothing is deleted.
+                bound = bound.min(Box::pin(backlogs::oldest_need(&log)).await.unwrap_or(0));
+            }
+            if bound > floor {
                 bounds.insert(feed.log, bound);
                 bases.insert(feed.log, *base);
             }
@@ -85,7 +75,7 @@ impl<W: World> IdWatermarks<W> {
         let request = Request::survey(metadata.epoch, bases.into_values().collect());
         let calls: Vec<_> = metadata
             .present_nodes()
-            .map(|node| self.peers.ask(node.host_id, request.clone()))
+            .map(|node| self.service.peers.ask(node.host_id, request.clone()))
             .collect();
         let mut survey = Survey {
             epoch: metadata.epoch,

@@ -1,8 +1,9 @@
 //! Reads and appends to the log of one stream.
 //!
-//! `replicas.rs` chooses consistency levels from the replicas that answer, and `large_changes.rs` bounds the memory of
-//! an append.
+//! `replicas.rs` chooses consistency levels from the replicas that answer, `large_changes.rs` bounds the memory of an
+//! append, and `consumers.rs` has the rows of named consumers.
 
+mod consumers;
 mod large_changes;
 mod replicas;
 
@@ -16,7 +17,7 @@ use crate::services::lwt::{Outcome, ROUND_READ_BYTES, SerialRequest};
 use bytes::Bytes;
 use quorate_cluster::{Feed, Level, Metadata, Retention, Setting, TableSchema};
 use quorate_data::field::Field;
-use quorate_data::paxos_state::RequestKind;
+use quorate_data::paxos_state::{RequestKind, Swap};
 use quorate_data::{DataReply, Entry, Mutation, ReadCommand, ReadTarget, Slice};
 use quorate_feed::log::{RowName, stream_key, values_in};
 use quorate_feed::{
@@ -403,15 +404,21 @@ impl<'a, W: World> Log<'a, W> {
     }
 
     async fn swap(&self, stream: u8, append: &Append) -> Result<(), RequestError> {
-        let lwt = &self.service.lwt;
         let key = stream_key(self.table.id, stream);
-        let request = self.serial_request(&key, self.quorum_level(), Setting::WriteTimeout);
-        let swap = RequestKind::Swap(Box::new(append.swap.clone()));
-        match lwt.decide_serially(&request, None, swap, &[]).await? {
-            (Outcome::Applied(_), _) => Ok(()),
-            (Outcome::Rows(_, _), _) => Err(RequestError::Overloaded(
-                "another node has appended to the stream".to_owned(),
-            )),
+        if self.try_swap(&key, append.swap.clone()).await? {
+            return Ok(());
         }
+        Err(RequestError::Overloaded(
+            "another node has appended to the stream".to_owned(),
+        ))
+    }
+
+    /// Runs a compare-and-swap on a partition. Returns whether it was applied.
+    async fn try_swap(&self, key: &Bytes, swap: Swap) -> Result<bool, RequestError> {
+        let lwt = &self.service.lwt;
+        let request = self.serial_request(key, self.quorum_level(), Setting::WriteTimeout);
+        let swap = RequestKind::Swap(Box::new(swap));
+        let (outcome, _) = Box::pin(lwt.decide_serially(&request, None, swap, &[])).await?;
+        Ok(matches!(outcome, Outcome::Applied(_)))
     }
 }

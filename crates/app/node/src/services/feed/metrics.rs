@@ -2,7 +2,7 @@
 
 use crate::metrics::catalogue;
 use crate::metrics::samples::{LabeledValues, Samples};
-use quorate_diagnostics::FeedReport;
+use quorate_diagnostics::{ConsumerReport, FeedReport};
 
 pub(super) fn write(feeds: &[FeedReport], samples: &mut Samples) {
     let mut put = |metric, join: fn(f64, f64) -> f64, value: fn(&FeedReport) -> f64| {
@@ -42,4 +42,27 @@ pub(super) fn write(feeds: &[FeedReport], samples: &mut Samples) {
         f64::max,
         FeedReport::consumer_lag_share,
     );
+    write_named_consumers(feeds, samples);
+}
+
+fn write_named_consumers(feeds: &[FeedReport], samples: &mut Samples) {
+    let mut put = |metric, value: fn(&FeedReport, &ConsumerReport) -> f64| {
+        let mut values = LabeledValues::default();
+        for feed in feeds {
+            for consumer in &feed.named_consumers {
+                let labels = [&*feed.keyspace, &*feed.table, &*consumer.name];
+                values.put(labels, value(feed, consumer), f64::max);
+            }
+        }
+        values.read(samples, metric);
+    };
+    put(&catalogue::FEED_NAMED_LAG, |_, consumer| {
+        consumer.lag_secs as f64
+    });
+    put(&catalogue::FEED_NAMED_LAG_SHARE, |_, consumer| {
+        consumer.lag_share()
+    });
+    put(&catalogue::FEED_NAMED_STOPPED, |feed, consumer| {
+        f64::from(consumer.is_stopped(feed.ttl_secs))
+    });
 }

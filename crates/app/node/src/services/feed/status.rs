@@ -6,7 +6,7 @@ use crate::replica::acceptor::unix_micros;
 use quorate_cluster::{Feed, Metadata, TableSchema};
 use quorate_coordinator::write::WritePlan;
 use quorate_data::outbox::{OutboxId, OutboxSummary};
-use quorate_diagnostics::{FeedBlocker, FeedReport, OutboxAge};
+use quorate_diagnostics::{ConsumerReport, FeedBlocker, FeedReport, OutboxAge};
 use quorate_engine::prelude::*;
 use quorate_feed::log::stream_key;
 use quorate_types::sync::lock;
@@ -29,6 +29,8 @@ pub(super) struct Activity {
     pub(super) delivered: u64,
     /// The `delivered_micros` of its subscriptions.
     pub(super) consumers: Vec<Weak<AtomicU64>>,
+    /// The named consumers, if it is their custodian.
+    pub(super) named_consumers: Vec<ConsumerReport>,
     /// The ages of its outboxes that have changes.
     outbox_ages: BTreeMap<OutboxId, OutboxAge>,
     /// The time and the text of the latest error of a stream that keeps failing.
@@ -153,6 +155,7 @@ impl<W: World> FeedStatus<W> {
                 .map_or(0, |time| now_micros.saturating_sub(time) / 1_000_000),
             consumer_ttl_secs: slowest.map_or(0, |time| retention.shortest_since(time).into()),
             consumer_node: slowest.map(|_| node.to_owned()),
+            named_consumers: activity.named_consumers,
         }
     }
 

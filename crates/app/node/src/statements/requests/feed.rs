@@ -1,4 +1,5 @@
-//! Admits and authorizes each page of a change feed, like a `SELECT` of its table.
+//! Admits and authorizes each page of a change feed, like a `SELECT` of its table, and the requests about its named
+//! consumers.
 
 use super::admission::RequestAdmission;
 use crate::World;
@@ -8,8 +9,9 @@ use crate::services::feed::{FeedService, consumer};
 use crate::services::prepared::CachedStatement;
 use crate::statements::access::AccessControl;
 use crate::statements::audit::RequestAudit;
-use quorate_feed::FeedError;
-use quorate_request::{ChangePage, Subscription};
+use quorate_cluster::{Metadata, TableSchema};
+use quorate_feed::{FeedError, check_name};
+use quorate_request::{ChangePage, ConsumerAction, ConsumerReply, ConsumerRequest, Subscription};
 use quorate_types::RequestError;
 use quorate_value::quoted_name;
 use std::sync::Arc;
@@ -46,45 +48,129 @@ impl<W: World> FeedReader<W> {
         let _guard = self.admission.admit(subscription.options.share.as_ref())?;
         let metadata = self.context.current_metadata();
         consumer::check_epoch(&metadata, subscription)?;
-        let table = metadata
-            .table(&subscription.keyspace, &subscription.table)
-            .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
-        let name = format!(
-            "{}.{}",
-            quoted_name(&table.keyspace),
-            quoted_name(&table.name)
-        );
-        let text = format!("SELECT * FROM {name}");
-        let mut prepared = quorate_query::prepare(&text, &metadata, None)?;
-        prepared.kind = "CHANGES";
-        let statement = CachedStatement {
-            prepared,
-            text,
-            keyspace: None,
-            schema_epoch: metadata.schema_epoch,
-            have_columns_changed: false,
-            is_outdated: false,
-            is_kept: false,
-        };
+        let table = table_of(&metadata, &subscription.keyspace, &subscription.table)?;
+        let statement = select_of(&metadata, table)?;
         let mut audit = RequestAudit::default();
         self.access
             .authorize(&metadata, &subscription.options, &statement, &mut audit)?;
         let page = match Log::of(&self.feeds, &metadata, table.id) {
             Some(log) => consumer::next_page(&log, subscription).await,
-            None if let Some(base) = metadata.keyspaces.base_of_log(table) => {
-                Err(RequestError::Invalid(format!(
-                    "{name} is the log of a change feed; read the feed of {}",
-                    base.full_name()
-                ))
-                .into())
-            }
-            None => Err(FeedError::Disabled(name)),
+            None => Err(missing_feed(&metadata, table)),
         };
-        match &page {
-            Ok(_) => audit.finish(None),
-            Err(FeedError::Request(error)) => audit.finish(Some(error)),
-            Err(error) => audit.finish(Some(&RequestError::Invalid(error.to_string()))),
-        }
+        finish_audit(&mut audit, page.as_ref().err());
         page
+    }
+
+    /// Answers a request about named consumers. Reading needs SELECT on the table, and changing a consumer needs ALTER.
+    pub(crate) async fn consumers(
+        &self,
+        request: ConsumerRequest,
+    ) -> Result<ConsumerReply, FeedError> {
+        self.admission.check_serving()?;
+        self.feeds
+            .waiter
+            .wait_for_feed(&request.keyspace, &request.table)
+            .await;
+        let options = &request.options;
+        let _guard = self.admission.admit(options.share.as_ref())?;
+        let metadata = self.context.current_metadata();
+        let table = table_of(&metadata, &request.keyspace, &request.table)?;
+        let alter = |kind| alter_of(&metadata, table, kind, &request.consumer);
+        let statement = match request.action {
+            ConsumerAction::Sync { .. } | ConsumerAction::List => select_of(&metadata, table)?,
+            ConsumerAction::Reset(_) => alter("RESET CONSUMER")?,
+            ConsumerAction::Retain(_) => alter("ALTER CONSUMER")?,
+            ConsumerAction::Drop => alter("DROP CONSUMER")?,
+        };
+        let mut audit = RequestAudit::default();
+        self.access
+            .authorize(&metadata, options, &statement, &mut audit)?;
+        let may_alter = alter("ALTER CONSUMER").is_ok_and(|altering| {
+            self.access
+                .authorize_login(&metadata, options, &altering.prepared)
+                .is_ok()
+        });
+        let reply = match Log::of(&self.feeds, &metadata, table.id) {
+            Some(log) => consumer::named::answer(&log, &request, may_alter).await,
+            None => Err(missing_feed(&metadata, table)),
+        };
+        finish_audit(&mut audit, reply.as_ref().err());
+        reply
+    }
+}
+
+fn table_of<'m>(
+    metadata: &'m Metadata,
+    keyspace: &str,
+    table: &str,
+) -> Result<&'m Arc<TableSchema>, RequestError> {
+    metadata
+        .table(keyspace, table)
+        .map_err(|missing| RequestError::Invalid(missing.to_string()))
+}
+
+fn cql_name(table: &TableSchema) -> String {
+    format!(
+        "{}.{}",
+        quoted_name(&table.keyspace),
+        quoted_name(&table.name)
+    )
+}
+
+/// Returns a statement that is only authorized and audited, under the name `kind`.
+fn statement_of(
+    metadata: &Arc<Metadata>,
+    kind: &'static str,
+    text: String,
+) -> Result<CachedStatement, RequestError> {
+    let mut prepared = quorate_query::prepare(&text, metadata, None)?;
+    prepared.kind = kind;
+    Ok(CachedStatement {
+        prepared,
+        text,
+        keyspace: None,
+        schema_epoch: metadata.schema_epoch,
+        have_columns_changed: false,
+        is_outdated: false,
+        is_kept: false,
+    })
+}
+
+fn select_of(metadata: &Arc<Metadata>, table: &TableSchema) -> Result<CachedStatement, RequestError> {
+    statement_of(metadata, "CHANGES", format!("SELECT * FROM {}", cql_name(table)))
+}
+
+fn alter_of(
+    metadata: &Arc<Metadata>,
+    table: &TableSchema,
+    kind: &'static str,
+    consumer: &str,
+) -> Result<CachedStatement, RequestError> {
+    // A valid name cannot end the comment.
+    check_name("consumer", consumer)?;
+    let text = format!(
+        "ALTER TABLE {} /* consumer {consumer} */ WITH cdc = true",
+        cql_name(table)
+    );
+    statement_of(metadata, kind, text)
+}
+
+fn missing_feed(metadata: &Metadata, table: &TableSchema) -> FeedError {
+    let name = cql_name(table);
+    match metadata.keyspaces.base_of_log(table) {
+        Some(base) => RequestError::Invalid(format!(
+            "{name} is the log of a change feed; read the feed of {}",
+            base.full_name()
+        ))
+        .into(),
+        None => FeedError::Disabled(name),
+    }
+}
+
+fn finish_audit(audit: &mut RequestAudit, error: Option<&FeedError>) {
+    match error {
+        None => audit.finish(None),
+        Some(FeedError::Request(error)) => audit.finish(Some(error)),
+        Some(error) => audit.finish(Some(&RequestError::Invalid(error.to_string()))),
     }
 }

@@ -91,6 +91,7 @@ fn page(blob_bytes: usize) -> ChangePage {
     };
     ChangePage {
         hides_values: false,
+        resolved_micros: None,
         events: vec![ChangeEvent::Change(change), ChangeEvent::ScanFinished],
         cursor: Cursor {
             table: table.id,

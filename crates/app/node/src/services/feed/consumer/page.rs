@@ -96,6 +96,7 @@ impl<'a, W: World> PageBuilder<'a, W> {
             cursor,
             is_caught_up: false,
             is_last: false,
+            resolved_micros: None,
             held: self.held,
         }
     }

@@ -4,6 +4,7 @@ use super::{MEMORY_POLL_INTERVAL, MEMORY_WAIT};
 use crate::World;
 use crate::context::NodeContext;
 use crate::membership::metadata_log::MetadataService;
+use crate::replica::acceptor::unix_micros;
 use crate::services::feed::heads::{HEAD_AGE_MAX, Heads};
 use futures_util::future::select;
 use quorate_feed::{Follower, Start};
@@ -33,6 +34,18 @@ impl<W: World> PageWaiter<W> {
             metadata_service: metadata_service.clone(),
             heads: heads.clone(),
         })
+    }
+
+    /// Fetches the latest metadata if this node knows no feed of a table, which another node may just have enabled.
+    pub(crate) async fn wait_for_feed(&self, keyspace: &str, table: &str) {
+        let is_known = {
+            let metadata = self.context.peek();
+            let table = metadata.table(keyspace, table);
+            table.is_ok_and(|table| table.options.cdc.is_some())
+        };
+        if !is_known {
+            self.metadata_service.catch_up().await;
+        }
     }
 
     /// Waits until a subscription's next page should be built.
@@ -80,7 +93,7 @@ impl<W: World> PageWaiter<W> {
                 Some(feed) if metadata.epoch == follower.cursor.epoch => feed.log,
                 _ => return,
             };
-            for (stream, _) in follower.heads() {
+            for (stream, last_head) in follower.heads() {
                 let head = self.heads.recent((log, stream), context.now());
                 if let Some(head) = head {
                     follower.on_head(stream, head);
@@ -89,6 +102,15 @@ impl<W: World> PageWaiter<W> {
                     && head.is_none_or(|head| head.horizon < end)
                 {
                     self.heads.request((log, stream), end, context.now());
+                }
+                // The horizon of an idle stream advances only on request.
+                if let Some(interval) = subscription.resolved_interval
+                    && let Some(head) = head.or(last_head)
+                {
+                    let due = head.horizon.saturating_add(interval.as_micros() as u64);
+                    if due <= unix_micros(&context.clock) {
+                        self.heads.request((log, stream), due, context.now());
+                    }
                 }
             }
             if follower.has_work() || end.is_some_and(|end| follower.has_reached(end)) {
