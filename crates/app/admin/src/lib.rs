@@ -33,6 +33,8 @@
 //! | `movement`, `leave`, `apply` | `id` (null when nothing moves), `step`, `joining`, `leaving`, `placed` (gets another rack, or other cuts of the ring), `waits_for`, `down`: addresses, `keyspaces`, `tables`, `state` of the asked node, `is_paused`, `progress`: `address`, `bytes`, `bytes_total`, `bytes_per_second`; if there are any, `pending_modes`: `table`, `repair` (1, 2, or null after an abort) |
 //! | `listpendinghints` | `targets`: `host_id`, `address`, `up`, `files`, `hints`, `bytes`, `oldest_millis` (null without hints) |
 //! | `doctor`, `events`, `top`, `tasks`, `settings`, `log-level`, `bundle`, `info`, `tpstats`, `tablehistograms`, `toppartitions` | see `docs/operate/diagnostics.md` |
+//! | `consumers list` | `consumers`: `name`, `state` (`running`, `scanning`, `stopped` or `expired`), `members`: (`id`, `streams`), `pending` (changes), `lag_secs`, `retention_secs` |
+//! | `consumers reset`, `consumers retain`, `consumers drop` | `consumer`, `result` (`reset`, `altered` or `dropped`) |
 //! | `runbook` | `name`, `text`; without a name, `runbooks`: names |
 //! | `staleness`, `whatif`, `verify` | see `docs/reference/staleness.md` |
 //! | `snapshot create` | `name`, `state` (`restorable`, `unknown` or `partial`), `cause`, `created_millis`, `expires_millis` (null without a TTL), `bytes`, `tables` |
@@ -58,6 +60,7 @@
 mod backup;
 mod channel;
 mod connection;
+mod consumers;
 mod data_loss;
 mod diagnostics;
 mod help;
@@ -75,6 +78,7 @@ mod verify;
 mod tests;
 
 pub use backup::BackupVerb;
+pub use consumers::{ConsumerName, ConsumerPosition, ConsumersVerb};
 pub use diagnostics::DiagnosticsVerb;
 pub use nodetool::{nodetool_equivalent, nodetool_syntax};
 pub use staleness::{ReportArgs, StalenessArgs, WhatIfArgs};
@@ -148,7 +152,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Maintenance",
-        "settings log-level flush compact drain restart finalize",
+        "settings log-level flush compact drain restart finalize consumers",
     ),
     ("Backup and restore", "snapshot undrop backup restore job"),
     ("Disaster recovery", "recover accept-data-loss"),
@@ -224,6 +228,12 @@ pub enum Verb {
     },
     /// Complete an upgrade by switching to the new formats; you cannot roll back afterwards
     Finalize,
+    /// List, reset or drop the named consumers of a change feed
+    Consumers {
+        /// The action
+        #[command(subcommand)]
+        verb: ConsumersVerb,
+    },
     /// List the hints that the node stores
     ListPendingHints,
     /// Run anti-entropy repair now, on all ranges in the cluster
@@ -495,6 +505,7 @@ async fn run_command(args: AdminArgs) -> anyhow::Result<ExitCode> {
     let (host, output) = (&args.host, args.output);
     match args.verb {
         Verb::Backup(verb) => backup::run(verb, host, &access, output).await,
+        Verb::Consumers { verb } => consumers::run(verb, host, &access, output).await,
         Verb::Diagnostics(verb) => diagnostics::run(verb, host, &access, output).await,
         Verb::Staleness(verb) => staleness::measure(verb, host, &access, output).await,
         Verb::WhatIf(verb) => staleness::predict(verb, host, &access, output).await,

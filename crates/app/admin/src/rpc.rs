@@ -356,6 +356,7 @@ pub(crate) async fn execute(
         | Verb::AcceptDataLoss { .. }
         | Verb::Runbook { .. }
         | Verb::Backup(_)
+        | Verb::Consumers { .. }
         | Verb::Diagnostics(_)
         | Verb::Staleness(_)
         | Verb::WhatIf(_)

@@ -81,7 +81,7 @@ fn parse_level(text: &str) -> Result<ConsistencyLevel, String> {
     })
 }
 
-fn parse_table(text: &str) -> Result<Tables, String> {
+pub(crate) fn parse_table(text: &str) -> Result<Tables, String> {
     let table = text
         .parse::<Tables>()
         .ok()

@@ -3,6 +3,7 @@
 mod decode;
 mod error;
 mod event;
+mod member;
 mod range;
 mod reader;
 
@@ -11,6 +12,7 @@ pub use event::{
     CellChange, CellElement, Change, ChangeEvent, ChangeId, ChangePage, ChangeSchema,
     ChangeTransaction, PartitionChange, RangeBound, RangeDeletion, RowChange,
 };
+pub use member::ConsumerMember;
 
 use crate::settings::Callback;
 use crate::{Client, ClientError, proto};
@@ -52,6 +54,7 @@ pub struct Changes {
     cursor: Option<String>,
     heartbeat_timeout: Duration,
     retry_timeout: Duration,
+    lease: Duration,
     on_retry: Option<Callback<RetryObserver>>,
 }
 
@@ -87,6 +90,7 @@ impl Client {
             cursor: None,
             heartbeat_timeout: Duration::from_secs(20),
             retry_timeout: Duration::from_mins(1),
+            lease: Duration::from_secs(30),
             on_retry: None,
         }
     }
@@ -129,6 +133,21 @@ impl Changes {
     /// Ends the stream once it has all writes that were acknowledged at `LOCAL_QUORUM` or above before it was opened.
     pub const fn stop_at_end(mut self) -> Self {
         self.request.stop_at_end = true;
+        self
+    }
+
+    /// Makes [`ChangePage::resolved`] advance at about this interval, even if the feed is idle. Each step costs a write
+    /// for each idle stream. The interval is rounded down to whole seconds, and is at least one.
+    pub fn resolved_every(mut self, interval: Duration) -> Self {
+        self.request.resolved_interval_secs =
+            u32::try_from(interval.as_secs().max(1)).unwrap_or(u32::MAX);
+        self
+    }
+
+    /// Sets the time after which a silent [member](Self::join) loses its streams, from 5 seconds to an hour. The default
+    /// is 30 seconds. Processing a page must take less than half of it.
+    pub const fn lease(mut self, lease: Duration) -> Self {
+        self.lease = lease;
         self
     }
 

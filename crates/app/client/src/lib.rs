@@ -154,8 +154,8 @@ pub use batch::Batch;
 pub use builder::ClientBuilder;
 pub use changes::{
     CellChange, CellElement, Change, ChangeError, ChangeEvent, ChangeId, ChangePage, ChangeSchema,
-    ChangeStart, ChangeStream, ChangeTransaction, Changes, PartitionChange, RangeBound,
-    RangeDeletion, RowChange,
+    ChangeStart, ChangeStream, ChangeTransaction, Changes, ConsumerMember, PartitionChange,
+    RangeBound, RangeDeletion, RowChange,
 };
 pub use client::Client;
 pub use cluster::{ClusterView, ColumnKind, ColumnView, KeyspaceView, NodeView, TableView};

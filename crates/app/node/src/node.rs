@@ -35,9 +35,9 @@ use quorate_gossip::{EndpointState, Gossip, Verdict};
 use quorate_internode::{
     AdmissionError, Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
 };
-use quorate_request::{ConsumerReply, ConsumerRequest, 
-    Batch, ChangePage, Connected, Execute, Failure, Frontend, Load, Loaded, Login, Options,
-    PreparedStatement, Refusal, Response, RoleConnection, Subscription,
+use quorate_request::{
+    Batch, ChangePage, Connected, ConsumerReply, ConsumerRequest, Execute, Failure, Frontend, Load,
+    Loaded, Login, Options, PreparedStatement, Refusal, Response, RoleConnection, Subscription,
 };
 use quorate_system::IndexView;
 use quorate_types::{ClusterId, Endpoint, HostId, RequestError};

@@ -5,6 +5,7 @@
 mod args;
 mod cursor_file;
 mod lines;
+mod member;
 mod sink;
 
 pub use args::ChangesArgs;
@@ -12,13 +13,13 @@ pub use args::ChangesArgs;
 use anyhow::Context;
 use cursor_file::CursorFile;
 use quorate_cli::terminal::note;
-use quorate_client::{Access, ChangeError, ChangePage, ChangeStart, Client};
-use sink::Sink;
-use std::pin::Pin;
+use quorate_client::{Access, ChangeError, ChangeStart, Changes, Client};
+use sink::{Delivery, Sink};
+use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// The exit code for a cursor that will never work again.
 const POSITION_LOST: u8 = 3;
@@ -50,16 +51,14 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
 
     let sink = Sink::new(&args, file)?;
     let (page_tx, pages) = mpsc::channel(1);
-    let (result_tx, mut written) = oneshot::channel();
+    let (result_tx, written) = oneshot::channel();
     std::thread::spawn(move || result_tx.send(sink.write_all(pages)));
+    let (stop_tx, stops) = watch::channel(false);
 
-    let copying = async {
-        let result = tokio::select! {
-            result = read(&args, access, cursor, &page_tx) => result,
-            () = page_tx.closed() => Ok(()),
-        };
+    let mut copying = pin!(async {
+        let result = read(&args, access, cursor, &page_tx, stops).await;
         drop(page_tx);
-        (&mut written).await??;
+        written.await??;
         match result {
             Ok(()) => Ok(ExitCode::SUCCESS),
             Err(error)
@@ -73,6 +72,11 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
                         path.display()
                     ));
                 }
+                if args.consumer.is_some() {
+                    note(
+                        "hint: if the consumer exists, move it with `quorate admin consumers reset`",
+                    );
+                }
                 Ok(ExitCode::from(POSITION_LOST))
             }
             Err(error @ ChangeError::MalformedCursor(_)) => match &args.cursor_file {
@@ -81,16 +85,17 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
             },
             Err(error) => Err(error.into()),
         }
-    };
+    });
     let signal_code = tokio::select! {
-        result = copying => return result,
+        result = &mut copying => return result,
         _ = interrupt.recv() => 130,
         _ = terminate.recv() => 143,
     };
-    tokio::time::timeout(STOP_TIMEOUT, written)
+    stop_tx.send_replace(true);
+    tokio::time::timeout(STOP_TIMEOUT, copying)
         .await
         .ok()
-        .context("stopped while the output was blocked; the last page is incomplete, and its cursor was not saved")???;
+        .context("stopped while the output was blocked; the last page is incomplete, and its cursor was not saved")??;
     // A script must not take an interrupted export for a complete one.
     Ok(ExitCode::from(if args.stop_at_end {
         signal_code
@@ -99,12 +104,33 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
     }))
 }
 
+/// Passes pages to the output, until the feed ends, the output is closed, or `stops` becomes true.
 async fn read(
     args: &ChangesArgs,
     access: Access,
     cursor: Option<String>,
-    pages: &mpsc::Sender<ChangePage>,
+    pages: &mpsc::Sender<Delivery>,
+    mut stops: watch::Receiver<bool>,
 ) -> Result<(), ChangeError> {
+    let changes = tokio::select! {
+        changes = connect(args, access, cursor) => changes?,
+        _ = stops.changed() => return Ok(()),
+    };
+    if let Some(consumer) = &args.consumer {
+        return Box::pin(member::run(changes, consumer, pages, stops)).await;
+    }
+    tokio::select! {
+        result = copy(changes, pages) => result,
+        () = pages.closed() => Ok(()),
+        _ = stops.changed() => Ok(()),
+    }
+}
+
+async fn connect(
+    args: &ChangesArgs,
+    access: Access,
+    cursor: Option<String>,
+) -> Result<Changes, ChangeError> {
     let client = Client::builder()
         .contact_points(args.nodes.host.iter().cloned())
         .access(access)
@@ -129,11 +155,24 @@ async fn read(
     if args.stop_at_end {
         changes = changes.stop_at_end();
     }
+    if let Some(secs) = args.lease {
+        changes = changes.lease(Duration::from_secs(secs));
+    }
+    if let Some(secs) = args.resolved {
+        changes = changes.resolved_every(Duration::from_secs(secs));
+    }
+    Ok(changes)
+}
+
+async fn copy(changes: Changes, pages: &mpsc::Sender<Delivery>) -> Result<(), ChangeError> {
     let mut feed = changes.open().await?;
     while let Ok(permit) = pages.reserve().await
         && let Some(page) = feed.try_next().await?
     {
-        permit.send(page);
+        permit.send(Delivery {
+            page,
+            written: None,
+        });
     }
     Ok(())
 }

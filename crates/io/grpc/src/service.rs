@@ -230,7 +230,9 @@ impl<F: Frontend> Quorate for Service<F> {
     ) -> Result<Response<proto::SyncConsumerResponse>, Status> {
         let caller = Caller::of(&request)?;
         let reply = consumers::sync(&self.frontend, request.into_inner(), &caller).await;
-        reply.map(Response::new).map_err(|error| errors::feed_status(&error))
+        reply
+            .map(Response::new)
+            .map_err(|error| errors::feed_status(&error))
     }
 
     async fn list_consumers(
@@ -239,7 +241,9 @@ impl<F: Frontend> Quorate for Service<F> {
     ) -> Result<Response<proto::ListConsumersResponse>, Status> {
         let caller = Caller::of(&request)?;
         let reply = consumers::list(&self.frontend, request.into_inner(), &caller).await;
-        reply.map(Response::new).map_err(|error| errors::feed_status(&error))
+        reply
+            .map(Response::new)
+            .map_err(|error| errors::feed_status(&error))
     }
 
     async fn alter_consumer(
@@ -248,7 +252,9 @@ impl<F: Frontend> Quorate for Service<F> {
     ) -> Result<Response<proto::Void>, Status> {
         let caller = Caller::of(&request)?;
         let reply = consumers::alter(&self.frontend, request.into_inner(), &caller).await;
-        reply.map(Response::new).map_err(|error| errors::feed_status(&error))
+        reply
+            .map(Response::new)
+            .map_err(|error| errors::feed_status(&error))
     }
 
     async fn watch(

@@ -44,6 +44,8 @@ impl Decoder {
             events,
             cursor: response.cursor,
             is_caught_up: response.caught_up,
+            resolved: (response.resolved > 0)
+                .then(|| UNIX_EPOCH + Duration::from_micros(response.resolved)),
             schema: Arc::clone(&decoder.schema),
         })
     }

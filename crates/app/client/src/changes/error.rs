@@ -26,6 +26,9 @@ pub enum ChangeError {
     /// The table has no change feed.
     #[error("{0}")]
     NoFeed(String),
+    /// The [member](crate::ConsumerMember) has lost its streams, and its unacknowledged events are delivered again.
+    #[error("{0}")]
+    LeaseLost(String),
     /// All attempts within the [retry timeout](crate::Changes::retry_timeout) failed. The last cursor is still valid.
     #[error("the change feed has been unavailable for {} s: {cause}", duration.as_secs())]
     Stalled {
@@ -59,6 +62,7 @@ impl ChangeError {
                 FeedReason::Diverged => return Self::Diverged(detail.message),
                 FeedReason::MalformedCursor => return Self::MalformedCursor(detail.message),
                 FeedReason::NoFeed => return Self::NoFeed(detail.message),
+                FeedReason::LeaseLost => return Self::LeaseLost(detail.message),
                 FeedReason::Unspecified => detail.into(),
             },
             (None, Code::Unauthenticated) => {

@@ -21,6 +21,10 @@ pub struct ChangePage {
     pub cursor: String,
     /// Whether the node knows of no further event.
     pub is_caught_up: bool,
+    /// A time before which the feed is complete: this page and the earlier ones have every write that was acknowledged at
+    /// `LOCAL_QUORUM` or above. On an idle feed, it advances only with
+    /// [`Changes::resolved_every`](crate::Changes::resolved_every).
+    pub resolved: Option<SystemTime>,
     /// The schema under which the events were decoded.
     pub schema: Arc<ChangeSchema>,
 }

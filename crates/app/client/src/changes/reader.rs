@@ -5,15 +5,15 @@ use super::error::is_transient;
 use super::{ChangeError, ChangePage, Changes};
 use crate::routing::RoutingHint;
 use crate::watch::{Candidate, candidates};
-use crate::{ClientError, proto};
+use crate::{Client, ClientError, proto};
 use proto::quorate_client::QuorateClient;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Streaming;
 
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(50);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The limit of protobuf. A lower one would stop a consumer for good at a change with very many cells.
 const PAGE_BYTES_MAX: usize = i32::MAX as usize;
 
@@ -24,6 +24,8 @@ pub(super) struct Reader {
     tried: Vec<String>,
     has_started: bool,
     has_ended: bool,
+    /// The highest resolved time so far. A new call can begin with a lower one.
+    resolved: Option<SystemTime>,
 }
 
 struct Call {
@@ -40,6 +42,7 @@ impl Reader {
             tried: Vec::new(),
             has_started: false,
             has_ended: false,
+            resolved: None,
         }
     }
 
@@ -52,7 +55,9 @@ impl Reader {
             let error = match self.receive().await {
                 // A node sends its first page even if it cannot read the log. Counting that as progress would hide an outage.
                 Ok(page) if is_resuming && page.events.is_empty() && !self.has_ended => continue,
-                Ok(page) => {
+                Ok(mut page) => {
+                    self.resolved = self.resolved.max(page.resolved);
+                    page.resolved = self.resolved;
                     self.options.cursor = Some(page.cursor.clone());
                     self.has_started = true;
                     self.tried.drain(..self.tried.len().saturating_sub(1));
@@ -108,7 +113,7 @@ impl Reader {
         let Candidate {
             address,
             advertised,
-        } = self.next_candidate();
+        } = next_candidate(&self.options.client, &mut self.tried);
         let connector = &self.options.client.inner.connector;
         let link = connector
             .dial(&address, advertised.as_deref())
@@ -129,39 +134,39 @@ impl Reader {
             decoder: None,
         })
     }
+}
 
-    /// Chooses the best address that has not been tried in this round.
-    fn next_candidate(&mut self) -> Candidate {
-        let client = &self.options.client.inner;
-        let routing = client.routing.load();
-        let plan = routing.plan(RoutingHint {
-            datacenter: Some(&client.datacenter),
-            rack: client.settings.rack.as_deref(),
-            rotation: client.rotation.fetch_add(1, Ordering::Relaxed),
-            ..RoutingHint::default()
-        });
-        let position = |advertised: &String| {
-            plan.iter()
-                .filter_map(|index| routing.view.nodes.get(*index))
-                .position(|node| node.address == *advertised)
-                .unwrap_or(usize::MAX)
-        };
-        let candidates = candidates(&client.connector);
-        if candidates
-            .iter()
-            .all(|candidate| self.tried.contains(&candidate.address))
-        {
-            self.tried.clear();
-        }
-        // A forwarded address comes first, because no advertised one may be reachable.
-        let best = candidates
-            .into_iter()
-            .filter(|candidate| !self.tried.contains(&candidate.address))
-            .min_by_key(|candidate| candidate.advertised.as_ref().map(position))
-            .expect("a client has a contact point");
-        self.tried.push(best.address.clone());
-        best
+/// Chooses the best address that has not been tried in this round.
+pub(super) fn next_candidate(client: &Client, tried: &mut Vec<String>) -> Candidate {
+    let client = &client.inner;
+    let routing = client.routing.load();
+    let plan = routing.plan(RoutingHint {
+        datacenter: Some(&client.datacenter),
+        rack: client.settings.rack.as_deref(),
+        rotation: client.rotation.fetch_add(1, Ordering::Relaxed),
+        ..RoutingHint::default()
+    });
+    let position = |advertised: &String| {
+        plan.iter()
+            .filter_map(|index| routing.view.nodes.get(*index))
+            .position(|node| node.address == *advertised)
+            .unwrap_or(usize::MAX)
+    };
+    let candidates = candidates(&client.connector);
+    if candidates
+        .iter()
+        .all(|candidate| tried.contains(&candidate.address))
+    {
+        tried.clear();
     }
+    // A forwarded address comes first, because no advertised one may be reachable.
+    let best = candidates
+        .into_iter()
+        .filter(|candidate| !tried.contains(&candidate.address))
+        .min_by_key(|candidate| candidate.advertised.as_ref().map(position))
+        .expect("a client has a contact point");
+    tried.push(best.address.clone());
+    best
 }
 
 /// Waits for a node's reply until the heartbeat timeout.

@@ -31,6 +31,15 @@ pub struct ChangesArgs {
     /// Resume from a position that --print-cursors has printed
     #[arg(long, value_name = "CURSOR", conflicts_with = "cursor_file")]
     pub(super) cursor: Option<String>,
+    /// Join this named consumer, creating it if needed
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["cursor_file", "print_cursors", "streams"])]
+    pub(super) consumer: Option<String>,
+    /// Lose the consumer's streams after this many seconds without progress
+    #[arg(long, value_name = "SECONDS", requires = "consumer", value_parser = clap::value_parser!(u64).range(5..=3600))]
+    pub(super) lease: Option<u64>,
+    /// Print the resolved time at this interval
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    pub(super) resolved: Option<u64>,
     /// Add the current contents of each changed row
     #[arg(long)]
     pub(super) rows: bool,

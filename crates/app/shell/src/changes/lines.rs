@@ -8,6 +8,7 @@ use quorate_client::{
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 /// A large row is printed with each of its changes, unless a page would repeat it more often than this, and those
 /// repetitions would also exceed [`REPEATED_BYTES_MAX`]. The output would otherwise be quadratic for a growing row.
@@ -36,7 +37,12 @@ impl Lines {
     }
 
     /// Returns the text of a page, in pieces.
-    pub(super) fn format(&mut self, page: &ChangePage, with_cursor: bool) -> Vec<&[u8]> {
+    pub(super) fn format(
+        &mut self,
+        page: &ChangePage,
+        resolved: Option<SystemTime>,
+        with_cursor: bool,
+    ) -> Vec<&[u8]> {
         self.text.clear();
         self.insertions.clear();
         self.repeated = repeated_rows(page);
@@ -58,6 +64,11 @@ impl Lines {
                 // `ChangeEvent` is non-exhaustive, so the compiler does not ask for an arm for a new kind.
                 _ => {}
             }
+        }
+        if let Some(time) = resolved.and_then(|time| jiff::Timestamp::try_from(time).ok()) {
+            self.line("resolved", |out| {
+                out.key("time").put(format_args!("{time:.6}"))
+            });
         }
         if with_cursor {
             self.line("cursor", |out| out.key("cursor").put(&page.cursor));

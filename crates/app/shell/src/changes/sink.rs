@@ -11,13 +11,25 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
-use tokio::sync::mpsc;
+use std::time::{Duration, SystemTime};
+use tokio::sync::{mpsc, oneshot};
+
+/// A page for the output.
+pub(super) struct Delivery {
+    pub(super) page: ChangePage,
+    /// Completes when the page has been written, and synced if the output is a file.
+    pub(super) written: Option<oneshot::Sender<()>>,
+}
 
 pub(super) struct Sink {
     /// Standard output, without a buffer.
     output: File,
     is_regular_file: bool,
     prints_cursors: bool,
+    /// Whether a position is stored after each page, in a file or in the cluster.
+    stores_position: bool,
+    resolved_interval: Option<Duration>,
+    last_resolved: Option<SystemTime>,
     cursor_file: Option<CursorFile>,
     lines: Lines,
 }
@@ -34,36 +46,57 @@ impl Sink {
             output,
             is_regular_file: metadata.is_file(),
             prints_cursors: args.print_cursors,
+            stores_position: cursor_file.is_some() || args.consumer.is_some(),
+            resolved_interval: args.resolved.map(Duration::from_secs),
+            last_resolved: None,
             cursor_file,
             lines: Lines::new(args.rows),
         })
     }
 
     /// Writes pages until the channel or the output is closed.
-    pub(super) fn write_all(mut self, mut pages: mpsc::Receiver<ChangePage>) -> anyhow::Result<()> {
+    pub(super) fn write_all(mut self, mut pages: mpsc::Receiver<Delivery>) -> anyhow::Result<()> {
         let mut cursor = String::new();
-        while let Some(page) = pages.blocking_recv() {
+        while let Some(Delivery { page, written }) = pages.blocking_recv() {
             if self.is_closed() {
                 break;
             }
-            if page.events.is_empty() && page.cursor == cursor {
-                continue;
+            let resolved = self.due_resolved(&page);
+            if !page.events.is_empty() || page.cursor != cursor || resolved.is_some() {
+                match self.write(&page, resolved) {
+                    Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
+                    result => result.context("cannot write the output")?,
+                }
+                cursor = page.cursor;
+                if let Some(file) = &mut self.cursor_file {
+                    file.save(&cursor)?;
+                }
             }
-            match self.write(&page) {
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
-                result => result.context("cannot write the output")?,
-            }
-            cursor = page.cursor;
-            if let Some(file) = &mut self.cursor_file {
-                file.save(&cursor)?;
+            if let Some(written) = written {
+                // The command may be stopping.
+                let _ = written.send(());
             }
         }
         Ok(())
     }
 
-    fn write(&mut self, page: &ChangePage) -> io::Result<()> {
+    /// Returns the page's resolved time if it must be printed.
+    fn due_resolved(&mut self, page: &ChangePage) -> Option<SystemTime> {
+        let interval = self.resolved_interval?;
+        let time = page.resolved?;
+        if self
+            .last_resolved
+            .is_some_and(|last| time < last + interval)
+        {
+            return None;
+        }
+        self.last_resolved = Some(time);
+        Some(time)
+    }
+
+    fn write(&mut self, page: &ChangePage, resolved: Option<SystemTime>) -> io::Result<()> {
         let is_terminal = self.output.is_terminal();
-        for text in self.lines.format(page, self.prints_cursors) {
+        for text in self.lines.format(page, resolved, self.prints_cursors) {
             if is_terminal {
                 self.output
                     .write_all(printable_lines(&String::from_utf8_lossy(text)).as_bytes())?;
@@ -71,7 +104,7 @@ impl Sink {
                 self.output.write_all(text)?;
             }
         }
-        if self.is_regular_file && self.cursor_file.is_some() {
+        if self.is_regular_file && self.stores_position {
             self.output.sync_data()?;
         }
         Ok(())

@@ -21,9 +21,12 @@ pub(super) fn path(check: &str) -> Option<String> {
         }
         "open_files" | "connections" | "certificate" | "revocation_list" => "cannot-connect",
         "lock_stuck" => "stuck-lock",
-        "feed_stalled" | "feed_backlog" | "feed_outbox_full" | "feed_consumer_lagging" | "feed_consumer_stopped" | "feed_consumer_expired" => {
-            "stalled-feed"
-        }
+        "feed_stalled"
+        | "feed_backlog"
+        | "feed_outbox_full"
+        | "feed_consumer_lagging"
+        | "feed_consumer_stopped"
+        | "feed_consumer_expired" => "stalled-feed",
         "data_lost" | "client_clock" => "lost-writes",
         "movement_stuck" | "handover_owed" | "change_blocked" => "stuck-movement",
         "backup_overdue" | "backup_failed" | "archive_lagging" => "backup-failed",

@@ -1,7 +1,7 @@
 //! The backlog and the consumers of a change feed.
 
-use super::ratio;
 use super::consumer::ConsumerReport;
+use super::ratio;
 use crate::finding::CONSUMER_LAG_SHARE;
 use serde::{Deserialize, Serialize};
 

@@ -7,9 +7,9 @@ use quorate_feed::FeedError;
 use quorate_frame::StatusChange;
 use quorate_net::{ConnectionLimiter, Cores};
 use quorate_query::{EncodedRows, ResultSet};
-use quorate_request::{ConsumerReply, ConsumerRequest, 
-    Batch, ChangePage, Connected, Execute, Failure, Load, Loaded, Login, Memory, Options, Outcome,
-    PreparedStatement, Statement, Subscription,
+use quorate_request::{
+    Batch, ChangePage, Connected, ConsumerReply, ConsumerRequest, Execute, Failure, Load, Loaded,
+    Login, Memory, Options, Outcome, PreparedStatement, Statement, Subscription,
 };
 use quorate_types::{Epoch, HostId};
 use std::net::IpAddr;

@@ -33,7 +33,8 @@ impl<W: World> IdWatermarks<W> {
             if let (Some(earlier), Some(current)) = (&earlier, &current) {
                 let watermarks = raised(&context.current_metadata(), earlier, current);
                 if !watermarks.is_empty() {
-                    job.service.records
+                    job.service
+                        .records
                         .commit(FeedChange::RaiseIdWatermarks { watermarks })
                         .await;
                 }

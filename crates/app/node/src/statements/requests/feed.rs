@@ -136,8 +136,15 @@ fn statement_of(
     })
 }
 
-fn select_of(metadata: &Arc<Metadata>, table: &TableSchema) -> Result<CachedStatement, RequestError> {
-    statement_of(metadata, "CHANGES", format!("SELECT * FROM {}", cql_name(table)))
+fn select_of(
+    metadata: &Arc<Metadata>,
+    table: &TableSchema,
+) -> Result<CachedStatement, RequestError> {
+    statement_of(
+        metadata,
+        "CHANGES",
+        format!("SELECT * FROM {}", cql_name(table)),
+    )
 }
 
 fn alter_of(
