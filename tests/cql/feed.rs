@@ -5,6 +5,7 @@ mod command;
 mod driver;
 mod edges;
 mod mirror;
+mod named_consumers;
 mod outages;
 mod replication;
 mod times;

@@ -360,6 +360,17 @@ tests:
       - expr: count by (table) (ALERTS{alertname="QuorateFeedBacklog",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{table="bad"}', value: 1}]
+  - name: FeedNamedConsumerBehind
+    interval: 30m
+    input_series:
+      - {series: 'quorate_feed_named_consumer_stopped{table="bad",consumer="a"}', values: 1x1}
+      - {series: 'quorate_feed_named_consumer_lag_ratio{table="bad",consumer="b"}', values: 0.8x1}
+      - {series: 'quorate_feed_named_consumer_stopped{table="good",consumer="a"}', values: 0x1}
+      - {series: 'quorate_feed_named_consumer_lag_ratio{table="good",consumer="a"}', values: 0.5x1}
+    promql_expr_test:
+      - expr: count by (table) (ALERTS{alertname="QuorateFeedNamedConsumerBehind",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{table="bad"}', value: 2}]
   - name: FeedConsumerLagging
     interval: 30m
     input_series:

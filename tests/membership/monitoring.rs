@@ -50,6 +50,8 @@ const STATIC_METRICS: [(&str, &str); 16] = [
 const CERTIFICATE: &str = "quorate_certificate_expiry_timestamp_seconds";
 /// The prefix of the metrics that need roles. `cql/service_levels.rs` checks them.
 const SERVICE_LEVELS: &str = "quorate_service_level_";
+/// The prefix of the metrics that need a named consumer. `cql/feed/named_consumers.rs` checks them.
+const NAMED_CONSUMERS: &str = "quorate_feed_named_consumer_";
 
 /// The values observed for each node and series. `None` records that the series was absent.
 #[derive(Default)]
@@ -585,7 +587,10 @@ mod real_time {
             seen.scrape(cluster, 1).await?;
             for metric in CATALOGUE {
                 let name = metric.name;
-                if name == CERTIFICATE || name.starts_with(SERVICE_LEVELS) {
+                if name == CERTIFICATE
+                    || name.starts_with(SERVICE_LEVELS)
+                    || name.starts_with(NAMED_CONSUMERS)
+                {
                     continue;
                 }
                 let is_there = seen.0.keys().any(|(_, series)| series.contains(name));

@@ -1,4 +1,5 @@
-//! Runs `quorate changes` with each of its options. A reader that succeeds must print each change once.
+//! Runs `quorate changes` with each of its options, and `admin consumers`. A reader that succeeds must print each
+//! change once.
 
 use super::procedure::Action::Run;
 use super::procedure::Move::{Cql, Keep, Shared};
@@ -20,6 +21,11 @@ const OWN_FEED: &[Move] = &[
     Cql("INSERT INTO m.$o (k, v) VALUES (0, 'first $secret')"),
 ];
 const SECOND: &[Move] = &[Cql("INSERT INTO m.$o (k, v) VALUES (0, 'second')")];
+const CONSUMER: &[Move] = &[Move::Run(
+    1,
+    "changes m.$o --stop-at-end --from oldest --consumer search --lease 5",
+)];
+const CONSUMERS: &str = "admin consumers list m.$o --output json";
 const READER: Procedure = Procedure {
     set_up: &[FEED],
     prints: &[("first", 1), ("second", 1)],
@@ -27,6 +33,12 @@ const READER: Procedure = Procedure {
     ..Procedure::TOOL
 }
 .needing(Needs::FeedLog);
+const CONSUMER_COMMAND: Procedure = Procedure {
+    set_up: &[OWN_FEED, CONSUMER],
+    prints: &[],
+    conditions: OUTAGE,
+    ..READER
+};
 
 pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure {
@@ -95,5 +107,37 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         // The observation moves the cursor, so it is valid only after a success.
         conditions: OUTAGE,
         ..READER
+    },
+    Procedure {
+        name: "resolved",
+        action: Run("changes m.reader --stop-at-end --from oldest --resolved 1 --retry-timeout 3"),
+        ..READER
+    },
+    Procedure {
+        name: "consumer",
+        set_up: &[OWN_FEED, CONSUMER, SECOND],
+        action: Run("changes m.$o --stop-at-end --consumer search --lease 5 --retry-timeout 3"),
+        prints: &[("first", 0), ("second", 1)],
+        effects: &[Evidence::Prints(CONSUMERS, "\"pending\":0")],
+        conditions: OUTAGE,
+        ..READER
+    },
+    Procedure {
+        name: "consumer_reset",
+        action: Run("admin consumers reset m.$o search --to oldest"),
+        effects: &[Evidence::Prints(CONSUMERS, "\"pending\":1")],
+        ..CONSUMER_COMMAND
+    },
+    Procedure {
+        name: "consumer_retain",
+        action: Run("admin consumers retain m.$o search 30d"),
+        effects: &[Evidence::Prints(CONSUMERS, "\"retention_secs\":2592000")],
+        ..CONSUMER_COMMAND
+    },
+    Procedure {
+        name: "consumer_drop",
+        action: Run("admin consumers drop m.$o search"),
+        effects: &[Evidence::Omits(CONSUMERS, "search")],
+        ..CONSUMER_COMMAND
     },
 ];

@@ -11,7 +11,7 @@ const READ_ONLY: &str = "admin status, admin doctor, admin events, admin top, ad
     admin info, admin tpstats, admin tablestats, admin tablehistograms, admin toppartitions, admin ring, \
     admin describecluster, admin gossipinfo, admin getendpoints, admin plan, admin verify, admin staleness, \
     admin whatif, admin listpendinghints, admin settings list, admin snapshot list, admin backup list, \
-    admin job list, admin job wait, admin runbook, check-config, verify-backup, completions, man";
+    admin job list, admin job wait, admin consumers list, admin runbook, check-config, verify-backup, completions, man";
 
 /// The flags that only decide whether a tool can connect to the cluster. The address and the login of every procedure
 /// are in its environment.

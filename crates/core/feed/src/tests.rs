@@ -4,6 +4,7 @@ mod appender;
 mod collector;
 mod encodings;
 mod follower;
+mod group;
 mod publishing;
 mod reading;
 

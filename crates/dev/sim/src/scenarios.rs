@@ -251,6 +251,10 @@ pub enum Scenario {
     ReplicaLacksBodies,
     /// A replica returns with a published change, within the retention period and after it.
     ChangeIdsExpire,
+    /// The members of a named consumer hang and are replaced, while nodes crash.
+    MembersShareStreams,
+    /// A named consumer stops for longer than the feed's `ttl`, and then for longer than its own retention period.
+    ConsumerIsStopped,
     /// The current row of a change is read while its only replica is down.
     QuorumLacksChange,
     /// An initial scan lacks a replica, and another changes its node after each page.
@@ -547,6 +551,8 @@ impl Scenario {
             Self::OutboxOutlastsRange => runner.feeds().await?.outbox_outlasts_range().await,
             Self::ReplicaLacksBodies => runner.feeds().await?.replica_lacks_bodies().await,
             Self::ChangeIdsExpire => runner.feeds().await?.change_ids_expire().await,
+            Self::MembersShareStreams => runner.feeds().await?.members_share_streams().await,
+            Self::ConsumerIsStopped => runner.feeds().await?.consumer_is_stopped().await,
             Self::QuorumLacksChange => runner.feeds().await?.quorum_lacks_change().await,
             Self::ScanIsInterrupted => runner.feeds().await?.scan_is_interrupted().await,
             Self::HintOutlastsLoss => runner.feeds().await?.hint_outlasts_loss().await,

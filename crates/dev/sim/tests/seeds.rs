@@ -32,7 +32,7 @@ const SEARCHED_SEEDS: u64 = 200;
 /// The number of seeds for each scripted scenario. They vary the timing, not the sequence of events.
 const SCENARIO_SEEDS: u64 = 3;
 /// The scenarios that need too much CPU time for the fast tier.
-const LONG_SCENARIOS: [Scenario; 9] = [
+const LONG_SCENARIOS: [Scenario; 11] = [
     Scenario::PartitionsAreHot,
     Scenario::TransactionsMeetFaults,
     Scenario::ModeChangesUnderLoad,
@@ -42,6 +42,8 @@ const LONG_SCENARIOS: [Scenario; 9] = [
     Scenario::FeedSpansDatacenters,
     Scenario::FeedHasFiveReplicas,
     Scenario::ChangeIdsExpire,
+    Scenario::MembersShareStreams,
+    Scenario::ConsumerIsStopped,
 ];
 /// The number of seeds that run in parallel.
 const THREADS: usize = 2;

@@ -174,3 +174,39 @@ fn follower_holds_only_its_read_ahead_and_can_drop_it() {
     assert!(idle < 1 << 10, "{idle}");
     assert_eq!(follower.missing().len(), 2);
 }
+
+#[test]
+fn member_with_some_streams_does_not_pass_a_truncation() {
+    let mut follower = follow(first_cursor(2), [&[(10, 0), (20, 5)], &[(30, 5)]]);
+    follower.waits_at_truncate = true;
+    assert_eq!(deliver(&mut follower, usize::MAX), [10]);
+    assert!(!follower.has_work());
+    follower.waits_at_truncate = false;
+    assert_eq!(follower.next(0), Next::Truncate(Epoch(5)));
+}
+
+#[test]
+fn resolved_time_advances_for_a_consumer_that_stays_behind() {
+    let head = |offset| Head {
+        end: Place {
+            offset,
+            time: offset,
+        },
+        time: offset,
+        horizon: 100 * offset,
+        ..Head::default()
+    };
+    let mut follower = Follower::new(first_cursor(1));
+    follower.on_head(0, head(1));
+    assert_eq!(follower.resolve(), None);
+    for offset in 1..4 {
+        follower.on_head(0, head(offset + 1));
+        follower.advance(0, head(offset).end);
+        assert_eq!(follower.resolve(), Some(100 * offset));
+    }
+    follower.cursor.scan = Some(Resume {
+        stream: 0,
+        after: None,
+    });
+    assert_eq!(follower.resolve(), None);
+}

@@ -3,6 +3,7 @@
 
 mod consumers;
 mod drains;
+mod named_consumers;
 mod outboxes;
 mod proposals;
 
@@ -47,20 +48,17 @@ impl Scenario {
             _ => (3, 1, 3),
         };
         let is_enabled_late = self == Self::WritesPrecedeFeed;
+        let has_short_ttl = matches!(self, Self::ChangeIdsExpire | Self::ConsumerIsStopped);
         let feeds = FeedPlan {
             clients: 2,
             think_time: Duration::from_millis(120),
             partitions: 3,
-            streams: if self == Self::ScanIsInterrupted {
-                2
-            } else {
-                1
+            streams: match self {
+                Self::ScanIsInterrupted => 2,
+                Self::MembersShareStreams => 8,
+                _ => 1,
             },
-            ttl_secs: if self == Self::ChangeIdsExpire {
-                60
-            } else {
-                86_400
-            },
+            ttl_secs: if has_short_ttl { 60 } else { 86_400 },
             large_share: 0.05,
             truncated: None,
             enabled_late: is_enabled_late.then_some(FeedTable::Plain),
@@ -82,7 +80,7 @@ impl Scenario {
                 Duration::ZERO
             },
             // This is also the interval of the surveys for the ID watermark.
-            sweep_interval: if self == Self::ChangeIdsExpire {
+            sweep_interval: if has_short_ttl {
                 Duration::from_mins(2)
             } else {
                 plan.sweep_interval
