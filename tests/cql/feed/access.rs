@@ -92,3 +92,43 @@ fn feed_needs_select_for_each_page_and_is_masked_and_audited() -> anyhow::Result
         Ok(())
     })
 }
+
+#[test]
+fn named_consumer_belongs_to_its_role_and_its_changes_are_audited() -> anyhow::Result<()> {
+    let setup = Setup::nodes(1).secured().set("audit_log=audit.jsonl");
+    with_cluster(setup, async |cluster| {
+        let role = "CREATE ROLE bob WITH PASSWORD = 'pass' AND LOGIN = true";
+        let admin = shop(cluster, 1, &[NOTES, role]).await?;
+        printed(cluster, "shop.notes --consumer search").await?;
+        let as_bob = async |arguments: &str| {
+            lines_of(&mut quorate(
+                cluster,
+                &format!("{arguments} -u bob -p pass"),
+            )?)
+            .await
+        };
+        let own = "changes shop.notes --stop-at-end --consumer own";
+        let foreign = "changes shop.notes --stop-at-end --consumer search";
+        let remove = "admin consumers drop shop.notes search --output json";
+        fails_with(as_bob(own).await, "no SELECT permission")?;
+        run(&admin, &["GRANT SELECT ON shop.notes TO bob"]).await?;
+        as_bob(own).await?;
+        fails_with(as_bob(foreign).await, "Another role has created")?;
+        fails_with(as_bob(remove).await, "no ALTER permission")?;
+        run(&admin, &["GRANT ALTER ON shop.notes TO bob"]).await?;
+        as_bob(foreign).await?;
+        as_bob(remove).await?;
+
+        cluster.stop(1).await?;
+        let text = std::fs::read_to_string(cluster.data_directory(1)?.join("audit.jsonl"))?;
+        let mut outcomes = Vec::new();
+        for line in text.lines() {
+            let record: Value = serde_json::from_str(line)?;
+            if record["operation"] == "DROP CONSUMER" {
+                outcomes.push(record["outcome"].clone());
+            }
+        }
+        ensure!(outcomes == ["denied", "ok"], "{text}");
+        Ok(())
+    })
+}

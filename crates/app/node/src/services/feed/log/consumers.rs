@@ -12,7 +12,7 @@ use quorate_feed::{Head, Place, Registry, Segment};
 use quorate_types::RequestError;
 
 /// The time after a change of `ttl` in which a sequencer may still have used the earlier one.
-const EARLIER_TTL_MICROS: u64 = 60_000_000;
+const EARLIER_TTL_MICROS: u64 = 15_000_000;
 
 impl<W: World> Log<'_, W> {
     fn registry_key(&self) -> Bytes {
