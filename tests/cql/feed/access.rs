@@ -124,7 +124,7 @@ fn named_consumer_belongs_to_its_role_and_its_changes_are_audited() -> anyhow::R
         let mut outcomes = Vec::new();
         for line in text.lines() {
             let record: Value = serde_json::from_str(line)?;
-            if record["operation"] == "DROP CONSUMER" {
+            if line.contains("DROP CONSUMER search ON shop.notes") {
                 outcomes.push(record["outcome"].clone());
             }
         }

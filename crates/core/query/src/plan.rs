@@ -73,6 +73,11 @@ impl Prepared {
         })
     }
 
+    /// Sets the text that [`Self::redacted`] returns, for a request that is authorized like this statement.
+    pub fn set_redacted(&mut self, text: &str) {
+        self.redacted = Arc::<str>::from(text).into();
+    }
+
     /// Returns whether the statement has `USING TIMEOUT`.
     #[inline]
     pub const fn has_timeout(&self) -> bool {

@@ -551,8 +551,16 @@ impl Scenario {
             Self::OutboxOutlastsRange => runner.feeds().await?.outbox_outlasts_range().await,
             Self::ReplicaLacksBodies => runner.feeds().await?.replica_lacks_bodies().await,
             Self::ChangeIdsExpire => runner.feeds().await?.change_ids_expire().await,
-            Self::MembersShareStreams => runner.feeds().await?.members_share_streams().await,
-            Self::ConsumerIsStopped => runner.feeds().await?.consumer_is_stopped().await,
+            Self::MembersShareStreams => {
+                feeds::ConsumerScript(runner.feeds().await?)
+                    .members_share_streams()
+                    .await
+            }
+            Self::ConsumerIsStopped => {
+                feeds::ConsumerScript(runner.feeds().await?)
+                    .consumer_is_stopped()
+                    .await
+            }
             Self::QuorumLacksChange => runner.feeds().await?.quorum_lacks_change().await,
             Self::ScanIsInterrupted => runner.feeds().await?.scan_is_interrupted().await,
             Self::HintOutlastsLoss => runner.feeds().await?.hint_outlasts_loss().await,

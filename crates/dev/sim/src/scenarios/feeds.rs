@@ -7,6 +7,8 @@ mod named_consumers;
 mod outboxes;
 mod proposals;
 
+pub(super) use named_consumers::ConsumerScript;
+
 use super::{MOMENT, Scenario, ScenarioRunner};
 use crate::cluster::convergence::until;
 use crate::cluster::{Cluster, index_of};

@@ -153,13 +153,14 @@ fn alter_of(
     kind: &'static str,
     consumer: &str,
 ) -> Result<CachedStatement, RequestError> {
-    // A valid name cannot end the comment.
+    // The name appears in the audit log.
     check_name("consumer", consumer)?;
-    let text = format!(
-        "ALTER TABLE {} /* consumer {consumer} */ WITH cdc = true",
-        cql_name(table)
-    );
-    statement_of(metadata, kind, text)
+    let name = cql_name(table);
+    let text = format!("ALTER TABLE {name} WITH cdc = true");
+    let mut statement = statement_of(metadata, kind, text)?;
+    let description = format!("{kind} {consumer} ON {name}");
+    statement.prepared.set_redacted(&description);
+    Ok(statement)
 }
 
 fn missing_feed(metadata: &Metadata, table: &TableSchema) -> FeedError {

@@ -37,9 +37,12 @@ fn no_answer() -> FeedError {
     RequestError::Overloaded("the node did not answer".to_owned()).into()
 }
 
-impl FeedScript {
+/// The scripts of this module.
+pub(in crate::scenarios) struct ConsumerScript(pub(in crate::scenarios) FeedScript);
+
+impl ConsumerScript {
     /// Three members read while nodes crash, and while members hang or are replaced. Then the table is truncated.
-    pub(crate) async fn members_share_streams(&self) -> Result<usize, String> {
+    pub(in crate::scenarios) async fn members_share_streams(&self) -> Result<usize, String> {
         let ledger = Mutex::new(Ledger::default());
         let members = join_all((0..3).map(|number| self.run_member(number, &ledger)));
         let script = async {
@@ -48,43 +51,46 @@ impl FeedScript {
             result
         };
         join(members, script).await.1?;
-        self.require(
+        self.0.require(
             lock(&ledger).workers.len() >= 3,
             "the streams were not shared",
         );
-        Ok(self.failures())
+        Ok(self.0.failures())
     }
 
     async fn disturb_members(&self, ledger: &Mutex<Ledger>) -> Result<(), String> {
-        for victim in self.cluster.indices() {
-            let coordinator = (victim + 1) % self.cluster.plan().nodes;
+        for victim in self.0.cluster.indices() {
+            let coordinator = (victim + 1) % self.0.cluster.plan().nodes;
             for partition in 0..60 {
                 if partition == 30 {
-                    self.cluster.crash(victim);
+                    self.0.cluster.crash(victim);
                 }
                 let write = FeedWrite::new(WriteKind::Unlogged, partition, Quorum);
-                self.attempt(write, &[coordinator]).await;
-                self.runner.sleep(Duration::from_millis(400)).await;
+                self.0.attempt(write, &[coordinator]).await;
+                self.0.runner.sleep(Duration::from_millis(400)).await;
             }
-            self.heal().await?;
+            self.0.heal().await?;
         }
-        wait_until_published(&self.cluster).await?;
-        let published = self.published_ids(0).await?;
-        self.require(published.len() > 100, "too few changes were published");
-        self.wait_until("the members have missed a change", || {
-            let ledger = lock(ledger);
-            published.iter().all(|id| ledger.processed.contains(id))
-        })
-        .await?;
-        self.execute(0, super::TRUNCATE).await?;
-        self.wait_until("no member reports the TRUNCATE", || {
-            lock(ledger).truncations > 0
-        })
-        .await
+        wait_until_published(&self.0.cluster).await?;
+        let published = self.0.published_ids(0).await?;
+        self.0
+            .require(published.len() > 100, "too few changes were published");
+        self.0
+            .wait_until("the members have missed a change", || {
+                let ledger = lock(ledger);
+                published.iter().all(|id| ledger.processed.contains(id))
+            })
+            .await?;
+        self.0.execute(0, super::TRUNCATE).await?;
+        self.0
+            .wait_until("no member reports the TRUNCATE", || {
+                lock(ledger).truncations > 0
+            })
+            .await
     }
 
     async fn run_member(&self, number: usize, ledger: &Mutex<Ledger>) {
-        let executor = self.cluster.executor();
+        let executor = self.0.cluster.executor();
         let new_member = |turn: usize| MemberSync {
             member: format!("{number}-{turn}"),
             lease_secs: LEASE_SECS,
@@ -92,17 +98,17 @@ impl FeedScript {
         };
         let mut sync = new_member(0);
         for turn in 1_usize.. {
-            self.runner.sleep(MOMENT / 4).await;
+            self.0.runner.sleep(MOMENT / 4).await;
             if lock(ledger).is_stopped {
                 return;
             }
             // The member hangs for longer than its lease, or another process replaces it without a last acknowledgement.
             match (turn + 13 * number) % 60 {
-                25 => self.runner.sleep(Duration::from_secs(12)).await,
+                25 => self.0.runner.sleep(Duration::from_secs(12)).await,
                 55 => sync = new_member(turn),
                 _ => {}
             }
-            let node = (turn + number) % self.cluster.plan().nodes;
+            let node = (turn + number) % self.0.cluster.plan().nodes;
             let sent_at = executor.now_micros();
             let assignment = match self.sync(node, &sync).await {
                 Ok(assignment) => assignment,
@@ -112,7 +118,8 @@ impl FeedScript {
                 }
                 Err(error) => {
                     let is_transient = matches!(&error, FeedError::Request(error) if !matches!(error, RequestError::Invalid(_)));
-                    self.require(is_transient, &format!("a sync was refused: {error}"));
+                    self.0
+                        .require(is_transient, &format!("a sync was refused: {error}"));
                     continue;
                 }
             };
@@ -134,8 +141,9 @@ impl FeedScript {
                             ledger.workers.insert(sync.member.clone());
                         }
                         ChangeEvent::Truncate => {
-                            let has_all = next.streams.len() == usize::from(self.plan.streams);
-                            self.require(has_all, "only some streams have passed a TRUNCATE");
+                            let has_all = next.streams.len() == usize::from(self.0.plan.streams);
+                            self.0
+                                .require(has_all, "only some streams have passed a TRUNCATE");
                             ledger.truncations += 1;
                         }
                         _ => {}
@@ -148,7 +156,7 @@ impl FeedScript {
 
     /// Records a lease, and checks that no other member believes that it holds one of its streams (**CF8**).
     fn check_lease(&self, ledger: &Mutex<Ledger>, member: &str, assignment: &Assignment, end: u64) {
-        let now_micros = self.cluster.executor().now_micros();
+        let now_micros = self.0.cluster.executor().now_micros();
         let places = assignment.cursor.iter().flat_map(|cursor| &cursor.streams);
         let streams: Vec<u8> = places.map(|(stream, _)| *stream).collect();
         let leases = &mut lock(ledger).leases;
@@ -156,14 +164,14 @@ impl FeedScript {
         if end > now_micros {
             let mut others = leases.values().flat_map(|(held, _)| held);
             let is_shared = others.any(|stream| streams.contains(stream));
-            self.require(!is_shared, "two members hold one stream");
+            self.0.require(!is_shared, "two members hold one stream");
             leases.insert(member.to_owned(), (streams, end));
         }
     }
 
     /// A consumer stops for five times the `ttl`, in which the ID watermark is surveyed twice and the nodes restart in
     /// turn. Then it stops for longer than its retention period.
-    pub(crate) async fn consumer_is_stopped(&self) -> Result<usize, String> {
+    pub(in crate::scenarios) async fn consumer_is_stopped(&self) -> Result<usize, String> {
         let describe = |error: FeedError| error.to_string();
         let mut sync = MemberSync {
             member: "first".to_owned(),
@@ -171,24 +179,24 @@ impl FeedScript {
         };
         let assignment = self.sync(0, &sync).await.map_err(describe)?;
         let start = assignment.cursor.ok_or("the member has no streams")?;
-        for node in self.cluster.indices() {
+        for node in self.0.cluster.indices() {
             for filler_bytes in [0, LARGE_BYTES] {
                 let write = FeedWrite {
                     filler_bytes,
                     ..FeedWrite::new(WriteKind::Unlogged, 0, Quorum)
                 };
-                self.send(write, &[node]).await?;
-                self.runner.sleep(MOMENT).await;
+                self.0.send(write, &[node]).await?;
+                self.0.runner.sleep(MOMENT).await;
             }
         }
-        wait_until_published(&self.cluster).await?;
-        let published = self.published_ids(0).await?;
-        for node in self.cluster.indices() {
-            self.cluster.crash(node);
-            self.runner.sleep(Duration::from_secs(5)).await;
-            self.heal().await?;
+        wait_until_published(&self.0.cluster).await?;
+        let published = self.0.published_ids(0).await?;
+        for node in self.0.cluster.indices() {
+            self.0.cluster.crash(node);
+            self.0.runner.sleep(Duration::from_secs(5)).await;
+            self.0.heal().await?;
         }
-        self.runner.sleep(Duration::from_secs(270)).await;
+        self.0.runner.sleep(Duration::from_secs(270)).await;
         let (events, end) = self
             .read_as_member(1, start, true)
             .await
@@ -200,7 +208,7 @@ impl FeedScript {
                 _ => None,
             })
             .collect();
-        self.require(
+        self.0.require(
             delivered.len() == 6 && delivered == published,
             "a stopped consumer has missed changes",
         );
@@ -208,9 +216,9 @@ impl FeedScript {
         sync.fence = assignment.fence;
         sync.acknowledged = Some(end.clone());
         self.sync(2, &sync).await.map_err(describe)?;
-        self.write(0, Quorum).await?;
-        self.runner.sleep(Duration::from_mins(8)).await;
-        self.require(
+        self.0.write(0, Quorum).await?;
+        self.0.runner.sleep(Duration::from_mins(8)).await;
+        self.0.require(
             matches!(
                 self.read_as_member(1, end, true).await,
                 Err(FeedError::Expired { .. })
@@ -218,11 +226,11 @@ impl FeedScript {
             "a change is kept beyond the retention period",
         );
         let listed = self.ask(2, ConsumerAction::List).await.map_err(describe)?;
-        self.require(
+        self.0.require(
             matches!(&listed, ConsumerReply::Listed(reports) if reports.iter().any(|report| report.expired)),
             "the list does not show that the consumer has expired",
         );
-        Ok(self.failures())
+        Ok(self.0.failures())
     }
 
     async fn ask(
@@ -237,7 +245,7 @@ impl FeedScript {
             action,
             options: Options::default(),
         };
-        let reply = self.cluster.request(index, TIMEOUT, |node| async move {
+        let reply = self.0.cluster.request(index, TIMEOUT, |node| async move {
             node.consumers(request).await
         });
         reply.await.unwrap_or_else(|_| Err(no_answer()))
@@ -267,7 +275,7 @@ impl FeedScript {
         subscription.consumer = Some(NAME.to_owned());
         subscription.stops_at_end = stops_at_end;
         let timeout = if stops_at_end { 10 * TIMEOUT } else { TIMEOUT };
-        let reply = self.cluster.request(index, timeout, |node| async move {
+        let reply = self.0.cluster.request(index, timeout, |node| async move {
             let mut events = Vec::new();
             let mut is_first = true;
             loop {
