@@ -1,6 +1,6 @@
 //! Compares the acknowledged positions of a feed's named consumers with its log.
 
-use super::log::{Log, Source};
+use super::log::{ConsumerRows, Source};
 use crate::World;
 use futures_util::future::try_join_all;
 use quorate_diagnostics::{ConsumerReport, MemberReport};
@@ -29,30 +29,32 @@ pub(super) struct Need {
 
 /// Returns the backlog of each consumer, ordered by name.
 pub(super) async fn read<W: World>(
-    log: &Log<'_, W>,
+    rows: &ConsumerRows<'_, W>,
     registry: &Registry,
 ) -> Result<Vec<ConsumerBacklog>, RequestError> {
     let mut backlogs = Vec::new();
     if registry.groups().next().is_none() {
         return Ok(backlogs);
     }
-    let heads = try_join_all((0..log.feed.id.streams).map(|stream| head_of(log, stream))).await?;
+    let heads =
+        try_join_all((0..rows.log.feed.id.streams).map(|stream| head_of(rows, stream))).await?;
     for group in registry.groups() {
-        backlogs.push(backlog_of(log, &heads, group).await?);
+        backlogs.push(backlog_of(rows, &heads, group).await?);
     }
     backlogs.sort_by(|a, b| a.report.name.cmp(&b.report.name));
     Ok(backlogs)
 }
 
 /// Returns the feed time of the oldest change that a named consumer needs, or `u64::MAX`.
-pub(super) async fn oldest_need<W: World>(log: &Log<'_, W>) -> Result<u64, RequestError> {
-    let registry = log.registry(Source::Quorum).await?;
-    let backlogs = read(log, &registry).await?;
+pub(super) async fn oldest_need<W: World>(rows: &ConsumerRows<'_, W>) -> Result<u64, RequestError> {
+    let registry = rows.registry(Source::Quorum).await?;
+    let backlogs = read(rows, &registry).await?;
     let needs = backlogs.iter().flat_map(|backlog| &backlog.needs);
     Ok(needs.map(|need| need.time).min().unwrap_or(u64::MAX))
 }
 
-async fn head_of<W: World>(log: &Log<'_, W>, stream: u8) -> Result<Head, RequestError> {
+async fn head_of<W: World>(rows: &ConsumerRows<'_, W>, stream: u8) -> Result<Head, RequestError> {
+    let log = rows.log;
     let now = log.service.context.now();
     match log.service.heads.recent(log.stream_id(stream), now) {
         Some(head) => Ok(head),
@@ -61,14 +63,15 @@ async fn head_of<W: World>(log: &Log<'_, W>, stream: u8) -> Result<Head, Request
 }
 
 async fn backlog_of<W: World>(
-    log: &Log<'_, W>,
+    rows: &ConsumerRows<'_, W>,
     heads: &[Head],
     group: &Group,
 ) -> Result<ConsumerBacklog, RequestError> {
+    let log = rows.log;
     let places = group.places();
     let mut reads = Vec::new();
     for ((stream, place), head) in places.iter().zip(heads) {
-        reads.push(log.backlog(*stream, *head, *place));
+        reads.push(rows.backlog(*stream, *head, *place));
     }
     let backlogs = try_join_all(reads).await?;
     let now_micros = log.service.now_micros();

@@ -3,7 +3,7 @@
 //! custodians of one feed only repeat each other's writes.
 
 use super::backlogs::{self, Need};
-use super::log::{Log, Source};
+use super::log::{ConsumerRows, Log, Source};
 use super::{FeedService, first_feed};
 use crate::World;
 use futures_util::future::join_all;
@@ -70,8 +70,10 @@ impl Custodian {
             }
             match Box::pin(self.check_feed(&log)).await {
                 Ok(is_unfinished) => has_more |= is_unfinished,
-                // The doctor reports the missing nodes.
-                Err(RequestError::Unavailable { .. }) => {}
+                // The doctor reports missing nodes, and no change is at risk in a feed without consumers.
+                Err(error)
+                    if matches!(error, RequestError::Unavailable { .. })
+                        || self.confirmed_empty_at.contains_key(&log.feed.log) => {}
                 Err(error) => {
                     let message = format!(
                         "cannot check the named consumers of {}, or keep their changes; will retry: {error}",
@@ -85,19 +87,20 @@ impl Custodian {
     }
 
     async fn check_feed<W: World>(&mut self, log: &Log<'_, W>) -> Result<bool, RequestError> {
+        let rows = ConsumerRows { log };
         let now = log.service.context.now();
         // A feed without consumers needs no message. This replica can miss a new consumer, so a quorum is asked
         // well before that consumer's changes are due.
         let trust = Duration::from_secs(log.retention().ttl_secs.into()) / 8;
         let confirmed_at = self.confirmed_empty_at.get(&log.feed.log);
         if confirmed_at.is_some_and(|time| now.since(*time) < trust) {
-            let local = log.registry(Source::Available).await?;
+            let local = rows.registry(Source::Available).await?;
             if local.groups().next().is_none() {
                 return Ok(false);
             }
         }
-        let registry = log.registry(Source::Quorum).await?;
-        let backlogs = backlogs::read(log, &registry).await?;
+        let registry = rows.registry(Source::Quorum).await?;
+        let backlogs = backlogs::read(&rows, &registry).await?;
         if backlogs.is_empty() {
             self.confirmed_empty_at.insert(log.feed.log, now);
         } else {
@@ -126,7 +129,7 @@ impl Custodian {
         for chunk in needs.chunks(STREAMS_AT_ONCE) {
             let mut holds = Vec::new();
             for need in chunk {
-                holds.push(hold_changes(log, *need));
+                holds.push(hold_changes(&rows, *need));
             }
             results.extend(join_all(holds).await);
         }
@@ -142,12 +145,16 @@ impl Custodian {
 }
 
 /// Renews the next segments of a stream that are due. Returns whether there may be more.
-async fn hold_changes<W: World>(log: &Log<'_, W>, need: Need) -> Result<bool, RequestError> {
+async fn hold_changes<W: World>(
+    rows: &ConsumerRows<'_, W>,
+    need: Need,
+) -> Result<bool, RequestError> {
+    let log = rows.log;
     let now_micros = log.service.now_micros();
     if !is_due(log.retention(), need.time, now_micros) {
         return Ok(false);
     }
-    let stored = log.hold(need.stream).await?;
+    let stored = rows.hold(need.stream).await?;
     let mut hold = stored.resume(need.place, need.retention_secs);
     for _ in 0..READS_PER_TURN {
         // Any other read could have holes, which the hold would then claim to cover.
@@ -162,7 +169,7 @@ async fn hold_changes<W: World>(log: &Log<'_, W>, need: Need) -> Result<bool, Re
             return Ok(false);
         }
         segments.truncate(due);
-        hold = log.extend_hold(need.stream, hold, &segments).await?;
+        hold = rows.extend_hold(need.stream, hold, &segments).await?;
     }
     Ok(true)
 }

@@ -1,6 +1,6 @@
 //! Raises the ID watermarks of the feeds, after [surveys](Survey) of all nodes (**CF7**). `surveys.rs` answers them.
 
-use super::log::Log;
+use super::log::{ConsumerRows, Log};
 use super::{FeedService, backlogs, first_feed};
 use crate::World;
 use futures_util::future::try_join_all;
@@ -63,7 +63,8 @@ impl<W: World> IdWatermarks<W> {
             let mut bound = log.retention().expired_before(now_micros);
             if bound > floor {
                 // A named consumer can need older segments. If the consumers cannot be read, nothing is deleted.
-                bound = bound.min(Box::pin(backlogs::oldest_need(&log)).await.unwrap_or(0));
+                let rows = ConsumerRows { log: &log };
+                bound = bound.min(Box::pin(backlogs::oldest_need(&rows)).await.unwrap_or(0));
             }
             if bound > floor {
                 bounds.insert(feed.log, bound);

@@ -7,6 +7,7 @@ mod consumers;
 mod large_changes;
 mod replicas;
 
+pub(super) use consumers::ConsumerRows;
 pub(super) use replicas::Source;
 
 use super::FeedService;
@@ -17,7 +18,7 @@ use crate::services::lwt::{Outcome, ROUND_READ_BYTES, SerialRequest};
 use bytes::Bytes;
 use quorate_cluster::{Feed, Level, Metadata, Retention, Setting, TableSchema};
 use quorate_data::field::Field;
-use quorate_data::paxos_state::{RequestKind, Swap};
+use quorate_data::paxos_state::RequestKind;
 use quorate_data::{DataReply, Entry, Mutation, ReadCommand, ReadTarget, Slice};
 use quorate_feed::log::{RowName, stream_key, values_in};
 use quorate_feed::{
@@ -404,21 +405,15 @@ impl<'a, W: World> Log<'a, W> {
     }
 
     async fn swap(&self, stream: u8, append: &Append) -> Result<(), RequestError> {
-        let key = stream_key(self.table.id, stream);
-        if self.try_swap(&key, append.swap.clone()).await? {
-            return Ok(());
-        }
-        Err(RequestError::Overloaded(
-            "another node has appended to the stream".to_owned(),
-        ))
-    }
-
-    /// Runs a compare-and-swap on a partition. Returns whether it was applied.
-    async fn try_swap(&self, key: &Bytes, swap: Swap) -> Result<bool, RequestError> {
         let lwt = &self.service.lwt;
-        let request = self.serial_request(key, self.quorum_level(), Setting::WriteTimeout);
-        let swap = RequestKind::Swap(Box::new(swap));
-        let (outcome, _) = Box::pin(lwt.decide_serially(&request, None, swap, &[])).await?;
-        Ok(matches!(outcome, Outcome::Applied(_)))
+        let key = stream_key(self.table.id, stream);
+        let request = self.serial_request(&key, self.quorum_level(), Setting::WriteTimeout);
+        let swap = RequestKind::Swap(Box::new(append.swap.clone()));
+        match lwt.decide_serially(&request, None, swap, &[]).await? {
+            (Outcome::Applied(_), _) => Ok(()),
+            (Outcome::Rows(_, _), _) => Err(RequestError::Overloaded(
+                "another node has appended to the stream".to_owned(),
+            )),
+        }
     }
 }

@@ -91,7 +91,7 @@ impl<W: World> FeedReader<W> {
                 .is_ok()
         });
         let reply = match Log::of(&self.feeds, &metadata, table.id) {
-            Some(log) => consumer::named::answer(&log, &request, may_alter).await,
+            Some(log) => consumer::named::answer(&request, &log, may_alter).await,
             None => Err(missing_feed(&metadata, table)),
         };
         finish_audit(&mut audit, reply.as_ref().err());

@@ -4,7 +4,7 @@
 use super::{check_feed, new_cursor};
 use crate::World;
 use crate::services::feed::backlogs;
-use crate::services::feed::log::{Log, Source};
+use crate::services::feed::log::{ConsumerRows, Log, Source};
 use quorate_cluster::{Level, Setting};
 use quorate_feed::hold::RETENTION_SECS_MAX;
 use quorate_feed::{Cursor, FeedError, Group, MemberSync, Start, check_name};
@@ -17,8 +17,8 @@ const CONFLICT_PAUSE_MILLIS: u64 = 10;
 
 /// Answers an authorized request. `may_alter` is whether the role may use the consumers that other roles have created.
 pub(crate) async fn answer<W: World>(
-    log: &Log<'_, W>,
     request: &ConsumerRequest,
+    log: &Log<'_, W>,
     may_alter: bool,
 ) -> Result<ConsumerReply, FeedError> {
     if log.metadata.level < Level::FEED_CONSUMERS {
@@ -28,6 +28,7 @@ pub(crate) async fn answer<W: World>(
     }
     let consumer = NamedConsumer {
         log,
+        rows: ConsumerRows { log },
         name: &request.consumer,
         role: request.options.login.as_ref().map(|login| &*login.role),
         may_alter,
@@ -45,6 +46,7 @@ fn invalid(message: String) -> FeedError {
 /// One request's access to a consumer.
 struct NamedConsumer<'a, W: World> {
     log: &'a Log<'a, W>,
+    rows: ConsumerRows<'a, W>,
     name: &'a str,
     role: Option<&'a str>,
     may_alter: bool,
@@ -58,8 +60,8 @@ impl<W: World> NamedConsumer<'_, W> {
         match action {
             ConsumerAction::Sync { sync, start } => self.sync(sync, start).await,
             ConsumerAction::List => {
-                let registry = self.log.registry(Source::Serial).await?;
-                let backlogs = backlogs::read(self.log, &registry).await?;
+                let registry = self.rows.registry(Source::Serial).await?;
+                let backlogs = backlogs::read(&self.rows, &registry).await?;
                 let reports = backlogs.into_iter().map(|backlog| backlog.report);
                 Ok(ConsumerReply::Listed(reports.collect()))
             }
@@ -101,7 +103,7 @@ impl<W: World> NamedConsumer<'_, W> {
         // Only a join creates a consumer. The members of a dropped one would otherwise skip to a new start.
         let mut created = None;
         if sync.fence == 0 && !sync.is_leaving {
-            let registry = log.registry(Source::Serial).await?;
+            let registry = self.rows.registry(Source::Serial).await?;
             if registry.get(self.name).is_none() {
                 let cursor = self.start_cursor(start).await?;
                 let role = self.role.map(str::to_owned);
@@ -162,13 +164,13 @@ impl<W: World> NamedConsumer<'_, W> {
         let deadline = log.service.deadline(Setting::WriteTimeout);
         let mut pause_millis_max = CONFLICT_PAUSE_MILLIS;
         loop {
-            let registry = log.registry(Source::Serial).await?;
+            let registry = self.rows.registry(Source::Serial).await?;
             let mut group = registry.get(self.name).cloned();
             let reply = change(&mut group)?;
             let Some(swap) = registry.put(self.name, group, log.service.now_micros())? else {
                 return Ok(reply);
             };
-            if log.swap_registry(swap).await? {
+            if self.rows.swap_registry(swap).await? {
                 return Ok(reply);
             }
             if context.now() >= deadline.0 {

@@ -2,10 +2,12 @@
 
 use super::{Log, Source};
 use crate::World;
+use crate::services::lwt::Outcome;
 use bytes::Bytes;
+use quorate_cluster::Setting;
 use quorate_data::Entry;
 use quorate_data::field::Field;
-use quorate_data::paxos_state::Swap;
+use quorate_data::paxos_state::{RequestKind, Swap};
 use quorate_feed::hold::{Backlog, Hold, Renewal};
 use quorate_feed::log::{RowName, stream_key};
 use quorate_feed::{Head, Place, Registry, Segment};
@@ -14,9 +16,14 @@ use quorate_types::RequestError;
 /// The time after a change of `ttl` in which a sequencer may still have used the earlier one.
 const EARLIER_TTL_MICROS: u64 = 15_000_000;
 
-impl<W: World> Log<'_, W> {
+/// The rows that a feed's log table has for its named consumers.
+pub(in crate::services::feed) struct ConsumerRows<'a, W: World> {
+    pub(in crate::services::feed) log: &'a Log<'a, W>,
+}
+
+impl<W: World> ConsumerRows<'_, W> {
     fn registry_key(&self) -> Bytes {
-        stream_key(self.table.id, Registry::PARTITION)
+        stream_key(self.log.table.id, Registry::PARTITION)
     }
 
     /// Reads the named consumers.
@@ -26,9 +33,10 @@ impl<W: World> Log<'_, W> {
     ) -> Result<Registry, RequestError> {
         let slices = vec![Registry::slice()];
         let values = self
+            .log
             .values(self.registry_key(), slices, u32::MAX, source)
             .await?;
-        Registry::parse(&values).ok_or_else(|| self.corrupt())
+        Registry::parse(&values).ok_or_else(|| self.log.corrupt())
     }
 
     /// Runs a swap of [`Registry::put`]. Returns whether it was applied.
@@ -36,7 +44,13 @@ impl<W: World> Log<'_, W> {
         &self,
         swap: Swap,
     ) -> Result<bool, RequestError> {
-        self.try_swap(&self.registry_key(), swap).await
+        let log = self.log;
+        let key = self.registry_key();
+        let request = log.serial_request(&key, log.quorum_level(), Setting::WriteTimeout);
+        let swap = RequestKind::Swap(Box::new(swap));
+        let lwt = &log.service.lwt;
+        let (outcome, _) = Box::pin(lwt.decide_serially(&request, None, swap, &[])).await?;
+        Ok(matches!(outcome, Outcome::Applied(_)))
     }
 
     /// Finds the first change of a stream after a position.
@@ -54,11 +68,12 @@ impl<W: World> Log<'_, W> {
             let first = RowName::Segment(place.time.saturating_add(1));
             let slices = vec![first.through(RowName::Segment(u64::MAX))];
             let values = self
-                .values(stream_key(self.table.id, stream), slices, 1, source)
+                .log
+                .values(stream_key(self.log.table.id, stream), slices, 1, source)
                 .await?;
             let next = values
                 .first()
-                .map(|value| Segment::parse(value).ok_or_else(|| self.corrupt()))
+                .map(|value| Segment::parse(value).ok_or_else(|| self.log.corrupt()))
                 .transpose()?;
             let backlog = Backlog::of(place, next.as_ref());
             if backlog != Backlog::Expired {
@@ -72,10 +87,11 @@ impl<W: World> Log<'_, W> {
     pub(in crate::services::feed) async fn hold(&self, stream: u8) -> Result<Hold, RequestError> {
         let slices = vec![RowName::Hold(stream).through(RowName::Hold(stream))];
         let values = self
+            .log
             .values(self.registry_key(), slices, 1, Source::Quorum)
             .await?;
         values.first().map_or(Ok(Hold::default()), |value| {
-            Hold::parse(value).ok_or_else(|| self.corrupt())
+            Hold::parse(value).ok_or_else(|| self.log.corrupt())
         })
     }
 
@@ -86,28 +102,31 @@ impl<W: World> Log<'_, W> {
         mut hold: Hold,
         segments: &[Segment],
     ) -> Result<Hold, RequestError> {
-        let key = stream_key(self.table.id, stream);
+        let key = stream_key(self.log.table.id, stream);
         let mut rows: Vec<(Bytes, Entry)> = Vec::new();
         for segment in segments {
             hold.end = segment.end;
             // A segment from before `ttl` was lowered can already outlast the hold, and must not be shortened.
             let secs = self
+                .log
                 .feed
                 .earlier_ttls
                 .iter()
                 .filter(|period| period.until_micros + EARLIER_TTL_MICROS > segment.end.time)
                 .map(|period| period.ttl_secs)
                 .fold(hold.secs, u32::max);
-            if let Some(renewal) = Renewal::of(segment, secs, self.service.now_micros()) {
+            if let Some(renewal) = Renewal::of(segment, secs, self.log.service.now_micros()) {
                 self.renew_body(segment, renewal).await?;
                 rows.push((key.clone(), renewal.segment(segment)));
             }
         }
         if !rows.is_empty() {
-            self.write_parts(&rows).await?;
+            self.log.write_parts(&rows).await?;
         }
-        let entry = hold.entry(stream, self.service.now_micros());
-        self.write_parts(&[(self.registry_key(), entry)]).await?;
+        let entry = hold.entry(stream, self.log.service.now_micros());
+        self.log
+            .write_parts(&[(self.registry_key(), entry)])
+            .await?;
         Ok(hold)
     }
 
@@ -116,11 +135,13 @@ impl<W: World> Log<'_, W> {
         for index in 0..segment.parts {
             let slices = vec![RowName::Part(index).through(RowName::Part(index))];
             let mut values = self
+                .log
                 .values(segment.body.clone(), slices, 1, Source::Quorum)
                 .await?;
             // A consumer gets an error when it reaches a part that is missing.
             if let Some(value) = values.pop() {
-                self.write_parts(&[(segment.body.clone(), renewal.part(index, value))])
+                self.log
+                    .write_parts(&[(segment.body.clone(), renewal.part(index, value))])
                     .await?;
             }
         }
